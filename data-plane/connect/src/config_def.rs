@@ -4,11 +4,13 @@ mod key;
 mod parse;
 mod parsed;
 mod validator;
+mod warning;
 
 pub use key::{ConfigKey, ConfigType, Default, Importance, Recommend, Width};
 pub use parse::{KeyResult, parse_value};
 pub use parsed::{ConfigValue, ParsedConfig};
 pub use validator::{Validator, invalid};
+pub use warning::{ConfigWarning, UnsupportedKey, WarningCheck};
 
 use crate::config::ConfigMap;
 use crate::error::{ConnectorError, Result};
@@ -17,12 +19,18 @@ use crate::error::{ConnectorError, Result};
 #[derive(Clone, Debug, Default)]
 pub struct ConfigDef {
     keys: Vec<ConfigKey>,
+    unsupported: Vec<UnsupportedKey>,
+    checks: Vec<WarningCheck>,
 }
 
 impl ConfigDef {
     /// No keys.
     pub fn new() -> Self {
-        Self { keys: Vec::new() }
+        Self {
+            keys: Vec::new(),
+            unsupported: Vec::new(),
+            checks: Vec::new(),
+        }
     }
 
     /// Adds a key; one of the same name is replaced in its place.
@@ -32,6 +40,38 @@ impl ConfigDef {
             None => self.keys.push(key),
         }
         self
+    }
+
+    /// Declares a key of the original plugin that has no effect here. It may also be defined, so that it is listed.
+    pub fn unsupported(mut self, key: UnsupportedKey) -> Self {
+        self.unsupported.push(key);
+        self
+    }
+
+    /// Adds a check whose findings [`ConfigDef::warnings`] returns.
+    pub fn warn_with(mut self, check: WarningCheck) -> Self {
+        self.checks.push(check);
+        self
+    }
+
+    /// The keys that are declared as unsupported.
+    pub fn unsupported_keys(&self) -> &[UnsupportedKey] {
+        &self.unsupported
+    }
+
+    /// Whether the key is defined or declared as unsupported. Any other key is probably misspelled.
+    pub fn knows(&self, name: &str) -> bool {
+        self.key(name).is_some() || self.unsupported.iter().any(|key| key.matches(name))
+    }
+
+    /// The settings of this configuration that are not honored. Unknown keys are not included.
+    pub fn warnings(&self, config: &ConfigMap) -> Vec<ConfigWarning> {
+        let unsupported = config.iter().filter_map(|(name, value)| {
+            let key = self.unsupported.iter().find(|key| key.matches(name))?;
+            key.warning(name, value?)
+        });
+        let checked = self.checks.iter().flat_map(|check| check(config));
+        unsupported.chain(checked).collect()
     }
 
     /// The keys in the order of definition.

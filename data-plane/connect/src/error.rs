@@ -23,6 +23,14 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
+    /// Whether the error would hit every record alike, so that `errors.tolerance` must not skip it.
+    pub fn breaks_pipeline(self) -> bool {
+        match self {
+            Self::Config | Self::Bug => true,
+            Self::Retriable | Self::Data | Self::External => false,
+        }
+    }
+
     /// The Java exception class that clients see in traces and dead-letter headers for this kind.
     pub fn java_class(self) -> &'static str {
         match self {

@@ -24,7 +24,7 @@ pub mod transform;
 
 pub use blocks::Blocks;
 pub use config::{ConfigMap, Password};
-pub use config_def::{ConfigDef, ConfigKey, Importance, ParsedConfig, Width};
+pub use config_def::{ConfigDef, ConfigKey, ConfigWarning, Importance, ParsedConfig, UnsupportedKey, Width};
 pub use connector::ConnectorContext;
 pub use converter::{Converter, ConverterRole, HeaderConverter, Lookup, RawHeader, SchemaAndValue};
 pub use data::{Decimal, Field, Map, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};

@@ -76,12 +76,14 @@ pub struct Outgoing {
     pub reported: Vec<ReportedRecord>,
     /// Records for topics of the sink's own.
     pub records: Vec<TopicRecord>,
+    /// The first reported error that may not be skipped. The task fails with it, and its record gets no dead letter.
+    pub failure: Option<ConnectorError>,
 }
 
 impl Outgoing {
     /// Whether there is nothing.
     pub fn is_empty(&self) -> bool {
-        self.reported.is_empty() && self.records.is_empty()
+        self.reported.is_empty() && self.records.is_empty() && self.failure.is_none()
     }
 }
 
@@ -106,12 +108,36 @@ impl Outbox {
     }
 
     pub(crate) fn report(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
+        if error.kind().breaks_pipeline() {
+            return Err(self.fail(|| located(record, &error)));
+        }
         let refused = (!self.tolerates_errors).then(|| {
             ConnectorError::new(error.kind(), "Tolerance exceeded in error handler")
                 .with_source(located(record, &error))
         });
         self.push(record, error, false);
         refused.map_or(Ok(()), Err)
+    }
+
+    /// Fails the task for a bad record that would be skipped without a trace.
+    pub(crate) fn refuse_unrecorded(
+        &self,
+        record: &RecordReference,
+        error: &ConnectorError,
+    ) -> ConnectorError {
+        self.fail(|| {
+            let advice = "`errors.tolerance=all` skips a record that this sink cannot write only if \
+                          `errors.deadletterqueue.topic.name` or `errors.log.enable` is set";
+            ConnectorError::new(error.kind(), advice).with_source(located(record, error))
+        })
+    }
+
+    /// The runtime gets its own copy of the error, so the task fails even if the plugin ignores the returned one.
+    fn fail(&self, error: impl Fn() -> ConnectorError) -> ConnectorError {
+        self.with(|outgoing| {
+            outgoing.failure.get_or_insert_with(&error);
+        });
+        error()
     }
 
     pub(crate) fn push(&self, record: &RecordReference, error: ConnectorError, left_out: bool) {
@@ -183,6 +209,31 @@ mod tests {
             "{text}"
         );
         assert_eq!(context.take_outgoing().reported.len(), 1);
+    }
+
+    #[test]
+    fn a_broken_pipeline_is_not_tolerated_and_gets_no_dead_letter() {
+        let context = SinkTaskContext::new("c", 0)
+            .tolerating_errors(true)
+            .keeping_reports(true);
+        let error = context.report(&record(), ConnectorError::config("no such table"));
+        assert!(error.unwrap_err().message().contains("no such table"));
+        let outgoing = context.take_outgoing();
+        assert!(outgoing.reported.is_empty() && outgoing.failure.is_some());
+    }
+
+    #[test]
+    fn report_or_fail_needs_a_dead_letter_topic_or_the_error_log() {
+        for keeps_reports in [false, true] {
+            let context = SinkTaskContext::new("c", 0)
+                .tolerating_errors(true)
+                .keeping_reports(keeps_reports);
+            let outcome = context.report_or_fail(&record(), ConnectorError::data("no number"));
+            let outgoing = context.take_outgoing();
+            assert_eq!(outcome.is_ok(), keeps_reports);
+            assert_eq!(outgoing.failure.is_none(), keeps_reports);
+            assert_eq!(outgoing.reported.len(), usize::from(keeps_reports));
+        }
     }
 
     #[test]

@@ -284,10 +284,23 @@ impl SinkTaskContext {
     /// committed only when the dead letter is. Can be called at any time, also after `put` has returned.
     ///
     /// # Errors
-    /// When bad records are not tolerated: to be returned by `put` or `pre_commit`. The task ends with it in any case.
+    /// When bad records are not tolerated, or the error [breaks the pipeline](crate::ErrorKind::breaks_pipeline). Return it
+    /// from `put` or `pre_commit`; the task fails with it in any case.
     #[doc(alias = "ErrantRecordReporter#report")]
     pub fn report(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         self.outbox.report(record, error)
+    }
+
+    /// As [`SinkTaskContext::report`], but the record is skipped only if the user also has a dead letter topic or the error
+    /// log. Java sinks behave this way, and users set `errors.tolerance=all` alone to get past converter errors.
+    ///
+    /// # Errors
+    /// As `report`, and when the record would be skipped without a trace.
+    pub fn report_or_fail(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
+        if self.tolerates_errors() && !self.keeps_reports && !error.kind().breaks_pipeline() {
+            return Err(self.outbox.refuse_unrecorded(record, &error));
+        }
+        self.report(record, error)
     }
 
     /// As [`SinkTaskContext::report`], for a record that a setting of the connector itself leaves out: it is logged, counted

@@ -4,10 +4,12 @@
 mod configuration;
 mod sink;
 mod source;
+mod tolerance;
 
-pub use configuration::{examples, task_configs, validate};
-pub use sink::{SinkRun, sink};
+pub use configuration::{examples, original_keys, task_configs, validate};
+pub use sink::{SinkRun, numbered_records, sink};
 pub use source::{SourceRun, source};
+pub use tolerance::{bad_record, broken_pipeline};
 
 use std::time::Duration;
 

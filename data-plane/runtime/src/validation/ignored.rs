@@ -35,7 +35,7 @@ pub(crate) fn keys_without_effect(
         .collect();
     let is_known = |key: &str| {
         let clients = [Client::Producer, Client::Consumer, Client::Admin];
-        def.key(key).is_some()
+        def.knows(key)
             || framework.iter().any(|known| known.name == key)
             || clients
                 .iter()

@@ -69,7 +69,7 @@ pub async fn task_configs(plugin: &Plugin, config: &ConfigMap, max_tasks: usize)
 }
 
 /// Checks that the connector starts with each configuration in `lines` (JSON, one per line), and returns the keys that it
-/// does not define. No task is started and `validate` is not called, since both may connect to the hosts named there.
+/// does not know. No task is started and `validate` is not called, since both may connect to the hosts named there.
 pub async fn examples(plugins: Vec<Plugin>, lines: &str) -> Result<Vec<String>, Violation> {
     let plugins = towpath_connect::PluginSet::new(plugins);
     let mut undefined = Vec::new();
@@ -85,12 +85,24 @@ pub async fn examples(plugins: Vec<Plugin>, lines: &str) -> Result<Vec<String>, 
             .map_err(|error| refused(&error))?;
         let definition = (plugin.config_def)();
         for (key, _) in config.iter() {
-            if definition.key(key).is_none() && !RUNTIME_KEYS.iter().any(|prefix| key.starts_with(prefix)) {
+            if !definition.knows(key) && !RUNTIME_KEYS.iter().any(|prefix| key.starts_with(prefix)) {
                 undefined.push(key.to_owned());
             }
         }
     }
     Ok(undefined)
+}
+
+/// Checks that the plugin defines each key of the Java plugin that it replaces, or declares it as unsupported. Otherwise users
+/// are told that a real key is misspelled. `keys` is separated by white space.
+pub fn original_keys(plugin: &Plugin, keys: &str) -> Result<(), Violation> {
+    let definition = (plugin.config_def)();
+    let keys = keys.split_whitespace();
+    let unknown: Vec<&str> = keys.filter(|key| !definition.knows(key)).collect();
+    require(
+        unknown.is_empty(),
+        format!("these keys must be defined or declared as unsupported: {unknown:?}"),
+    )
 }
 
 pub(super) async fn only_task(plugin: &Plugin, config: &ConfigMap) -> Result<ConfigMap> {

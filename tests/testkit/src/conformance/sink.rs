@@ -14,7 +14,7 @@ use towpath_connect::{
 
 use super::{NAME, Violation, configuration, in_time, require};
 
-const BACKOFF: Duration = Duration::from_millis(20);
+pub(super) const BACKOFF: Duration = Duration::from_millis(20);
 
 /// A sink task, driven the way the runtime drives it.
 pub struct SinkRun {
@@ -40,7 +40,10 @@ impl SinkRun {
         };
         let context = SinkTaskContext::new(NAME, 0)
             .tolerating_errors(config.get("errors.tolerance") == Some("all"))
-            .keeping_reports(config.contains_key("errors.deadletterqueue.topic.name"));
+            .keeping_reports(
+                config.contains_key("errors.deadletterqueue.topic.name")
+                    || config.get("errors.log.enable") == Some("true"),
+            );
         let mut task = new().new_task();
         task.start(context.clone(), &configuration::only_task(plugin, config).await?)
             .await?;
@@ -64,14 +67,15 @@ impl SinkRun {
             Ok(())
         })
         .await?;
+        self.mark_delivered(records);
+        Ok(())
+    }
+
+    pub(super) fn mark_delivered(&mut self, records: &[SinkRecord]) {
         for record in records {
-            let partition = TopicPartition {
-                topic: Arc::clone(record.original_topic()),
-                partition: record.original_partition(),
-            };
+            let partition = super::tolerance::partition(record);
             self.delivered.insert(partition, record.original_offset() + 1);
         }
-        Ok(())
     }
 
     /// The offsets that the task allows to be committed now.
@@ -124,27 +128,27 @@ pub async fn sink(
 
     let mut run = SinkRun::start(plugin, config, &partitions).await?;
     run.put(&[]).await?;
-    run.put(&[records(kept, 0..10)?, records(moved, 0..10)?].concat())
+    run.put(&[numbered_records(kept, 0..10)?, numbered_records(moved, 0..10)?].concat())
         .await?;
     commit(&mut run).await?;
     run.flush().await?;
 
     // One partition is lost without a commit. The other carries on, and then the first comes back.
-    run.put(&[records(moved, 10..20)?, records(kept, 10..20)?].concat())
+    run.put(&[numbered_records(moved, 10..20)?, numbered_records(kept, 10..20)?].concat())
         .await?;
     run.task.close(&partitions[1..]).await;
     run.delivered.remove(moved);
     run.flush().await?;
     commit(&mut run).await?;
     run.task.open(&partitions[1..]).await?;
-    run.put(&records(moved, 10..30)?).await?;
+    run.put(&numbered_records(moved, 10..30)?).await?;
     run.flush().await?;
 
     // The task is dropped without `stop`, and its successor starts at the last commit.
-    run.put(&records(kept, 20..30)?).await?;
+    run.put(&numbered_records(kept, 20..30)?).await?;
     drop(run);
     let mut run = SinkRun::start(plugin, config, &partitions).await?;
-    run.put(&[records(kept, 20..40)?, records(moved, 30..40)?].concat())
+    run.put(&[numbered_records(kept, 20..40)?, numbered_records(moved, 30..40)?].concat())
         .await?;
     run.flush().await?;
     commit(&mut run).await?;
@@ -178,7 +182,8 @@ fn number(partition: &TopicPartition, offset: i64) -> i64 {
     offset * 2 + i64::from(partition.partition)
 }
 
-fn records(partition: &TopicPartition, offsets: Range<i64>) -> Result<Vec<SinkRecord>> {
+/// The records that [`sink()`] writes, at these offsets.
+pub fn numbered_records(partition: &TopicPartition, offsets: Range<i64>) -> Result<Vec<SinkRecord>> {
     let schema = SchemaBuilder::new_struct()
         .field("n", Schema::required(Type::Int64))
         .build()?;

@@ -38,7 +38,7 @@ impl SinkLoop {
     /// When it reported a record that is not tolerated.
     pub(super) async fn take_reported(&mut self) -> Result<()> {
         let outgoing = self.requests.take_outgoing();
-        let mut refused = None;
+        let mut refused = outgoing.failure;
         for reported in outgoing.reported {
             let ReportedRecord {
                 record,

@@ -1,0 +1,131 @@
+//! Settings that a plugin accepts but does not honor. The runtime shows them wherever a configuration is checked.
+
+use crate::config::ConfigMap;
+
+/// A setting that does not do what the user expects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigWarning {
+    /// The key, without the prefix of a converter or transform.
+    pub key: String,
+    /// What is wrong and what to do. Never contains a secret.
+    pub message: String,
+    /// The setting decides what is written or where, so a new connector is refused. A stored connector still starts.
+    pub is_blocking: bool,
+}
+
+impl ConfigWarning {
+    /// A warning that is shown and refuses nothing.
+    pub fn new(key: impl Into<String>, message: impl Into<String>) -> Self {
+        Self {
+            key: key.into(),
+            message: message.into(),
+            is_blocking: false,
+        }
+    }
+
+    /// A warning for which a new connector is refused.
+    pub fn blocking(key: impl Into<String>, message: impl Into<String>) -> Self {
+        Self {
+            is_blocking: true,
+            ..Self::new(key, message)
+        }
+    }
+}
+
+/// Finds warnings that depend on values, or on several keys. It must not block or connect to anything.
+pub type WarningCheck = fn(&ConfigMap) -> Vec<ConfigWarning>;
+
+/// A key of the original Java plugin that has no effect here.
+#[derive(Clone, Debug)]
+pub struct UnsupportedKey {
+    name: String,
+    advice: String,
+    is_blocking: bool,
+    equivalent_values: Vec<String>,
+}
+
+impl UnsupportedKey {
+    /// A key that can be ignored with a warning. A name that ends in `*` is a prefix. The advice says what happens instead,
+    /// or what to do.
+    pub fn ignored(name: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            advice: advice.into(),
+            is_blocking: false,
+            equivalent_values: Vec::new(),
+        }
+    }
+
+    /// A key that decides what is written, where, or with whose credentials. See [`ConfigWarning::is_blocking`].
+    pub fn blocking(name: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self {
+            is_blocking: true,
+            ..Self::ignored(name, advice)
+        }
+    }
+
+    /// Values that ask for what the plugin does anyway, and so get no warning. Case is ignored.
+    pub fn unless(mut self, values: &[&str]) -> Self {
+        self.equivalent_values = values.iter().map(|&value| value.to_owned()).collect();
+        self
+    }
+
+    /// The key, or the prefix with its `*`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(super) fn matches(&self, key: &str) -> bool {
+        match self.name.strip_suffix('*') {
+            Some(prefix) => key.starts_with(prefix),
+            None => key == self.name,
+        }
+    }
+
+    pub(super) fn warning(&self, key: &str, value: &str) -> Option<ConfigWarning> {
+        let value = value.trim();
+        let mut equivalent = self.equivalent_values.iter();
+        if value.is_empty() || equivalent.any(|same| same.eq_ignore_ascii_case(value)) {
+            return None;
+        }
+        Some(ConfigWarning {
+            key: key.to_owned(),
+            message: format!("this key is not supported: {}", self.advice),
+            is_blocking: self.is_blocking,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config_def::ConfigDef;
+
+    fn warnings(entries: &[(&str, &str)]) -> Vec<(String, bool)> {
+        let def = ConfigDef::new()
+            .unsupported(UnsupportedKey::ignored("cache.*", "there is no cache"))
+            .unsupported(UnsupportedKey::blocking("encrypt", "encrypt in a transform").unless(&["false"]))
+            .warn_with(|config| {
+                let is_set = config.get("url").is_some_and(|url| url.contains('?'));
+                Vec::from_iter(is_set.then(|| ConfigWarning::new("url", "parameters are ignored")))
+            });
+        let found = def.warnings(&entries.iter().copied().collect()).into_iter();
+        found.map(|warning| (warning.key, warning.is_blocking)).collect()
+    }
+
+    #[test]
+    fn unsupported_keys_prefixes_and_checks_give_warnings() {
+        let found = warnings(&[("cache.size", "1"), ("encrypt", "true"), ("url", "a?b")]);
+        let expected = [("cache.size", false), ("encrypt", true), ("url", false)];
+        assert_eq!(found, expected.map(|(key, blocks)| (key.to_owned(), blocks)));
+    }
+
+    #[test]
+    fn an_empty_or_equivalent_value_gives_none() {
+        assert_eq!(
+            warnings(&[("cache.size", " "), ("encrypt", "FALSE"), ("url", "a")]),
+            []
+        );
+    }
+}
