@@ -3,6 +3,7 @@
 
 mod mask;
 mod passwords;
+mod scope;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use towpath_connect::{ConfigMap, Result};
 
 pub use mask::{Masking, masked};
+pub use scope::SecretScope;
 
 use crate::plugin::InstalledPlugins;
 use crate::unit::Resolve;

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use towpath_connect::{ConfigMap, PluginKind, TopicPartitionOffsets};
 use towpath_runtime::clients::{ClientOwner, Subscription};
-use towpath_runtime::secrets::masked;
+use towpath_runtime::secrets::{SecretScope, masked};
 use towpath_runtime::unit::Environment;
 use towpath_runtime::validation::{Request, WorkerDefaults, validate_keeping};
 use towpath_types::Implementation;
@@ -77,7 +77,8 @@ impl Answers {
                     "The worker is answering too many requests; try again".to_owned(),
                 )
             } else {
-                answering.answer(request).await
+                let scope = secret_scope(request.request.as_ref());
+                scope.around(answering.answer(request)).await
             };
             v1::WorkerAnswer {
                 request_id,
@@ -206,6 +207,15 @@ impl Answering {
             Ok(offsets) => sink_offsets(&offsets),
             Err(cause) => failed(&cause),
         }
+    }
+}
+
+fn secret_scope(question: Option<&Question>) -> SecretScope {
+    match question {
+        Some(Question::GroupOffsets(question)) => SecretScope::connector(&question.connector),
+        Some(Question::ChangeOffsets(question)) => SecretScope::connector(&question.connector),
+        Some(Question::Records(question)) => SecretScope::connector(&question.connector),
+        _ => SecretScope::request(),
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 
 use indexmap::IndexMap;
 
-use super::DISTINCTIVE_BYTES;
+use super::{DISTINCTIVE_BYTES, SecretScope};
 
 /// Shorter values, such as `true` and port numbers, occur in every message.
 pub(super) const SHORTEST_BYTES: usize = 6;
@@ -17,13 +17,20 @@ const MAX_UNUSED: usize = 256;
 const MAX_UNUSED_BYTES: usize = 1024 * 1024;
 
 /// Each secret with what is shown in its place, the oldest first.
-type Known = IndexMap<Arc<str>, String>;
+type Known = IndexMap<Arc<Secret>, String>;
+
+#[derive(PartialEq, Eq, Hash)]
+struct Secret {
+    text: Box<str>,
+    /// `None` for the worker's own secrets, which any message may quote.
+    scope: Option<SecretScope>,
+}
 
 static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
 
 /// Keeps some secrets masked while it exists.
 #[derive(Clone, Default)]
-pub struct Masking(HashSet<Arc<str>>);
+pub struct Masking(HashSet<Arc<Secret>>);
 
 impl Masking {
     pub(super) fn add(&mut self, secret: &str, shown: &str) {
@@ -41,11 +48,12 @@ impl Masking {
         let escaped = quoted.iter().filter_map(|text| text.get(1..text.len() - 1));
         let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
         for form in escaped.chain([secret]) {
-            if !known.contains_key(form) {
-                known.insert(form.into(), shown.to_owned());
-            }
-            self.0
-                .extend(known.get_key_value(form).map(|(form, _)| Arc::clone(form)));
+            let entry = known.entry(Arc::new(Secret {
+                text: form.into(),
+                scope: SecretScope::current(),
+            }));
+            self.0.insert(Arc::clone(entry.key()));
+            entry.or_insert_with(|| shown.to_owned());
         }
     }
 
@@ -60,15 +68,16 @@ impl Drop for Masking {
             return;
         }
         let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
-        let is_unused = |secret: &Arc<str>| Arc::strong_count(secret) == 1;
+        let is_unused = |secret: &Arc<Secret>| Arc::strong_count(secret) == 1;
         let unused = known.keys().filter(|secret| is_unused(secret));
-        let (mut count, mut bytes) =
-            unused.fold((0, 0), |(count, bytes), secret| (count + 1, bytes + secret.len()));
+        let (mut count, mut bytes) = unused.fold((0, 0), |(count, bytes), secret| {
+            (count + 1, bytes + secret.text.len())
+        });
         known.retain(|secret, _| {
             let goes = is_unused(secret) && (count > MAX_UNUSED || bytes > MAX_UNUSED_BYTES);
             if goes {
                 count -= 1;
-                bytes -= secret.len();
+                bytes -= secret.text.len();
             }
             !goes
         });
@@ -83,17 +92,21 @@ impl std::fmt::Debug for Masking {
     }
 }
 
-/// The text with `[hidden]` for each password, and with its reference for each value from a config provider.
+/// The text with `[hidden]` for each password, and with its reference for each value from a config provider. Inside a
+/// [`SecretScope`], the secrets of other scopes are ignored.
 pub fn masked(text: &str) -> Cow<'_, str> {
     let known = KNOWN.read().unwrap_or_else(PoisonError::into_inner);
     let mut found = Vec::new();
-    for (secret, shown) in known.iter().filter(|(secret, _)| text.contains(&***secret)) {
-        for (start, _) in text.match_indices(&**secret) {
-            let end = start + secret.len();
-            // `jdbc:[hidden]ql` would give the password away.
-            let word_goes_on = text.as_bytes().get(end).is_some_and(u8::is_ascii_alphanumeric);
-            if secret.len() >= DISTINCTIVE_BYTES || !word_goes_on {
-                found.push((start..end, shown.as_str()));
+    let scope = SecretScope::current();
+    let applies = |secret: &Secret| scope.is_none() || secret.scope.is_none() || secret.scope == scope;
+    for (secret, shown) in known
+        .iter()
+        .filter(|(secret, _)| applies(secret) && text.contains(&*secret.text))
+    {
+        for (start, secret) in text.match_indices(&*secret.text) {
+            let range = start..start + secret.len();
+            if !is_part_of_name(text.as_bytes(), range.clone()) {
+                found.push((range, shown.as_str()));
             }
         }
     }
@@ -102,6 +115,17 @@ pub fn masked(text: &str) -> Cow<'_, str> {
     } else {
         Cow::Owned(replaced(text, found))
     }
+}
+
+/// Whether a secret that is an ordinary word occurs here by chance. `jdbc:[hidden]ql` and `io.[hidden].connect` would give
+/// the password away.
+fn is_part_of_name(text: &[u8], range: Range<usize>) -> bool {
+    let (before, secret, after) = (&text[..range.start], &text[range.clone()], &text[range.end..]);
+    let word_continues = after.first().is_some_and(u8::is_ascii_alphanumeric);
+    let is_package = secret.iter().all(u8::is_ascii_lowercase)
+        && matches!(before, [.., b'a'..=b'z', b'.'])
+        && matches!(after, [b'.', next, ..] if next.is_ascii_alphabetic());
+    is_package || (word_continues && secret.len() < DISTINCTIVE_BYTES)
 }
 
 /// Where ranges overlap, the first and longest wins.

@@ -51,6 +51,38 @@ fn only_secrets_that_are_no_longer_in_use_are_forgotten() {
 }
 
 #[test]
+fn a_connectors_secret_is_not_masked_in_the_messages_of_another() {
+    let (orders, billing) = (
+        SecretScope::connector("orders"),
+        SecretScope::connector("billing"),
+    );
+    let _workers = resolved(&[("password", "wagtail-0")], "");
+    let _orders = orders
+        .clone()
+        .enter(|| resolved(&[("password", "wagtail-1")], ""));
+    let _billing = billing
+        .clone()
+        .enter(|| resolved(&[("db", REFERENCE)], "wagtail-2"));
+    let text = "wagtail-0 wagtail-1 wagtail-2";
+    assert_eq!(orders.enter(|| masked(text)), "[hidden] [hidden] wagtail-2");
+    assert_eq!(billing.enter(|| masked(text)), "[hidden] wagtail-1 ${file:/s:p}");
+    assert_eq!(
+        SecretScope::request().enter(|| masked(text)),
+        "[hidden] wagtail-1 wagtail-2"
+    );
+    assert_eq!(masked(text), "[hidden] [hidden] ${file:/s:p}");
+}
+
+#[test]
+fn a_password_that_is_also_a_package_name_stays_in_class_names() {
+    let _in_use = resolved(&[("password", "nuthatch")], "");
+    assert_eq!(
+        masked("io.nuthatch.connect.Filter refused nuthatch. Try again"),
+        "io.nuthatch.connect.Filter refused [hidden]. Try again"
+    );
+}
+
+#[test]
 fn only_placeholders_with_a_provider_are_references() {
     let found: Vec<_> = references("${topic}-${env:HOME} {a:b} ${file:/p:k} ${unclosed:").collect();
     assert_eq!(found, ["${env:HOME}", "${file:/p:k}"]);

@@ -22,6 +22,7 @@ use super::{Environment, UnitReport, UnitSpec, connector, sink_task, source_task
 use crate::diagnostics::UnitHistory;
 use crate::errors::{Prospect, trace};
 use crate::plugin::Constructor;
+use crate::secrets::SecretScope;
 
 /// What a unit's own code is given beside the environment.
 #[derive(Clone)]
@@ -141,7 +142,8 @@ impl Units {
             task = unit.task_number().map(TaskNumber::get),
         );
         let ended = (unit.clone(), epoch);
-        let run = async move { supervised(context).await }
+        let run = SecretScope::connector(unit.connector_name().as_str())
+            .around(async move { supervised(context).await })
             .map(|()| ended)
             .instrument(span);
         let abort = match start_trace {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError};
 use towpath_runtime::clients::{ClientError, ClientOwner, Mark, ReadAs, Subscription, TopicReader};
+use towpath_runtime::secrets::SecretScope;
 use towpath_runtime::unit::Environment;
 use towpath_wire::v1;
 use towpath_wire::v1::records_question::Wanted;
@@ -60,7 +61,7 @@ impl Answering {
         let environment = self.environment.clone();
         let answered = tokio::task::spawn_blocking(move || {
             let _slot = slot;
-            answer(&environment, question)
+            SecretScope::connector(&question.connector).enter(|| answer(&environment, question))
         });
         answered.await.unwrap_or_else(|_| {
             error(

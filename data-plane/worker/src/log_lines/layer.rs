@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use towpath_runtime::secrets::masked;
+use towpath_runtime::secrets::{SecretScope, masked};
 use towpath_types::{ConnectorName, TaskNumber, UnitId};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id};
@@ -52,11 +52,16 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LogLinesLayer {
             return;
         }
         // Before anything is locked: what formats a value may log itself.
-        let mut seen = Seen::default();
-        event.record(&mut seen);
-        let Some(unit) = around.or_else(|| seen.unit()) else {
+        let read = || {
+            let mut seen = Seen::default();
+            event.record(&mut seen);
+            seen
+        };
+        let Some(unit) = around.or_else(|| read().unit()) else {
             return;
         };
+        // The line may come from a thread outside of the unit's scope, but its readers are those of this connector.
+        let seen = SecretScope::connector(unit.connector_name().as_str()).enter(read);
         let metadata = event.metadata();
         let line = Line {
             time_ms: now_ms(),

@@ -1,0 +1,48 @@
+//! Whose secrets are masked in a text. Masking one connector's secret in another connector's message would tell that
+//! message's reader what the secret is.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+tokio::task_local! {
+    /// A task-local because plugins and libraries log without knowing which connector they work for.
+    static CURRENT: SecretScope;
+}
+
+/// The owner of the secrets that are resolved inside it. Text inside a scope is masked with the scope's and the worker's
+/// secrets; text outside of any scope with all secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SecretScope(Owner);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Owner {
+    Connector(Arc<str>),
+    Request(u64),
+}
+
+impl SecretScope {
+    /// The scope of a stored connector.
+    pub fn connector(name: &str) -> Self {
+        Self(Owner::Connector(name.into()))
+    }
+
+    /// A scope that nothing else shares, for a configuration that is not stored: its `name` proves nothing.
+    pub fn request() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(Owner::Request(NEXT.fetch_add(1, Ordering::Relaxed)))
+    }
+
+    /// Runs a future in this scope.
+    pub fn around<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(self, future)
+    }
+
+    /// Runs a function in this scope.
+    pub fn enter<R>(self, function: impl FnOnce() -> R) -> R {
+        CURRENT.sync_scope(self, function)
+    }
+
+    pub(super) fn current() -> Option<Self> {
+        CURRENT.try_with(Self::clone).ok()
+    }
+}
