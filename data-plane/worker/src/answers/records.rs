@@ -1,6 +1,7 @@
 //! Questions about the records in a connector's topics. Each has its own thread, Kafka clients and converters, so no task
 //! ever waits for one.
 
+mod causes;
 mod cursor;
 mod letters;
 mod replay;

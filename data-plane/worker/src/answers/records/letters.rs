@@ -1,14 +1,12 @@
-//! Finds a connector's dead letters, and groups them by cause.
+//! Finds a connector's dead letters.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use indexmap::IndexMap;
 use towpath_connect::ConverterRole;
 use towpath_runtime::clients::{ConsumedRecord, OffsetRanges, ReadAs, Subscription, TopicReader};
 use towpath_wire::v1;
 
+use super::causes::by_cause;
 use super::shown::{self, Decoder, brief};
 use super::{RecordsError, Subject, checked_limit, refuse, window};
 
@@ -16,7 +14,6 @@ pub(super) const CONTEXT_PREFIX: &str = "__connect.errors.";
 const MAX_LETTERS: u32 = 1_000;
 /// Of a key or a value. A whole letter then fits in the 4 MB that gRPC clients take.
 const SHOWN_BYTES: usize = 512 << 10;
-const NO_CONTEXT: &str = "no cause was recorded: set `errors.deadletterqueue.context.headers.enable=true`";
 
 impl Subject<'_> {
     pub(super) fn dead_letters(
@@ -165,38 +162,4 @@ fn place(id: &str) -> Result<(i32, i64), RecordsError> {
             brief(id)
         )),
     }
-}
-
-fn by_cause(mut letters: Vec<ConsumedRecord>) -> Vec<v1::DeadLetterCause> {
-    letters.sort_by_key(|letter| Reverse((letter.offset, letter.partition)));
-    let mut causes = IndexMap::new();
-    for letter in &letters {
-        let [stage, class] =
-            ["stage", "class.name"].map(|name| brief(context(letter, name).unwrap_or_default()));
-        let message = brief(context(letter, "exception.message").unwrap_or(NO_CONTEXT));
-        let hash =
-            BuildHasherDefault::<DefaultHasher>::new().hash_one((&stage, &class, shape(&message))) >> 24;
-        let cause = causes.entry(hash).or_insert_with(|| v1::DeadLetterCause {
-            id: format!("{hash:010x}"),
-            stage,
-            class,
-            message,
-            letters: Vec::new(),
-        });
-        cause.letters.push(id_of(letter));
-    }
-    let mut causes: Vec<_> = causes.into_values().collect();
-    causes.sort_by_key(|cause| Reverse(cause.letters.len()));
-    causes
-}
-
-/// A message without what varies from record to record: text in quotes or parentheses, and words with digits.
-fn shape(message: &str) -> Vec<&str> {
-    let words = message
-        .split(['"', '(', ')'])
-        .step_by(2)
-        .flat_map(str::split_whitespace);
-    words
-        .filter(|word| !word.starts_with('\'') && !word.contains(char::is_numeric))
-        .collect()
 }

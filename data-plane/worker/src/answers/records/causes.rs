@@ -1,0 +1,83 @@
+//! Groups dead letters by the error in their context headers.
+
+use std::cmp::Reverse;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use indexmap::IndexMap;
+use towpath_runtime::clients::ConsumedRecord;
+use towpath_wire::v1;
+
+use super::letters::{context, id_of};
+use super::shown::brief;
+
+const NO_CONTEXT: &str = "no cause was recorded: set `errors.deadletterqueue.context.headers.enable=true`";
+
+pub(super) fn by_cause(mut letters: Vec<ConsumedRecord>) -> Vec<v1::DeadLetterCause> {
+    letters.sort_by_key(|letter| Reverse((letter.offset, letter.partition)));
+    let mut causes = IndexMap::new();
+    for letter in &letters {
+        let [stage, class] =
+            ["stage", "class.name"].map(|name| brief(context(letter, name).unwrap_or_default()));
+        let message = with_root_cause(
+            context(letter, "exception.message").unwrap_or(NO_CONTEXT),
+            context(letter, "exception.stacktrace").unwrap_or_default(),
+        );
+        let hash =
+            BuildHasherDefault::<DefaultHasher>::new().hash_one((&stage, &class, shape(&message))) >> 24;
+        let cause = causes.entry(hash).or_insert_with(|| v1::DeadLetterCause {
+            id: format!("{hash:010x}"),
+            stage,
+            class,
+            message,
+            letters: Vec::new(),
+        });
+        cause.letters.push(id_of(letter));
+    }
+    let mut causes: Vec<_> = causes.into_values().collect();
+    causes.sort_by_key(|cause| Reverse(cause.letters.len()));
+    causes
+}
+
+/// Converters wrap all their errors in one message, and only the stack trace has the reason.
+fn with_root_cause(message: &str, trace: &str) -> String {
+    let root = trace
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("Caused by: "));
+    // The line is `CLASS: MESSAGE`, or only the class.
+    let root = root.map(|line| line.split_once(": ").map_or(line, |(_, message)| message).trim());
+    match root.filter(|root| !message.contains(root)) {
+        Some(root) => brief(&format!("{}: {root}", message.trim_end_matches([':', ' ']))),
+        None => brief(message),
+    }
+}
+
+/// A message without what varies from record to record: text in quotes or parentheses, and words with digits.
+fn shape(message: &str) -> Vec<&str> {
+    let words = message
+        .split(['"', '(', ')'])
+        .step_by(2)
+        .flat_map(str::split_whitespace);
+    words
+        .filter(|word| !word.starts_with('\'') && !word.contains(char::is_numeric))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_root_cause_of_a_java_stack_trace_is_added_once() {
+        let trace = "a.DataException: Failed to deserialize: \n\tat a.B.c(B.java:1)\n\
+                     Caused by: a.SerializationException: Error reading\n\tat a.B.d(B.java:2)\n\
+                     Caused by: java.io.IOException: Unknown magic byte!\n\t... 17 more\n";
+        let whole = "Failed to deserialize: Unknown magic byte!";
+        assert_eq!(with_root_cause("Failed to deserialize: ", trace), whole);
+        assert_eq!(with_root_cause(whole, trace), whole);
+        assert_eq!(
+            with_root_cause("no number", "a.DataException: no number\n"),
+            "no number"
+        );
+    }
+}
