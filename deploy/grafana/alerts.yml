@@ -67,6 +67,16 @@ groups:
             `kcctl describe connector {{ $labels.connector }}` has the last errors. Mend the cause, and have the records of
             the dead letter topic processed again.
 
+      - alert: TaskSkipsEveryRecord
+        expr: max by (cluster, connector, task) (towpath_task_skipping) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Task {{ $labels.task }} of connector {{ $labels.connector }} skips every record'
+          description: >-
+            The task is RUNNING, but no recent record was written. `kcctl describe connector {{ $labels.connector }}` shows
+            the error. Stop the connector until it is fixed: offsets of skipped records are committed.
+
       - alert: SinkStandsStill
         expr: >-
           sum by (cluster, connector) (towpath_task_lag_records) > 0

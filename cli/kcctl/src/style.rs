@@ -47,7 +47,7 @@ impl Style {
         let paint = |word: &str| match word {
             "RUNNING" | "INFO" => self.paint(GREEN, word),
             "PAUSED" | "STOPPED" | "UNASSIGNED" | "WAITING" | "DEBUG" => self.paint(YELLOW, word),
-            "FAILED" | "ERROR" | "WARN" | "FATAL" => self.paint(RED, word),
+            "SKIPPING" | "FAILED" | "ERROR" | "WARN" | "FATAL" => self.paint(RED, word),
             "TRACE" => self.paint(CYAN, word),
             other => other.to_owned(),
         };

@@ -19,7 +19,7 @@ export function sum(items, valueOf) {
 }
 
 /** Adds `{ rate, lag, errors }`, where `errors` is a running total. Returns the sample with its `errorRate`. */
-export function record(key, { rate, lag, errors, errorRate }) {
+export function record(key, { sourceRate, rate, lag, errors, errorRate }) {
   const at = Date.now();
   const samples = (histories.get(key) ?? []).filter((sample) => at - sample.at < KEPT_MS);
   const last = samples.at(-1);
@@ -27,7 +27,7 @@ export function record(key, { rate, lag, errors, errorRate }) {
     // The total drops when a task restarts.
     errorRate = (Math.max(0, errors - last.errors) * 1000) / (at - last.at);
   }
-  samples.push({ at, rate, lag, errors, errorRate });
+  samples.push({ at, sourceRate, rate, lag, errors, errorRate });
   histories.set(key, samples);
   return samples.at(-1);
 }
@@ -75,7 +75,8 @@ export function charts(key) {
     );
   return h(
     "div.charts",
-    chart("Delivered", "rate", "records/s"),
+    key === CLUSTER && chart("Sources", "sourceRate", "records/s"),
+    chart(key === CLUSTER ? "Sinks" : "Delivered", "rate", "records/s"),
     chart("Sink lag", "lag", "records"),
     chart("Errors", "errorRate", "records/s"),
   );

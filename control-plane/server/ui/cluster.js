@@ -8,7 +8,7 @@ import { poll } from "./feedback.js";
 import { badge, button, card, empty, heading, linkTo, number, table, words } from "./widgets.js";
 
 const PAGE_ROWS = 25;
-const WORST_FIRST = ["FAILED", "UNASSIGNED", "RESTARTING", "WAITING", "RUNNING", "PAUSED", "STOPPED"];
+const WORST_FIRST = ["FAILED", "SKIPPING", "UNASSIGNED", "RESTARTING", "WAITING", "RUNNING", "PAUSED", "STOPPED"];
 
 // A connector whose task has failed is itself still RUNNING, which would hide the failure.
 const stateOf = ({ state, tasks }) => WORST_FIRST.find((worst) => worst === state || tasks[worst]) ?? state;
@@ -128,7 +128,14 @@ export function clusterView(root, { signal, may }) {
     connectors = overview.connectors;
     const samples = connectors.map((connector) => record(connector.name, connector));
     const total = (field) => sum(samples, (sample) => sample[field]);
-    record(CLUSTER, { rate: total("rate"), lag: total("lag"), errorRate: total("errorRate") });
+    // A record that a source writes and a sink reads would count twice in one total.
+    const rateOf = (wanted) => sum(connectors, ({ type, rate }) => (type === wanted ? rate : null));
+    record(CLUSTER, {
+      sourceRate: rateOf("source"),
+      rate: rateOf("sink"),
+      lag: total("lag"),
+      errorRate: total("errorRate"),
+    });
     draw();
     render(
       workers,

@@ -76,12 +76,14 @@ export async function connectorView(root, { signal, name }, tabId = "tasks") {
     render(controls, load && buttons(load, may));
     if (!load) return render(status, badge("NOT_FOUND"));
     const total = (field) => sum(load.tasks, (task) => task.load?.[field]);
-    record(name, { rate: total("out_per_second"), lag: total("lag"), errors: total("errors") });
+    record(name, { rate: total("out_per_second"), lag: load.committed_lag ?? total("lag"), errors: total("errors") });
+    const skipping = load.tasks.filter(({ is_skipping }) => is_skipping).length;
     const failed = load.tasks.filter(({ state }) => state === "FAILED").length;
     render(
       status,
       badge(load.state),
       failed > 0 && h("span.badge.bad", `${failed} of ${load.tasks.length} tasks failed`),
+      skipping > 0 && h("span.badge.bad", `${skipping} of ${load.tasks.length} tasks skip every record`),
     );
     await onLoad?.(load);
   });

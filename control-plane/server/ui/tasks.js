@@ -13,8 +13,11 @@ async function traces(load) {
   const status = await get(path`connectors/${load.name}/status`).catch((error) => {
     if (error.status !== 404) throw error;
   });
-  const title = (id, state) =>
-    state === "FAILED" ? h("span.bad", `${unitName(id)} failed`) : h("span.warn", `${unitName(id)} is waiting`);
+  const title = (id, state) => {
+    if (state === "FAILED") return h("span.bad", `${unitName(id)} failed`);
+    const isSkipping = load.tasks.some(({ task, is_skipping }) => task === id && is_skipping);
+    return isSkipping ? h("span.bad", `${unitName(id)} skips every record`) : h("span.warn", `${unitName(id)} is waiting`);
+  };
   const troubled = status ? [status.connector, ...status.tasks].filter(({ trace }) => trace) : [];
   return troubled.map(({ id, state, trace }) => card(title(id, state), h("pre", trace)));
 }
@@ -32,7 +35,7 @@ export function tasksTab(root, { name, may }) {
     });
   const columns = [
     { title: "Task", cell: ({ task }) => task },
-    { title: "State", cell: ({ state }) => badge(state) },
+    { title: "State", cell: ({ state, is_skipping }) => badge(is_skipping ? "SKIPPING" : state) },
     { title: "Worker", style: "extra", cell: ({ worker }) => worker },
     figure("In/s", "in_per_second", "extra"),
     figure("Out/s", "out_per_second"),

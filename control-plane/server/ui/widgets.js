@@ -2,7 +2,15 @@
 
 import { h } from "./dom.js";
 
-const TONES = { RUNNING: "good", LIVE: "good", FAILED: "bad", LOST: "bad", PAUSED: "muted", STOPPED: "muted" };
+const TONES = {
+  RUNNING: "good",
+  LIVE: "good",
+  FAILED: "bad",
+  SKIPPING: "bad",
+  LOST: "bad",
+  PAUSED: "muted",
+  STOPPED: "muted",
+};
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 const CLOCK = new Intl.DateTimeFormat("en", {
   month: "short",

@@ -2,6 +2,8 @@
 //! they wait for, and the last records that could not be processed. In memory, with a limit for each list; gone when the
 //! unit is.
 
+mod skips;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
@@ -12,10 +14,12 @@ use towpath_connect::record::SinkPlace;
 use towpath_connect::{ConnectorError, OffsetMap, Topic};
 use towpath_types::{ConnectorName, UnitId, UnitState};
 
+pub(crate) use self::skips::SkipStreak;
 use crate::clock::now;
 use crate::errors::{Stage, trace};
 use crate::meter::{Starts, TaskMeter};
 use crate::plugin::InstalledPlugin;
+use crate::unit::UnitSpec;
 
 /// Record errors that are kept of each unit.
 const MAX_RECORD_ERRORS: usize = 100;
@@ -64,6 +68,10 @@ pub struct UnitActivity {
     pub paused_ratio: f64,
     /// How long it has waited for Kafka or the other system; zero if it does not wait, or is not RUNNING.
     pub waited: Duration,
+    /// It is RUNNING and has skipped every recent record because of errors.
+    pub is_skipping: bool,
+    /// `None` only until the unit has been started.
+    pub spec: Option<Arc<UnitSpec>>,
     /// Of a connector instance all numbers are 0.
     pub meter: Arc<TaskMeter>,
 }
@@ -123,10 +131,11 @@ pub enum RecordOutcome {
 pub struct UnitHistory {
     unit: UnitId,
     state: Mutex<State>,
-    /// A wait has begun.
+    /// A wait or a streak of skipped records has begun.
     waits: Notify,
     pub(crate) meter: Arc<TaskMeter>,
     plugin: OnceLock<InstalledPlugin>,
+    spec: OnceLock<Arc<UnitSpec>>,
     times: Mutex<StateTimes>,
     /// Of all units of this kind.
     starts: Arc<Starts>,
@@ -149,6 +158,8 @@ struct State {
     failures: VecDeque<PastFailure>,
     next_start: Option<SystemTime>,
     wait: Option<Wait>,
+    /// The trace for the status while the task skips every record.
+    skipping: Option<String>,
     record_errors: VecDeque<RecordError>,
     record_error_count: u64,
 }
@@ -209,6 +220,7 @@ impl Diagnostics {
             waits: Notify::new(),
             meter: Arc::default(),
             plugin: OnceLock::new(),
+            spec: OnceLock::new(),
             times: Mutex::new(StateTimes {
                 began: now,
                 state: UnitState::Unassigned,
@@ -240,6 +252,7 @@ impl UnitHistory {
         let message = cut(message);
         let mut state = self.lock();
         state.wait = None;
+        state.skipping = None;
         state.next_start = next_start.map(|wait| time + wait);
         push(&mut state.failures, PastFailure { time, message }, MAX_FAILURES);
     }
@@ -279,9 +292,26 @@ impl UnitHistory {
         self.waits.notified().await;
     }
 
-    /// Why the unit waits now, as the trace of an error.
+    /// Why the unit waits or skips every record, as the trace of an error.
     pub(crate) fn wait_reason(&self) -> Option<String> {
-        self.lock().wait.as_ref().map(|wait| wait.reason.to_trace())
+        let state = self.lock();
+        let wait = state.wait.as_ref().map(|wait| wait.reason.to_trace());
+        wait.or_else(|| state.skipping.clone())
+    }
+
+    /// The trace is kept for the whole streak, because each change of a status is replicated.
+    pub(crate) fn set_skipping(&self, is_skipping: bool) {
+        let mut state = self.lock();
+        if !is_skipping {
+            state.skipping = None;
+        } else if state.skipping.is_none() {
+            state.skipping = state.record_errors.back().map(skips::trace_of);
+            self.waits.notify_one();
+        }
+    }
+
+    pub(crate) fn set_spec(&self, spec: &Arc<UnitSpec>) {
+        self.spec.get_or_init(|| Arc::clone(spec));
     }
 
     pub(crate) fn record_error(&self, mut error: RecordError) {
@@ -343,6 +373,7 @@ impl UnitHistory {
 
     fn activity(&self) -> UnitActivity {
         let waited = self.waited();
+        let is_skipping = self.lock().skipping.is_some();
         let now = Instant::now();
         let mut times = self.times();
         times.count(now);
@@ -359,6 +390,8 @@ impl UnitHistory {
             } else {
                 Duration::ZERO
             },
+            is_skipping: is_skipping && times.state == UnitState::Running,
+            spec: self.spec.get().cloned(),
             meter: Arc::clone(&self.meter),
         }
     }

@@ -3,6 +3,7 @@
 
 mod changes;
 mod descriptions;
+mod group_lag;
 mod load;
 mod log_lines;
 mod loggers;
@@ -25,6 +26,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request as Question;
 
+use self::group_lag::GroupLags;
 pub(crate) use self::records::MAX_READERS;
 use crate::outbox::Outbox;
 use crate::session::config_map;
@@ -44,6 +46,7 @@ pub(crate) struct Answering {
     pub(crate) began: Instant,
     /// One permit for each question about records that is being answered.
     pub(crate) readers: Arc<Semaphore>,
+    pub(crate) group_lags: Arc<GroupLags>,
 }
 
 /// The answers under way. Owned by the session's task.
@@ -135,7 +138,7 @@ impl Answering {
             Some(Question::ListLoggers(_)) => loggers::list(),
             Some(Question::SetLogLevel(change)) => loggers::set(&change),
             Some(Question::ReadLog(question)) => log_lines::read(question, deadline).await,
-            Some(Question::MeasureLoad(_)) => self.measure(),
+            Some(Question::MeasureLoad(question)) => self.measure(question).await,
             Some(Question::Records(question)) => self.records(question).await,
             None => error(
                 500,

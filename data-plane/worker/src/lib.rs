@@ -137,6 +137,7 @@ impl Worker {
         let metrics = self.metrics(&environment, reconciler.membership(), &registered, &kafka_error);
         let answers = Answers::new(Answering {
             readers: Arc::new(tokio::sync::Semaphore::new(answers::MAX_READERS)),
+            group_lags: Arc::default(),
             environment,
             defaults: Arc::clone(&settings.defaults),
             outbox: Arc::clone(&outbox),

@@ -82,6 +82,8 @@ pub(crate) struct ConnectorLoad {
     pub(crate) kind: Option<String>,
     pub(crate) state: String,
     pub(crate) tasks: Vec<ConnectorTask>,
+    /// Of a sink without a running task.
+    pub(crate) committed_lag: Option<u64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -94,12 +96,21 @@ pub(crate) struct ConnectorTask {
     /// It is RUNNING, but waits for Kafka or for its own system.
     #[serde(default)]
     pub(crate) is_waiting: bool,
+    /// It is RUNNING, but has skipped every recent record.
+    #[serde(default)]
+    pub(crate) is_skipping: bool,
 }
 
 impl ConnectorTask {
     /// As the page shows it.
     pub(crate) fn shown_state(&self) -> &str {
-        if self.is_waiting { "WAITING" } else { &self.state }
+        if self.is_waiting {
+            "WAITING"
+        } else if self.is_skipping {
+            "SKIPPING"
+        } else {
+            &self.state
+        }
     }
 }
 
@@ -341,10 +352,12 @@ impl From<v1::ConnectorLoad> for ConnectorLoad {
             worker: task.worker,
             load: task.load.map(Into::into),
             is_waiting: task.is_waiting,
+            is_skipping: task.is_skipping,
         };
         Self {
             kind: kind.map(|kind| kind.as_str().to_owned()),
             state: UnitState::from(connector.state()).as_str().to_owned(),
+            committed_lag: connector.committed_lag,
             name: connector.name,
             tasks: connector.tasks.into_iter().map(task).collect(),
         }

@@ -101,6 +101,7 @@ impl Monitoring for FakeMonitoring {
             worker: "w1:8083".to_owned(),
             load,
             is_waiting: false,
+            is_skipping: false,
         };
         let busy = v1::TaskLoad {
             records_in: 5_000,
@@ -110,6 +111,7 @@ impl Monitoring for FakeMonitoring {
             errors: 2,
             retries: 1,
             lag: None,
+            is_skipping: false,
         };
         let orders = v1::ConnectorLoad {
             name: "orders".to_owned(),
@@ -117,6 +119,7 @@ impl Monitoring for FakeMonitoring {
             state: v1::UnitState::Running.into(),
             worker: "w1:8083".to_owned(),
             tasks: vec![task(0, Some(busy)), task(1, None)],
+            committed_lag: None,
         };
         let worker = v1::WorkerLoad {
             name: "w1:8083".to_owned(),

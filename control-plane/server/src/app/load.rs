@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use towpath_raft::Reads as _;
-use towpath_types::{ConnectorName, TaskNumber, UnitId, UnitState, WorkerId};
+use towpath_state::ClusterState;
+use towpath_types::{ConnectorKind, ConnectorName, TaskNumber, UnitId, UnitState, WorkerId};
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
@@ -41,7 +42,13 @@ impl App {
             Vec::new()
         };
         let sessions = self.directory.sessions();
-        let answers = join_all(sessions.iter().map(|session| measure(session))).await;
+        let mut idle_sinks = self.store.read_local(idle_sinks_by_worker);
+        let answers = join_all(sessions.iter().map(|session| {
+            let idle_sinks = idle_sinks.remove(&session.reporter.worker).unwrap_or_default();
+            measure(session, v1::MeasureLoad { idle_sinks })
+        }))
+        .await;
+        let mut group_lags = HashMap::new();
         let mut loads = Loads::new();
         let mut processes = BTreeMap::new();
         for (session, answer) in sessions.iter().zip(answers) {
@@ -53,6 +60,7 @@ impl App {
                         .into_iter()
                         .filter_map(|task| task_load(worker, task)),
                 );
+                group_lags.extend(answer.group_lags.into_iter().map(|one| (one.connector, one.lag)));
                 answer.process.unwrap_or_default()
             });
             processes.insert(worker.clone(), process);
@@ -63,7 +71,10 @@ impl App {
             let owned = |unit: &UnitId| state.owner_of(unit).cloned();
             connectors
                 .iter()
-                .map(|connector| connector_load(connector, owned, &mut loads))
+                .map(|connector| v1::ConnectorLoad {
+                    committed_lag: group_lags.get(connector.name.as_str()).copied(),
+                    ..connector_load(connector, owned, &mut loads)
+                })
                 .collect()
         });
         Ok(v1::Load {
@@ -76,10 +87,38 @@ impl App {
     }
 }
 
+/// Sinks that have no task to report a lag, by the worker of their connector instance. The list does not depend on the
+/// caller's roles, because workers forget the sinks that it leaves out.
+fn idle_sinks_by_worker(state: &ClusterState) -> HashMap<WorkerId, Vec<String>> {
+    let mut by_worker: HashMap<_, Vec<_>> = HashMap::new();
+    for name in state.list() {
+        let is_sink = || {
+            state
+                .connector_info(name.as_str())
+                .is_some_and(|info| info.kind == ConnectorKind::Sink)
+        };
+        let has_consumer = || {
+            state.status(name.as_str()).is_some_and(|status| {
+                let mut tasks = status.tasks.iter();
+                tasks.any(|(_, task)| matches!(task.state, UnitState::Running | UnitState::Paused))
+            })
+        };
+        if is_sink()
+            && !has_consumer()
+            && let Some(worker) = state.owner_of(&UnitId::Connector(name.clone()))
+        {
+            by_worker
+                .entry(worker.clone())
+                .or_default()
+                .push(name.as_str().to_owned());
+        }
+    }
+    by_worker
+}
+
 /// What the worker says, or why it does not.
-async fn measure(session: &LiveSession) -> Result<v1::LoadMeasured, String> {
-    let question = Request::MeasureLoad(v1::MeasureLoad {});
-    match session.ask(question, DEADLINE).await {
+async fn measure(session: &LiveSession, question: v1::MeasureLoad) -> Result<v1::LoadMeasured, String> {
+    match session.ask(Request::MeasureLoad(question), DEADLINE).await {
         Ok(Answer::LoadMeasured(load)) => Ok(load),
         Ok(other) => Err(refusal_of(other).to_string()),
         Err(error) => Err(error.to_string()),
@@ -105,15 +144,19 @@ fn connector_load(
         let (state, reporter) = state_of(found.map(|(_, status)| status));
         let unit = task_id(&listed.name, number);
         let owner = owner_of(&unit);
+        let load = owner
+            .as_ref()
+            .and_then(|owner| loads.remove(&(owner.clone(), unit)));
+        let has_trace =
+            found.is_some_and(|(_, status)| status.state == UnitState::Running && status.trace.is_some());
+        let is_skipping = load.is_some_and(|load| load.is_skipping);
         v1::ConnectorTask {
             task: number,
             state,
-            load: owner
-                .as_ref()
-                .and_then(|owner| loads.remove(&(owner.clone(), unit))),
+            load,
             worker: owner.map_or(reporter, Into::into),
-            is_waiting: found
-                .is_some_and(|(_, status)| status.state == UnitState::Running && status.trace.is_some()),
+            is_waiting: has_trace && !is_skipping,
+            is_skipping: has_trace && is_skipping,
         }
     };
     v1::ConnectorLoad {
@@ -122,6 +165,7 @@ fn connector_load(
         state,
         worker,
         tasks: (0..count).map(task).collect(),
+        committed_lag: None,
     }
 }
 

@@ -18,6 +18,8 @@ pub(super) struct ConnectorLoad<'a> {
     state: &'static str,
     worker: &'a str,
     tasks: Vec<ConnectorTask<'a>>,
+    /// Of a sink without a running task.
+    committed_lag: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -29,6 +31,8 @@ struct ConnectorTask<'a> {
     load: Option<TaskLoad>,
     /// It is RUNNING, but waits for Kafka or for its own system.
     is_waiting: bool,
+    /// It is RUNNING, but has skipped every recent record.
+    is_skipping: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -77,6 +81,7 @@ impl<'a> From<&'a v1::ConnectorLoad> for ConnectorLoad<'a> {
             worker: &task.worker,
             load: task.load.as_ref().map(Into::into),
             is_waiting: task.is_waiting,
+            is_skipping: task.is_skipping,
         };
         Self {
             name: &connector.name,
@@ -84,6 +89,7 @@ impl<'a> From<&'a v1::ConnectorLoad> for ConnectorLoad<'a> {
             state: UnitState::from(connector.state()).as_str(),
             worker: &connector.worker,
             tasks: connector.tasks.iter().map(task).collect(),
+            committed_lag: connector.committed_lag,
         }
     }
 }

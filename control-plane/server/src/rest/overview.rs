@@ -21,7 +21,7 @@ struct Summary<'a> {
     r#type: Option<&'static str>,
     /// Of the connector instance.
     state: &'static str,
-    /// How many are in each state. Those that run but wait for something count as `WAITING`.
+    /// How many are in each state. Running tasks that wait count as `WAITING`, those that skip every record as `SKIPPING`.
     tasks: BTreeMap<&'static str, u32>,
     /// Records delivered per second.
     rate: Option<f64>,
@@ -44,6 +44,8 @@ impl<'a> From<&'a v1::ConnectorLoad> for Summary<'a> {
         for task in &connector.tasks {
             let state = if task.is_waiting {
                 "WAITING"
+            } else if task.is_skipping {
+                "SKIPPING"
             } else {
                 UnitState::from(task.state()).as_str()
             };
@@ -59,7 +61,9 @@ impl<'a> From<&'a v1::ConnectorLoad> for Summary<'a> {
             state: UnitState::from(connector.state()).as_str(),
             tasks,
             rate: rate.map(|rate| (rate * 100.0).round() / 100.0),
-            lag: loads().filter_map(|load| load.lag).reduce(u64::saturating_add),
+            lag: connector
+                .committed_lag
+                .or_else(|| loads().filter_map(|load| load.lag).reduce(u64::saturating_add)),
             errors: loads().map(|load| load.errors).reduce(u64::saturating_add),
         }
     }

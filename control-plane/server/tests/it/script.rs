@@ -282,6 +282,7 @@ pub(crate) fn load(running: &BTreeMap<UnitId, u64>) -> v1::LoadMeasured {
             cpu_ms: None,
         }),
         tasks: tasks.map(task).collect(),
+        group_lags: Vec::new(),
     }
 }
 

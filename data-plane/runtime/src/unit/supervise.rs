@@ -19,7 +19,7 @@ use super::reload::UnitSecrets;
 use super::restart::Restarts;
 use super::start_trace::StartTrace;
 use super::{Environment, UnitReport, UnitSpec, connector, sink_task, source_task};
-use crate::diagnostics::UnitHistory;
+use crate::diagnostics::{SkipStreak, UnitHistory};
 use crate::errors::{Prospect, trace};
 use crate::plugin::Constructor;
 use crate::secrets::SecretScope;
@@ -133,6 +133,7 @@ impl Units {
             start_trace: start_trace.clone(),
             secrets: Arc::default(),
         };
+        context.history.set_spec(&context.spec);
         // ERROR, so that errors say whom they are about when nothing else is logged.
         let span = tracing::error_span!(
             "unit",
@@ -281,6 +282,7 @@ async fn run_until_reload(context: &UnitContext) -> RunEnd {
     tokio::select! {
         ended = &mut run => return ended.map_or(RunEnd::Stopped, RunEnd::Failed),
         never = show_waits(context) => match never {},
+        never = watch_skips(context), if context.spec.unit.task_number().is_some() => match never {},
         () = context.secrets.changed(&context.environment, &context.spec.connector_config) => {}
     }
     this_run.stop.cancel();
@@ -299,25 +301,39 @@ const SHOWN_AFTER: Duration = Duration::from_secs(3);
 async fn show_waits(context: &UnitContext) -> Infallible {
     loop {
         context.history.wait_begins().await;
-        let mut shown = None;
+        let mut shown: Option<(UnitState, String)> = None;
         loop {
             tokio::time::sleep(SHOWN_AFTER).await;
             let reason = context.history.wait_reason();
             // One that starts says itself why it waits.
             if let Some(said) = context.said()
                 && said.state != UnitState::Restarting
-                && reason != shown
             {
-                context.environment.reports.unit(UnitReport {
-                    trace: reason.clone(),
-                    ..said
-                });
+                // A pause or resume has replaced the trace that was shown.
+                let state = said.state;
+                let current = shown.filter(|(shown_in, _)| *shown_in == state);
+                if reason != current.map(|(_, trace)| trace) {
+                    context.environment.reports.unit(UnitReport {
+                        trace: reason.clone(),
+                        ..said
+                    });
+                }
+                shown = reason.clone().map(|trace| (state, trace));
             }
             if reason.is_none() {
                 break;
             }
-            shown = reason;
         }
+    }
+}
+
+/// Marks the task while it skips every record; `show_waits` puts that into its status.
+async fn watch_skips(context: &UnitContext) -> Infallible {
+    let history = &context.history;
+    let mut streak = SkipStreak::new((&*history.meter).into());
+    loop {
+        tokio::time::sleep(SHOWN_AFTER).await;
+        history.set_skipping(streak.observe((&*history.meter).into()));
     }
 }
 

@@ -436,3 +436,25 @@ async fn a_task_that_waits_says_why_in_its_status_until_it_goes_on() {
         .await;
     harness.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_status_says_so_while_a_task_skips_every_record() {
+    let mut harness = Harness::new("skips-all");
+    append_texts(&harness, &["{"; 5]);
+    harness.start_sink_with(&[&TOLERANT[..1], &JSON[..]].concat());
+    let is_shown = |h: &Harness| {
+        let reports = h.seen.reports.lock().unwrap();
+        let trace = reports.last().and_then(|report| report.trace.as_deref());
+        trace.is_some_and(|trace| trace.contains("has skipped every recent record"))
+    };
+    harness.until("the status has the streak", is_shown).await;
+    assert_eq!(harness.last_state(), Some(UnitState::Running));
+    let trace = harness.trace();
+    assert!(trace.contains("not kept") && trace.contains(JSON[0].1), "{trace}");
+    assert!(harness.environment.diagnostics.activities()[0].is_skipping);
+
+    append_texts(&harness, &["\"a\""]);
+    harness.until("the status is clean again", |h| !is_shown(h)).await;
+    assert_eq!(harness.taken(), "a");
+    harness.stop().await;
+}

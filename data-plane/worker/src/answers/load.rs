@@ -1,5 +1,6 @@
 //! How much this process and its tasks do.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use towpath_runtime::diagnostics::UnitActivity;
@@ -9,7 +10,15 @@ use towpath_wire::v1::worker_answer::Answer;
 use super::Answering;
 
 impl Answering {
-    pub(super) fn measure(&self) -> Answer {
+    pub(super) async fn measure(&self, question: v1::MeasureLoad) -> Answer {
+        let idle: HashSet<String> = question.idle_sinks.into_iter().collect();
+        let units = self.environment.diagnostics.activities().into_iter();
+        let sinks = units
+            .filter(|unit| {
+                unit.unit.task_number().is_none() && idle.contains(unit.unit.connector_name().as_str())
+            })
+            .filter_map(|unit| unit.spec);
+        let group_lags = self.group_lags.get(&self.environment, sinks.collect()).await;
         let activities = self.environment.diagnostics.activities();
         // A connector instance moves no records.
         let tasks = activities.iter().filter(|unit| unit.unit.task_number().is_some());
@@ -20,6 +29,7 @@ impl Answering {
                 cpu_ms: cpu_time().map(millis),
             }),
             tasks: tasks.map(task).collect(),
+            group_lags,
         })
     }
 }
@@ -38,6 +48,8 @@ fn task(activity: &UnitActivity) -> v1::MeasuredTask {
             // A sink whose system is away tries whole batches again, and no single record.
             retries: meter.retries.get() + meter.repeats.get(),
             lag: measured.lag,
+            // While the task waits, its trace has the reason for that instead.
+            is_skipping: activity.is_skipping && activity.waited.is_zero(),
         }),
     }
 }

@@ -96,6 +96,14 @@ pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_
     for row in &tasks {
         out.sample(&row.labels, row.subject.activity.waited.as_secs_f64());
     }
+    out.family(
+        "towpath_task_skipping",
+        Kind::Gauge,
+        "1 while a running task has skipped every recent record because of errors",
+    );
+    for row in &tasks {
+        out.sample(&row.labels, f64::from(u8::from(row.subject.activity.is_skipping)));
+    }
     let (sources, rest): (Vec<_>, Vec<_>) = tasks
         .into_iter()
         .partition(|row| row.subject.is(PluginKind::Source));

@@ -87,6 +87,18 @@ fn a_task_that_waits_for_its_system_does_not_look_like_one_that_has_nothing_to_d
 }
 
 #[test]
+fn a_task_that_skips_every_record_and_the_lag_of_a_dead_sink_are_shown() {
+    let mut load = load(100, 10);
+    load.connectors[0].tasks[0].is_skipping = true;
+    load.connectors[0].committed_lag = Some(777);
+    let lines = View::Connectors.table(&load, None, &[]).lines();
+    assert!(
+        lines[1].contains("1 RUNNING, 1 SKIPPING") && lines[1].contains(" 777 "),
+        "{lines:?}"
+    );
+}
+
+#[test]
 fn workers_have_memory_and_processor_time_or_a_problem() {
     let table = View::Workers.table(&load(104, 10), Some(&load(100, 10)), &[]);
     assert_eq!(

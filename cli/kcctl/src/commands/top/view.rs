@@ -115,12 +115,13 @@ impl View {
                     for task in &connector.tasks {
                         *states.entry(task.shown_state().to_owned()).or_default() += 1;
                     }
-                    let sum = Sum::of(
+                    let mut sum = Sum::of(
                         connector
                             .tasks
                             .iter()
                             .map(|task| numbers.of(&connector.name, task)),
                     );
+                    sum.lag = connector.committed_lag.or(sum.lag);
                     let mut row = vec![
                         text(&connector.name),
                         text(connector.kind.as_deref().unwrap_or_default()),

@@ -125,6 +125,20 @@ tests:
           - labels: 'ALERTS{alertname="TaskWaits",alertstate="firing",severity="critical",cluster="c",connector="away",task="0"}'
             value: 1
 
+  - name: a task that skips every record, and one that does so for a moment
+    interval: 1m
+    input_series:
+      - series: 'towpath_task_skipping{cluster="c",connector="broken",task="0"}'
+        values: '0 1x9'
+      - series: 'towpath_task_skipping{cluster="c",connector="burst",task="0"}'
+        values: '0x3 1 1 0x4'
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="TaskSkipsEveryRecord",alertstate="firing",severity="critical",cluster="c",connector="broken",task="0"}'
+            value: 1
+
   - name: a sink that falls behind
     interval: 1m
     input_series:

@@ -1,0 +1,138 @@
+//! Detects a task that is RUNNING but skips every record. It works on samples of the task's counters, so the record path
+//! does not pay for it.
+
+use towpath_connect::ConnectorError;
+
+use super::{RecordError, RecordOutcome};
+use crate::errors::trace;
+use crate::meter::TaskMeter;
+
+/// Fewer skipped records in a row are ordinary bad records.
+const MIN_STREAK: u64 = 5;
+
+/// The counters of a task at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sample {
+    delivered: u64,
+    given_back: u64,
+    skipped: u64,
+}
+
+impl From<&TaskMeter> for Sample {
+    fn from(meter: &TaskMeter) -> Self {
+        Self {
+            delivered: meter.delivered.get(),
+            given_back: meter.given_back.get(),
+            skipped: meter.skipped.get(),
+        }
+    }
+}
+
+/// Counts the records that were skipped since the last one that was written.
+#[derive(Debug)]
+pub(crate) struct SkipStreak {
+    previous: Sample,
+    /// Records that are known to be written.
+    written: u64,
+    /// Records that had been skipped when `written` last grew.
+    skipped_before: u64,
+}
+
+impl SkipStreak {
+    /// Records before `start` do not count: they belong to an earlier run of the task.
+    pub(crate) fn new(start: Sample) -> Self {
+        Self {
+            previous: start,
+            written: start.delivered.saturating_sub(start.given_back),
+            skipped_before: start.skipped,
+        }
+    }
+
+    /// Whether every recent record was skipped. The answer is one sample late: a sink can take a record in `put` and report
+    /// it afterwards, so a record counts as written only if it has not come back by the next sample.
+    pub(crate) fn observe(&mut self, now: Sample) -> bool {
+        let previous = std::mem::replace(&mut self.previous, now);
+        let written = previous.delivered.saturating_sub(now.given_back);
+        if written > self.written {
+            // Late reports are about records that were put together with the written ones.
+            let late_reports = now.given_back - previous.given_back;
+            (self.written, self.skipped_before) = (written, previous.skipped + late_reports);
+        }
+        previous.skipped.saturating_sub(self.skipped_before) >= MIN_STREAK
+    }
+}
+
+/// The trace in the status of a task that skips every record. `example` is one of them.
+pub(super) fn trace_of(example: &RecordError) -> String {
+    let fate = match example.outcome {
+        RecordOutcome::DeadLetter => "They go to the dead letter topic",
+        RecordOutcome::Skipped | RecordOutcome::Failed => {
+            "They are not kept, and their offsets are committed"
+        }
+    };
+    let cause = format!(
+        "{} in {}: {}",
+        example.stage.name(),
+        example.class,
+        example.message
+    );
+    let what = format!(
+        "the task has skipped every recent record because of errors. {fate}. Fix the cause, or stop the connector"
+    );
+    trace::of(&ConnectorError::data(what).with_source(ConnectorError::data(cause)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each sample is (delivered, given back, skipped). An `S` stands for a sample after which the task is skipping.
+    fn verdicts(samples: &[(u64, u64, u64)]) -> String {
+        let mut streak = SkipStreak::new(Sample::default());
+        let verdict = |&(delivered, given_back, skipped)| {
+            let sample = Sample {
+                delivered,
+                given_back,
+                skipped,
+            };
+            if streak.observe(sample) { 'S' } else { '.' }
+        };
+        samples.iter().map(verdict).collect()
+    }
+
+    #[test]
+    fn a_streak_lasts_through_a_quiet_time_and_ends_with_a_written_record() {
+        let samples = [
+            (9, 0, 0),
+            (9, 0, 0),
+            (9, 0, 5),
+            (9, 0, 5),
+            (9, 0, 5),
+            (10, 0, 5),
+            (10, 0, 5),
+        ];
+        assert_eq!(verdicts(&samples), "...SSS.");
+    }
+
+    #[test]
+    fn bad_records_among_good_ones_are_no_streak() {
+        assert_eq!(
+            verdicts(&[(1, 0, 99), (2, 0, 198), (2, 0, 198), (2, 0, 202)]),
+            "...."
+        );
+        assert_eq!(verdicts(&[(100, 0, 0), (100, 99, 99), (100, 99, 99)]), "...");
+    }
+
+    #[test]
+    fn records_that_a_sink_reports_after_put_do_not_end_a_streak() {
+        assert_eq!(
+            verdicts(&[(100, 0, 0), (230, 100, 100), (300, 280, 280), (450, 300, 300)]),
+            "..SS"
+        );
+    }
+
+    #[test]
+    fn a_streak_that_begins_right_after_a_written_record_is_found() {
+        assert_eq!(verdicts(&[(9, 0, 0), (9, 0, 50), (9, 0, 50)]), "..S");
+    }
+}

@@ -1,0 +1,142 @@
+//! The lag of sinks that have no running task, from their committed offsets. Each measurement opens Kafka clients, and the
+//! web UI asks every few seconds, so the results are cached and refreshed in the background, one sink at a time.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use towpath_connect::error::Chain;
+use towpath_runtime::clients::{ClientError, ClientOwner, Mark, ReadAs, Subscription};
+use towpath_runtime::secrets::SecretScope;
+use towpath_runtime::unit::{Environment, UnitSpec};
+use towpath_wire::v1;
+
+/// The shortest time between two measurements of a sink.
+const MIN_AGE: Duration = Duration::from_secs(10);
+/// A lag is kept for this many times the duration of its round, which bounds the cost of many stopped sinks.
+const AGE_PER_ROUND: u32 = 10;
+/// How long the request that starts a round waits for it, so that `kcctl top --once` gets a number.
+const FIRST_WAIT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct GroupLags {
+    /// A std mutex: never held across an await.
+    state: Arc<Mutex<State>>,
+    /// At most one round.
+    rounds: Mutex<JoinSet<()>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// By connector; `None` if the measurement failed.
+    lags: HashMap<String, Option<u64>>,
+    fresh_until: Option<Instant>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LagError {
+    #[error(transparent)]
+    Config(#[from] towpath_connect::ConnectorError),
+    #[error(transparent)]
+    Kafka(#[from] ClientError),
+    #[error(transparent)]
+    Panicked(#[from] tokio::task::JoinError),
+}
+
+impl GroupLags {
+    /// The known lags of these sinks. Sinks that are not named are forgotten.
+    pub(super) async fn get(
+        &self,
+        environment: &Environment,
+        sinks: Vec<Arc<UnitSpec>>,
+    ) -> Vec<v1::GroupLag> {
+        if let Some(mut round) = self.start_round(environment, sinks) {
+            // A slow round is not an error: a later request gets its results.
+            let _ended = tokio::time::timeout(FIRST_WAIT, round.changed()).await;
+        }
+        let state = lock(&self.state);
+        let known = state.lags.iter().filter_map(|(connector, lag)| {
+            Some(v1::GroupLag {
+                connector: connector.clone(),
+                lag: (*lag)?,
+            })
+        });
+        known.collect()
+    }
+
+    /// The receiver is closed when the round ends.
+    fn start_round(
+        &self,
+        environment: &Environment,
+        sinks: Vec<Arc<UnitSpec>>,
+    ) -> Option<watch::Receiver<()>> {
+        let mut sinks: HashMap<_, _> = sinks
+            .into_iter()
+            .map(|sink| (sink.unit.connector_name().as_str().to_owned(), sink))
+            .collect();
+        let mut state = lock(&self.state);
+        state.lags.retain(|connector, _| sinks.contains_key(connector));
+        let is_fresh = state.fresh_until.is_some_and(|until| Instant::now() < until);
+        if is_fresh {
+            sinks.retain(|connector, _| !state.lags.contains_key(connector));
+        }
+        let mut rounds = lock(&self.rounds);
+        while rounds.try_join_next().is_some() {}
+        if sinks.is_empty() || !rounds.is_empty() {
+            return None;
+        }
+        let (running, ended) = watch::channel(());
+        let (environment, state) = (environment.clone(), Arc::clone(&self.state));
+        rounds.spawn(async move {
+            let began = Instant::now();
+            for (connector, sink) in sinks {
+                let lag = SecretScope::connector(&connector).around(measure(&environment, &sink)).await;
+                let lag = lag.inspect_err(|error| {
+                    tracing::debug!(connector, error = %Chain(error), "the lag of the consumer group is unknown");
+                });
+                lock(&state).lags.insert(connector, lag.ok());
+            }
+            if !is_fresh {
+                lock(&state).fresh_until = Some(Instant::now() + MIN_AGE.max(began.elapsed() * AGE_PER_ROUND));
+            }
+            drop(running);
+        });
+        Some(ended)
+    }
+}
+
+async fn measure(environment: &Environment, sink: &UnitSpec) -> Result<u64, LagError> {
+    let resolved = environment.resolved(&sink.connector_config)?;
+    let subscription = Subscription::of(&resolved.config)?;
+    let owner = ClientOwner {
+        connector: sink.unit.connector_name().as_str().into(),
+        task: 0,
+        overrides: resolved.config.with_prefix("consumer.override."),
+    };
+    let reset = owner.overrides.get("auto.offset.reset");
+    let reset = reset.or_else(|| environment.plugins.worker.get("consumer.auto.offset.reset"));
+    let starts_at_end = reset.is_some_and(|reset| reset.trim() == "latest");
+    let committed = environment.clients.group_offsets(&owner, &subscription).await?;
+    let clients = Arc::clone(&environment.clients);
+    tokio::task::spawn_blocking(move || {
+        let reader = clients.reader(&owner, ReadAs::Consumer)?;
+        let partitions = reader.partitions(&subscription)?;
+        let starts = reader.offsets(&partitions, Mark::Start)?;
+        let ends = reader.offsets(&partitions, Mark::End)?;
+        let lags = ends.iter().map(|(partition, end)| {
+            let next = committed.get(partition).or(starts_at_end.then_some(end));
+            // Retention may have deleted records after the committed offset.
+            let next = next.max(starts.get(partition)).unwrap_or(end);
+            u64::try_from(end - next).unwrap_or(0)
+        });
+        Ok(lags.sum())
+    })
+    .await?
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
