@@ -113,6 +113,10 @@ impl App {
         let is_wanted = |event: &&Arc<Event>| {
             event.number > query.after
                 && event.at_ms >= since
+                && event
+                    .connector
+                    .as_ref()
+                    .map_or_else(|| self.may_view_cluster(), |name| self.may_view(name.as_str()))
                 && task.is_none_or(|task| event.tasks.binary_search(&task).is_ok())
         };
         Ok(v1::ListEventsResponse {

@@ -101,7 +101,7 @@ impl Permit {
     pub(super) fn check_role(&self) -> Result<(), Denial> {
         let anywhere = |role| self.require(role, "", |user| user.has_anywhere(role));
         match self.asked.rule.need {
-            Need::Anywhere(role) | Need::Connector(role) => anywhere(role),
+            Need::Anywhere(role) | Need::Connector(role) | Need::ConnectorOrList(role) => anywhere(role),
             Need::Probe(Probe::Health) => anywhere(Role::Viewer),
             Need::Cluster(role) => self.require_for(role, None),
             Need::Probe(Probe::Metrics) => self.require_for(Role::Viewer, None),
@@ -117,6 +117,7 @@ impl Permit {
         let target = self.asked.target.as_deref();
         match (self.asked.rule.need, &self.user) {
             (Need::Connector(role), _) => self.require_for(role, target),
+            (Need::ConnectorOrList(role), _) if target.is_some() => self.require_for(role, target),
             (Need::OperatorOrItself, None) => self.check_worker(target.unwrap_or_default()),
             _ => Ok(()),
         }

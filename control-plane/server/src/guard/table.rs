@@ -16,6 +16,8 @@ pub(super) enum Need {
     Anywhere(Role),
     /// The role for the connector that the request names, or for the cluster if it names none.
     Connector(Role),
+    /// As `Connector`, but a request that names none gets a list of only the caller's connectors.
+    ConnectorOrList(Role),
     /// The role without a pattern.
     Cluster(Role),
     /// Nothing if the access file opens it, else a viewer.
@@ -83,8 +85,12 @@ const RULES: &[Rule] = &[
         .rest(&[Operation::ValidateConfig])
         .grpc(&["Plugins/Validate"]),
     rule("connector.list", Need::Anywhere(Viewer))
-        .rest(&[Operation::ListConnectors, Operation::GetOverview])
-        .grpc(&["Connectors/List", "Connectors/Watch"]),
+        .rest(&[
+            Operation::ListConnectors,
+            Operation::GetOverview,
+            Operation::GetLoad,
+        ])
+        .grpc(&["Connectors/List", "Connectors/Watch", "Monitoring/GetLoad"]),
     rule("connector.read", Need::Connector(Viewer))
         .rest(&[
             Operation::GetConnector,
@@ -103,7 +109,7 @@ const RULES: &[Rule] = &[
     rule("connector.history", Need::Connector(Editor))
         .rest(&[Operation::GetHistory])
         .grpc(&["History/List"]),
-    rule("connector.events", Need::Connector(Viewer))
+    rule("connector.events", Need::ConnectorOrList(Viewer))
         .rest(&[Operation::ListEvents])
         .grpc(&["Events/List"]),
     rule("connector.logs", Need::Connector(Operator))
@@ -157,14 +163,7 @@ const RULES: &[Rule] = &[
     audited("records.replay", Need::Connector(Editor))
         .rest(&[Operation::Records(RecordsOperation::Replay)])
         .grpc(&["Records/Replay"]),
-    rule("cluster.read", Need::Cluster(Viewer))
-        .rest(&[Operation::GetLoad])
-        .grpc(&[
-            "Monitoring/GetLoad",
-            "Workers/List",
-            "Workers/Get",
-            "Members/List",
-        ]),
+    rule("cluster.read", Need::Cluster(Viewer)).grpc(&["Workers/List", "Workers/Get", "Members/List"]),
     audited("cluster.backup", Need::Cluster(Admin)).grpc(&["Members/Backup"]),
     rule("logger.read", Need::Cluster(Viewer))
         .rest(&[Operation::ListLoggers, Operation::GetLogger])
@@ -205,7 +204,7 @@ const UNLISTED: Rule = rule("unknown", Need::Cluster(Admin));
 const UNLISTED_OF_PEERS: Rule = rule("unknown", Need::Node);
 
 const fn rule(action: &'static str, need: Need) -> Rule {
-    let target = if matches!(need, Need::Connector(_)) {
+    let target = if matches!(need, Need::Connector(_) | Need::ConnectorOrList(_)) {
         Target::Name
     } else {
         Target::None
@@ -256,8 +255,12 @@ impl Permit {
         let user = self.user.as_ref();
         let has = |role, scope| user.is_none_or(|user| user.has(role, scope));
         let allowed = RULES.iter().filter(|rule| match rule.need {
-            Need::Connector(role) if connector.is_some() => has(role, connector),
-            Need::Connector(role) | Need::Anywhere(role) => user.is_none_or(|user| user.has_anywhere(role)),
+            Need::Connector(role) | Need::ConnectorOrList(role) if connector.is_some() => {
+                has(role, connector)
+            }
+            Need::Connector(role) | Need::ConnectorOrList(role) | Need::Anywhere(role) => {
+                user.is_none_or(|user| user.has_anywhere(role))
+            }
             Need::Cluster(role) => has(role, None),
             Need::OperatorOrItself => has(Operator, None),
             Need::AdminOrNode => has(Admin, None),

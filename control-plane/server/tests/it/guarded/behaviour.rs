@@ -68,6 +68,14 @@ async fn users_see_only_their_connectors_and_only_editors_see_values() {
             "{view}"
         );
     }
+    for path in ["/events", "/load"] {
+        let (own, all) = (
+            cluster.user("orders").get(path).await.text,
+            admin.get(path).await.text,
+        );
+        assert!(own.contains("orders-1") && !own.contains("billing"), "{own}");
+        assert!(all.contains("billing-1"), "{all}");
+    }
     for view in views(&cluster.user("operator")).await {
         assert!(
             view.contains("[hidden]") && !view.contains("/data/in.txt") && !view.contains("s3cret"),

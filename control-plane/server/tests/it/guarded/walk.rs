@@ -14,7 +14,7 @@ const ALLOWED: [(&str, &str); 12] = [
         "viewer operator editor admin orders billing",
         "GET:/ GET:/health GET:/openapi.json GET:/connectors GET:/connector-plugins GET:/connector-plugins/{name}/config \
          Connectors/List Connectors/Watch Plugins/List Plugins/Describe Cluster/GetInfo Health/Check Health/Watch \
-         ServerReflection/ServerReflectionInfo GET:/overview GET:/permissions",
+         ServerReflection/ServerReflectionInfo GET:/overview GET:/permissions GET:/events GET:/load Monitoring/GetLoad",
     ),
     (
         "viewer operator editor admin orders",
@@ -25,7 +25,7 @@ const ALLOWED: [(&str, &str); 12] = [
     ),
     (
         "viewer operator editor admin",
-        "GET:/metrics GET:/events GET:/load GET:/admin/loggers GET:/admin/loggers/{name} Members/List Monitoring/GetLoad \
+        "GET:/metrics GET:/admin/loggers GET:/admin/loggers/{name} Members/List \
          Workers/List Workers/Get Workers/ListLoggers",
     ),
     (
