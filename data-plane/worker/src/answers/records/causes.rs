@@ -18,7 +18,7 @@ pub(super) fn by_cause(mut letters: Vec<ConsumedRecord>) -> Vec<v1::DeadLetterCa
     for letter in &letters {
         let [stage, class] =
             ["stage", "class.name"].map(|name| brief(context(letter, name).unwrap_or_default()));
-        let message = with_root_cause(
+        let message = with_causes(
             context(letter, "exception.message").unwrap_or(NO_CONTEXT),
             context(letter, "exception.stacktrace").unwrap_or_default(),
         );
@@ -39,17 +39,16 @@ pub(super) fn by_cause(mut letters: Vec<ConsumedRecord>) -> Vec<v1::DeadLetterCa
 }
 
 /// Converters wrap all their errors in one message, and only the stack trace has the reason.
-fn with_root_cause(message: &str, trace: &str) -> String {
-    let root = trace
-        .lines()
-        .rev()
-        .find_map(|line| line.strip_prefix("Caused by: "));
-    // The line is `CLASS: MESSAGE`, or only the class.
-    let root = root.map(|line| line.split_once(": ").map_or(line, |(_, message)| message).trim());
-    match root.filter(|root| !message.contains(root)) {
-        Some(root) => brief(&format!("{}: {root}", message.trim_end_matches([':', ' ']))),
-        None => brief(message),
+fn with_causes(message: &str, trace: &str) -> String {
+    let mut text = message.to_owned();
+    for line in trace.lines().filter_map(|line| line.strip_prefix("Caused by: ")) {
+        // The line is `CLASS: MESSAGE`, or only the class.
+        let cause = line.split_once(": ").map_or(line, |(_, message)| message).trim();
+        if !text.contains(cause) {
+            text = brief(&format!("{}: {cause}", text.trim_end_matches([':', ' '])));
+        }
     }
+    brief(&text)
 }
 
 /// A message without what varies from record to record: text in quotes or parentheses, and words with digits.
@@ -68,15 +67,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_root_cause_of_a_java_stack_trace_is_added_once() {
+    fn the_causes_of_a_java_stack_trace_are_added_once() {
         let trace = "a.DataException: Failed to deserialize: \n\tat a.B.c(B.java:1)\n\
                      Caused by: a.SerializationException: Error reading\n\tat a.B.d(B.java:2)\n\
                      Caused by: java.io.IOException: Unknown magic byte!\n\t... 17 more\n";
-        let whole = "Failed to deserialize: Unknown magic byte!";
-        assert_eq!(with_root_cause("Failed to deserialize: ", trace), whole);
-        assert_eq!(with_root_cause(whole, trace), whole);
+        let whole = "Failed to deserialize: Error reading: Unknown magic byte!";
+        assert_eq!(with_causes("Failed to deserialize: ", trace), whole);
+        assert_eq!(with_causes(whole, trace), whole);
         assert_eq!(
-            with_root_cause("no number", "a.DataException: no number\n"),
+            with_causes("no number", "a.DataException: no number\n"),
             "no number"
         );
     }
