@@ -64,7 +64,8 @@ fn scrub(name: &str) -> Cow<'_, str> {
     Cow::Owned(scrubbed)
 }
 
-/// Checks the name of a type with its namespace.
+/// Checks the full name of a type. As in Avro's Java library, the namespace may contain any character: Debezium derives it
+/// from topic prefixes and table names such as `shop-db`.
 ///
 /// # Errors
 /// `Data` with the message of Avro's Java library.
@@ -74,7 +75,10 @@ pub(crate) fn check_full(full: &str) -> Result<()> {
             "Schemas may not be named after primitives: {full}"
         )));
     }
-    full.split('.').try_for_each(check)
+    if full.split('.').any(str::is_empty) {
+        return Err(ConnectorError::data("Empty name"));
+    }
+    check(parts(full).1)
 }
 
 /// Checks one part of a name.

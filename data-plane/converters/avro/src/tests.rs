@@ -1,6 +1,7 @@
 //! Tests of the mapping without a registry: against what the Java converter does, and with random values.
 
 mod golden;
+mod names;
 mod random;
 mod refused;
 

@@ -1,0 +1,30 @@
+//! Which names of types are written as they are.
+
+use towpath_connect::{ConfigMap, Schema, SchemaBuilder, Type};
+
+use crate::Container;
+
+/// The header of a container file, which contains the text of the schema.
+fn header(name: &str) -> towpath_connect::Result<String> {
+    let builder = SchemaBuilder::new_struct().name(name);
+    let schema = builder.field("id", Schema::required(Type::Int32)).build()?;
+    let mut out = Vec::new();
+    Container::new(Some(&schema), &ConfigMap::new())?.header("null", &[0; 16], &mut out);
+    Ok(String::from_utf8_lossy(&out).into_owned())
+}
+
+#[test]
+fn a_namespace_is_written_unchanged_whatever_its_characters() {
+    for namespace in ["shop-db.public.order-items", "1shop.orders", "shop.V$SESSION"] {
+        let text = header(&format!("{namespace}.Value")).unwrap();
+        let expected = format!(r#""name":"Value","namespace":"{namespace}""#);
+        assert!(text.contains(&expected), "{text}");
+    }
+}
+
+#[test]
+fn the_simple_name_is_still_checked() {
+    for name in ["shop.order-items", "shop.1st", "shop..Value"] {
+        assert!(header(name).is_err(), "{name}");
+    }
+}
