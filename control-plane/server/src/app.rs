@@ -22,6 +22,7 @@ mod status;
 mod validation;
 mod views;
 mod visibility;
+mod warnings;
 mod watch;
 mod workers;
 

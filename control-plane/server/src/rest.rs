@@ -21,6 +21,7 @@ mod records;
 mod reply;
 pub(crate) mod routes;
 mod security;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,6 +21,7 @@ pub struct ConfigDef {
     keys: Vec<ConfigKey>,
     unsupported: Vec<UnsupportedKey>,
     checks: Vec<WarningCheck>,
+    open_prefixes: Vec<String>,
 }
 
 impl ConfigDef {
@@ -30,6 +31,7 @@ impl ConfigDef {
             keys: Vec::new(),
             unsupported: Vec::new(),
             checks: Vec::new(),
+            open_prefixes: Vec::new(),
         }
     }
 
@@ -52,6 +54,18 @@ impl ConfigDef {
     pub fn warn_with(mut self, check: WarningCheck) -> Self {
         self.checks.push(check);
         self
+    }
+
+    /// Declares that the plugin reads every key with this prefix, for example to pass it on to a database driver. Such keys
+    /// are not reported as unknown.
+    pub fn pass_through(mut self, prefix: impl Into<String>) -> Self {
+        self.open_prefixes.push(prefix.into());
+        self
+    }
+
+    /// Whether the key has a prefix that was declared with [`ConfigDef::pass_through`].
+    pub fn passes_through(&self, name: &str) -> bool {
+        self.open_prefixes.iter().any(|prefix| name.starts_with(prefix))
     }
 
     /// The keys that are declared as unsupported.

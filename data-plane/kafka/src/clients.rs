@@ -5,10 +5,11 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use async_trait::async_trait;
+use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, TopicPartition, TopicPartitionOffsets};
 use towpath_runtime::clients::{
-    ClientError, ClientOwner, ClientStatistics, CompactedTopic, GroupConsumer, KafkaClients, NewTopic,
-    ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader, TransactionalProducer,
+    ClientError, ClientOwner, ClientSettings, ClientStatistics, CompactedTopic, GroupConsumer, KafkaClients,
+    NewTopic, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader, TransactionalProducer,
 };
 use towpath_runtime::validation::Client;
 
@@ -370,6 +371,10 @@ impl KafkaClients for RdKafkaClients {
         let name = self.group_name(&group.consumer)?;
         let admin = self.admin(&group.admin_overrides)?;
         admin.delete_group(&name).await.map(drop)
+    }
+
+    fn setting_warnings(&self, settings: ClientSettings<'_>) -> Vec<ConfigWarning> {
+        crate::setting_warnings::find(&self.worker, settings)
     }
 
     fn of_worker(&self) -> Option<Arc<dyn KafkaClients>> {

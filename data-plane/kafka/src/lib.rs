@@ -16,6 +16,7 @@ mod outage;
 mod pool;
 mod producer;
 mod reader;
+mod setting_warnings;
 mod statistics;
 mod subscription;
 mod transactions;

@@ -10,11 +10,14 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::sink::ConsumerGroup;
 use towpath_connect::source::Position;
 use towpath_connect::{
     ConfigMap, ConnectorError, TimestampType, Topic, TopicPartition, TopicPartitionOffsets,
 };
+
+use crate::validation::Client;
 
 pub use reader::{Mark, OffsetRanges, ReadAs, TopicReader};
 pub use statistics::{
@@ -274,6 +277,16 @@ pub struct ClientOwner {
     pub overrides: ConfigMap,
 }
 
+/// The settings of a client that a connector would have.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientSettings<'a> {
+    pub client: Client,
+    /// The connector's overrides for this client, prefix removed, secrets resolved.
+    pub overrides: &'a ConfigMap,
+    /// For the producer of an exactly-once source.
+    pub is_transactional: bool,
+}
+
 /// The consumer group of a sink connector.
 #[derive(Clone, Debug)]
 pub struct SinkGroup {
@@ -379,6 +392,11 @@ pub trait KafkaClients: Send + Sync {
     /// # Errors
     /// As `alter_group_offsets`.
     async fn delete_group(&self, group: &SinkGroup) -> Result<(), ClientError>;
+
+    /// The overrides and worker settings that this client would not honor, under their full keys. Connects to nothing.
+    fn setting_warnings(&self, _settings: ClientSettings<'_>) -> Vec<ConfigWarning> {
+        Vec::new()
+    }
 
     /// Clients for what the worker itself keeps in Kafka: with its own login, not that of its tasks. `None`: these are.
     fn of_worker(&self) -> Option<Arc<dyn KafkaClients>> {

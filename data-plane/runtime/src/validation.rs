@@ -8,7 +8,6 @@ mod converters;
 mod embedded;
 mod exactly_once;
 pub(crate) mod framework;
-mod ignored;
 mod infos;
 mod java_hash;
 mod overrides;
@@ -19,6 +18,7 @@ mod report;
 mod secrets;
 mod sink;
 pub(crate) mod versions;
+mod warnings;
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -29,10 +29,10 @@ use towpath_connect::{ConfigKey, ConfigMap, ConverterRole, LookupError, PluginKi
 use towpath_types::Implementation;
 
 pub use client_keys::Client;
-pub use ignored::pipeline_keys_without_effect;
-pub(crate) use ignored::{CONVERTERS, converter_keys_without_effect, keys_without_effect};
 pub use infos::{ConfigInfo, ConfigInfos, ConfigKeyInfo, ConfigValueInfo};
 pub use overrides::OverridePolicy;
+pub(crate) use warnings::{CONVERTERS, converter_warnings};
+pub use warnings::{SettingsCheck, Warning, WarningKind, WorkerContext, pipeline_warnings};
 
 use crate::connector_instance::ConnectorInstance;
 use crate::plugin::{InstalledPlugin, InstalledPlugins, find_connector};
@@ -49,6 +49,16 @@ pub struct Request<'a> {
     pub resolved: &'a ConfigMap,
     /// How long the connector's own checks may take.
     pub timeout: Duration,
+}
+
+/// What a validation takes from a stored connector of the same name, and from the running worker.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options<'a> {
+    /// The implementation that the connector keeps unless the configuration chooses the other one.
+    pub kept: Option<Implementation>,
+    /// Blocking keys that the stored connector already has. They are not errors.
+    pub accepted_keys: &'a [String],
+    pub worker: WorkerContext<'a>,
 }
 
 /// What validation has to know of the worker.
@@ -103,6 +113,8 @@ pub struct Validation {
     pub kind: PluginKind,
     /// Of the plugin that was asked, and that is going to run.
     pub implementation: Option<Implementation>,
+    /// Blocking ones are errors in `infos` too, unless their keys are accepted.
+    pub warnings: Vec<Warning>,
 }
 
 /// Why there is no answer to give. `Display` is the message for the user.
@@ -157,15 +169,15 @@ pub async fn validate(
     plugins: &InstalledPlugins,
     worker: &WorkerDefaults,
 ) -> Result<Validation, ValidationError> {
-    validate_keeping(None, request, plugins, worker).await
+    validate_with(Options::default(), request, plugins, worker).await
 }
 
-/// As [`validate`], for a connector that keeps its implementation unless the configuration chooses the other one.
+/// As [`validate`], for a connector that may be stored already.
 ///
 /// # Errors
 /// As [`validate`].
-pub async fn validate_keeping(
-    kept: Option<Implementation>,
+pub async fn validate_with(
+    options: Options<'_>,
     request: Request<'_>,
     plugins: &InstalledPlugins,
     worker: &WorkerDefaults,
@@ -191,9 +203,10 @@ pub async fn validate_keeping(
         plugins,
         worker,
         plugin,
+        options,
     };
     let mut validation = match chosen {
-        Ok(_) => tokio::time::timeout(request.timeout, Box::pin(choice::validate(context, kept)))
+        Ok(_) => tokio::time::timeout(request.timeout, Box::pin(choice::validate(context)))
             .await
             .map_err(|_| ValidationError::TimedOut)?
             .map_err(|error| secrets::hide_in_error(error, request))?,
@@ -213,6 +226,7 @@ struct Context<'a> {
     plugins: &'a InstalledPlugins,
     worker: &'a WorkerDefaults,
     plugin: &'a InstalledPlugin,
+    options: Options<'a>,
 }
 
 impl Context<'_> {
@@ -222,6 +236,7 @@ impl Context<'_> {
             class: self.plugin.class,
             kind: self.plugin.kind(),
             implementation: self.plugin.implementation,
+            warnings: Vec::new(),
         }
     }
 
@@ -257,7 +272,20 @@ impl Context<'_> {
 
         let mut parts = overrides::parts(kind, self.config, self.worker)?;
         parts.extend(of_converters);
-        Ok(self.outcome(report.finish(self.name, parts)))
+        let mut validation = self.outcome(report.finish(self.name, parts));
+        let check = SettingsCheck {
+            raw: self.raw,
+            resolved: Some(self.config),
+            plugins: self.plugins,
+            worker: self.options.worker,
+        };
+        validation.warnings = check.warnings_for(self.plugin);
+        warnings::refuse_blocking(
+            &mut validation.infos,
+            &validation.warnings,
+            self.options.accepted_keys,
+        );
+        Ok(validation)
     }
 
     /// The answer when the connector is not there in the version that is asked for: only the common keys.

@@ -23,6 +23,7 @@ pub fn config_keys(def: ConfigDef) -> ConfigDef {
         rules(),
         tls(),
     ];
+    let def = def.pass_through("request.header.");
     parts.into_iter().flatten().fold(def, ConfigDef::define)
 }
 

@@ -8,6 +8,7 @@ mod load;
 mod log_lines;
 mod loggers;
 mod records;
+mod validation;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,11 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use towpath_connect::{ConfigMap, PluginKind, TopicPartitionOffsets};
+use towpath_connect::{ConfigMap, TopicPartitionOffsets};
 use towpath_runtime::clients::{ClientOwner, Subscription};
 use towpath_runtime::secrets::{SecretScope, masked};
 use towpath_runtime::unit::Environment;
-use towpath_runtime::validation::{Request, WorkerDefaults, validate_keeping};
-use towpath_types::Implementation;
+use towpath_runtime::validation::WorkerDefaults;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request as Question;
@@ -116,11 +116,8 @@ impl Answering {
     async fn answer(&self, request: v1::WorkerRequest) -> Answer {
         let deadline = Duration::from_millis(u64::from(request.deadline_ms)).saturating_sub(MARGIN);
         match request.request {
-            Some(Question::Validate(question)) => {
-                let kept = question.implementation.parse().ok();
-                self.validate(&config_map(question.config.unwrap_or_default()), kept, deadline)
-                    .await
-            }
+            Some(Question::Validate(question)) => self.validate(question, deadline).await,
+            Some(Question::CheckSettings(question)) => self.check_settings(question),
             Some(Question::GroupOffsets(question)) => {
                 let config = config_map(question.config.unwrap_or_default());
                 let answer = self.group_offsets(&question.connector, &config);
@@ -145,38 +142,6 @@ impl Answering {
                 "the worker does not know this kind of request; is it older than the control plane?"
                     .to_owned(),
             ),
-        }
-    }
-
-    async fn validate(&self, raw: &ConfigMap, kept: Option<Implementation>, timeout: Duration) -> Answer {
-        let resolved = match self.environment.resolved(raw) {
-            Ok(resolved) => resolved,
-            Err(cause) => return error(400, towpath_connect::error::Chain(&cause).to_string()),
-        };
-        let request = Request {
-            raw,
-            resolved: &resolved.config,
-            timeout,
-        };
-        let plugins = self.environment.plugins.set.current();
-        match validate_keeping(kept, request, &plugins, &self.defaults).await {
-            Ok(validation) => Answer::Validated(v1::ValidationAnswer {
-                config_infos_json: serde_json::to_string(&validation.infos)
-                    .expect("the answer has a JSON form"),
-                error_count: i32::try_from(validation.infos.error_count).unwrap_or(i32::MAX),
-                errors: validation.infos.errors().map(str::to_owned).collect(),
-                kind: match validation.kind {
-                    PluginKind::Source => v1::ConnectorKind::Source,
-                    _ => v1::ConnectorKind::Sink,
-                }
-                .into(),
-                class: validation.class.to_owned(),
-                implementation: validation
-                    .implementation
-                    .map_or("", Implementation::as_str)
-                    .to_owned(),
-            }),
-            Err(refused) => error(u32::from(refused.status()), refused.to_string()),
         }
     }
 

@@ -15,7 +15,7 @@ use towpath_connect::{ConfigMap, ConnectorError, Plugin, PluginKind, Result};
 use towpath_runtime::pipeline::{Failure, Plugins, SinkPipeline, SourcePipeline};
 use towpath_runtime::plugin::{InstalledPlugins, PluginCatalog};
 use towpath_runtime::secrets::references;
-use towpath_runtime::validation::pipeline_keys_without_effect;
+use towpath_runtime::validation::{WarningKind, pipeline_warnings};
 
 use crate::registry;
 use connector_side::ConnectorSide;
@@ -117,21 +117,23 @@ fn kind_of(config: &ConfigMap, stated: Option<Kind>, plugins: &InstalledPlugins)
 
 /// Returns warnings. A reference is an error, since taking it literally would test another pipeline than the real one.
 fn check_keys(config: &ConfigMap, plugins: &InstalledPlugins) -> Result<Vec<String>> {
-    let ignored = pipeline_keys_without_effect(config, plugins);
+    let warnings = pipeline_warnings(config, plugins);
     for (key, value) in config.iter() {
         let is_used = ["transforms.", "predicates.", ".converter."]
             .iter()
             .any(|part| key.contains(part))
-            && ignored.iter().all(|(other, _)| other != key);
+            && !warnings
+                .iter()
+                .any(|warning| warning.key == key && warning.kind == WarningKind::Unknown);
         if is_used && references(value.unwrap_or_default()).next().is_some() {
             return Err(ConnectorError::config(format!(
                 "a test does not resolve the reference in `{key}`; give it a value under `config`"
             )));
         }
     }
-    Ok(ignored
+    Ok(warnings
         .iter()
-        .map(|(key, reason)| format!("`{key}` has no effect: {reason}"))
+        .map(|warning| format!("`{}`: {}", warning.key, warning.message))
         .collect())
 }
 

@@ -209,6 +209,11 @@ impl Connectors for Fake {
         Ok(Response::new(v1::ConnectorDiagnostics { name, units }))
     }
 
+    /// As an older Towpath.
+    async fn get_warnings(&self, _request: Request<v1::GetWarningsRequest>) -> Answer<v1::ConfigWarnings> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn create(&self, request: Request<v1::CreateConnectorRequest>) -> Answer<v1::Connector> {
         let new = request.get_ref();
         let state = new.initial_state().as_str_name();
@@ -466,6 +471,7 @@ impl Plugins for Fake {
         Ok(Response::new(v1::ValidateResponse {
             config_infos_json,
             error_count: 4,
+            warnings: Vec::new(),
         }))
     }
 }

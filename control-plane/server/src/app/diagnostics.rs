@@ -20,7 +20,7 @@ use crate::sessions::LiveSession;
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// A connector and who runs what of it.
-struct Runs {
+pub(super) struct Runs {
     name: ConnectorName,
     workers: BTreeSet<WorkerId>,
 }
@@ -64,7 +64,7 @@ impl App {
         }
     }
 
-    fn connected(&self, runs: &Runs) -> Vec<Arc<LiveSession>> {
+    pub(super) fn connected(&self, runs: &Runs) -> Vec<Arc<LiveSession>> {
         let sessions = self.directory.sessions().into_iter();
         sessions
             .filter(|session| runs.workers.contains(&session.reporter.worker))
@@ -92,7 +92,7 @@ impl App {
     }
 }
 
-fn runs(state: &ClusterState, name: &str) -> Option<Runs> {
+pub(super) fn runs(state: &ClusterState, name: &str) -> Option<Runs> {
     let connector = state.connector(name)?;
     let tasks = connector.tasks.iter().map(|task| &task.unit);
     let holders = std::iter::once(&connector.unit)

@@ -16,6 +16,7 @@ use towpath_wire::v1::{AnswerError, ValidateConfig, ValidationAnswer};
 use super::events::described_keys;
 use super::shown::HIDDEN;
 use super::shown::shown;
+use super::warnings::is_blocking;
 use super::{ApiError, App, REQUEST_DEADLINE};
 use crate::sessions::{AskError, LiveSession};
 
@@ -91,10 +92,31 @@ impl App {
             .await
     }
 
+    /// A blocking key is an error, unless the stored connector already has it. Then it is a warning.
     async fn ask_for_validation(
         &self,
         name: &str,
         config: &ConnectorConfig,
+    ) -> Result<ValidationAnswer, ApiError> {
+        let mut answer = self.validate_accepting(name, config, &[]).await?;
+        if !answer.warnings.iter().any(is_blocking) {
+            return Ok(answer);
+        }
+        let accepted = self.accepted_keys(name, config).await?;
+        if !accepted.is_empty() {
+            answer = self.validate_accepting(name, config, &accepted).await?;
+        }
+        answer
+            .warnings
+            .retain(|warning| !is_blocking(warning) || accepted.contains(&warning.key));
+        Ok(answer)
+    }
+
+    async fn validate_accepting(
+        &self,
+        name: &str,
+        config: &ConnectorConfig,
+        accepted_keys: &[String],
     ) -> Result<ValidationAnswer, ApiError> {
         let class = config
             .get(CLASS)
@@ -107,6 +129,7 @@ impl App {
         let request = Request::Validate(ValidateConfig {
             config: Some(config.into()),
             implementation: kept.map(|kept| kept.to_string()).unwrap_or_default(),
+            accepted_keys: accepted_keys.to_vec(),
         });
         let selector = config.get(SELECTOR).unwrap_or_default();
         let workers = || async {
@@ -120,7 +143,11 @@ impl App {
     }
 
     /// Workers that a connector does not choose need not have its transforms and converters, and are asked last.
-    fn chosen_first(&self, mut workers: Vec<Arc<LiveSession>>, selector: &str) -> Vec<Arc<LiveSession>> {
+    pub(super) fn chosen_first(
+        &self,
+        mut workers: Vec<Arc<LiveSession>>,
+        selector: &str,
+    ) -> Vec<Arc<LiveSession>> {
         // One that cannot be read is an error that any worker finds.
         if let Ok(selector) = selector.parse::<Selector>() {
             self.store.read_local(|state| {
@@ -239,6 +266,7 @@ pub(super) fn refusal_of(answer: Answer) -> ApiError {
             }
         }
         Answer::Validated(_)
+        | Answer::SettingsChecked(_)
         | Answer::Offsets(_)
         | Answer::OffsetsChanged(_)
         | Answer::UnitsDescribed(_)

@@ -167,6 +167,15 @@ impl Connectors for Face {
         answered(self.app.diagnostics(&name)).await
     }
 
+    async fn get_warnings(&self, request: Request<v1::GetWarningsRequest>) -> Answer<v1::ConfigWarnings> {
+        let name = request.into_inner().name;
+        answered(async {
+            let warnings = self.app.warnings(&name).await?;
+            Ok(v1::ConfigWarnings { warnings })
+        })
+        .await
+    }
+
     async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Answer<v1::ListTasksResponse> {
         let app = self.app_for(&request);
         let name = request.into_inner().name;

@@ -50,18 +50,21 @@ impl Plugins for Face {
         &self,
         request: Request<v1::ValidateRequest>,
     ) -> Result<Response<v1::ValidateResponse>, Status> {
+        let app = self.app_for(&request);
         let v1::ValidateRequest { plugin, config } = request.into_inner();
         let config = config.unwrap_or_default().into();
         answered(async {
-            let answer = self.app.validate(&plugin, &config).await?;
+            let answer = app.validate(&plugin, &config).await?;
             let v1::ValidationAnswer {
                 config_infos_json,
                 error_count,
+                warnings,
                 ..
             } = answer;
             Ok(v1::ValidateResponse {
                 config_infos_json,
                 error_count,
+                warnings,
             })
         })
         .await

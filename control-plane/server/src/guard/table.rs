@@ -104,8 +104,13 @@ const RULES: &[Rule] = &[
             Operation::GetTaskStatus,
             Operation::GetConnectorLoad,
             Operation::GetDiagnostics,
+            Operation::GetWarnings,
         ])
-        .grpc(&["Connectors/GetStatus", "Connectors/GetDiagnostics"]),
+        .grpc(&[
+            "Connectors/GetStatus",
+            "Connectors/GetDiagnostics",
+            "Connectors/GetWarnings",
+        ]),
     rule("connector.history", Need::Connector(Editor))
         .rest(&[Operation::GetHistory])
         .grpc(&["History/List"]),

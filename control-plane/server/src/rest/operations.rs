@@ -26,6 +26,7 @@ use super::records;
 use super::reply::{self, RestError};
 use super::routes::{Operation, Parameters};
 use super::security;
+use super::warnings;
 use crate::app::{
     ApiError, App, Created, Expansion, Health, ListedConnector, NewConnector, OffsetRequest, OffsetView,
     RestartOptions,
@@ -75,6 +76,7 @@ pub(super) async fn run(operation: Operation, call: Call<'_>) -> Answer {
             let diagnostics = call.app.diagnostics(call.name()).await?;
             Ok(reply::ok(&ConnectorDiagnostics::from(&diagnostics)))
         }
+        Operation::GetWarnings => Ok(warnings::list(call.app, call.name()).await?),
         Operation::ListEvents => Ok(events::list(call.app, call.name(), &call.query).await?),
         Operation::ReadLogs => Ok(logs::read(call.app, call.name(), &call.query).await?),
         Operation::GetLoad => Ok(reply::ok(&Load::from(&call.app.load().await?))),
@@ -299,6 +301,10 @@ impl Call<'_> {
     async fn validate(&self) -> Answer {
         let config = body::config(&self.body)?;
         let answer = self.app.validate(self.name(), &config).await?;
+        // Only on request, because clients of Kafka Connect may reject a member that they do not know.
+        if self.query.flag("warnings", false) {
+            return Ok(warnings::with_validation(&answer)?);
+        }
         Ok(reply::raw_json(StatusCode::OK, answer.config_infos_json))
     }
 

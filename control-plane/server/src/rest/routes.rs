@@ -17,6 +17,7 @@ pub(crate) enum Operation {
     PatchConfig,
     GetStatus,
     GetDiagnostics,
+    GetWarnings,
     GetHistory,
     ListEvents,
     ReadLogs,
@@ -140,6 +141,10 @@ pub(crate) const ROUTES: &[Route] = &[
     route(
         "/connectors/{name}/diagnostics",
         &[(Verb::Get, Operation::GetDiagnostics)],
+    ),
+    route(
+        "/connectors/{name}/warnings",
+        &[(Verb::Get, Operation::GetWarnings)],
     ),
     route(
         "/connectors/{name}/history",

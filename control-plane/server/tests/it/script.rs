@@ -96,6 +96,7 @@ pub(crate) fn validate(config: &ConnectorConfig) -> v1::ValidationAnswer {
         kind: kind.into(),
         class,
         implementation: "native".into(),
+        warnings: Vec::new(),
     }
 }
 

@@ -106,10 +106,10 @@ pub(crate) fn definition(flavour: Flavour) -> ConfigDef {
         mode::keys(flavour),
         connector::keys(flavour),
     ];
-    groups
-        .into_iter()
-        .flatten()
-        .fold(ConfigDef::new(), ConfigDef::define)
+    groups.into_iter().flatten().fold(
+        ConfigDef::new().pass_through(CONNECTION_PREFIX),
+        ConfigDef::define,
+    )
 }
 
 fn titled(mut key: ConfigKey, width: Width, title: &str, doc: &str) -> ConfigKey {

@@ -40,6 +40,8 @@ const SAME_MESSAGES: [(&str, &str, &[&str]); 6] = [
 
 pub(crate) fn config_def() -> ConfigDef {
     let def = ConfigDef::new()
+        .pass_through("schema.registry.")
+        .pass_through("request.header.")
         .define(
             ConfigKey::string(URL)
                 .high()

@@ -20,10 +20,10 @@ use super::task_start::StartRetry;
 use crate::backoff::Backoff;
 use crate::connector_instance::ConnectorInstance;
 use crate::errors::{begins_again, is_interrupted};
-use crate::plugin::{InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS};
+use crate::plugin::{InstalledPlugin, JAVA_HOST, JAVA_OPTIONS};
 use crate::secrets::{Provided, only_passwords, references, with_references};
 use crate::topic_creation::TopicCreation;
-use crate::validation::keys_without_effect;
+use crate::validation::{SettingsCheck, Warning, WarningKind, WorkerContext};
 
 /// First wait after `task_configs` failed.
 const FIRST_RETRY: Duration = Duration::from_millis(250);
@@ -69,10 +69,22 @@ impl ConnectorEvents for Said {
     }
 }
 
-/// Once a start of the connector, not once a task.
-fn warn_of_ignored_keys(config: &ConfigMap, plugin: &InstalledPlugin, plugins: &InstalledPlugins) {
-    for (key, reason) in keys_without_effect(config, plugin, plugins) {
-        warn!(key, "this setting of the connector has no effect: {reason}");
+/// Kafka clients log their own warnings, and the worker logs those of its configuration when it starts.
+fn log_warnings(context: &UnitContext, resolved: &ConfigMap, plugin: &InstalledPlugin) {
+    let plugins = &context.environment.plugins;
+    let check = SettingsCheck {
+        raw: &context.spec.connector_config,
+        resolved: Some(resolved),
+        plugins: &plugins.set.current(),
+        worker: WorkerContext {
+            config: Some(&plugins.worker),
+            ..WorkerContext::default()
+        },
+    };
+    for Warning { key, message, kind } in check.warnings_for(plugin) {
+        if kind != WarningKind::Worker {
+            warn!(key, "check this setting of the connector: {message}");
+        }
     }
 }
 
@@ -96,7 +108,7 @@ pub(super) async fn run(context: UnitContext, plugin: InstalledPlugin) -> Result
     let config = context
         .secrets
         .resolve(&context.environment, &context.spec.connector_config)?;
-    warn_of_ignored_keys(&config, &plugin, &context.environment.plugins.set.current());
+    log_warnings(&context, &config, &plugin);
     let mut unit = ConnectorUnit {
         instance: ConnectorInstance::new(&plugin)?,
         said: Arc::default(),

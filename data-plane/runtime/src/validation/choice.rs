@@ -11,11 +11,9 @@ use crate::plugin::{InstalledPlugin, JAVA_HOST, NO_JAVA, find_hosted};
 const STAYS_NATIVE: &str =
     " (this connector runs natively; set `java.host=shared` to switch it to the Java class)";
 
-/// Validates with the implementation that is going to run. `kept` is that of an existing connector.
-pub(super) async fn validate(
-    context: Context<'_>,
-    kept: Option<Implementation>,
-) -> Result<Validation, ValidationError> {
+/// Validates with the implementation that is going to run.
+pub(super) async fn validate(context: Context<'_>) -> Result<Validation, ValidationError> {
+    let kept = context.options.kept;
     if context.plugin.is_hosted() || context.config.get(JAVA_HOST).is_some() {
         return context.validate().await;
     }

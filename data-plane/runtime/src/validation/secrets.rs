@@ -64,7 +64,16 @@ pub(super) fn hide_resolved(infos: &mut ConfigInfos, request: Request<'_>) {
     }
 }
 
-/// The same for an override that cannot be read.
+/// A message without passwords and provided values. `values` are the submitted and the resolved value of its key.
+pub(super) fn hidden_in(message: &str, values: Option<(&str, &str)>) -> String {
+    let message = masked(message);
+    match values {
+        Some((raw, resolved)) if raw != resolved => with_submitted_text(&message, raw, resolved.trim()),
+        _ => message.into_owned(),
+    }
+}
+
+/// Hides the resolved value of an override that cannot be read.
 pub(super) fn hide_in_error(error: ValidationError, request: Request<'_>) -> ValidationError {
     match error {
         ValidationError::Override {

@@ -5,13 +5,14 @@ use towpath_connect::error::Chain;
 
 use super::WorkerConfig;
 use crate::plugin::InstalledPlugins;
-use crate::validation::{CONVERTERS, converter_keys_without_effect};
+use crate::validation::{CONVERTERS, converter_warnings};
 
 impl WorkerConfig {
     /// Keys of the worker's own converters that are misspelled, and converters whose keys cannot be used, with the reason.
     /// The worker may still run: connectors can name converters of their own.
     pub fn converter_problems(&self, plugins: &InstalledPlugins) -> Vec<(String, String)> {
-        let mut problems = converter_keys_without_effect(&self.file, plugins);
+        let warnings = converter_warnings(&self.file, plugins).into_iter();
+        let mut problems: Vec<_> = warnings.map(|warning| (warning.key, warning.message)).collect();
         for (converter, kind) in CONVERTERS {
             let class = self.file.get(converter).unwrap_or_default().trim();
             let Ok(plugin) = plugins.find(kind, class) else {

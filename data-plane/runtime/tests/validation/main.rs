@@ -16,3 +16,4 @@ mod refusals;
 mod secrets;
 mod sinks;
 mod sources;
+mod warnings;

@@ -273,6 +273,7 @@ fn answer(request: &v1::WorkerRequest) -> Said {
         kind: v1::ConnectorKind::Source.into(),
         class: CLASS.to_owned(),
         implementation: "native".into(),
+        warnings: Vec::new(),
     };
     Said::Answer(v1::WorkerAnswer {
         request_id: request.request_id,

@@ -21,7 +21,7 @@ const ALLOWED: [(&str, &str); 12] = [
         "GET:C/offsets/at Records/FindOffsets \
          GET:C GET:C/config GET:C/status GET:C/diagnostics GET:C/events GET:C/tasks GET:C/tasks/{task}/status GET:C/topics \
          GET:C/offsets Connectors/Get Connectors/GetStatus Connectors/GetDiagnostics Connectors/ListTasks \
-         Connectors/GetTopics Connectors/GetOffsets Events/List GET:C/load",
+         Connectors/GetTopics Connectors/GetOffsets Events/List GET:C/load GET:C/warnings Connectors/GetWarnings",
     ),
     (
         "viewer operator editor admin",

@@ -43,10 +43,10 @@ pub(crate) fn sink_definition(flavour: Flavour) -> ConfigDef {
         in_group("SQL/DML Support", names(flavour)),
         in_group("Retries", retries()),
     ];
-    groups
-        .into_iter()
-        .flatten()
-        .fold(ConfigDef::new(), ConfigDef::define)
+    groups.into_iter().flatten().fold(
+        ConfigDef::new().pass_through(super::CONNECTION_PREFIX),
+        ConfigDef::define,
+    )
 }
 
 fn connection(flavour: Flavour) -> Vec<ConfigKey> {

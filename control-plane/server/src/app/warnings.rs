@@ -1,0 +1,136 @@
+//! The warnings of a stored configuration. They depend on a worker's plugins, providers and settings, so workers are asked.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use towpath_raft::Reads as _;
+use towpath_types::ConnectorConfig;
+use towpath_wire::v1::worker_answer::Answer;
+use towpath_wire::v1::worker_request::Request;
+use towpath_wire::v1::{CheckSettings, ConfigWarning, ConfigWarningKind};
+
+use super::diagnostics::runs;
+use super::{ApiError, App};
+use crate::sessions::LiveSession;
+
+/// How long a worker may take. It contacts nothing but its config providers.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+impl App {
+    /// Asks every worker that runs a part of the connector, because one of them may lack a config provider.
+    pub(crate) async fn warnings(&self, name: &str) -> Result<Vec<ConfigWarning>, ApiError> {
+        self.leader_only()?;
+        let found =
+            self.read(|state| Some((state.connector(name)?.config_for_workers(), runs(state, name)?)));
+        let (config, runs) = found
+            .await?
+            .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
+        let class = config.get("connector.class").unwrap_or_default();
+        let mut workers = self.connected(&runs);
+        if workers.is_empty() {
+            workers = match self.workers_with(class).await {
+                Ok(able) => self.chosen_first(able, config.get("worker.selector").unwrap_or_default()),
+                // The connector's status already says that no worker can run it.
+                Err(ApiError::NoWorker | ApiError::ClassNotFound { .. }) => Vec::new(),
+                Err(error) => return Err(error),
+            };
+            workers.truncate(1);
+        }
+        let answers = join_all(workers.iter().map(|worker| check(worker, &config))).await;
+        let (mut found, mut failure) = (Vec::new(), None);
+        for (worker, answer) in workers.iter().zip(answers) {
+            match answer {
+                Ok(Some(warnings)) => found.push((worker.reporter.worker.to_string(), warnings)),
+                Ok(None) => {}
+                Err(error) => failure = Some(error),
+            }
+        }
+        match failure {
+            Some(error) if found.is_empty() => Err(error),
+            _ => Ok(merged(&found)),
+        }
+    }
+
+    /// The blocking keys that the stored connector of this name already has, with the values that they have in `config`.
+    pub(super) async fn accepted_keys(
+        &self,
+        name: &str,
+        config: &ConnectorConfig,
+    ) -> Result<Vec<String>, ApiError> {
+        // Any editor may validate under any name, and must not learn the values of another team's connector that way.
+        let may_edit = self.permit().is_none_or(|permit| permit.may_edit(name));
+        let stored = self
+            .store
+            .read_local(|state| Some(Arc::clone(&state.connector(name)?.config)));
+        let Some(stored) = stored.filter(|_| may_edit) else {
+            return Ok(Vec::new());
+        };
+        let blocking = self.warnings(name).await?.into_iter().filter(is_blocking);
+        let keys = blocking.map(|warning| warning.key);
+        Ok(keys.filter(|key| stored.get(key) == config.get(key)).collect())
+    }
+}
+
+pub(super) fn is_blocking(warning: &ConfigWarning) -> bool {
+    warning.kind() == ConfigWarningKind::Blocking
+}
+
+/// `None` from a worker of an older version, which does not know the request.
+async fn check(
+    worker: &LiveSession,
+    config: &ConnectorConfig,
+) -> Result<Option<Vec<ConfigWarning>>, ApiError> {
+    let request = Request::CheckSettings(CheckSettings {
+        config: Some(config.into()),
+    });
+    Ok(match worker.ask(request, DEADLINE).await? {
+        Answer::SettingsChecked(checked) => Some(checked.warnings),
+        _ => None,
+    })
+}
+
+/// Each warning once. One that only some workers report names them.
+fn merged(by_worker: &[(String, Vec<ConfigWarning>)]) -> Vec<ConfigWarning> {
+    let mut distinct: Vec<&ConfigWarning> = Vec::new();
+    for warning in by_worker.iter().flat_map(|(_, warnings)| warnings) {
+        if warning.kind() != ConfigWarningKind::Worker && !distinct.contains(&warning) {
+            distinct.push(warning);
+        }
+    }
+    let located = |warning: &ConfigWarning| {
+        let reporting = by_worker
+            .iter()
+            .filter(|(_, warnings)| warnings.contains(warning));
+        let workers: Vec<&str> = reporting.map(|(worker, _)| worker.as_str()).collect();
+        let mut warning = warning.clone();
+        if workers.len() < by_worker.len() {
+            warning.message = format!("on worker {}: {}", workers.join(", "), warning.message);
+        }
+        warning
+    };
+    distinct.into_iter().map(located).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_that_only_some_workers_have_names_them() {
+        let warning = |message: &str, kind: ConfigWarningKind| ConfigWarning {
+            key: "k".to_owned(),
+            message: message.to_owned(),
+            kind: kind.into(),
+        };
+        let typo = warning("typo", ConfigWarningKind::Unknown);
+        let unresolved = warning("no provider", ConfigWarningKind::Unresolved);
+        let inherited = warning("inherited", ConfigWarningKind::Worker);
+        let found = merged(&[
+            ("a:1".to_owned(), vec![typo.clone(), inherited]),
+            ("b:1".to_owned(), vec![typo, unresolved]),
+        ]);
+        let messages: Vec<_> = found.iter().map(|warning| &warning.message).collect();
+        assert_eq!(messages, ["typo", "on worker b:1: no provider"]);
+    }
+}

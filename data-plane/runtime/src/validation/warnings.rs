@@ -1,0 +1,198 @@
+//! Finds the settings of a connector that are not honored. This is the one source of the warnings in validation, `kcctl`,
+//! the web UI and the log. It connects to nothing and creates no plugin.
+
+mod clients;
+mod keys;
+mod spelling;
+
+use towpath_connect::config_def::ConfigWarning;
+use towpath_connect::{ConfigMap, PluginKind};
+
+use super::framework::{CONNECTOR_CLASS, CONNECTOR_VERSION};
+use super::infos::{ConfigInfo, ConfigInfos, ConfigValueInfo};
+use super::{secrets, versions};
+use crate::clients::KafkaClients;
+use crate::plugin::{InstalledPlugin, InstalledPlugins, find_connector};
+use crate::secrets::references;
+use crate::worker_config::config_providers;
+
+pub(crate) const CONVERTERS: [(&str, PluginKind); 3] = [
+    ("key.converter", PluginKind::Converter),
+    ("value.converter", PluginKind::Converter),
+    ("header.converter", PluginKind::HeaderConverter),
+];
+
+/// A setting that does not do what the user expects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// The full key, as the user wrote it.
+    pub key: String,
+    pub message: String,
+    pub kind: WarningKind,
+}
+
+/// What a warning is about, which decides where it is shown and what it stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WarningKind {
+    /// Nothing reads the key.
+    Unknown,
+    /// The key is known, but is unsupported or has a surprising effect.
+    Advisory,
+    /// An unsupported key decides what is written or where. A new connector is refused.
+    Blocking,
+    /// The value has a `${provider:…}` reference that stays as text.
+    Unresolved,
+    /// A setting that the connector inherits from the worker configuration. One that blocks is `Blocking` instead.
+    Worker,
+}
+
+/// The worker that would run the connector.
+#[derive(Clone, Copy, Default)]
+pub struct WorkerContext<'a> {
+    /// The worker configuration. Without it, inherited settings are not checked.
+    pub config: Option<&'a ConfigMap>,
+    /// Without them, the settings of Kafka clients are not checked.
+    pub clients: Option<&'a dyn KafkaClients>,
+    /// Whether source tasks write in transactions.
+    pub is_exactly_once: bool,
+}
+
+impl std::fmt::Debug for WorkerContext<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WorkerContext").finish_non_exhaustive()
+    }
+}
+
+/// A connector configuration to check.
+#[derive(Clone, Copy, Debug)]
+pub struct SettingsCheck<'a> {
+    /// As submitted.
+    pub raw: &'a ConfigMap,
+    /// With the values of config providers. `None` if a provider failed; references are then not checked.
+    pub resolved: Option<&'a ConfigMap>,
+    pub plugins: &'a InstalledPlugins,
+    pub worker: WorkerContext<'a>,
+}
+
+impl Warning {
+    fn new(key: impl Into<String>, message: impl Into<String>, kind: WarningKind) -> Self {
+        Self {
+            key: key.into(),
+            message: message.into(),
+            kind,
+        }
+    }
+
+    fn from_plugin(prefix: &str, warning: ConfigWarning) -> Self {
+        let kind = if warning.is_blocking {
+            WarningKind::Blocking
+        } else {
+            WarningKind::Advisory
+        };
+        Self::new(format!("{prefix}{}", warning.key), warning.message, kind)
+    }
+
+    /// The same warning for a key of the worker configuration.
+    fn inherited(self) -> Self {
+        let kind = if self.kind == WarningKind::Blocking {
+            WarningKind::Blocking
+        } else {
+            WarningKind::Worker
+        };
+        let message = format!("{} (set in the worker configuration)", self.message);
+        Self::new(self.key, message, kind)
+    }
+}
+
+impl SettingsCheck<'_> {
+    /// The warnings for the implementation and version that the configuration names. Empty if that is not installed.
+    pub fn warnings(&self) -> Vec<Warning> {
+        let config = self.config();
+        let class = config.get(CONNECTOR_CLASS).unwrap_or_default().trim();
+        let newest = find_connector(self.plugins, class, config).ok();
+        let asked = config.get(CONNECTOR_VERSION);
+        let plugin = newest.and_then(|newest| versions::chosen(self.plugins, newest, asked).ok());
+        plugin.map_or_else(Vec::new, |plugin| self.warnings_for(plugin))
+    }
+
+    pub(crate) fn warnings_for(&self, connector: &InstalledPlugin) -> Vec<Warning> {
+        let config = self.config();
+        let mut warnings = keys::of_connector(config, connector, self.plugins, self.worker.config);
+        warnings.extend(self.unresolved_references());
+        warnings.extend(clients::check(config, connector.kind(), self.worker));
+        if let Some(worker) = self.worker.config {
+            let inherited = CONVERTERS
+                .into_iter()
+                .filter(|(key, _)| config.get(key).is_none());
+            let found = inherited.flat_map(|converter| keys::of_converter(worker, converter, self.plugins));
+            warnings.extend(found.map(Warning::inherited));
+        }
+        for warning in &mut warnings {
+            let values = self.raw.get(&warning.key).zip(config.get(&warning.key));
+            warning.message = secrets::hidden_in(&warning.message, values);
+        }
+        warnings
+    }
+
+    fn config(&self) -> &ConfigMap {
+        self.resolved.unwrap_or(self.raw)
+    }
+
+    /// The message quotes nothing of the value: a password may look like a reference.
+    fn unresolved_references(&self) -> Vec<Warning> {
+        let providers = self.worker.config.map(config_providers).unwrap_or_default();
+        let check = |(key, raw): (&str, Option<&str>)| {
+            let resolved = self.resolved?.get(key)?;
+            let reference = references(raw?).find(|reference| resolved.contains(reference))?;
+            let mut aliases = providers.iter().map(|provider| &provider.alias);
+            let reason = match aliases.find(|alias| reference.starts_with(&format!("${{{alias}:"))) {
+                Some(alias) => format!("config provider `{alias}` has no value for it, or may not read it"),
+                None => "`config.providers` of the worker does not list its provider".to_owned(),
+            };
+            let message =
+                format!("a `${{provider:…}}` reference is not resolved and is used as text: {reason}");
+            Some(Warning::new(key, message, WarningKind::Unresolved))
+        };
+        self.raw.iter().filter_map(check).collect()
+    }
+}
+
+/// Warnings about converters, transforms and predicates. Needs no connector class.
+pub fn pipeline_warnings(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
+    keys::of_pipeline(config, plugins)
+}
+
+/// Warnings about the converters that a worker configuration names.
+pub(crate) fn converter_warnings(worker: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
+    let of_one = |converter| keys::of_converter(worker, converter, plugins);
+    CONVERTERS.into_iter().flat_map(of_one).collect()
+}
+
+/// Adds an error for each blocking warning, except for the `accepted` keys.
+pub(super) fn refuse_blocking(infos: &mut ConfigInfos, warnings: &[Warning], accepted: &[String]) {
+    let refused = warnings
+        .iter()
+        .filter(|warning| warning.kind == WarningKind::Blocking && !accepted.contains(&warning.key));
+    for Warning { key, message, .. } in refused {
+        let error = format!("Invalid configuration {key}: {message}");
+        infos.error_count += 1;
+        let mut values = infos
+            .configs
+            .iter_mut()
+            .filter_map(|config| config.value.as_mut());
+        if let Some(value) = values.find(|value| value.name == *key) {
+            value.errors.push(error);
+            continue;
+        }
+        infos.configs.push(ConfigInfo {
+            definition: None,
+            value: Some(ConfigValueInfo {
+                name: key.clone(),
+                value: None,
+                recommended_values: Vec::new(),
+                errors: vec![error],
+                visible: true,
+            }),
+        });
+    }
+}

@@ -1,0 +1,62 @@
+//! Finds the key that a user probably meant.
+
+/// From this length on, a key may differ by two edits. Shorter keys that differ by two are other words.
+const LONG_KEY_CHARS: usize = 10;
+
+/// The closest candidate within one or two edits. Case, and `_` or `-` in place of a dot, are not counted.
+pub(super) fn closest<'c>(key: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
+    let key = normalized(key);
+    let allowed = if key.len() < LONG_KEY_CHARS { 1 } else { 2 };
+    let distances = candidates.into_iter().filter_map(|candidate| {
+        let other = normalized(candidate);
+        let edits = (0..=allowed).find(|edits| is_within(key.as_bytes(), other.as_bytes(), *edits))?;
+        Some((edits, candidate))
+    });
+    distances
+        .min_by_key(|(edits, _)| *edits)
+        .map(|(_, candidate)| candidate)
+}
+
+/// Whether so many insertions, deletions, replacements or swaps of neighbors turn one text into the other.
+fn is_within(one: &[u8], other: &[u8], edits: usize) -> bool {
+    let common = one.iter().zip(other).take_while(|(a, b)| a == b).count();
+    let (one, other) = (&one[common..], &other[common..]);
+    if one.is_empty() || other.is_empty() {
+        return one.len().max(other.len()) <= edits;
+    }
+    let Some(left) = edits.checked_sub(1) else {
+        return false;
+    };
+    let is_swap = matches!((one, other), ([a, b, ..], [c, d, ..]) if a == d && b == c);
+    let skips = [(1, 0), (0, 1), (1, 1)].into_iter();
+    let mut skips = skips.chain(is_swap.then_some((2, 2)));
+    skips.any(|(a, b)| is_within(&one[a..], &other[b..], left))
+}
+
+fn normalized(key: &str) -> String {
+    key.trim().to_ascii_lowercase().replace(['_', '-'], ".")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_near_miss_is_suggested() {
+        let keys = ["file", "topic", "topics", "tasks.max", "errors.tolerance"];
+        for (key, expected) in [
+            ("flie", Some("file")),
+            ("topicss", Some("topics")),
+            ("task.max", Some("tasks.max")),
+            ("TASKS_MAX ", Some("tasks.max")),
+            ("error.tolerence", Some("errors.tolerance")),
+            ("mode", None),
+            ("tasks.min", None),
+            ("err.tolerance", None),
+            ("größe", None),
+            ("", None),
+        ] {
+            assert_eq!(closest(key, keys), expected, "{key}");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Answers about a configuration: its validation, and the warnings of a stored one.
+
+use std::time::Duration;
+
+use towpath_connect::PluginKind;
+use towpath_connect::error::Chain;
+use towpath_runtime::validation::{
+    Options, Request, SettingsCheck, Warning, WarningKind, WorkerContext, validate_with,
+};
+use towpath_types::Implementation;
+use towpath_wire::v1;
+use towpath_wire::v1::worker_answer::Answer;
+
+use super::{Answering, error};
+use crate::session::config_map;
+
+impl Answering {
+    pub(super) async fn validate(&self, question: v1::ValidateConfig, timeout: Duration) -> Answer {
+        let raw = config_map(question.config.unwrap_or_default());
+        let resolved = match self.environment.resolved(&raw) {
+            Ok(resolved) => resolved,
+            Err(cause) => return error(400, Chain(&cause).to_string()),
+        };
+        let request = Request {
+            raw: &raw,
+            resolved: &resolved.config,
+            timeout,
+        };
+        let options = Options {
+            kept: question.implementation.parse().ok(),
+            accepted_keys: &question.accepted_keys,
+            worker: self.worker_context(),
+        };
+        let plugins = self.environment.plugins.set.current();
+        match validate_with(options, request, &plugins, &self.defaults).await {
+            Ok(validation) => Answer::Validated(v1::ValidationAnswer {
+                config_infos_json: serde_json::to_string(&validation.infos)
+                    .expect("the answer has a JSON form"),
+                error_count: i32::try_from(validation.infos.error_count).unwrap_or(i32::MAX),
+                errors: validation.infos.errors().map(str::to_owned).collect(),
+                kind: match validation.kind {
+                    PluginKind::Source => v1::ConnectorKind::Source,
+                    _ => v1::ConnectorKind::Sink,
+                }
+                .into(),
+                class: validation.class.to_owned(),
+                implementation: validation
+                    .implementation
+                    .map_or("", Implementation::as_str)
+                    .to_owned(),
+                warnings: validation.warnings.into_iter().map(encode).collect(),
+            }),
+            Err(refused) => error(u32::from(refused.status()), refused.to_string()),
+        }
+    }
+
+    pub(super) fn check_settings(&self, question: v1::CheckSettings) -> Answer {
+        let raw = config_map(question.config.unwrap_or_default());
+        // A provider that fails also fails the connector, whose status has the reason.
+        let resolved = self.environment.resolved(&raw).ok();
+        let check = SettingsCheck {
+            raw: &raw,
+            resolved: resolved.as_ref().map(|resolved| &resolved.config),
+            plugins: &self.environment.plugins.set.current(),
+            worker: self.worker_context(),
+        };
+        let warnings = check.warnings().into_iter().map(encode).collect();
+        Answer::SettingsChecked(v1::ConfigWarnings { warnings })
+    }
+
+    fn worker_context(&self) -> WorkerContext<'_> {
+        WorkerContext {
+            config: Some(&self.environment.plugins.worker),
+            clients: Some(&*self.environment.clients),
+            is_exactly_once: self.defaults.exactly_once_source,
+        }
+    }
+}
+
+fn encode(warning: Warning) -> v1::ConfigWarning {
+    let kind = match warning.kind {
+        WarningKind::Unknown => v1::ConfigWarningKind::Unknown,
+        WarningKind::Advisory => v1::ConfigWarningKind::Advisory,
+        WarningKind::Blocking => v1::ConfigWarningKind::Blocking,
+        WarningKind::Unresolved => v1::ConfigWarningKind::Unresolved,
+        WarningKind::Worker => v1::ConfigWarningKind::Worker,
+    };
+    v1::ConfigWarning {
+        key: warning.key,
+        message: warning.message,
+        kind: kind.into(),
+    }
+}
