@@ -14,6 +14,7 @@ mod patience;
 mod records;
 mod rest;
 mod traced;
+mod warnings;
 mod workers;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ pub(crate) use model::{
 pub(crate) use monitoring::{
     ConnectorTask, Load, LogFeed, LogLine, LogLines, LogQuery, ProcessLoad, TaskLoad, WorkerLoad,
 };
+pub(crate) use warnings::{ConfigWarning, WarningKind};
 pub(crate) use workers::{Worker, WorkerUnit};
 
 use crate::target::{Protocol, Target};
@@ -100,6 +102,8 @@ pub(crate) trait Cluster: records::Records {
     async fn status(&self, name: &str) -> Result<ConnectorStatus, ApiError>;
     /// `None` of a server that does not keep any, as Kafka Connect.
     async fn diagnostics(&self, name: &str) -> Result<Option<Diagnostics>, ApiError>;
+    /// The settings of a stored connector that are not honored. Empty from Kafka Connect and from an older Towpath.
+    async fn warnings(&self, name: &str) -> Result<Vec<ConfigWarning>, ApiError>;
     async fn events(&self, query: &EventQuery<'_>) -> Result<EventList, ApiError>;
     async fn task_configs(&self, name: &str) -> Result<Vec<TaskConfig>, ApiError>;
     async fn topics(&self, name: &str) -> Result<Vec<String>, ApiError>;

@@ -153,6 +153,10 @@ impl<'a> Apply<'a> {
             }
             let result = self.one(connector).await;
             failed.set(failed.get() || result.is_err());
+            if result.is_ok() {
+                let warnings = self.session.warnings_of(&connector.name).await;
+                self.session.print_warnings(&connector.name, &warnings);
+            }
             Some(result)
         });
         let mut requests = std::pin::pin!(requests.buffered(at_a_time));

@@ -29,7 +29,7 @@ pub(crate) use verbs::{
 };
 
 pub(crate) use members::{AddArgs, MembersCommand};
-pub(crate) use migrate::{MigrateCommand, MoveArgs, OffsetsFrom};
+pub(crate) use migrate::{AcceptedRisks, MigrateCommand, MoveArgs, OffsetsFrom};
 pub(crate) use monitoring::{LogsArgs, SortBy, TopArgs};
 pub(crate) use offsets::{PatchOffsetsArgs, ResetCommand, ResetOffsetsArgs};
 pub(crate) use records::{DeadLettersArgs, ReplayArgs, TapArgs};

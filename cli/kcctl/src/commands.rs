@@ -23,6 +23,7 @@ mod selection;
 mod tap;
 mod test;
 mod top;
+mod warnings;
 mod worker;
 
 use std::time::Duration;

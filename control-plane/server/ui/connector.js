@@ -11,7 +11,7 @@ import { logTab } from "./log.js";
 import { offsetsTab } from "./offsets.js";
 import { recordsTab } from "./records.js";
 import { errorsTab, tasksTab } from "./tasks.js";
-import { badge, button, heading, linkTo, words } from "./widgets.js";
+import { badge, button, card, heading, linkTo, warningLine, words } from "./widgets.js";
 
 // `show(root, context)` may return a function, which is then called with each new load of the connector.
 const TABS = [
@@ -54,6 +54,20 @@ function buttons({ name, state }, may) {
   ];
 }
 
+/**
+ * Shows the settings that are not honored. Not polled, because each request makes workers call their config providers.
+ * @param {HTMLElement} root
+ * @param {string} name
+ */
+async function showWarnings(root, name) {
+  try {
+    const { warnings } = await get(path`connectors/${name}/warnings`);
+    if (warnings.length) root.before(card("Configuration warnings", warnings.map(warningLine)));
+  } catch (error) {
+    if (error.status !== 404) root.before(h("p.muted", `Could not check the configuration: ${error.message}`));
+  }
+}
+
 export async function connectorView(root, { signal, name }, tabId = "tasks") {
   const { actions } = await get(`permissions?connector=${encodeURIComponent(name)}`);
   const may = (wanted) => actions.includes(wanted);
@@ -68,6 +82,9 @@ export async function connectorView(root, { signal, name }, tabId = "tasks") {
     h("nav.tabs", { "aria-label": "Connector" }, TABS.filter(({ needs }) => may(needs)).map(link)),
     body,
   );
+  // The editor shows the warnings of what is being typed.
+  const isEditing = tabId === "configuration" && may("connector.configure");
+  if (["tasks", "errors", "configuration"].includes(tabId) && !isEditing) showWarnings(body, name);
   const onLoad = await tab.show(body, { signal, name, may });
   poll(signal, async () => {
     const load = await get(path`connectors/${name}/load`).catch((error) => {

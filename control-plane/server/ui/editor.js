@@ -3,8 +3,8 @@
 import { parseExactly, path, send } from "./api.js";
 import { h, render } from "./dom.js";
 import { action } from "./feedback.js";
-import { catalog, field, fieldId, isSecret, isUnknown } from "./fields.js";
-import { button, card } from "./widgets.js";
+import { catalog, field, fieldId, isSecret } from "./fields.js";
+import { button, card, warningLine } from "./widgets.js";
 
 const TYPING_PAUSE_MS = 500;
 const ADDRESS = /url|uri\b|host|server|endpoint|user/i;
@@ -35,6 +35,8 @@ class Editor {
   root = h("div.stack");
   /** From the last validation, by key: `{ definition, value }`. */
   results = new Map();
+  /** From the last validation: `{ key, message }` for each setting that is not honored. */
+  warnings = [];
   /** Why the configuration could not be validated. */
   problem = null;
   /** The text while it is edited as JSON, and what is wrong with it. */
@@ -96,7 +98,9 @@ class Editor {
     if (!plugin || this.isValidating || config === this.validated || this.options.signal.aborted) return;
     this.isValidating = true;
     try {
-      const { configs } = JSON.parse(await send("PUT", path`connector-plugins/${plugin}/config/validate`, config));
+      const url = path`connector-plugins/${plugin}/config/validate?warnings=true`;
+      const { configs, warnings = [] } = JSON.parse(await send("PUT", url, config));
+      this.warnings = warnings.filter(({ kind }) => kind !== "WORKER");
       if (plugin !== this.validated?.["connector.class"]) this.dropUnsetKeys();
       this.results = new Map(configs.map((result) => [(result.definition ?? result.value).name, result]));
       this.problem = null;
@@ -137,9 +141,8 @@ class Editor {
     if (this.config !== this.validated) return this.isHeld ? "Checked when you leave the field." : "Checking…";
     if (this.problem) return h("span.bad", this.problem);
     const keys = new Set(this.errors().map(([key]) => key));
-    const unknown = Object.keys(this.config).filter((key) => isUnknown(key, this.results));
-    if (!keys.size && unknown.length)
-      return h("span.warn", `No errors, but the plugin does not describe ${unknown.join(", ")}.`);
+    const warned = new Set(this.warnings.map(({ key }) => key));
+    if (!keys.size && warned.size) return h("span.warn", `No errors, but check ${[...warned].join(", ")}.`);
     return keys.size
       ? h("span.bad", `Needs fixing: ${[...keys].join(", ")}`)
       : h("span.good", "The configuration is valid.");
@@ -150,6 +153,7 @@ class Editor {
       field(key, {
         text: Object.hasOwn(this.config, key) ? this.config[key] : null,
         results: this.results,
+        warnings: this.warnings,
         plugins: this.options.plugins,
         set: (text) => this.edit({ ...this.config, [key]: text }),
         remove: () => this.remove(key),
@@ -161,7 +165,7 @@ class Editor {
     };
     return h(
       "div.editor",
-      card("Configuration", fields),
+      card("Configuration", fields, this.warnings.filter(({ key }) => !this.keys.has(key)).map(warningLine)),
       card(
         "More keys",
         h("input", {
@@ -190,6 +194,7 @@ class Editor {
         this.json,
       ),
       this.errors().map(([key, error]) => h("p.bad", h("code", key), `: ${error}`)),
+      this.warnings.map(warningLine),
     );
   }
 

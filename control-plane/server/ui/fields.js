@@ -6,12 +6,9 @@ import { button, empty } from "./widgets.js";
 const SECRET = /passw|passphrase|secret|token$|jaas|api\.?key|private\.key|keystore\.key|user\.info/i;
 // A single-line input would drop the line breaks of these.
 const MULTILINE = /(private|keystore)\.key$|certificate|query$|schema\.string$/;
-// Passed on to clients and converters, so validation need not describe them.
-const PASSED_ON = /^((producer|consumer|admin)\.override|(key|value|header)\.converter)\./;
 const IMPORTANCE = ["HIGH", "MEDIUM", "LOW"];
 
 export const isSecret = (key, definition) => definition?.type === "PASSWORD" || SECRET.test(key);
-export const isUnknown = (key, results) => results.size > 0 && !results.get(key)?.definition && !PASSED_ON.test(key);
 export const fieldId = (key) => `key-${encodeURIComponent(key)}`;
 
 // Plugins write their documentation for a web page. It is still shown as text, without the common tags.
@@ -57,8 +54,8 @@ function control(key, attributes, text, { definition, value }) {
   ];
 }
 
-/** `results` is the last validation, by key. `plugins` is given only for a new connector. */
-export function field(key, { text, results, plugins, set, remove }) {
+/** `results` is the last validation, by key, and `warnings` are its warnings. `plugins` is given only for a new connector. */
+export function field(key, { text, results, warnings, plugins, set, remove }) {
   const { definition, value } = results.get(key) ?? {};
   const errors = value?.errors ?? [];
   const id = fieldId(key);
@@ -93,7 +90,7 @@ export function field(key, { text, results, plugins, set, remove }) {
       "div",
       { id: `about-${id}` },
       errors.map((error) => h("p.bad", error)),
-      isUnknown(key, results) && h("p.warn", "The plugin does not describe this key. Check its spelling."),
+      warnings.filter((warning) => warning.key === key).map(({ message }) => h("p.warn", message)),
       h("small.muted", documentation(definition)),
     ),
   );

@@ -30,6 +30,8 @@ export const button = (label, onclick, more) =>
 export const heading = (text) => h("h1", { tabindex: -1 }, text);
 export const card = (title, ...content) => h("section.card", h("h2", title), content);
 export const empty = (text) => h("p.empty.muted", text);
+/** @param {{ key: string, message: string }} warning */
+export const warningLine = ({ key, message }) => h("p.warn", h("code", key), `: ${message}`);
 export const linkTo = (name, tab = "tasks") => `#/connectors/${encodeURIComponent(name)}/${tab}`;
 
 /** A column is `{ title, cell(row), style }`. The style `extra` hides it on a phone. The first column names the row. */

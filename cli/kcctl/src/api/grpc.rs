@@ -22,9 +22,9 @@ use super::model::{
 };
 use super::traced::TracedChannel;
 use super::{
-    ApiError, Backup, CONNECT_TIMEOUT, Change, Cluster, Diagnostics, EventList, EventQuery, LevelChange,
-    Load, LogFeed, LogQuery, Member, MemberChange, NewConnector, Patience, RestartTasks, USER_AGENT, Worker,
-    WorkerUnit,
+    ApiError, Backup, CONNECT_TIMEOUT, Change, Cluster, ConfigWarning, Diagnostics, EventList, EventQuery,
+    LevelChange, Load, LogFeed, LogQuery, Member, MemberChange, NewConnector, Patience, RestartTasks,
+    USER_AGENT, Worker, WorkerUnit,
 };
 use crate::target::Target;
 
@@ -232,6 +232,20 @@ impl Cluster for Grpc {
         }
     }
 
+    async fn warnings(&self, name: &str) -> Result<Vec<ConfigWarning>, ApiError> {
+        let request = v1::GetWarningsRequest {
+            name: name.to_owned(),
+        };
+        let answer = self.ask(request, async |r| self.connectors.clone().get_warnings(r).await);
+        match answer.await {
+            Ok(answer) => Ok(answer.warnings.into_iter().map(Into::into).collect()),
+            Err(ApiError::NoSuchMethod { .. }) => Ok(Vec::new()),
+            // An older Towpath forbids the methods that it does not know to all but admins.
+            Err(error) if error.is_forbidden() => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
     async fn events(&self, query: &EventQuery<'_>) -> Result<EventList, ApiError> {
         self.list_events(query).await
     }
@@ -403,7 +417,10 @@ impl Cluster for Grpc {
         let answer = self
             .ask(request, async |r| self.plugins.clone().validate(r).await)
             .await?;
-        serde_json::from_str(&answer.config_infos_json).map_err(|error| self.foreign(&error))
+        let mut infos: ConfigInfos =
+            serde_json::from_str(&answer.config_infos_json).map_err(|error| self.foreign(&error))?;
+        infos.warnings = answer.warnings.into_iter().map(Into::into).collect();
+        Ok(infos)
     }
 
     async fn loggers(&self) -> Result<BTreeMap<String, Logger>, ApiError> {

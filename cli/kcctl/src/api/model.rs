@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use towpath_types::ConnectorConfig;
 
+use super::ConfigWarning;
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ServerInfo {
     pub(crate) version: String,
@@ -108,6 +110,9 @@ pub(crate) struct ConfigInfos {
     pub(crate) error_count: u64,
     #[serde(default)]
     configs: Vec<ConfigInfo>,
+    /// Empty from Kafka Connect and from an older Towpath.
+    #[serde(default)]
+    pub(crate) warnings: Vec<ConfigWarning>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -22,7 +22,7 @@ use super::{
     LogFeed, LogQuery, Member, MemberChange, NewConnector, Patience, RestartTasks, USER_AGENT, Worker,
     WorkerUnit,
 };
-use super::{Backup, late_body};
+use super::{Backup, ConfigWarning, late_body};
 use crate::target::Target;
 
 /// Characters that are not encoded in a path: the unreserved ones of RFC 3986.
@@ -64,6 +64,11 @@ struct Expanded {
 #[derive(Deserialize)]
 struct Topics {
     topics: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Warnings {
+    warnings: Vec<ConfigWarning>,
 }
 
 impl Rest {
@@ -241,6 +246,15 @@ impl Cluster for Rest {
         }
     }
 
+    async fn warnings(&self, name: &str) -> Result<Vec<ConfigWarning>, ApiError> {
+        match self.get(&connector_path(name, "/warnings")).await {
+            Ok(Warnings { warnings }) => Ok(warnings),
+            // A proxy in front of Kafka Connect may forbid the paths that it does not know.
+            Err(error) if error.is_not_found() || error.is_forbidden() => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
+    }
+
     async fn events(&self, query: &EventQuery<'_>) -> Result<EventList, ApiError> {
         let path = match query.connector {
             Some(name) => connector_path(name, "/events"),
@@ -370,7 +384,8 @@ impl Cluster for Rest {
     }
 
     async fn validate(&self, plugin: &str, config: &ConnectorConfig) -> Result<ConfigInfos, ApiError> {
-        let path = plugin_path(plugin, "/config/validate");
+        // Kafka Connect ignores the parameter.
+        let path = plugin_path(plugin, "/config/validate?warnings=true");
         let answer = self.send(Method::PUT, &path, Some(&json!(config))).await?;
         self.parse(&answer.body)
     }

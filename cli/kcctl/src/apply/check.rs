@@ -6,7 +6,7 @@ use towpath_types::ConnectorConfig;
 
 use super::documents::Document;
 use super::explained;
-use crate::api::{ApiError, ConfigInfos};
+use crate::api::{ApiError, ConfigInfos, ConfigWarning, WarningKind};
 use crate::commands::{CONCURRENT_REQUESTS, Session};
 use crate::failure::Failure;
 use crate::output::{self, Format};
@@ -23,6 +23,7 @@ struct Findings {
     count: u64,
     /// By key; errors about no key have none.
     by_key: Vec<(Option<String>, Vec<String>)>,
+    warnings: Vec<ConfigWarning>,
 }
 
 pub(super) async fn is_valid(session: &Session<'_>, name: &str, config: &ConnectorConfig) -> bool {
@@ -50,6 +51,7 @@ pub(super) async fn dry_run(
     while let Some((document, findings)) = checks.next().await {
         let findings = findings?;
         invalid |= findings.count > 0;
+        session.print_warnings(&document.label(given), &findings.warnings);
         if format == Format::Table {
             let label = (documents.len() > 1).then(|| document.label(given));
             say(session.printer, label.as_deref(), &findings);
@@ -81,6 +83,12 @@ async fn findings(
                 .errors()
                 .map(|(key, errors)| (Some(key.to_owned()), errors.to_vec()))
                 .collect(),
+            // The worker's own settings would repeat for every connector; `migrate plan` shows them.
+            warnings: infos
+                .warnings
+                .into_iter()
+                .filter(|warning| warning.kind != WarningKind::Worker)
+                .collect(),
         }),
         Err(error) => match error.to_string().strip_prefix(UNREADABLE) {
             Some(message) => Ok(Findings::of(message)),
@@ -108,6 +116,7 @@ impl Findings {
         Self {
             count: 1,
             by_key: vec![(None, vec![message.to_owned()])],
+            warnings: Vec::new(),
         }
     }
 
@@ -116,7 +125,11 @@ impl Findings {
         for (key, messages) in &self.by_key {
             errors.insert(key.clone().unwrap_or_default(), json!(messages));
         }
-        json!({"name": name, "valid": self.count == 0, "errors": errors})
+        let mut document = json!({"name": name, "valid": self.count == 0, "errors": errors});
+        if !self.warnings.is_empty() {
+            document["warnings"] = json!(self.warnings);
+        }
+        document
     }
 }
 

@@ -33,6 +33,19 @@ pub(crate) struct MigrationScope {
     /// The file that records progress, so that an interrupted move can continue
     #[arg(long, value_name = "FILE", default_value = "kcctl-migrate.json")]
     pub(crate) journal: PathBuf,
+    #[command(flatten)]
+    pub(crate) accepted: AcceptedRisks,
+}
+
+/// Differences that stop a move to Towpath unless the user confirms them.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct AcceptedRisks {
+    /// Move a connector even if Towpath's workers have another default converter, which may change the format of records
+    #[arg(long)]
+    pub(crate) accept_other_converter: bool,
+    /// Move a connector even if Towpath uses a `${provider:…}` reference in its configuration as text
+    #[arg(long)]
+    pub(crate) accept_unresolved: bool,
 }
 
 #[derive(Debug, Args)]

@@ -6,7 +6,8 @@ use serde_json::{Map, Value, json};
 use super::get::connector_table;
 use super::{CONCURRENT_REQUESTS, Session, diagnosis, selection};
 use crate::api::{
-    ApiError, ConnectorInfo, ConnectorStatus, TaskConfig, TaskStatus, UnitDiagnostics, UnitStatus,
+    ApiError, ConfigWarning, ConnectorInfo, ConnectorStatus, TaskConfig, TaskStatus, UnitDiagnostics,
+    UnitStatus,
 };
 use crate::args::DescribeConnectorArgs;
 use crate::failure::Failure;
@@ -28,6 +29,7 @@ struct Description {
     topics: Option<Vec<String>>,
     /// Of units that have something to tell.
     diagnostics: Vec<UnitDiagnostics>,
+    warnings: Vec<ConfigWarning>,
 }
 
 pub(super) async fn connectors(session: &Session<'_>, args: &DescribeConnectorArgs) -> Result<(), Failure> {
@@ -57,6 +59,7 @@ pub(super) async fn describe(
         } else {
             documents.print(&description.document());
         }
+        session.print_warnings(&description.info.name, &description.warnings);
     }
     Ok(())
 }
@@ -107,6 +110,7 @@ async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Desc
                 task_configs,
                 topics,
                 diagnostics,
+                warnings: session.warnings_of(name).await,
             })
         }
         Err(error) => Err(not_found(session, name, error).await),
@@ -164,6 +168,9 @@ impl Description {
         }
         if !self.diagnostics.is_empty() {
             document.insert("diagnostics".to_owned(), json!(self.diagnostics));
+        }
+        if !self.warnings.is_empty() {
+            document.insert("warnings".to_owned(), json!(self.warnings));
         }
         document
     }

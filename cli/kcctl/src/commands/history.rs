@@ -141,6 +141,7 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
         if patch.entry("java.host") == Some(None) {
             session.printer.warning("without `java.host` the implementation is chosen afresh; `kcctl describe connector` shows it");
         }
+        session.print_warnings(name, &session.warnings_of(name).await);
         let keys = changed_keys(current, wanted);
         (
             "updated",

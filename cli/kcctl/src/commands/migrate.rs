@@ -31,7 +31,7 @@ pub(super) async fn run(
             let sides = Sides::open(towpath, global, &scope.connect).await?;
             let journal = Journal::read(&scope.journal, &sides)?;
             let names = names(&sides, &scope.names).await?;
-            return plan::print(&sides, &journal, &names, output).await;
+            return plan::print(&sides, &journal, &names, scope.accepted, output).await;
         }
         MigrateCommand::Run(args) => (args, Side::Towpath),
         MigrateCommand::Rollback(args) => (args, Side::Connect),
@@ -76,6 +76,7 @@ async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), Fa
             name,
             watch: args.watch,
             offsets_from: args.offsets_from,
+            accepted: args.scope.accepted,
             is_located: false,
         };
         let Err(failure) = handover.move_to(to).await else {

@@ -26,5 +26,6 @@ mod monitoring;
 mod monitoring_service;
 mod offsets;
 mod rest_server;
+mod warnings;
 mod worker;
 mod worker_service;

@@ -41,6 +41,19 @@ impl Clusters {
         }
     }
 
+    /// A connector that runs in Kafka Connect, with these results of its validation there and in Towpath.
+    fn validating(there: &Value, here: &Value) -> Self {
+        let connect = server(None, &["RUNNING"], "secret");
+        let towpath = server(Some("0.1.0"), &["STOPPED"], "secret");
+        connect.answer(VALIDATE, 200, &there.to_string());
+        towpath.answer(VALIDATE, 200, &here.to_string());
+        Self {
+            kcctl: Kcctl::of(&towpath),
+            connect,
+            towpath,
+        }
+    }
+
     fn interrupted(self, owner: &str) -> Self {
         let journal = json!({
             "connect": self.connect.url(), "towpath": self.towpath.url(),
@@ -106,6 +119,41 @@ fn the_plan_names_settings_that_differ_without_their_values() {
             "a: `password` is set, but Towpath does not know it",
         ]
     );
+}
+
+#[test]
+fn an_unresolved_reference_stops_the_move_until_it_is_accepted() {
+    let warnings = json!([
+        {"key": "region", "message": "not resolved", "kind": "UNRESOLVED"},
+        {"key": "producer.metric.reporters", "message": "does nothing", "kind": "WORKER"},
+    ]);
+    let clusters = Clusters::validating(
+        &json!({"error_count": 0}),
+        &json!({"error_count": 0, "warnings": warnings}),
+    );
+    clusters.refuses(&["run"], "`region`: not resolved");
+    let plan = clusters.migrate(&["plan"]);
+    assert!(plan.code == 1 && plan.stdout.contains("cannot move"), "{plan:?}");
+    let plan = clusters.migrate(&["plan", "--accept-unresolved"]);
+    let remarks = "a: `region`: not resolved\na: `producer.metric.reporters`: does nothing\n";
+    assert!(plan.code == 0 && plan.stdout.ends_with(remarks), "{plan:?}");
+}
+
+#[test]
+fn another_default_converter_stops_the_move_until_it_is_accepted() {
+    let with = |class: Value| json!({"error_count": 0, "configs": [{"definition": {"name": "value.converter", "default_value": class}}]});
+    let here = with(json!("a.JsonConverter"));
+    let clusters = Clusters::validating(&with(json!("b.AvroConverter")), &here);
+    clusters.refuses(&["run"], "--accept-other-converter");
+    let plan = clusters.migrate(&["plan", "--accept-other-converter"]);
+    assert!(
+        plan.code == 0 && plan.stdout.contains("`b.AvroConverter`"),
+        "{plan:?}"
+    );
+    for same_or_unknown in [json!("a.JsonConverter"), json!("JsonConverter"), Value::Null] {
+        let plan = Clusters::validating(&with(same_or_unknown), &here).migrate(&["plan"]);
+        assert_eq!(plan.code, 0, "{plan:?}");
+    }
 }
 
 #[test]

@@ -215,8 +215,10 @@ fn read_head(reader: &mut impl BufRead) -> Option<Head> {
     let mut line = String::new();
     reader.read_line(&mut line).ok().filter(|&bytes| bytes > 0)?;
     let mut words = line.split_whitespace();
+    // Kafka Connect ignores this parameter, and the recorded requests lack it.
+    let (method, target) = (words.next()?, words.next()?.trim_end_matches("?warnings=true"));
     let mut head = Head {
-        request: format!("{} {}", words.next()?, words.next()?),
+        request: format!("{method} {target}"),
         authorization: None,
         length: 0,
     };

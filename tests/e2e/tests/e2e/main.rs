@@ -74,3 +74,5 @@ mod tables;
 mod traces;
 #[cfg(test)]
 mod upkeep;
+#[cfg(test)]
+mod warnings;

@@ -88,8 +88,13 @@ async fn create_with_a_typo(cluster: &Cluster, browser: &Browser) {
         .await;
     browser.fill("batch.size", "100").await;
     browser.sees("footer", "is valid").await;
+    browser.fill("Find or name a key", "task.max").await;
+    browser.press("Add task.max", ENTER).await;
+    browser.fill("task.max", "2").await;
+    browser.sees(".field .warn", "did you mean `tasks.max`?").await;
     browser.press("Create", ENTER).await;
     browser.sees("[aria-label=Tasks]", "Running").await;
+    browser.sees(".card .warn", "did you mean `tasks.max`?").await;
 }
 
 async fn mend_a_dead_letter(cluster: &Cluster, browser: &Browser) {

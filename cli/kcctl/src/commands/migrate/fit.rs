@@ -4,11 +4,13 @@ use towpath_types::{ConnectorConfig, Implementation};
 
 use super::MigrateError;
 use super::sides::Sides;
-use crate::api::{ApiError, ConfigInfos};
+use crate::api::{ApiError, ConfigInfos, ConfigWarning, WarningKind};
+use crate::args::AcceptedRisks;
 use crate::failure::Failure;
 
 const JAVA_HOST: &str = "java.host";
 const NO_JAVA: &str = "none";
+const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
 
 pub(super) struct Fit {
     pub(super) implementation: Implementation,
@@ -17,8 +19,12 @@ pub(super) struct Fit {
 }
 
 /// # Errors
-/// [`MigrateError::Unfit`] with everything that Towpath refuses.
-pub(super) async fn check(sides: &Sides<'_>, config: &ConnectorConfig) -> Result<Fit, Failure> {
+/// [`MigrateError::Unfit`] with everything that Towpath refuses, or that the user has to accept first.
+pub(super) async fn check(
+    sides: &Sides<'_>,
+    config: &ConnectorConfig,
+    accepted: AcceptedRisks,
+) -> Result<Fit, Failure> {
     let class = config.get("connector.class").unwrap_or_default();
     let unfit = |problems| Err(MigrateError::Unfit(problems).into());
     let here = match sides.towpath.cluster.validate(class, config).await {
@@ -42,14 +48,52 @@ pub(super) async fn check(sides: &Sides<'_>, config: &ConnectorConfig) -> Result
         );
     }
     let implementation = implementation(sides, class, config, &here).await?;
-    let differences = match sides.connect.cluster.validate(class, config).await {
-        Ok(there) => differences(config, &there, &here, implementation),
+    let mut problems = Vec::new();
+    if !accepted.accept_unresolved {
+        problems.extend(here.warnings.iter().filter_map(unresolved_reference));
+    }
+    let mut differences = match sides.connect.cluster.validate(class, config).await {
+        Ok(there) => {
+            if !accepted.accept_other_converter {
+                problems.extend(other_converters(config, &there, &here));
+            }
+            differences(config, &there, &here, implementation)
+        }
         Err(error) => vec![format!("the settings could not be compared: {error}")],
     };
+    if !problems.is_empty() {
+        return unfit(problems);
+    }
+    differences.extend(here.warnings.iter().map(ToString::to_string));
     Ok(Fit {
         implementation,
         differences,
     })
+}
+
+fn unresolved_reference(warning: &ConfigWarning) -> Option<String> {
+    (warning.kind == WarningKind::Unresolved).then(|| {
+        format!(
+            "{warning}; fix this on Towpath's workers, or pass `--accept-unresolved` if the text is intended"
+        )
+    })
+}
+
+/// The converters that the connector takes from its worker, and that are other classes in the two clusters.
+fn other_converters(config: &ConnectorConfig, there: &ConfigInfos, here: &ConfigInfos) -> Vec<String> {
+    let (there, here) = (there.defaults(), here.defaults());
+    let differs = |key: &str| {
+        let (old, new) = (there.get(key)?, here.get(key)?);
+        // Older versions of Kafka Connect do not show the worker's converters, and a worker may use a short name.
+        let is_same = old.is_empty() || old == new || new.ends_with(&format!(".{old}"));
+        (!is_same && config.get(key).is_none()).then(|| {
+            format!(
+                "`{key}` defaults to `{old}` in Kafka Connect and to `{new}` in Towpath, so the format of records may \
+                 change; set it in the connector or on Towpath's workers, or pass `--accept-other-converter`"
+            )
+        })
+    };
+    CONVERTERS.into_iter().filter_map(differs).collect()
 }
 
 /// A validation does not name the implementation. It is the native one if insisting on that gives the same answer.
@@ -81,6 +125,7 @@ fn differences(
     here: &ConfigInfos,
     implementation: Implementation,
 ) -> Vec<String> {
+    let has_warning = |key: &str| here.warnings.iter().any(|warning| warning.key == key);
     let here = here.defaults();
     // Native plugins have versions of their own, which say nothing about those of the jars.
     let is_comparable = |key: &str| match key {
@@ -95,7 +140,7 @@ fn differences(
         }
     };
     let difference = |(key, old): (&str, &str)| match (config.contains_key(key), here.get(key)) {
-        (true, None) => Some(format!("`{key}` is set, but Towpath does not know it")),
+        (true, None) if !has_warning(key) => Some(format!("`{key}` is set, but Towpath does not know it")),
         (false, Some(&new)) if !new.eq_ignore_ascii_case(old) && is_comparable(key) => Some(format!(
             "`{key}` defaults to {} in Kafka Connect and to {} in Towpath",
             shown(old),

@@ -9,7 +9,7 @@ use super::journal::{Entry, Journal, checksum};
 use super::sides::{Side, Sides};
 use super::{fit, offsets, place, watch};
 use crate::api::{Change, NewConnector};
-use crate::args::OffsetsFrom;
+use crate::args::{AcceptedRisks, OffsetsFrom};
 use crate::commands::lifecycle::await_stopped;
 use crate::failure::Failure;
 use crate::foreign_text::harmless_line;
@@ -20,6 +20,7 @@ pub(super) struct Handover<'a> {
     pub(super) name: &'a str,
     pub(super) watch: Duration,
     pub(super) offsets_from: Option<OffsetsFrom>,
+    pub(super) accepted: AcceptedRisks,
     /// Whether this command has found out where the connector is. Until then the journal may be out of date.
     pub(super) is_located: bool,
 }
@@ -78,7 +79,10 @@ impl Handover<'_> {
         let to = entry.owner.other();
         let configs = place::configs(self.sides, self.name, entry.owner, self.journal.get(self.name)).await?;
         if to == Side::Towpath {
-            for difference in fit::check(self.sides, &configs.current).await?.differences {
+            for difference in fit::check(self.sides, &configs.current, self.accepted)
+                .await?
+                .differences
+            {
                 self.warn(&difference);
             }
         }

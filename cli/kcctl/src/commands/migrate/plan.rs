@@ -6,7 +6,7 @@ use towpath_types::{Implementation, TargetState};
 use super::journal::Journal;
 use super::sides::{Side, Sides};
 use super::{MigrateError, fit, place};
-use crate::args::OutputArgs;
+use crate::args::{AcceptedRisks, OutputArgs};
 use crate::failure::Failure;
 use crate::foreign_text::{harmless, harmless_line};
 use crate::output::{self, Format};
@@ -35,6 +35,7 @@ pub(super) async fn print(
     sides: &Sides<'_>,
     journal: &Journal,
     names: &[String],
+    accepted: AcceptedRisks,
     output: OutputArgs,
 ) -> Result<(), Failure> {
     let printer = sides.towpath.printer;
@@ -46,7 +47,7 @@ pub(super) async fn print(
             unfinished: journal.unfinished(name).is_some(),
             ..Line::default()
         };
-        line.problems = match line.fill(sides, journal).await {
+        line.problems = match line.fill(sides, journal, accepted).await {
             Ok(()) => Vec::new(),
             Err(Failure::Migrate(MigrateError::Unfit(problems))) => problems,
             Err(Failure::Migrate(error)) => vec![format!("{error}; {}", error.hint())],
@@ -74,14 +75,19 @@ pub(super) async fn print(
 }
 
 impl Line<'_> {
-    async fn fill(&mut self, sides: &Sides<'_>, journal: &Journal) -> Result<(), Failure> {
+    async fn fill(
+        &mut self,
+        sides: &Sides<'_>,
+        journal: &Journal,
+        accepted: AcceptedRisks,
+    ) -> Result<(), Failure> {
         let recorded = journal.get(self.name);
         let entry = place::locate(sides, self.name, recorded).await?;
         self.cluster = Some(entry.owner);
         self.target_state = Some(entry.state);
         if entry.owner == Side::Connect {
             let configs = place::configs(sides, self.name, entry.owner, recorded).await?;
-            let fit = fit::check(sides, &configs.current).await?;
+            let fit = fit::check(sides, &configs.current, accepted).await?;
             self.implementation = Some(fit.implementation);
             self.differences = fit.differences;
             if entry.had_failed {

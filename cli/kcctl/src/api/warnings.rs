@@ -1,0 +1,52 @@
+//! Warnings about settings that are not honored, in the shape of Towpath's REST API.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use towpath_wire::v1;
+
+use crate::foreign_text::harmless_line;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ConfigWarning {
+    pub(crate) key: String,
+    pub(crate) message: String,
+    pub(crate) kind: WarningKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum WarningKind {
+    Unknown,
+    Blocking,
+    Unresolved,
+    /// A setting that the connector inherits from the worker configuration.
+    Worker,
+    /// Also stands for the kinds of a newer server.
+    #[serde(other)]
+    Advisory,
+}
+
+/// One line that is safe to print on a terminal.
+impl fmt::Display for ConfigWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&harmless_line(&format!("`{}`: {}", self.key, self.message)))
+    }
+}
+
+impl From<v1::ConfigWarning> for ConfigWarning {
+    fn from(warning: v1::ConfigWarning) -> Self {
+        let kind = match warning.kind() {
+            v1::ConfigWarningKind::Unknown => WarningKind::Unknown,
+            v1::ConfigWarningKind::Blocking => WarningKind::Blocking,
+            v1::ConfigWarningKind::Unresolved => WarningKind::Unresolved,
+            v1::ConfigWarningKind::Worker => WarningKind::Worker,
+            v1::ConfigWarningKind::Advisory | v1::ConfigWarningKind::Unspecified => WarningKind::Advisory,
+        };
+        Self {
+            key: warning.key,
+            message: warning.message,
+            kind,
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Prints configuration warnings. They go to standard error, so that scripts can keep reading standard output.
+
+use super::Session;
+use crate::api::ConfigWarning;
+use crate::foreign_text::harmless_line;
+
+impl Session<'_> {
+    /// The warnings of a stored connector. A failure to get them is printed, and does not fail the command.
+    pub(crate) async fn warnings_of(&self, name: &str) -> Vec<ConfigWarning> {
+        self.cluster.warnings(name).await.unwrap_or_else(|error| {
+            let text = format!("could not check the settings of connector \"{name}\": {error}");
+            self.printer.warning(&harmless_line(&text));
+            Vec::new()
+        })
+    }
+
+    pub(crate) fn print_warnings(&self, name: &str, warnings: &[ConfigWarning]) {
+        for warning in warnings {
+            self.printer
+                .warning(&format!("{}: {warning}", harmless_line(name)));
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Configuration warnings go to standard error, and leave standard output and the exit code as they are.
+
+use serde_json::{Value, json};
+
+use crate::kcctl::Kcctl;
+use crate::rest_server::RestServer;
+
+const WARNINGS: &str = "GET /connectors/src/warnings";
+const PRINTED: &str = "warning: src: `a\\u{1b}[2J b`: unknown key\n";
+
+/// A key with control characters, and a kind that only a newer server has.
+fn warning() -> Value {
+    json!({"key": "a\u{1b}[2J\nb", "message": "unknown key", "kind": "FUTURE"})
+}
+
+fn server() -> RestServer {
+    let server = RestServer::golden(&[2, 38, 93, 95, 97]);
+    server.answer("PATCH /connectors/src/config", 200, "{}");
+    server
+}
+
+fn file(kcctl: &Kcctl) -> String {
+    kcctl.write("src.json", r#"{"name":"src","config":{"connector.class":"X"}}"#)
+}
+
+#[test]
+fn apply_patch_and_describe_print_warnings_and_the_same_output() {
+    let (silent, warning_server) = (server(), server());
+    warning_server.answer(WARNINGS, 200, &json!({"warnings": [warning()]}).to_string());
+    let (before, after) = (Kcctl::of(&silent), Kcctl::of(&warning_server));
+    let file = file(&before);
+    for command in [
+        &["apply", "-f", &file][..],
+        &["patch", "connector", "src", "-s", "a=b"],
+        &["describe", "connector", "src"],
+    ] {
+        let (without, with) = (before.run(command), after.run(command));
+        assert_eq!((without.code, without.stderr.as_str()), (0, ""), "{command:?}");
+        assert_eq!(
+            (with.code, with.stdout, with.stderr.as_str()),
+            (0, without.stdout, PRINTED)
+        );
+    }
+    let output = after.run(&["describe", "connector", "src", "-o", "json"]);
+    let document: Value = serde_json::from_str(&output.stdout).unwrap();
+    assert_eq!(document["warnings"][0]["key"], warning()["key"]);
+}
+
+#[test]
+fn a_dry_run_prints_the_connectors_warnings_and_not_the_workers() {
+    let server = server();
+    let inherited = json!({"key": "producer.x", "message": "does nothing", "kind": "WORKER"});
+    let answer = json!({"error_count": 0, "warnings": [warning(), inherited]});
+    server.answer(
+        "PUT /connector-plugins/X/config/validate",
+        200,
+        &answer.to_string(),
+    );
+    let kcctl = Kcctl::of(&server);
+    let output = kcctl.run(&["apply", "-f", &file(&kcctl), "--dry-run"]);
+    assert_eq!(
+        (output.code, output.stdout.as_str(), output.stderr.as_str()),
+        (0, "The configuration is valid!\n", PRINTED)
+    );
+}
+
+#[test]
+fn a_connector_counts_as_applied_if_its_warnings_cannot_be_read() {
+    let server = server();
+    server.answer(WARNINGS, 500, r#"{"message": "Request timed out"}"#);
+    let kcctl = Kcctl::of(&server);
+    let output = kcctl.run(&["apply", "-f", &file(&kcctl)]);
+    assert_eq!(
+        (output.code, output.stdout.as_str()),
+        (0, "Created connector src\n")
+    );
+    assert!(
+        output.stderr.contains("could not check the settings"),
+        "{output:?}"
+    );
+}

@@ -1,0 +1,138 @@
+//! A setting that is not honored is reported in validation and by `kcctl`, and refuses a new connector if it decides what
+//! is written.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+use towpath_testkit::{Service, Services};
+
+use crate::cluster::Cluster;
+use crate::news::merge;
+use crate::numbers::{connector, of_this_run};
+
+const VALIDATE: &str = "/connector-plugins/FileStreamSource/config/validate";
+const INTERCEPTORS: &str = "producer.override.interceptor.classes";
+
+async fn start(worker_lines: &str) -> Cluster {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    Cluster::start_with_lines(services.kafka_bootstrap(), worker_lines.to_owned()).await
+}
+
+fn source(cluster: &Cluster, name: &str, more: Value) -> Value {
+    let mut config = connector(
+        "FileStreamSource",
+        &cluster.file("in.txt"),
+        ("topic", &of_this_run(name)),
+    );
+    merge(&mut config, json!({ "name": name }));
+    merge(&mut config, more);
+    config
+}
+
+fn keys_and_kinds(answer: &Value) -> Vec<(&str, &str)> {
+    let warnings = answer["warnings"].as_array().unwrap().iter();
+    warnings
+        .map(|warning| {
+            (
+                warning["key"].as_str().unwrap(),
+                warning["kind"].as_str().unwrap(),
+            )
+        })
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn warnings_reach_validation_apply_and_describe() {
+    let cluster = start("producer.metric.reporters=com.example.Reporter\n").await;
+    let more =
+        json!({"errors.tolerence": "all", "file": "${vault:db:file}", "producer.override.lingerms": "1"});
+    let config = source(&cluster, "typos", more);
+    let (_, plain) = cluster.rest.call(Method::PUT, VALIDATE, Some(&config)).await;
+    assert_eq!((&plain["error_count"], plain.get("warnings")), (&json!(0), None));
+    let with_warnings = format!("{VALIDATE}?warnings=true");
+    let (_, answer) = cluster
+        .rest
+        .call(Method::PUT, &with_warnings, Some(&config))
+        .await;
+    let own = [
+        ("errors.tolerence", "UNKNOWN"),
+        ("file", "UNRESOLVED"),
+        ("producer.override.lingerms", "UNKNOWN"),
+    ];
+    assert_eq!(
+        keys_and_kinds(&answer),
+        [&own[..], &[("producer.metric.reporters", "WORKER")]].concat()
+    );
+
+    let file = cluster.file("typos.json");
+    let document = json!({"name": "typos", "config": config, "initial_state": "STOPPED"});
+    std::fs::write(&file, document.to_string()).unwrap();
+    let file = file.to_str().unwrap();
+    for command in [
+        &["apply", "-f", file, "--dry-run"][..],
+        &["apply", "-f", file],
+        &["describe", "connector", "typos"],
+    ] {
+        let (code, _, stderr) = cluster.kcctl(command).await;
+        let printed: Vec<_> = stderr
+            .lines()
+            .filter(|line| line.starts_with("warning: typos: "))
+            .collect();
+        assert_eq!((code, printed.len()), (Some(0), 3), "{command:?}: {stderr}");
+        assert!(
+            printed[0].ends_with("did you mean `errors.tolerance`?"),
+            "{stderr}"
+        );
+        assert!(
+            printed[2].ends_with("did you mean `producer.override.linger.ms`?"),
+            "{stderr}"
+        );
+    }
+    assert_eq!(
+        keys_and_kinds(&cluster.rest.get("/connectors/typos/warnings").await),
+        own
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocking_key_refuses_a_new_connector_but_not_a_stored_one() {
+    let cluster = start("config.providers=dir\nconfig.providers.dir.class=DirectoryConfigProvider\n").await;
+    // Through a provider the key becomes blocking after it is stored, as it does by an upgrade.
+    let reference = format!("${{dir:{}:classes}}", cluster.folder.path().display());
+    let config = |name| {
+        source(
+            &cluster,
+            name,
+            json!({INTERCEPTORS: reference, "config.action.reload": "none"}),
+        )
+    };
+    std::fs::write(cluster.file("classes"), "").unwrap();
+    cluster.rest.create("stored", config("stored")).await;
+    std::fs::write(cluster.file("classes"), "com.example.Encrypt").unwrap();
+
+    let (status, refusal) = cluster
+        .rest
+        .call(Method::PUT, "/connectors/new/config", Some(&config("new")))
+        .await;
+    assert_eq!(status, 400);
+    assert!(
+        refusal["message"].as_str().unwrap().contains(INTERCEPTORS),
+        "{refusal}"
+    );
+
+    let patch = async |setting: &str| {
+        cluster
+            .kcctl(&["patch", "connector", "stored", "-s", setting])
+            .await
+    };
+    let (code, _, stderr) = patch("batch.size=7").await;
+    assert!(code == Some(0) && stderr.contains(INTERCEPTORS), "{stderr}");
+    cluster.rest.wait_running("stored", 1).await;
+    let warnings = cluster.rest.get("/connectors/stored/warnings").await;
+    assert_eq!(keys_and_kinds(&warnings), [(INTERCEPTORS, "BLOCKING")]);
+
+    let (code, _, stderr) = patch(&format!("{INTERCEPTORS}=com.example.Other")).await;
+    assert!(
+        code == Some(1) && stderr.contains("Invalid configuration"),
+        "{stderr}"
+    );
+}
