@@ -13,30 +13,67 @@
   </properties>
 
   <dependencies>
-    <!-- Its class loaders, and what plugins expect of the runtime around them. What it needs for its REST API stays out. -->
+    <!-- Its class loaders, and what plugins expect of the runtime around them, including Jetty, Jersey and JAXB. -->
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-runtime</artifactId>
       <version>${kafka.version}</version>
-      <exclusions>
-        <exclusion><groupId>org.eclipse.jetty</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>org.eclipse.jetty.ee10</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>org.glassfish.jersey.containers</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>org.glassfish.jersey.inject</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>com.fasterxml.jackson.jakarta.rs</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>com.fasterxml.jackson.module</groupId><artifactId>jackson-module-jakarta-xmlbind-annotations</artifactId></exclusion>
-        <exclusion><groupId>io.swagger.core.v3</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>io.github.classgraph</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>javax.xml.bind</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>javax.activation</groupId><artifactId>*</artifactId></exclusion>
-        <exclusion><groupId>jakarta.activation</groupId><artifactId>*</artifactId></exclusion>
-      </exclusions>
     </dependency>
     <!-- Sends what plugins log to java.util.logging, whose levels can be changed at run time. -->
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-jdk14</artifactId>
       <version>1.7.36</version>
+    </dependency>
+    <!-- Libraries in Kafka's distribution, which plugins leave out of their packages. -->
+    <dependency>
+      <groupId>net.sourceforge.argparse4j</groupId>
+      <artifactId>argparse4j</artifactId>
+      <version>0.7.0</version>
+      <scope>runtime</scope>
+    </dependency>
+    <dependency>
+      <groupId>net.sf.jopt-simple</groupId>
+      <artifactId>jopt-simple</artifactId>
+      <version>5.0.4</version>
+      <scope>runtime</scope>
+    </dependency>
+    <dependency>
+      <groupId>commons-validator</groupId>
+      <artifactId>commons-validator</artifactId>
+      <version>1.10.1</version>
+      <scope>runtime</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.fasterxml.jackson.dataformat</groupId>
+      <artifactId>jackson-dataformat-csv</artifactId>
+      <version>2.21.2</version>
+      <scope>runtime</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.fasterxml.jackson.dataformat</groupId>
+      <artifactId>jackson-dataformat-yaml</artifactId>
+      <version>2.21.2</version>
+      <scope>runtime</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.github.ben-manes.caffeine</groupId>
+      <artifactId>caffeine</artifactId>
+      <version>3.2.0</version>
+      <scope>runtime</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.yammer.metrics</groupId>
+      <artifactId>metrics-core</artifactId>
+      <version>2.2.0</version>
+      <scope>runtime</scope>
+    </dependency>
+    <!-- Log4j's API, with its output sent to java.util.logging. -->
+    <dependency>
+      <groupId>org.apache.logging.log4j</groupId>
+      <artifactId>log4j-to-jul</artifactId>
+      <version>2.24.3</version>
+      <scope>runtime</scope>
     </dependency>
   </dependencies>
 
@@ -61,6 +98,24 @@
             <arg>-Werror</arg>
           </compilerArgs>
         </configuration>
+        <executions>
+          <!-- Every warning is an error, except in Plugins.java, which has an unused `try` resource. -->
+          <execution>
+            <id>all-warnings</id>
+            <phase>process-sources</phase>
+            <goals><goal>compile</goal></goals>
+            <configuration>
+              <excludes><exclude>**/Plugins.java</exclude></excludes>
+              <implicit>none</implicit>
+              <proc>none</proc>
+              <outputDirectory>${project.build.directory}/checked</outputDirectory>
+              <compilerArgs combine.self="override">
+                <arg>-Xlint:all</arg>
+                <arg>-Werror</arg>
+              </compilerArgs>
+            </configuration>
+          </execution>
+        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
