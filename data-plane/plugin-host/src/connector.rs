@@ -250,7 +250,7 @@ impl SourceConnector for HostedConnector<Source> {
     }
 
     fn new_task(&self) -> Box<dyn SourceTask> {
-        Box::new(HostedSourceTask::new(self.plugin.clone()))
+        Box::new(HostedSourceTask::new(self.plugin.clone(), None))
     }
 
     fn task_class(&self) -> &'static str {
@@ -284,7 +284,7 @@ impl SinkConnector for HostedConnector<Sink> {
     }
 
     fn new_task(&self) -> Box<dyn SinkTask> {
-        Box::new(HostedSinkTask::new(self.plugin.clone()))
+        Box::new(HostedSinkTask::new(self.plugin.clone(), None))
     }
 
     fn task_class(&self) -> &'static str {

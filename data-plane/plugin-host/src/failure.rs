@@ -1,7 +1,10 @@
 //! What a plugin has thrown, and the end of its process, as errors of the plugin boundary.
 
+use std::error::Error;
+
 use towpath_connect::error::Interruption;
 use towpath_connect::{ConnectorError, ErrorKind};
+use towpath_runtime::errors::PluginException;
 
 use crate::link::LinkError;
 use crate::messages::{Thrown, ThrownCause, ThrownKind};
@@ -14,28 +17,57 @@ pub(crate) fn thrown(thrown: Thrown) -> ConnectorError {
         ThrownKind::Data => ErrorKind::Data,
         ThrownKind::External => ErrorKind::External,
     };
-    let last = thrown.causes.len().saturating_sub(1);
-    let causes = thrown.causes.into_iter().enumerate().rev();
-    let error = causes.fold(None, |inner: Option<ConnectorError>, (index, cause)| {
-        // What lies below says nothing of whether it passes.
-        let kind = if index == 0 { kind } else { ErrorKind::External };
-        let error = ConnectorError::new(kind, text(cause, kind, index == last));
-        Some(match inner {
-            Some(inner) => error.with_source(inner),
-            None => error,
-        })
-    });
-    error.unwrap_or_else(|| ConnectorError::new(kind, "the plugin failed and did not say why"))
+    let Thrown {
+        mut causes, stack, ..
+    } = thrown;
+    let place = causes.last_mut().and_then(|cause| cause.at.take());
+    let exception = causes
+        .first()
+        .zip(stack)
+        .map(|(outermost, stack)| PluginException {
+            class: outermost.class.clone(),
+            message: outermost.message.clone(),
+            stack,
+            place: place.clone(),
+        });
+    // The exception shows the place itself.
+    let mut place = place.filter(|_| exception.is_none());
+    let mut inner: Option<Box<dyn Error + Send + Sync>> = exception.map(Into::into);
+    while let Some(cause) = causes.pop() {
+        // Only the outermost exception decides whether the error is transient.
+        let kind = if causes.is_empty() {
+            kind
+        } else {
+            ErrorKind::External
+        };
+        let mut error = ConnectorError::new(kind, text(cause, kind, place.take()));
+        if let Some(inner) = inner {
+            error = error.with_source(inner);
+        }
+        if causes.is_empty() {
+            return error;
+        }
+        inner = Some(error.into());
+    }
+    ConnectorError::new(kind, "the plugin failed and did not say why")
 }
 
-fn text(cause: ThrownCause, kind: ErrorKind, is_last: bool) -> String {
-    let ThrownCause { class, message, at } = cause;
+/// What a sink gives its errant record reporter is about that record, whatever the exception's class.
+pub(crate) fn reported(mut error: Thrown) -> ConnectorError {
+    if error.kind == ThrownKind::Config {
+        error.kind = ThrownKind::Data;
+    }
+    thrown(error)
+}
+
+fn text(cause: ThrownCause, kind: ErrorKind, place: Option<String>) -> String {
+    let ThrownCause { class, message, .. } = cause;
     let text = match message {
         Some(message) if class == kind.java_class() => message,
         Some(message) => format!("{class}: {message}"),
         None => class,
     };
-    match at.filter(|_| is_last) {
+    match place {
         Some(at) => format!("{text} (at {at})"),
         None => text,
     }
@@ -66,6 +98,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_reported_exception_can_be_tolerated_and_keeps_its_class() {
+        let json = r#"{"kind":"config","stack":"the stack","causes":[{"class":"a.Bad","message":"no","at":"A.java:1"}]}"#;
+        let error = reported(serde_json::from_str(json).unwrap());
+        assert!(!error.kind().breaks_pipeline());
+        assert_eq!(Chain(&error).to_string(), "a.Bad: no: at A.java:1");
+        let exception = PluginException::behind(&error).unwrap();
+        assert_eq!((&*exception.class, &*exception.stack), ("a.Bad", "the stack"));
+    }
+
+    #[test]
     fn an_exception_keeps_its_causes_and_where_it_began() {
         let cause = |class: &str, message: Option<&str>, at: &str| ThrownCause {
             class: class.to_owned(),
@@ -74,6 +116,8 @@ mod tests {
         };
         let error = thrown(Thrown {
             kind: ThrownKind::Retriable,
+            stack: None,
+            key: None,
             causes: vec![
                 cause(
                     "org.apache.kafka.connect.errors.RetriableException",

@@ -11,7 +11,7 @@ use towpath_runtime::plugin::JAVA_OPTIONS;
 use tracing::{info, warn};
 
 use crate::plugin_path::{self, Contents, PLUGIN_PATH};
-use crate::process::{Host, Program};
+use crate::process::{Host, Program, opens_port};
 use crate::{Hosted, Language, manifest, unusable};
 
 const MAIN_CLASS: &str = "io.towpath.host.Host";
@@ -86,22 +86,34 @@ fn program(file: &ConfigMap, plugin_path: &str) -> Result<Program, String> {
         None => "java".to_owned(),
     };
     let options = file.get(JAVA_OPTIONS).unwrap_or_default();
+    let (port_options, options): (Vec<_>, Vec<_>) =
+        options.split_whitespace().partition(|option| opens_port(option));
     let mut command = vec![java];
     command.extend(OPTIONS.map(str::to_owned));
     let options_end = command.len();
-    let class_path = host.join("lib/*").display().to_string();
+    let class_path = class_path(&host, std::env::var_os("CLASSPATH"));
     command.extend(["-cp".to_owned(), class_path, MAIN_CLASS.to_owned()]);
     command.extend(WORKER_FILE.get().map(|file| file.display().to_string()));
     Ok(Program {
         command,
         options_end,
         quick_options: QUICK_OPTIONS,
+        port_options: port_options.join(" "),
         plugin_path: plugin_path::entries(plugin_path).collect::<Vec<_>>().join(","),
         known: Vec::new(),
         folder: None,
         stuck_after: Some(crate::process::monitor::configure(file)),
     }
-    .with_options(options))
+    .with_options(&options.join(" ")))
+}
+
+/// As in Kafka Connect, every plugin sees what the worker's `CLASSPATH` names.
+fn class_path(host: &Path, more: Option<OsString>) -> String {
+    let own = host.join("lib/*").display().to_string();
+    match more.filter(|more| !more.is_empty()) {
+        Some(more) => format!("{own}:{}", more.display()),
+        None => own,
+    }
 }
 
 fn java_home(file: &ConfigMap) -> Option<OsString> {
@@ -127,4 +139,16 @@ fn host_folder(file: &ConfigMap) -> Result<PathBuf, String> {
          than that takes by itself, name it with `java.host.path` in the worker's file"
             .to_owned()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_classpath_does_not_add_the_working_directory() {
+        let with = |more: &str| class_path(Path::new("/host"), Some(more.into()));
+        assert_eq!(with(""), "/host/lib/*");
+        assert_eq!(with("/opt/a.jar:/opt/b/*"), "/host/lib/*:/opt/a.jar:/opt/b/*");
+    }
 }

@@ -16,12 +16,15 @@ mod plugin_path;
 mod process;
 mod provider;
 mod records;
+mod round_trip;
 mod sink;
 mod source;
+mod stages;
 mod unusable;
 mod validation;
 mod watch;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use towpath_builtins::config_providers::ConfigProvider;
@@ -35,7 +38,9 @@ use process::Host;
 use provider::HostedConfigProvider;
 
 pub use java::set_worker_file;
-pub use process::monitor::{JAVA_LOG, PluginMetric, has_java_loggers, plugin_metrics, set_java_log_levels};
+pub use process::monitor::{
+    JAVA_LOG, MBeanSample, PluginMetric, has_java_loggers, mbean_samples, plugin_metrics, set_java_log_levels,
+};
 pub use watch::PluginWatch;
 
 /// Tells a converter what it is for.
@@ -77,7 +82,12 @@ impl Hosted {
 
     fn add(&mut self, host: Host, plugins: Vec<DescribedPlugin>, language: Language) {
         let host = Arc::new(host);
+        let mut listed = HashSet::new();
         for plugin in plugins {
+            // The same version may be in several folders; the JVM picks the copy next to the connector.
+            if !listed.insert((plugin.class.clone(), plugin.version.clone(), plugin.kind)) {
+                continue;
+            }
             let hosted = HostedPlugin {
                 host: Arc::clone(&host),
                 class: plugin.class.as_str().into(),
@@ -90,6 +100,9 @@ impl Hosted {
                     let installed =
                         InstalledPlugin::new(&plugin.class, &plugin.version, config_def, constructor);
                     self.plugins.push(match (language, plugin.kind) {
+                        (Language::Java, _) if plugin.runs_stages => {
+                            installed.in_java().staged_by(hosted.clone()).validated_by(hosted)
+                        }
                         (Language::Java, _) => installed.in_java().validated_by(hosted),
                         (Language::Other, HostedKind::Source | HostedKind::Sink) => {
                             installed.hosted().validated_by(hosted)

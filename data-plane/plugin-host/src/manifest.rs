@@ -45,6 +45,7 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
     let program = Program {
         options_end: command.len(),
         quick_options: "",
+        port_options: String::new(),
         command,
         plugin_path: folder.display().to_string(),
         known: Vec::new(),

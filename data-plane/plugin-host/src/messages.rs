@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, TopicPartition, TransactionEnd};
 
+use crate::stages::messages::{DescribedStage, PipelineLink};
+
 /// Which messages there are. A host of another one refuses.
 pub(crate) const PROTOCOL: u32 = 1;
 
@@ -18,6 +20,13 @@ pub(crate) struct Config(pub(crate) BTreeMap<String, Option<String>>);
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+impl From<&ConfigMap> for Config {
+    fn from(config: &ConfigMap) -> Self {
+        let owned = |(key, value): (&str, Option<&str>)| (key.to_owned(), value.map(str::to_owned));
+        Self(config.iter().map(owned).collect())
     }
 }
 
@@ -58,6 +67,8 @@ pub(crate) enum ToHost<'a> {
         wanted: Wanted<'a>,
         /// The task may say where transactions end.
         defines_transactions: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pipeline: Option<&'a PipelineLink>,
     },
     Poll,
     Offsets {
@@ -79,6 +90,8 @@ pub(crate) enum ToHost<'a> {
         wanted: Wanted<'a>,
         reports_errors: bool,
         tolerates_errors: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pipeline: Option<&'a PipelineLink>,
     },
     StartConfigProvider(Wanted<'a>),
     GetValues {
@@ -90,6 +103,21 @@ pub(crate) enum ToHost<'a> {
         #[serde(flatten)]
         wanted: Wanted<'a>,
         kind: HostedKind,
+    },
+    /// All transforms and converters of one task, for a host that lists its plugins with `runs_stages`.
+    StartStages {
+        #[serde(flatten)]
+        wanted: Wanted<'a>,
+        /// Of the connector.
+        kind: HostedKind,
+        pipeline: &'a PipelineLink,
+        stages: Vec<DescribedStage<'a>>,
+        retries: bool,
+    },
+    /// Followed by a frame of records.
+    Process {
+        stage: usize,
+        begins_batch: bool,
     },
     Open {
         partitions: Vec<Partition>,
@@ -145,12 +173,11 @@ pub(crate) struct Wanted<'a> {
 
 impl<'a> Wanted<'a> {
     pub(crate) fn new(plugin: &'a crate::HostedPlugin, name: &'a str, config: &ConfigMap) -> Self {
-        let owned = |(key, value): (&str, Option<&str>)| (key.to_owned(), value.map(str::to_owned));
         Self {
             class: &plugin.class,
             version: &plugin.version,
             name,
-            config: Config(config.iter().map(owned).collect()),
+            config: config.into(),
         }
     }
 }
@@ -224,6 +251,13 @@ pub(crate) enum FromHost {
     Tested {
         results: Vec<bool>,
     },
+    /// Followed by a frame with the records that were not dropped.
+    Processed {
+        /// For each record that was processed, the index of its next or failed stage; `None` if it was dropped.
+        next_stages: Vec<Option<usize>>,
+        /// By index into `next_stages`, ascending.
+        failures: Vec<(usize, Thrown)>,
+    },
     Committable {
         offsets: Vec<PartitionOffset>,
     },
@@ -246,6 +280,9 @@ pub(crate) enum FromHost {
     },
     Pong {
         metrics: Vec<crate::PluginMetric>,
+        /// `None` if they have not been read again since the last answer.
+        #[serde(default)]
+        mbeans: Option<Vec<crate::MBeanSample>>,
     },
     Report {
         topic: String,
@@ -273,7 +310,7 @@ impl From<End> for TransactionEnd {
     }
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, Hash)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum HostedKind {
     Source,
@@ -293,6 +330,9 @@ pub(crate) struct DescribedPlugin {
     /// Its keys.
     #[serde(default)]
     pub(crate) config: Vec<DescribedKey>,
+    /// Its host understands `start_stages`.
+    #[serde(default)]
+    pub(crate) runs_stages: bool,
     /// Its folder or jar.
     #[serde(default)]
     location: Option<String>,
@@ -392,6 +432,12 @@ pub(crate) struct Thrown {
     /// It, its cause, and so on.
     #[serde(default)]
     pub(crate) causes: Vec<ThrownCause>,
+    /// The stack trace, as the plugin's language prints it.
+    #[serde(default)]
+    pub(crate) stack: Option<String>,
+    /// In answer to `start_stages`: the configuration key that names the plugin.
+    #[serde(default)]
+    pub(crate) key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]

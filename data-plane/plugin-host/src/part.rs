@@ -1,12 +1,10 @@
 //! Transformations, predicates and converters that run in the side process. The runtime calls them for each record and does
-//! not wait for futures there, so each call is a round trip that blocks its thread.
+//! not wait for futures there, so each call is a round trip that blocks its thread. Most Java ones use `stages` instead.
 
-use std::io::Write;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use towpath_connect::converter::RawHeader;
-use towpath_connect::error::{Chain, Interruption};
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{
     ConfigMap, ConnectRecord, ConnectorError, Converter, HeaderConverter, Predicate, Result, SchemaAndValue,
@@ -14,11 +12,11 @@ use towpath_connect::{
 };
 
 use crate::HostedPlugin;
-use crate::blocking::YieldingStream;
 use crate::failure;
 use crate::link::{self, Frame, LinkError};
 use crate::messages::{FromHost, HostedKind, ToHost, Wanted};
-use crate::records::{SinkRecordWriter, SourceRecordReader};
+use crate::records::SinkRecordWriter;
+use crate::round_trip::{RoundTrips, crashes_again, unreachable_process};
 
 /// Marks a record that does not come from Kafka.
 const NO_OFFSET: i64 = -1;
@@ -31,15 +29,7 @@ pub(crate) struct Part {
     kind: HostedKind,
     config: ConfigMap,
     /// `None` when its process has ended; the next call starts it again.
-    running: Option<Running>,
-}
-
-#[derive(Debug)]
-struct Running {
-    stream: YieldingStream,
-    writer: SinkRecordWriter,
-    reader: SourceRecordReader,
-    outgoing: BytesMut,
+    running: Option<RoundTrips>,
 }
 
 impl Part {
@@ -54,18 +44,8 @@ impl Part {
         Ok(part)
     }
 
-    fn run(&self) -> Result<Running> {
-        let stream = self
-            .plugin
-            .host
-            .open_blocking()
-            .map_err(|cause| unreachable_process(&cause))?;
-        let mut running = Running {
-            stream: YieldingStream::new(stream).map_err(|cause| unreachable_process(&cause))?,
-            writer: SinkRecordWriter::default(),
-            reader: SourceRecordReader::default(),
-            outgoing: BytesMut::new(),
-        };
+    fn run(&self) -> Result<RoundTrips> {
+        let mut running = RoundTrips::open(&self.plugin.host, SinkRecordWriter::default())?;
         let first = ToHost::StartPart {
             wanted: Wanted::new(&self.plugin, &self.plugin.class, &self.config),
             kind: self.kind,
@@ -80,16 +60,13 @@ impl Part {
 
     /// Sends a record and returns the answer. If the process has ended, once more to another one.
     fn ask(&mut self, record: &SinkRecord) -> Result<Frame> {
-        let answer = match self.running.as_mut().map(|running| running.ask(record)) {
+        let answer = match self.running.as_mut().map(|running| send(running, record)) {
             Some(Ok(answer)) => answer,
             Some(Err(_)) | None => {
                 self.running = None;
                 // Neither failure is the record's fault, so it must not be skipped for them.
                 let mut running = self.run().map_err(|cause| unreachable_process(&cause))?;
-                let answer = running.ask(record).map_err(|cause| {
-                    ConnectorError::bug("the process that runs the plugin ends with every record")
-                        .with_source(cause)
-                })?;
+                let answer = send(&mut running, record).map_err(crashes_again)?;
                 self.running = Some(running);
                 answer
             }
@@ -132,26 +109,10 @@ impl Part {
     }
 }
 
-impl Running {
-    fn ask(&mut self, record: &SinkRecord) -> Result<Frame, LinkError> {
-        let Self { writer, outgoing, .. } = self;
-        link::put_records(outgoing, |target| {
-            writer.write(std::slice::from_ref(record), target);
-        });
-        self.exchange()
-    }
-
-    fn exchange(&mut self) -> Result<Frame, LinkError> {
-        self.stream.write_all(&self.outgoing)?;
-        self.outgoing.clear();
-        link::read(&mut self.stream)
-    }
-}
-
-/// Makes the task start over from what is committed. Its kind keeps `errors.tolerance=all` from skipping the record.
-fn unreachable_process(cause: &(dyn std::error::Error + Send + Sync + 'static)) -> ConnectorError {
-    ConnectorError::bug("the process that runs the plugin is not ready")
-        .with_source(Interruption(Chain(cause).to_string()))
+fn send(running: &mut RoundTrips, record: &SinkRecord) -> Result<Frame, LinkError> {
+    let RoundTrips { writer, outgoing, .. } = running;
+    link::put_records(outgoing, |target| writer.write(std::iter::once(record), target));
+    running.exchange()
 }
 
 fn bytes_in(value: &Value) -> Result<Option<Bytes>> {

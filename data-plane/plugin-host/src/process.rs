@@ -3,6 +3,7 @@
 mod exit;
 mod log;
 pub(crate) mod monitor;
+mod ports;
 
 use std::collections::HashMap;
 use std::fs::{DirBuilder, remove_dir_all};
@@ -22,6 +23,8 @@ use towpath_runtime::plugin::{JAVA_HOST, JAVA_OPTIONS};
 use tracing::{info, warn};
 
 pub(crate) use self::exit::Exit;
+use self::ports::PortLease;
+pub(crate) use self::ports::opens_port;
 use crate::blocking::step_aside;
 use crate::failure;
 use crate::link::{self, Frame, Link, LinkError};
@@ -39,6 +42,8 @@ pub(crate) struct Program {
     pub(crate) options_end: usize,
     /// Options for a run that only says which plugins there are.
     pub(crate) quick_options: &'static str,
+    /// Options that open a port, for the shared process only.
+    pub(crate) port_options: String,
     /// Folders and files with plugins, commas between them.
     pub(crate) plugin_path: String,
     /// What its first run has found there.
@@ -110,6 +115,7 @@ struct Process {
     /// Its end is what tells the process to end.
     _open: UnixStream,
     exit: Exit,
+    _ports: Option<PortLease>,
 }
 
 /// Where its socket is. Only for this user: configurations with passwords go over it.
@@ -165,7 +171,10 @@ impl Host {
         if let Some(known) = own.get(&key).and_then(Weak::upgrade) {
             return known;
         }
-        let host = Arc::new(Self::new(self.program.with_options(&key.1)));
+        let host = Arc::new(Self::new(Program {
+            port_options: String::new(),
+            ..self.program.with_options(&key.1)
+        }));
         own.insert(key, Arc::downgrade(&host));
         host
     }
@@ -208,15 +217,33 @@ impl Host {
                 None => warn!("the socket for Java plugins was deleted; their process is replaced"),
             }
         }
-        let program = self.program.clone();
+        // Releases the ports of the previous process.
+        *running = None;
+        let (program, ports) = self.program_with_ports();
         let started = tokio::task::spawn_blocking(move || Process::start(&program)).await;
-        let (process, _plugins) = started
+        let (mut process, _plugins) = started
             .map_err(|panicked| ConnectorError::bug(panicked.to_string()))?
             .map_err(failure::away)?;
+        process._ports = ports;
         info!("the process for Java plugins runs");
         let process = Arc::new(process);
         *running = Some(Arc::clone(&process));
         Ok(process)
+    }
+
+    /// After `plugin.path` has changed, the previous shared JVM may still have the ports.
+    fn program_with_ports(&self) -> (Program, Option<PortLease>) {
+        let options = &self.program.port_options;
+        if options.is_empty() {
+            return (self.program.clone(), None);
+        }
+        let Some(lease) = PortLease::acquire() else {
+            warn!(
+                "the new JVM starts without the options in `{JAVA_OPTIONS}` that open a port; an older JVM has them"
+            );
+            return (self.program.clone(), None);
+        };
+        (self.program.with_options(options), Some(lease))
     }
 }
 
@@ -252,6 +279,7 @@ impl Process {
         let process = Self {
             folder,
             _open: stream.try_clone().map_err(failed)?,
+            _ports: None,
             exit: Exit::watch(child.map_err(failed)?, output).map_err(failed)?,
         };
         let plugins = greet(stream, program).map_err(|problem| HostError::Answer {

@@ -13,6 +13,8 @@ use towpath_connect::Type;
 
 /// All schemas that were sent before are to be forgotten.
 const FORGET_SCHEMAS: u8 = 1;
+/// Each record ends with the number under which the JVM holds it, or 0.
+const HAS_HELD_NUMBERS: u8 = 2;
 /// Stands for a timestamp that a record does not have.
 const NO_TIMESTAMP: i64 = i64::MIN;
 

@@ -3,11 +3,12 @@
 use std::collections::{HashMap, VecDeque};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::sink::ConsumerGroup;
 use towpath_connect::{
-    ConfigMap, ConnectorError, RecordReference, Result, SinkRecord, SinkTask, SinkTaskContext, TimestampType,
-    TopicPartition, TopicPartitionOffsets,
+    ConfigMap, ConnectorError, OriginalRecord, RecordReference, Result, SinkRecord, SinkTask,
+    SinkTaskContext, TimestampType, TopicPartition, TopicPartitionOffsets,
 };
 
 use crate::HostedPlugin;
@@ -15,12 +16,20 @@ use crate::failure;
 use crate::link::{Frame, Link};
 use crate::messages::{FromHost, PartitionOffset, Thrown, ToHost, Wanted, named, partition};
 use crate::records::{PlainWriter, SinkRecordWriter};
+use crate::stages::messages::PipelineLink;
+
+/// A commit is requested after so many bytes of consumed records were kept, since only a commit releases them.
+const COMMIT_AFTER_BYTES: usize = 64 << 20;
+/// The approximate memory of a kept record apart from its content.
+const RECORD_OVERHEAD_BYTES: usize = 200;
 
 /// Marks a connector as a sink.
 pub(crate) struct Sink;
 
 pub(crate) struct HostedSinkTask {
     plugin: HostedPlugin,
+    /// Set if the task shares its JVM with its stages, which have chosen that JVM already.
+    pipeline: Option<PipelineLink>,
     running: Option<Running>,
 }
 
@@ -32,12 +41,15 @@ struct Running {
     plain: Option<PlainWriter>,
     /// What was consumed of records that may still be reported, if there is a dead letter topic.
     originals: HashMap<TopicPartition, VecDeque<(i64, RecordReference)>>,
+    /// How much was added to `originals` since the last commit or request for one.
+    kept_bytes: usize,
 }
 
 impl HostedSinkTask {
-    pub(crate) fn new(plugin: HostedPlugin) -> Self {
+    pub(crate) fn new(plugin: HostedPlugin, pipeline: Option<PipelineLink>) -> Self {
         Self {
             plugin,
+            pipeline,
             running: None,
         }
     }
@@ -71,8 +83,10 @@ impl Running {
                 FromHost::Pause { partitions } => self.context.pause(&all(partitions)),
                 FromHost::Resume { partitions } => self.context.resume(&all(partitions)),
                 FromHost::Timeout { ms } => {
-                    let wait = u64::try_from(ms).unwrap_or_default();
-                    self.context.timeout(std::time::Duration::from_millis(wait));
+                    // As in Kafka Connect, only a positive timeout counts.
+                    if let Ok(wait @ 1..) = u64::try_from(ms) {
+                        self.context.timeout(std::time::Duration::from_millis(wait));
+                    }
                 }
                 FromHost::RequestCommit => self.context.request_commit(),
                 FromHost::ReadGroupMetadata => {
@@ -119,15 +133,16 @@ impl Running {
             },
             |(_, record)| record.clone(),
         );
-        self.context.report(&record, failure::thrown(error))
+        self.context.report(&record, failure::reported(error))
     }
 
     fn keep_originals(&mut self, records: &[SinkRecord]) {
         for record in records {
             let reference = record.reference();
-            if reference.original().is_none() {
+            let Some(original) = reference.original() else {
                 return;
-            }
+            };
+            self.kept_bytes += size_of_original(original);
             let partition = TopicPartition {
                 topic: record.original_topic().clone(),
                 partition: record.original_partition(),
@@ -139,6 +154,10 @@ impl Running {
             // After a seek, or when a batch comes again.
             while kept.pop_back_if(|(known, _)| *known >= offset).is_some() {}
             kept.push_back((offset, reference));
+        }
+        if self.kept_bytes >= COMMIT_AFTER_BYTES {
+            self.kept_bytes = 0;
+            self.context.request_commit();
         }
     }
 
@@ -167,6 +186,12 @@ impl Running {
             }
         }
     }
+}
+
+fn size_of_original(original: &OriginalRecord) -> usize {
+    let headers = original.headers.iter().map(|(_, value)| value);
+    let parts = [&original.key, &original.value].into_iter().chain(headers);
+    RECORD_OVERHEAD_BYTES + parts.flatten().map(Bytes::len).sum::<usize>()
 }
 
 fn group(context: &SinkTaskContext) -> Result<&dyn ConsumerGroup> {
@@ -207,19 +232,26 @@ fn all(partitions: Vec<crate::messages::Partition>) -> Vec<TopicPartition> {
 impl SinkTask for HostedSinkTask {
     async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
         let name = format!("{}-{}", context.connector(), context.task());
-        self.plugin = self.plugin.of_connector(context.connector(), config);
+        if self.pipeline.is_none() {
+            self.plugin = self.plugin.of_connector(context.connector(), config);
+        }
         let wanted = Wanted::new(&self.plugin, &name, config);
         let first = ToHost::StartSinkTask {
             wanted,
+            pipeline: self.pipeline.as_ref(),
             reports_errors: context.keeps_reports(),
             tolerates_errors: context.tolerates_errors(),
         };
         let mut running = Running {
             link: self.plugin.host.open(&first).await?,
             context,
-            records: SinkRecordWriter::default(),
+            records: match self.pipeline {
+                Some(_) => SinkRecordWriter::with_held_numbers(),
+                None => SinkRecordWriter::default(),
+            },
             plain: None,
             originals: HashMap::new(),
+            kept_bytes: 0,
         };
         match running.answer().await? {
             FromHost::Started { json_records, .. } => {
@@ -248,13 +280,16 @@ impl SinkTask for HostedSinkTask {
             running.link.say(&ToHost::Put { records });
         } else {
             let writer = &mut running.records;
-            running.link.say_records(|target| writer.write(records, target));
+            running
+                .link
+                .say_records(|target| writer.write(records.iter(), target));
         }
         running.done().await
     }
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
         let running = self.running()?;
+        running.kept_bytes = 0;
         running.link.say(&ToHost::PreCommit {
             offsets: listed(delivered),
         });

@@ -19,12 +19,15 @@ use crate::failure;
 use crate::link::{Frame, Link};
 use crate::messages::{End, FromHost, ToHost, Wanted};
 use crate::records::{PlainRecords, SourceRecordReader};
+use crate::stages::messages::PipelineLink;
 
 /// Marks a connector as a source.
 pub(crate) struct Source;
 
 pub(crate) struct HostedSourceTask {
     plugin: HostedPlugin,
+    /// Set if the task shares its JVM with its stages, which have chosen that JVM already.
+    pipeline: Option<PipelineLink>,
     running: Option<Running>,
     /// `None` if the plugin does not want to know.
     done: Option<Arc<DoneRecords>>,
@@ -49,9 +52,10 @@ struct Running {
 }
 
 impl HostedSourceTask {
-    pub(crate) fn new(plugin: HostedPlugin) -> Self {
+    pub(crate) fn new(plugin: HostedPlugin, pipeline: Option<PipelineLink>) -> Self {
         Self {
             plugin,
+            pipeline,
             running: None,
             done: None,
         }
@@ -162,10 +166,13 @@ impl Running {
 impl SourceTask for HostedSourceTask {
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
         let name = format!("{}-{}", context.connector(), context.task());
-        self.plugin = self.plugin.of_connector(context.connector(), config);
+        if self.pipeline.is_none() {
+            self.plugin = self.plugin.of_connector(context.connector(), config);
+        }
         let wanted = Wanted::new(&self.plugin, &name, config);
         let first = ToHost::StartSourceTask {
             wanted,
+            pipeline: self.pipeline.as_ref(),
             defines_transactions: context.transactions().is_some(),
         };
         let link = self.plugin.host.open(&first).await?;

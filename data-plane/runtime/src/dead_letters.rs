@@ -15,8 +15,9 @@ use tracing::{info, warn};
 
 use crate::clients::{ClientError, ClientOwner, KafkaClients, NewTopic, OutgoingRecord, RawHeader};
 use crate::diagnostics::RecordSource;
-use crate::errors::RecordFailure;
+use crate::errors::{PluginException, RecordFailure};
 use crate::plugin::{Constructor, InstalledPlugins};
+use crate::secrets::masked;
 use crate::unit::TaskStart;
 
 /// What Kafka Connect creates the topic with if nobody says otherwise.
@@ -49,11 +50,12 @@ impl DeadLetterTopic {
         Ok(Some(topic))
     }
 
+    pub(crate) fn is_configured(config: &ConfigMap) -> bool {
+        setting(config, "topic.name").is_some()
+    }
+
     fn of(start: &TaskStart) -> Option<Self> {
-        let text = |key: &str| {
-            let value = start.config.get(&format!("errors.deadletterqueue.{key}"));
-            value.map(str::trim).filter(|text| !text.is_empty())
-        };
+        let text = |key: &str| setting(&start.config, key);
         Some(Self {
             topic: text("topic.name")?.into(),
             replication_factor: text("topic.replication.factor").and_then(|text| text.parse().ok()),
@@ -165,22 +167,36 @@ impl DeadLetterTopic {
             header("task.id", self.task.to_string()),
             header("stage", failure.stage.name().to_owned()),
             header("class.name", failure.class.to_owned()),
-            header(
-                "exception.class.name",
-                failure.error.kind().java_class().to_owned(),
+        ]);
+        let error = failure.error;
+        let (class, message, trace) = match PluginException::behind(error) {
+            Some(thrown) => (
+                &*thrown.class,
+                thrown.message.as_deref(),
+                masked(&thrown.stack).into_owned(),
             ),
-            header(
-                "exception.message",
-                crate::secrets::masked(failure.error.message()).into_owned(),
+            None => (
+                error.kind().java_class(),
+                Some(error.message()),
+                crate::errors::trace::of(error),
             ),
-            header("exception.stacktrace", trace(failure.error)),
+        };
+        let message = message.map(|text| Bytes::from(masked(text).into_owned()));
+        headers.extend([
+            header("exception.class.name", class.to_owned()),
+            ("__connect.errors.exception.message".into(), message),
+            header("exception.stacktrace", truncated(trace)),
         ]);
         headers
     }
 }
 
-fn trace(error: &ConnectorError) -> String {
-    let mut trace = crate::errors::trace::of(error);
+fn setting<'c>(config: &'c ConfigMap, key: &str) -> Option<&'c str> {
+    let value = config.get(&format!("errors.deadletterqueue.{key}"));
+    value.map(str::trim).filter(|text| !text.is_empty())
+}
+
+fn truncated(mut trace: String) -> String {
     let mut end = trace.len().min(MAX_TRACE_BYTES);
     while !trace.is_char_boundary(end) {
         end -= 1;

@@ -1,11 +1,16 @@
 //! What happens to a record between a task and Kafka: transforms and converters, as plain functions over one record.
+//! Stages in Java run by batch behind the same interface.
 
 mod build;
 mod chain;
+pub mod hosted;
 mod lookup;
+mod placement;
 mod policy;
+mod serialized;
 mod sink;
 mod source;
+mod staged;
 
 pub use build::{PipelineError, Plugins};
 pub use chain::TransformChain;
@@ -41,14 +46,22 @@ impl Failure {
             reached: None,
         }
     }
+
+    /// The next try resumes with this record, after so many stages.
+    fn resuming_at(self, stages_done: usize, record: ConnectRecord) -> Self {
+        Self {
+            reached: Some(Box::new(Reached { record, stages_done })),
+            ..self
+        }
+    }
 }
 
 /// A record on its way through the transforms.
 #[derive(Debug)]
 pub struct Reached {
     record: ConnectRecord,
-    /// Transforms that are behind it.
-    transforms_done: usize,
+    /// How many stages are behind it. A sink without stages in the JVM counts only its transforms.
+    stages_done: usize,
 }
 
 impl Reached {

@@ -15,6 +15,7 @@ use towpath_connect::{
 };
 use towpath_types::{Implementation, compare_versions};
 
+use crate::pipeline::hosted::StageHost;
 use crate::validation::framework::{CONNECTOR_CLASS, CONNECTOR_VERSION};
 use crate::validation::{ConfigValueInfo, versions};
 
@@ -149,6 +150,7 @@ pub struct InstalledPlugin {
     /// `None` for other languages, and for jars that this worker cannot run.
     pub implementation: Option<Implementation>,
     pub(crate) validator: Option<Arc<dyn RemoteValidator>>,
+    pub(crate) stage_host: Option<Arc<dyn StageHost>>,
     aliases: Arc<[&'static str]>,
     config_def: Arc<dyn Fn() -> ConfigDef + Send + Sync>,
 }
@@ -167,6 +169,7 @@ impl InstalledPlugin {
             constructor,
             implementation: Some(Implementation::Native),
             validator: None,
+            stage_host: None,
             aliases: Arc::default(),
             config_def: Arc::new(config_def),
         }
@@ -187,6 +190,12 @@ impl InstalledPlugin {
     /// With checks that run where the plugin does.
     pub fn validated_by(mut self, validator: impl RemoteValidator + 'static) -> Self {
         self.validator = Some(Arc::new(validator));
+        self
+    }
+
+    /// In a JVM that runs it together with the Java stages next to it.
+    pub fn staged_by(mut self, host: impl StageHost + 'static) -> Self {
+        self.stage_host = Some(Arc::new(host));
         self
     }
 
@@ -226,6 +235,7 @@ impl From<Plugin> for InstalledPlugin {
             },
             implementation: Some(Implementation::Native),
             validator: None,
+            stage_host: None,
             aliases: plugin.aliases.into(),
             config_def: Arc::new(plugin.config_def),
         }

@@ -2,6 +2,7 @@
 //! what there is not.
 
 mod clients;
+mod mbeans;
 mod membership;
 mod names;
 mod plugins;
@@ -62,6 +63,7 @@ impl Metrics {
         workers::write_worker(out, names, worker, &units);
         clients::write_clients(out, names, &self.clients.statistics());
         plugins::write_plugins(out, &towpath_plugin_host::plugin_metrics());
+        mbeans::write_mbeans(out, &towpath_plugin_host::mbean_samples());
         process::write_process(out, names, self);
         self.write_health(out);
     }

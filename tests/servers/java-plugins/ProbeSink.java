@@ -1,5 +1,6 @@
 package towpath.tests;
 
+import java.io.IOException;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
@@ -7,11 +8,12 @@ import java.util.concurrent.TimeUnit;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.connect.connector.Task;
+import org.apache.kafka.connect.errors.RetriableException;
 import org.apache.kafka.connect.sink.SinkConnector;
 import org.apache.kafka.connect.sink.SinkRecord;
 import org.apache.kafka.connect.sink.SinkTask;
 
-/** Notes the values it gets. On request it seeks, pauses its partitions, or blocks in `put`. */
+/** Notes the values it gets. On request it seeks, pauses its partitions, fails, or blocks in `put`. */
 public final class ProbeSink extends SinkConnector {
     private Map<String, String> config;
 
@@ -51,6 +53,9 @@ public final class ProbeSink extends SinkConnector {
         @Override
         public void start(Map<String, String> config) {
             probe = Probe.of(config);
+            if (probe.get("fail-start") > 0) {
+                Stamp.<RuntimeException>throwUndeclared(new IOException("the key file is missing"));
+            }
         }
 
         @Override
@@ -69,6 +74,11 @@ public final class ProbeSink extends SinkConnector {
         public void put(Collection<SinkRecord> records) {
             if (!records.isEmpty() && probe.get("hang") > 0) {
                 hang();
+            }
+            if (!records.isEmpty() && probe.get("busy-ms") > 0) {
+                context.timeout(probe.get("busy-ms"));
+                probe.note("busy");
+                throw new RetriableException("the database is unavailable");
             }
             records.forEach(record -> probe.note("put " + record.value()));
             if (pausedPuts > 0 && --pausedPuts == 0) {

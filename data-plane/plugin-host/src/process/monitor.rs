@@ -28,6 +28,7 @@ static SHARED: Mutex<Shared> = Mutex::new(Shared {
     has_java: false,
     log_levels: BTreeMap::new(),
     metrics: BTreeMap::new(),
+    mbeans: BTreeMap::new(),
 });
 
 struct Shared {
@@ -35,6 +36,26 @@ struct Shared {
     log_levels: BTreeMap<String, String>,
     /// By the socket of the JVM.
     metrics: BTreeMap<PathBuf, Vec<PluginMetric>>,
+    /// By the socket of the JVM.
+    mbeans: BTreeMap<PathBuf, Vec<MBeanSample>>,
+}
+
+/// A numeric attribute of an MBean that a plugin has registered, or an entry of an attribute that is a map.
+#[derive(Clone, Debug, Deserialize)]
+pub struct MBeanSample {
+    pub domain: String,
+    /// The rest of the MBean's name.
+    pub properties: BTreeMap<String, String>,
+    pub attribute: String,
+    /// The key of a map's entry.
+    pub key: Option<String>,
+    /// `None` if it is not a finite number. A boolean is 0 or 1.
+    pub value: Option<f64>,
+}
+
+/// The MBeans of all JVMs, a few seconds old at most. Each JVM limits their number.
+pub fn mbean_samples() -> Vec<MBeanSample> {
+    shared().mbeans.values().flatten().cloned().collect()
 }
 
 /// A number that a connector or task has registered with its context's `pluginMetrics()`.
@@ -86,6 +107,7 @@ pub(super) fn start(socket: &Path, exit: Exit, limit: Duration) -> io::Result<()
             Ok(()) | Err(_) => debug!("a JVM has ended"),
         }
         shared().metrics.remove(&socket);
+        shared().mbeans.remove(&socket);
     };
     std::thread::Builder::new()
         .name("plugin-monitor".to_owned())
@@ -101,10 +123,13 @@ fn ping_until_closed(stream: &mut UnixStream, socket: &Path, limit: Duration) ->
             stuck_timeout_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX),
         };
         stream.set_read_timeout(Some(limit))?;
-        let Frame::Message(FromHost::Pong { metrics }) = link::ask(stream, &ping)? else {
+        let Frame::Message(FromHost::Pong { metrics, mbeans }) = link::ask(stream, &ping)? else {
             return Err(LinkError::Malformed("something other than `pong`".to_owned()));
         };
         shared().metrics.insert(socket.to_owned(), metrics);
+        if let Some(mbeans) = mbeans {
+            shared().mbeans.insert(socket.to_owned(), mbeans);
+        }
         // Nothing comes unasked, so this waits for the next ping or the end of the process.
         stream.set_read_timeout(Some(INTERVAL))?;
         if stream.read(&mut [0]).is_ok_and(|count| count == 0) {

@@ -9,8 +9,9 @@ use towpath_connect::{
     ConnectRecord, ConnectorError, Decimal, Headers, Map, OffsetMap, OffsetValue, Result, Schema,
     SchemaBuilder, SchemaRef, SourceRecord, Struct, Topic, Type, Value,
 };
+use towpath_runtime::pipeline::hosted::mark_held;
 
-use super::{FORGET_SCHEMAS, NO_TIMESTAMP, TYPES, tag};
+use super::{FORGET_SCHEMAS, HAS_HELD_NUMBERS, NO_TIMESTAMP, TYPES, tag};
 
 /// Source partitions that are kept, so that records of one share it. No task uses nearly as many.
 const MAX_PARTITIONS: usize = 1 << 16;
@@ -33,7 +34,8 @@ impl SourceRecordReader {
     /// `Bug` when the frame is malformed, `Data` when an offset holds more than primitive values.
     pub(crate) fn read(&mut self, frame: Bytes) -> Result<Vec<SourceRecord>> {
         let mut input = Input { bytes: frame };
-        if input.byte()? == FORGET_SCHEMAS {
+        let flags = input.byte()?;
+        if flags & FORGET_SCHEMAS != 0 {
             self.schemas.clear();
         }
         for _ in 0..input.count()? {
@@ -43,7 +45,13 @@ impl SourceRecordReader {
         let count = input.count()?;
         let mut records = Vec::with_capacity(count);
         for _ in 0..count {
-            records.push(self.record(&mut input)?);
+            let mut source = self.record(&mut input)?;
+            if flags & HAS_HELD_NUMBERS != 0
+                && let number @ 1.. = input.long()?
+            {
+                mark_held(&mut source.record, number);
+            }
+            records.push(source);
         }
         Ok(records)
     }

@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
-use towpath_connect::{Schema, SchemaRef, SinkRecord, TimestampType, Type, Value};
+use towpath_connect::{ConnectRecord, Schema, SchemaRef, SinkRecord, TimestampType, Type, Value};
+use towpath_runtime::pipeline::hosted::held_number;
 
-use super::{FORGET_SCHEMAS, NO_TIMESTAMP, TYPES, tag};
+use super::{FORGET_SCHEMAS, HAS_HELD_NUMBERS, NO_TIMESTAMP, TYPES, tag};
 
 /// For converters that make a new schema for every record.
 const MAX_SCHEMAS: usize = 4096;
@@ -16,6 +17,7 @@ const MAX_SCHEMAS: usize = 4096;
 pub(crate) struct SinkRecordWriter {
     schemas: Schemas,
     records: BytesMut,
+    has_held_numbers: bool,
 }
 
 #[derive(Debug, Default)]
@@ -30,7 +32,20 @@ struct Schemas {
 }
 
 impl SinkRecordWriter {
-    pub(crate) fn write(&mut self, batch: &[SinkRecord], target: &mut BytesMut) {
+    /// For a connection whose records may be placeholders of those that the JVM holds.
+    pub(crate) fn with_held_numbers() -> Self {
+        Self {
+            has_held_numbers: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn write<'r>(
+        &mut self,
+        batch: impl ExactSizeIterator<Item = &'r SinkRecord>,
+        target: &mut BytesMut,
+    ) {
+        let count = batch.len();
         let forgets = self.schemas.known.len() > MAX_SCHEMAS;
         if forgets {
             self.schemas = Schemas::default();
@@ -39,17 +54,28 @@ impl SinkRecordWriter {
         self.schemas.new_count = 0;
         self.records.clear();
         for record in batch {
-            self.record(record);
+            let held = held_number(&record.record);
+            if held.is_some() {
+                // The JVM has the content.
+                let topic = Arc::clone(&record.record.topic);
+                self.record(record, &ConnectRecord::of_value(topic, None, Value::Null));
+            } else {
+                self.record(record, &record.record);
+            }
+            if self.has_held_numbers {
+                self.records.put_i64(held.unwrap_or(0));
+            }
         }
-        target.put_u8(if forgets { FORGET_SCHEMAS } else { 0 });
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        target.put_u8(flag(forgets, FORGET_SCHEMAS) | flag(self.has_held_numbers, HAS_HELD_NUMBERS));
         target.put_u32(self.schemas.new_count);
         target.extend_from_slice(&self.schemas.new);
-        put_count(target, batch.len());
+        put_count(target, count);
         target.extend_from_slice(&self.records);
     }
 
-    fn record(&mut self, sink: &SinkRecord) {
-        let (schemas, out, record) = (&mut self.schemas, &mut self.records, &sink.record);
+    fn record(&mut self, sink: &SinkRecord, record: &ConnectRecord) {
+        let (schemas, out) = (&mut self.schemas, &mut self.records);
         put_bytes(out, record.topic.as_bytes());
         out.put_i32(record.partition.unwrap_or_else(|| sink.original_partition()));
         out.put_i64(record.timestamp.unwrap_or(NO_TIMESTAMP));

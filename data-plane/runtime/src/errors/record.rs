@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use towpath_connect::error::Chain;
+use towpath_connect::error::{Chain, Interruption};
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap};
 use tracing::error;
 
-use super::Stage;
+use super::{Stage, is_interrupted};
 use crate::clock::now;
 use crate::diagnostics::{RecordError, RecordOutcome, RecordSource, UnitHistory};
 use crate::pipeline::ErrorPolicy;
@@ -27,6 +27,11 @@ pub(crate) struct RecordFailure<'a> {
 impl RecordFailure<'_> {
     /// What the task fails with if bad records are not tolerated.
     pub(crate) fn to_task_error(&self) -> ConnectorError {
+        if is_interrupted(self.error) {
+            // The cause keeps its type, so that the task restarts instead of failing.
+            return ConnectorError::external(format!("{self} could not be processed in {}", self.class))
+                .with_source(Interruption(Chain(self.error).to_string()));
+        }
         let advice = match self.error.kind() {
             // Not the record's fault, and so never tolerated.
             ErrorKind::Config => ". Correct that, and restart the task",
@@ -164,6 +169,22 @@ impl RecordReporter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stage_that_lost_its_process_restarts_the_task() {
+        let error = ConnectorError::bug("not ready").with_source(Interruption("killed".to_owned()));
+        let failure = RecordFailure {
+            stage: Stage::Transformation,
+            class: "Transform",
+            error: &error,
+            origin: RecordSource::Source {
+                topic: None,
+                partition: None,
+                offset: None,
+            },
+        };
+        assert!(is_interrupted(&failure.to_task_error()));
+    }
 
     #[test]
     fn only_what_can_be_tolerated_is_advised_to_be() {

@@ -6,6 +6,7 @@ use std::fmt::Write;
 
 use towpath_connect::{ConnectorError, ErrorKind};
 
+use super::PluginException;
 use crate::secrets::masked;
 
 /// Causes beyond this many are left out.
@@ -17,6 +18,10 @@ pub fn of(error: &ConnectorError) -> String {
     let mut next = error.source();
     for _ in 0..MAX_CAUSES {
         let Some(cause) = next else { break };
+        if cause.is::<PluginException>() {
+            out.push_str(&format!("\n\t{cause}"));
+            break;
+        }
         let class = cause
             .downcast_ref::<ConnectorError>()
             .map_or(ErrorKind::External, ConnectorError::kind);

@@ -7,8 +7,13 @@ use towpath_connect::{
 };
 
 use super::chain::{Condition, Step};
-use super::{SinkPipeline, SourcePipeline, TransformChain};
-use crate::plugin::{Constructor, InstalledPlugin, PluginCatalog};
+use super::hosted::{Direction, PipelineOwner, Placement, StageHost, StagePlan, StagePlugin, StageSpec};
+use super::placement::{InJvm, place};
+use super::staged::Staged;
+use super::{ErrorPolicy, SinkPipeline, SourcePipeline, TransformChain};
+use crate::dead_letters::DeadLetterTopic;
+use crate::errors::Stage;
+use crate::plugin::{Constructor, PluginCatalog};
 use crate::traces::HeaderReader;
 use crate::validation::versions::{self, PLUGIN_VERSION, VersionError};
 
@@ -97,20 +102,22 @@ impl Plugins {
     /// # Errors
     /// The key that cannot be used.
     pub fn source_pipeline(&self, config: &ConfigMap) -> Result<SourcePipeline, PipelineError> {
-        let (transforms, converters) = (self.transforms(config)?, self.converters(config)?);
-        let Converters {
-            key,
-            value,
-            header,
-            classes,
-        } = converters;
+        self.source_pipeline_for(unnamed(config))
+    }
+
+    pub(crate) fn source_pipeline_for(
+        &self,
+        owner: PipelineOwner<'_>,
+    ) -> Result<SourcePipeline, PipelineError> {
+        let parts = self.parts(owner, Direction::Source)?;
         Ok(SourcePipeline {
-            transforms,
-            key,
-            value,
-            header,
-            classes,
+            transforms: parts.transforms,
+            key: parts.key,
+            value: parts.value,
+            header: parts.header,
+            classes: parts.classes,
             client_stamps: false,
+            staged: parts.staged,
         })
     }
 
@@ -119,36 +126,70 @@ impl Plugins {
     /// # Errors
     /// The key that cannot be used.
     pub fn sink_pipeline(&self, config: &ConfigMap) -> Result<SinkPipeline, PipelineError> {
-        let (transforms, converters) = (self.transforms(config)?, self.converters(config)?);
-        let Converters {
-            key,
-            value,
-            header,
-            classes,
-        } = converters;
+        self.sink_pipeline_for(unnamed(config))
+    }
+
+    pub(crate) fn sink_pipeline_for(&self, owner: PipelineOwner<'_>) -> Result<SinkPipeline, PipelineError> {
+        let parts = self.parts(owner, Direction::Sink)?;
         Ok(SinkPipeline {
-            transforms,
-            key,
-            value,
-            header: Box::new(HeaderReader(header)),
-            classes,
+            transforms: parts.transforms,
+            key: parts.key,
+            value: parts.value,
+            header: Box::new(HeaderReader(parts.header)),
+            classes: parts.classes,
+            staged: parts.staged,
         })
     }
 
-    fn converters(&self, config: &ConfigMap) -> Result<Converters, PipelineError> {
-        let (key_class, key) = self.converter(config, ConverterRole::Key)?;
-        let (value_class, value) = self.converter(config, ConverterRole::Value)?;
-        let (header_class, header) = self.header_converter(config)?;
-        let classes = ConverterClasses {
-            key: key_class,
-            value: value_class,
-            header: header_class,
+    fn parts(&self, owner: PipelineOwner<'_>, direction: Direction) -> Result<Parts, PipelineError> {
+        let connector = self.set.connector(owner.config).ok();
+        let task_host = connector.and_then(|plugin| plugin.stage_host);
+        let mut stages = self.stages(owner.config, direction)?;
+        place(&mut stages, direction, task_host.is_some());
+        let (transforms, [key, value, header]) = match (direction, &stages[..]) {
+            (Direction::Source, [transforms @ .., header, key, value])
+            | (Direction::Sink, [key, value, header, transforms @ ..]) => (transforms, [key, value, header]),
+            _ => unreachable!("every pipeline has three converters"),
         };
-        Ok(Converters {
-            key,
-            value,
-            header,
-            classes,
+        let plan = StagePlan {
+            owner,
+            direction,
+            has_java_task: task_host.is_some(),
+            stages: &stages,
+            retries: ErrorPolicy::of(owner.config).retries(),
+            has_dead_letters: DeadLetterTopic::is_configured(owner.config),
+        };
+        Ok(Parts {
+            transforms: TransformChain::new(transforms.iter().map(new_step).collect::<Result<_, _>>()?),
+            key: worker_converter(key, ConverterRole::Key)?,
+            value: worker_converter(value, ConverterRole::Value)?,
+            header: new_header_converter(header)?,
+            classes: ConverterClasses {
+                key: key.plugin.plugin.class,
+                value: value.plugin.plugin.class,
+                header: header.plugin.plugin.class,
+            },
+            staged: start_in_jvm(&plan, task_host.as_ref())?,
+        })
+    }
+
+    /// In the order in which they run.
+    fn stages(&self, config: &ConfigMap, direction: Direction) -> Result<Vec<StageSpec>, PipelineError> {
+        let aliases = list(config, "transforms");
+        let transforms = aliases.iter().map(|alias| self.transform(config, alias));
+        let transforms = transforms.collect::<Result<Vec<_>, _>>()?;
+        let key = spec(
+            Stage::KeyConverter,
+            self.find_converter(config, ConverterRole::Key)?,
+        );
+        let value = spec(
+            Stage::ValueConverter,
+            self.find_converter(config, ConverterRole::Value)?,
+        );
+        let header = spec(Stage::HeaderConverter, self.find_header_converter(config)?);
+        Ok(match direction {
+            Direction::Source => transforms.into_iter().chain([header, key, value]).collect(),
+            Direction::Sink => [key, value, header].into_iter().chain(transforms).collect(),
         })
     }
 
@@ -161,48 +202,42 @@ impl Plugins {
         config: &ConfigMap,
         role: ConverterRole,
     ) -> Result<Configured<dyn Converter>, PipelineError> {
-        let key = format!("{}.converter", role.name());
-        let (name, own) = self
-            .scoped(config, &key)
-            .ok_or_else(|| PipelineError::Missing { key: key.clone() })?;
-        let plugin = self.find(PluginKind::Converter, &key, &name, &own)?;
-        match &plugin.constructor {
-            Constructor::Converter(make) => make(&own, role)
-                .map(|made| (plugin.class, made))
-                .map_err(|source| PipelineError::Configure { key, source }),
-            _ => Err(PipelineError::Missing { key }),
-        }
+        let named = self.find_converter(config, role)?;
+        Ok((named.plugin.class, new_converter(&named, role)?))
     }
 
-    fn header_converter(&self, config: &ConfigMap) -> Result<Configured<dyn HeaderConverter>, PipelineError> {
-        let key = "header.converter".to_owned();
-        let (name, own) = self
-            .scoped(config, &key)
-            .unwrap_or_else(|| (DEFAULT_HEADER_CONVERTER.to_owned(), ConfigMap::new()));
-        let plugin = self.find(PluginKind::HeaderConverter, &key, &name, &own)?;
-        match &plugin.constructor {
-            Constructor::HeaderConverter(make) => make(&own)
-                .map(|made| (plugin.class, made))
-                .map_err(|source| PipelineError::Configure { key, source }),
-            _ => Err(PipelineError::Missing { key }),
-        }
+    fn find_converter(&self, config: &ConfigMap, role: ConverterRole) -> Result<StagePlugin, PipelineError> {
+        let key = format!("{}.converter", role.name());
+        let found = self.find_scoped(PluginKind::Converter, config, &key);
+        found.unwrap_or(Err(PipelineError::Missing { key }))
+    }
+
+    fn find_header_converter(&self, config: &ConfigMap) -> Result<StagePlugin, PipelineError> {
+        let (kind, key) = (PluginKind::HeaderConverter, "header.converter");
+        self.find_scoped(kind, config, key)
+            .unwrap_or_else(|| self.find(kind, key, DEFAULT_HEADER_CONVERTER, ConfigMap::new()))
     }
 
     /// The class that `key` names and its own keys: the connector's if it names a class, else the worker's. Never
     /// merged.
-    fn scoped(&self, config: &ConfigMap, key: &str) -> Option<(String, ConfigMap)> {
-        let of = |config: &ConfigMap| {
-            Some((
-                config.get(key)?.trim().to_owned(),
-                config.with_prefix(&format!("{key}.")),
-            ))
-        };
-        of(config).or_else(|| {
-            let (name, mut own) = of(&self.worker)?;
-            // The worker's own converters are the newest: a file that came along with an older release still does.
-            own.remove(PLUGIN_VERSION);
-            Some((name, own))
-        })
+    fn find_scoped(
+        &self,
+        kind: PluginKind,
+        config: &ConfigMap,
+        key: &str,
+    ) -> Option<Result<StagePlugin, PipelineError>> {
+        let prefix = format!("{key}.");
+        if let Some(name) = config.get(key) {
+            return Some(self.find(kind, key, name, config.with_prefix(&prefix)));
+        }
+        let name = self.worker.get(key)?;
+        let mut own = self.worker.with_prefix(&prefix);
+        // The worker's own converters are the newest: a file that came along with an older release still does.
+        own.remove(PLUGIN_VERSION);
+        Some(self.find(kind, key, name, own).map(|named| StagePlugin {
+            is_pinned: true,
+            ..named
+        }))
     }
 
     /// The plugin that `key` names, in the version that its own keys ask for.
@@ -211,61 +246,40 @@ impl Plugins {
         kind: PluginKind,
         key: &str,
         name: &str,
-        own: &ConfigMap,
-    ) -> Result<InstalledPlugin, PipelineError> {
+        own: ConfigMap,
+    ) -> Result<StagePlugin, PipelineError> {
         let key = || key.to_owned();
         let plugins = self.set.current();
         let newest = plugins
-            .find(kind, name)
+            .find(kind, name.trim())
             .map_err(|source| PipelineError::Plugin { key: key(), source })?;
-        versions::chosen(&plugins, newest, own.get(PLUGIN_VERSION))
-            .cloned()
-            .map_err(|source| PipelineError::Version { key: key(), source })
+        let version = own.get(PLUGIN_VERSION);
+        let plugin = versions::chosen(&plugins, newest, version)
+            .map_err(|source| PipelineError::Version { key: key(), source })?;
+        Ok(StagePlugin {
+            key: key(),
+            plugin: plugin.clone(),
+            is_pinned: version.is_some(),
+            config: own,
+        })
     }
 
-    fn transforms(&self, config: &ConfigMap) -> Result<TransformChain, PipelineError> {
-        let aliases = list(config, "transforms");
-        aliases
-            .iter()
-            .map(|alias| self.step(config, alias))
-            .collect::<Result<_, _>>()
-            .map(TransformChain::new)
-    }
-
-    fn step(&self, config: &ConfigMap, alias: &str) -> Result<Step, PipelineError> {
+    fn transform(&self, config: &ConfigMap, alias: &str) -> Result<StageSpec, PipelineError> {
         let key = format!("transforms.{alias}.type");
         let name = config
             .get(&key)
-            .ok_or_else(|| PipelineError::Missing { key: key.clone() })?
-            .trim();
+            .ok_or_else(|| PipelineError::Missing { key: key.clone() })?;
         let own = config.with_prefix(&format!("transforms.{alias}."));
-        let plugin = self.find(PluginKind::Transformation, &key, name, &own)?;
-        let condition = match own
-            .get("predicate")
-            .map(str::trim)
-            .filter(|alias| !alias.is_empty())
-        {
-            Some(predicate) => {
-                let negate = own
-                    .get("negate")
-                    .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-                Some(Condition {
-                    predicate: self.predicate(config, alias, predicate)?,
-                    negate,
-                })
-            }
-            None => None,
-        };
-        match &plugin.constructor {
-            Constructor::Transform(make) => make(&own)
-                .map(|transform| Step {
-                    class: plugin.class,
-                    transform,
-                    condition,
-                })
-                .map_err(|source| PipelineError::Configure { key, source }),
-            _ => Err(PipelineError::Missing { key }),
-        }
+        let named = self.find(PluginKind::Transformation, &key, name, own)?;
+        let setting = |key| named.config.get(key).map(str::trim);
+        let predicate = setting("predicate").filter(|alias| !alias.is_empty());
+        let predicate = predicate.map(|predicate| self.predicate(config, alias, predicate));
+        let negate = setting("negate").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+        Ok(StageSpec {
+            predicate: predicate.transpose()?,
+            negate,
+            ..spec(Stage::Transformation, named)
+        })
     }
 
     fn predicate(
@@ -273,7 +287,7 @@ impl Plugins {
         config: &ConfigMap,
         transform: &str,
         alias: &str,
-    ) -> Result<Box<dyn towpath_connect::Predicate>, PipelineError> {
+    ) -> Result<StagePlugin, PipelineError> {
         let key = format!("predicates.{alias}.type");
         let listed = list(config, "predicates").iter().any(|known| known == alias);
         let Some(name) = config.get(&key).filter(|_| listed) else {
@@ -283,23 +297,120 @@ impl Plugins {
             });
         };
         let own = config.with_prefix(&format!("predicates.{alias}."));
-        let plugin = self.find(PluginKind::Predicate, &key, name.trim(), &own)?;
-        match &plugin.constructor {
-            Constructor::Predicate(make) => {
-                make(&own).map_err(|source| PipelineError::Configure { key, source })
-            }
-            _ => Err(PipelineError::Missing { key }),
-        }
+        self.find(PluginKind::Predicate, &key, name, own)
     }
+}
+
+/// For a pipeline that runs outside a task, as in `kcctl test`.
+fn unnamed(config: &ConfigMap) -> PipelineOwner<'_> {
+    PipelineOwner {
+        connector: "",
+        task: 0,
+        config,
+    }
+}
+
+fn spec(stage: Stage, plugin: StagePlugin) -> StageSpec {
+    StageSpec {
+        stage,
+        plugin,
+        predicate: None,
+        negate: false,
+        placement: Placement::Worker,
+    }
+}
+
+/// `None` if no record will need the JVM. Those of a Java source may, whatever its stages are.
+fn start_in_jvm(
+    plan: &StagePlan<'_>,
+    task_host: Option<&Arc<dyn StageHost>>,
+) -> Result<Option<Box<Staged>>, PipelineError> {
+    let in_jvm = plan.stages.iter().filter(|spec| spec.placement == Placement::Jvm);
+    let mut plugins = in_jvm.flat_map(|spec| std::iter::once(&spec.plugin).chain(&spec.predicate));
+    let stage_host = plugins.find_map(|named| named.plugin.stage_host.as_ref());
+    let is_needed = stage_host.is_some() || plan.direction == Direction::Source;
+    let Some(host) = task_host.or(stage_host).filter(|_| is_needed) else {
+        return Ok(None);
+    };
+    Ok(Some(Box::new(Staged::new(host.start(plan)?, plan))))
+}
+
+/// `made` is `None` if the plugin is of another kind.
+fn configured<T>(named: &StagePlugin, made: Option<Result<T, ConnectorError>>) -> Result<T, PipelineError> {
+    let key = named.key.clone();
+    match made {
+        Some(made) => made.map_err(|source| PipelineError::Configure { key, source }),
+        None => Err(PipelineError::Missing { key }),
+    }
+}
+
+fn new_converter(named: &StagePlugin, role: ConverterRole) -> Result<Box<dyn Converter>, PipelineError> {
+    let made = match &named.plugin.constructor {
+        Constructor::Converter(make) => Some(make(&named.config, role)),
+        _ => None,
+    };
+    configured(named, made)
+}
+
+fn worker_converter(spec: &StageSpec, role: ConverterRole) -> Result<Box<dyn Converter>, PipelineError> {
+    if spec.placement == Placement::Jvm {
+        return Ok(Box::new(InJvm));
+    }
+    new_converter(&spec.plugin, role)
+}
+
+fn new_header_converter(spec: &StageSpec) -> Result<Box<dyn HeaderConverter>, PipelineError> {
+    let made = match &spec.plugin.plugin.constructor {
+        _ if spec.placement == Placement::Jvm => return Ok(Box::new(InJvm)),
+        Constructor::HeaderConverter(make) => Some(make(&spec.plugin.config)),
+        _ => None,
+    };
+    configured(&spec.plugin, made)
+}
+
+fn new_step(spec: &StageSpec) -> Result<Step, PipelineError> {
+    let class = spec.plugin.plugin.class;
+    if spec.placement == Placement::Jvm {
+        return Ok(Step {
+            class,
+            transform: Box::new(InJvm),
+            condition: None,
+        });
+    }
+    let condition = spec
+        .predicate
+        .as_ref()
+        .map(|named| new_condition(named, spec.negate));
+    let condition = condition.transpose()?;
+    let made = match &spec.plugin.plugin.constructor {
+        Constructor::Transform(make) => Some(make(&spec.plugin.config)),
+        _ => None,
+    };
+    Ok(Step {
+        class,
+        transform: configured(&spec.plugin, made)?,
+        condition,
+    })
+}
+
+fn new_condition(named: &StagePlugin, negate: bool) -> Result<Condition, PipelineError> {
+    let made = match &named.plugin.constructor {
+        Constructor::Predicate(make) => Some(make(&named.config)),
+        _ => None,
+    };
+    configured(named, made).map(|predicate| Condition { predicate, negate })
 }
 
 type Configured<T> = (&'static str, Box<T>);
 
-struct Converters {
+/// What source and sink pipelines have in common.
+struct Parts {
+    transforms: TransformChain,
     key: Box<dyn Converter>,
     value: Box<dyn Converter>,
     header: Box<dyn HeaderConverter>,
     classes: ConverterClasses,
+    staged: Option<Box<Staged>>,
 }
 
 fn list(config: &ConfigMap, key: &str) -> Vec<String> {

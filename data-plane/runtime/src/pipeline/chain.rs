@@ -1,5 +1,7 @@
 //! Transforms in the order of `transforms`, each with its predicate.
 
+use std::ops::Range;
+
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{ConnectRecord, Predicate, Transform};
 
@@ -68,12 +70,29 @@ impl TransformChain {
         record: &mut ConnectRecord,
         origin: RecordOrigin,
     ) -> Result<bool, Failure> {
-        for (index, step) in self.steps.iter_mut().enumerate().skip(done) {
+        self.apply_range(done..self.steps.len(), record, origin)
+    }
+
+    /// As `apply`, with only the transforms of these indexes.
+    #[inline]
+    pub(super) fn apply_range(
+        &mut self,
+        range: Range<usize>,
+        record: &mut ConnectRecord,
+        origin: RecordOrigin,
+    ) -> Result<bool, Failure> {
+        for (index, step) in self
+            .steps
+            .iter_mut()
+            .enumerate()
+            .take(range.end)
+            .skip(range.start)
+        {
             let fail = |error, kept: Option<ConnectRecord>| Failure {
                 reached: kept.map(|record| {
                     Box::new(Reached {
                         record,
-                        transforms_done: index,
+                        stages_done: index,
                     })
                 }),
                 ..Failure::new(Stage::Transformation, step.class, error)

@@ -4,10 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use towpath_connect::transform::RecordOrigin;
-use towpath_connect::{ConnectRecord, ConnectorError, Converter, HeaderConverter, Headers, Lookup};
+use towpath_connect::{
+    ConnectRecord, ConnectorError, Converter, HeaderConverter, Headers, Lookup, SinkRecord, SourceRecord,
+    SourceTask, TimestampType, Value,
+};
 
+use super::hosted::held_number;
 use super::lookup::lookup_for;
-use super::{Failure, Reached, TransformChain};
+use super::staged::{Staged, WorkerStages};
+use super::{Failure, Reached, TransformChain, serialized};
 use crate::clients::{OutgoingRecord, RawHeader};
 use crate::clock::now;
 use crate::errors::Stage;
@@ -33,6 +38,8 @@ pub struct SourcePipeline {
     pub(super) header: Box<dyn HeaderConverter>,
     pub(super) classes: super::build::ConverterClasses,
     pub(super) client_stamps: bool,
+    /// Set if the task or one of its stages runs in a JVM.
+    pub(super) staged: Option<Box<Staged>>,
 }
 
 impl SourcePipeline {
@@ -52,12 +59,78 @@ impl SourcePipeline {
         self.transforms.keep_records();
     }
 
+    /// The task to run instead of the connector's usual one, because it shares records with the stages in its JVM.
+    pub(crate) fn linked_task(&self) -> Option<Box<dyn SourceTask>> {
+        self.staged.as_ref()?.jvm.source_task()
+    }
+
+    /// Announces the records that [`SourcePipeline::process`] gets next, in order, so that the JVM can take them all at once.
+    /// `content` takes the key and value out of each of those records, or copies them.
+    pub(crate) fn begin_batch(&mut self, records: &mut [SourceRecord], content: fn(&mut Value) -> Value) {
+        let Some(staged) = &mut self.staged else { return };
+        // A batch is taken whole or not at all, so that every stage sees its records in order.
+        let is_staged =
+            staged.has_jvm_stages() || records.iter().any(|source| held_number(&source.record).is_some());
+        let taken = if is_staged { records } else { &mut [] };
+        staged.begin_batch(taken.iter_mut().map(|SourceRecord { record, .. }| {
+            let (key, value) = (content(&mut record.key), content(&mut record.value));
+            let (key_schema, value_schema) = (record.key_schema.clone(), record.value_schema.clone());
+            unplaced(ConnectRecord {
+                topic: Arc::clone(&record.topic),
+                key_schema,
+                key,
+                value_schema,
+                value,
+                headers: record.headers.clone(),
+                ..*record
+            })
+        }));
+    }
+
+    #[inline]
+    fn needs_jvm(&self) -> bool {
+        let staged = self.staged.as_ref();
+        staged.is_some_and(|staged| staged.has_records() || staged.has_jvm_stages())
+    }
+
+    /// `resumed` is the stage at which a retry continues; without it the record is the next of the batch.
+    fn process_staged(
+        &mut self,
+        record: ConnectRecord,
+        resumed: Option<usize>,
+    ) -> Result<Option<OutgoingRecord>, Failure> {
+        let mut staged = self.staged.take().expect("only a pipeline with a JVM needs one");
+        let announced = if resumed.is_none() {
+            staged.take_next(self)
+        } else {
+            None
+        };
+        let outcome =
+            announced.unwrap_or_else(|| staged.run_one(unplaced(record), resumed.unwrap_or(0), self));
+        self.staged = Some(staged);
+        let Some(SinkRecord { record, .. }) = outcome? else {
+            return Ok(None);
+        };
+        Ok(Some(OutgoingRecord {
+            timestamp: self.timestamp(record.timestamp)?,
+            key: serialized::bytes_of(&record.key),
+            value: serialized::bytes_of(&record.value),
+            headers: serialized::raw_headers(&record.headers),
+            topic: record.topic,
+            partition: record.partition,
+            token: 0,
+        }))
+    }
+
     /// The record for Kafka, its token still to be set; `None` when a transform dropped it.
     ///
     /// # Errors
     /// The stage that could not process it.
     #[inline]
     pub fn process(&mut self, mut record: ConnectRecord) -> Result<Option<OutgoingRecord>, Failure> {
+        if self.needs_jvm() {
+            return self.process_staged(record, None);
+        }
         if !self.transforms.is_empty() && !self.transforms.apply(&mut record, RecordOrigin::Source)? {
             return Ok(None);
         }
@@ -70,6 +143,9 @@ impl SourcePipeline {
         mut record: ConnectRecord,
         times: &mut StageTimes,
     ) -> Result<Option<OutgoingRecord>, Failure> {
+        if self.needs_jvm() {
+            return self.process_staged(record, None);
+        }
         let began = now();
         let is_kept = self.transforms.apply(&mut record, RecordOrigin::Source);
         if !self.transforms.is_empty() {
@@ -91,11 +167,14 @@ impl SourcePipeline {
     pub fn process_again(&mut self, reached: Reached) -> Result<Option<OutgoingRecord>, Failure> {
         let Reached {
             mut record,
-            transforms_done,
+            stages_done,
         } = reached;
+        if self.staged.is_some() {
+            return self.process_staged(record, Some(stages_done));
+        }
         let is_kept = self
             .transforms
-            .apply_from(transforms_done, &mut record, RecordOrigin::Source)?;
+            .apply_from(stages_done, &mut record, RecordOrigin::Source)?;
         is_kept.then(|| self.convert(record)).transpose()
     }
 
@@ -116,13 +195,7 @@ impl SourcePipeline {
                 headers: bytes.headers,
                 token: 0,
             }),
-            Err(failure) => Err(Failure {
-                reached: Some(Box::new(Reached {
-                    record,
-                    transforms_done: self.transforms.len(),
-                })),
-                ..failure
-            }),
+            Err(failure) => Err(failure.resuming_at(self.transforms.len(), record)),
         }
     }
 
@@ -139,21 +212,56 @@ impl SourcePipeline {
             .value
             .from_connect_with_headers(topic, &mut headers, record.value_schema.as_ref(), &record.value)
             .map_err(|error| Failure::new(Stage::ValueConverter, classes.value, error))?;
-        let timestamp = match record.timestamp {
-            Some(-1) => None,
-            Some(_) if self.client_stamps => None,
-            Some(timestamp) if timestamp < 0 => {
-                let error = ConnectorError::data(format!("Invalid record timestamp {timestamp}"));
-                return Err(Failure::new(Stage::KafkaProduce, PRODUCER, error));
-            }
-            other => other,
-        };
         Ok(Converted {
             headers,
             key,
             value,
-            timestamp,
+            timestamp: self.timestamp(record.timestamp)?,
         })
+    }
+
+    #[inline]
+    fn timestamp(&self, timestamp: Option<i64>) -> Result<Option<i64>, Failure> {
+        match timestamp {
+            Some(-1) => Ok(None),
+            Some(_) if self.client_stamps => Ok(None),
+            Some(timestamp) if timestamp < 0 => {
+                let error = ConnectorError::data(format!("Invalid record timestamp {timestamp}"));
+                Err(Failure::new(Stage::KafkaProduce, PRODUCER, error))
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// Replaces one part of the record with its bytes. `converter` counts from 0: headers, key, value.
+    fn serialize_part(&mut self, converter: usize, record: &mut ConnectRecord) -> Result<(), Failure> {
+        let (converter, stage, class, schema, value) = match converter {
+            0 => {
+                record.headers = serialized::headers_of(self.headers(&record.topic, &record.headers)?);
+                return Ok(());
+            }
+            1 => (
+                &mut self.key,
+                Stage::KeyConverter,
+                self.classes.key,
+                &mut record.key_schema,
+                &mut record.key,
+            ),
+            _ => (
+                &mut self.value,
+                Stage::ValueConverter,
+                self.classes.value,
+                &mut record.value_schema,
+                &mut record.value,
+            ),
+        };
+        let mut headers = serialized::raw_headers(&record.headers);
+        let bytes = converter
+            .from_connect_with_headers(&record.topic, &mut headers, schema.as_ref(), value)
+            .map_err(|error| Failure::new(stage, class, error))?;
+        (*schema, *value) = (None, serialized::value_of(bytes));
+        record.headers = serialized::headers_of(headers);
+        Ok(())
     }
 
     fn headers(&mut self, topic: &str, headers: &Headers) -> Result<Vec<RawHeader>, Failure> {
@@ -168,4 +276,24 @@ impl SourcePipeline {
         };
         headers.iter().map(&mut convert).collect()
     }
+}
+
+impl WorkerStages for SourcePipeline {
+    fn run_stage(&mut self, index: usize, record: &mut SinkRecord) -> Result<bool, Failure> {
+        let record = &mut record.record;
+        let Some(converter) = index.checked_sub(self.transforms.len()) else {
+            return self
+                .transforms
+                .apply_range(index..index + 1, record, RecordOrigin::Source);
+        };
+        let converted = self.serialize_part(converter, record);
+        converted
+            .map(|()| true)
+            .map_err(|failure| failure.resuming_at(index, record.clone()))
+    }
+}
+
+/// The form in which the JVM gets a record that was not read from Kafka.
+fn unplaced(record: ConnectRecord) -> SinkRecord {
+    SinkRecord::new(record, -1, -1, TimestampType::CreateTime)
 }

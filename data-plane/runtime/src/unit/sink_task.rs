@@ -83,14 +83,13 @@ pub(super) async fn run(context: UnitContext, version: &'static str, new: NewSin
 async fn run_once(
     context: &UnitContext,
     version: &'static str,
-    mut task: Box<dyn SinkTask>,
+    task: Box<dyn SinkTask>,
 ) -> Result<(), Ended> {
     let environment = context.environment.clone();
     let start = TaskStart::of(context)?;
-    let mut pipeline = environment
-        .plugins
-        .sink_pipeline(&start.config)
-        .map_err(ConnectorError::from)?;
+    let pipeline = environment.plugins.sink_pipeline_for(start.pipeline_owner());
+    let mut pipeline = pipeline.map_err(ConnectorError::from)?;
+    let mut task = pipeline.linked_task().unwrap_or(task);
     let policy = ErrorPolicy::of(&start.config);
     if policy.retries() {
         pipeline.keep_records();

@@ -59,7 +59,7 @@ pub(super) async fn run(context: UnitContext, version: &'static str, new: NewSou
 async fn run_once(
     context: &UnitContext,
     version: &'static str,
-    mut task: Box<dyn SourceTask>,
+    task: Box<dyn SourceTask>,
 ) -> Result<(), Ended> {
     let environment = context.environment.clone();
     let start = Arc::new(TaskStart::of(context)?);
@@ -67,6 +67,7 @@ async fn run_once(
     let Some(mut processing) = prepared else {
         return Ok(());
     };
+    let mut task = processing.linked_task().unwrap_or(task);
     let topics = TaskTopics::of(context, &start)?;
     let owner = start.owner("producer.override.");
     let producer = environment

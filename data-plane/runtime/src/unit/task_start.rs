@@ -14,6 +14,7 @@ use super::supervise::UnitContext;
 use crate::backoff::Backoff;
 use crate::clients::ClientOwner;
 use crate::errors::{begins_again, trace};
+use crate::pipeline::hosted::PipelineOwner;
 
 /// First wait after a start that did not work for the moment.
 const FIRST_START_RETRY: Duration = Duration::from_secs(1);
@@ -44,6 +45,14 @@ impl TaskStart {
             config: resolve(&spec.connector_config)?,
             task_config: resolve(task_config)?,
         })
+    }
+
+    pub(super) fn pipeline_owner(&self) -> PipelineOwner<'_> {
+        PipelineOwner {
+            connector: &self.connector,
+            task: self.number,
+            config: &self.config,
+        }
     }
 
     /// The task as the owner of a client whose overrides begin with this prefix.

@@ -35,7 +35,7 @@ pub(super) fn write_plugins(out: &mut dyn Samples, metrics: &[PluginMetric]) {
 }
 
 /// A name that Prometheus accepts.
-fn identifier(name: &str) -> String {
+pub(super) fn identifier(name: &str) -> String {
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     if name.starts_with(|c: char| c.is_ascii_alphabetic()) {
         name

@@ -8,6 +8,7 @@ mod iceberg;
 mod mirror;
 mod probe;
 mod replica;
+mod stages;
 
 use std::path::Path;
 use std::process::Command;

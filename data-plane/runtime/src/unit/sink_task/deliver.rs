@@ -16,7 +16,7 @@ use super::rejected::original_of;
 use super::slow_call::attended;
 use crate::clients::ConsumedRecord;
 use crate::clock::now;
-use crate::diagnostics::RecordSource;
+use crate::diagnostics::{RecordOutcome, RecordSource};
 use crate::errors::{Disposition, RecordFailure, Retries, Stage, decide};
 use crate::pipeline::{Failure, Reached, SinkPipeline, place_of};
 use crate::unit::tries::Tries;
@@ -60,6 +60,7 @@ impl SinkLoop {
         self.take_positions();
         self.records.clear();
         self.records.reserve(self.consumed.len());
+        pipeline.begin_batch(&self.consumed);
         let mut consumed = std::mem::take(&mut self.consumed);
         let mut records = consumed.drain(..);
         // Each is dropped as soon as its record is made: it is still in the processor's cache then.
@@ -227,7 +228,14 @@ impl SinkLoop {
 
     /// The task ends with a record.
     async fn fail_with(&mut self, record: ConsumedRecord, failure: &Failure) -> Result<()> {
-        let error = self.reject(&record, failure, false).await?;
+        let error = if failure.error.kind().breaks_pipeline() {
+            // Nothing is wrong with the record, so it gets no dead letter.
+            let failure = named(&record, failure);
+            self.reporter.report(&failure, RecordOutcome::Failed);
+            Some(failure.to_task_error())
+        } else {
+            self.reject(&record, failure, false).await?
+        };
         self.unprocessed.records.push_front(record);
         self.put_those_before().await?;
         error.map_or(Ok(()), Err)
@@ -279,9 +287,7 @@ impl SinkLoop {
         if decide(Stage::TaskPut, error.kind(), tolerance, Retries::Left) != Disposition::Retry {
             return Err(error);
         }
-        let requested = self.requests.take_timeout();
-        let wait = self.put_backoff.next_wait();
-        let wait = requested.map_or(wait, |timeout| wait.min(timeout));
+        let wait = self.retry_pause();
         self.meter.repeats.add(1);
         if self.again_at.is_none() {
             // Once an outage, not once an attempt.
@@ -290,6 +296,17 @@ impl SinkLoop {
         }
         self.context.history.waits(&error);
         self.wait(wait)
+    }
+
+    /// A sink that counts its attempts relies on getting the pause that it asked for. Kafka Connect retries at the next commit
+    /// at the latest, so a pause that is longer than the commit interval may be shortened.
+    fn retry_pause(&mut self) -> Duration {
+        let backoff = self.put_backoff.next_wait();
+        let commit_interval = self.context.environment.settings.offset_flush_interval;
+        let longest = commit_interval.max(super::MAX_PUT_RETRY);
+        self.requests
+            .take_timeout()
+            .map_or(backoff, |requested| requested.min(longest))
     }
 
     /// Nothing is read until something is tried again after this time.

@@ -23,10 +23,11 @@ impl SourceLoop {
 
     async fn dispatch_watched(
         &mut self,
-        records: Vec<SourceRecord>,
+        mut records: Vec<SourceRecord>,
         watching: &mut impl Watching,
     ) -> Result<()> {
         self.topics.follow_resets(&self.context);
+        self.processing.begin_batch(&mut records);
         let mut outgoing = Vec::with_capacity(records.len());
         let mut records = records.into_iter();
         // Looking at a record before it is taken saves a copy of it.

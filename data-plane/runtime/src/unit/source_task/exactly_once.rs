@@ -99,7 +99,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
     if let Boundary::Connector(transactions) = &boundary {
         requests = requests.with_transactions(transactions.clone());
     }
-    let mut task = new().new_task();
+    let mut task = processing.linked_task().unwrap_or_else(|| new().new_task());
     if begun(task.start(requests, &start.task_config), &context.stop)
         .await?
         .is_none()
@@ -183,11 +183,12 @@ impl ExactlyOnceLoop {
     /// Sends a batch. Waiting for room in the producer is the back-pressure.
     async fn dispatch_watched(
         &mut self,
-        records: Vec<SourceRecord>,
+        mut records: Vec<SourceRecord>,
         stop: &CancellationToken,
         watching: &mut impl Watching,
     ) -> Result<(), Ended> {
         self.topics.follow_resets(&self.context);
+        self.processing.begin_batch(&mut records);
         let mut batch = Batch::default();
         for record in records {
             if let Some(following) = &mut self.following {

@@ -82,7 +82,7 @@ impl Processing {
         let environment = &context.environment;
         let mut pipeline = environment
             .plugins
-            .source_pipeline(&start.config)
+            .source_pipeline_for(start.pipeline_owner())
             .map_err(ConnectorError::from)?;
         let policy = ErrorPolicy::of(&start.config);
         if policy.retries() {
@@ -107,6 +107,20 @@ impl Processing {
             commits_filtered_offsets: false,
             filtered: None,
         })
+    }
+
+    /// See [`SourcePipeline::linked_task`].
+    pub(super) fn linked_task(&self) -> Option<Box<dyn SourceTask>> {
+        self.pipeline.linked_task()
+    }
+
+    /// Must be called with each batch before its records are processed.
+    pub(super) fn begin_batch(&mut self, records: &mut [SourceRecord]) {
+        if self.dead_letters.is_some() {
+            self.pipeline.begin_batch(records, |content| content.clone());
+        } else {
+            self.pipeline.begin_batch(records, std::mem::take);
+        }
     }
 
     /// Once the task was started.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use towpath_testkit::{Service, Services};
+use towpath_testkit::{Service, Services, free_port};
 
 use super::probe::offset;
 use super::{STRING, kill_java, start, until};
@@ -97,7 +97,8 @@ async fn rows_and_then_their_changes_arrive_and_the_database_is_told_what_is_dur
     let shop = Shop::create(&services, "java_debezium").await;
     let database = shop.database.clone();
 
-    let cluster = start(&services, "").await;
+    let admin = format!("127.0.0.1:{}", free_port().unwrap());
+    let cluster = start(&services, &format!("worker.admin.listener={admin}\n")).await;
     cluster.rest.create("orders", shop.source()).await;
     let sink = json!({
         "connector.class": "FileStreamSink",
@@ -115,6 +116,7 @@ async fn rows_and_then_their_changes_arrive_and_the_database_is_told_what_is_dur
         rows(&cluster)[&3],
         ["customer 3", "0.75", "2026-01-01T02:00:00+02:00"]
     );
+    the_dashboards_have_data(&cluster, &admin, &database).await;
 
     let change = "INSERT INTO orders VALUES (5000, 'new', 1); UPDATE orders SET total = 7 WHERE id = 3; \
                   DELETE FROM orders WHERE id = 4";
@@ -137,6 +139,22 @@ async fn rows_and_then_their_changes_arrive_and_the_database_is_told_what_is_dur
     the_database_is_told(&cluster, &shop).await;
     the_slot_is_free_when_the_connector_is_gone(&cluster, &shop).await;
     assert!(!cluster.logs().contains("secret"), "the password is in a log");
+}
+
+async fn the_dashboards_have_data(cluster: &Cluster, admin: &str, prefix: &str) {
+    let labels = format!(r#"name="{prefix}",plugin="postgres""#);
+    for sample in [
+        format!(r#"debezium_metrics_Connected{{context="streaming",{labels}}} 1"#),
+        format!(
+            r#"debezium_metrics_RowsScanned{{context="snapshot",{labels},table="public.orders"}} {ROWS}"#
+        ),
+    ] {
+        let is_served = || async {
+            let answer = reqwest::get(format!("http://{admin}/metrics")).await.unwrap();
+            answer.text().await.unwrap().contains(&sample)
+        };
+        until(cluster, &sample, is_served).await;
+    }
 }
 
 async fn the_database_is_told(cluster: &Cluster, shop: &Shop<'_>) {

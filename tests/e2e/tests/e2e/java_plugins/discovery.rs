@@ -168,6 +168,27 @@ async fn conflicting_libraries_and_two_versions_run_side_by_side_and_new_plugins
     expect(&cluster, "the remaining version", json!(["1.9"]), versions).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transform_comes_from_the_connector_s_folder_unless_a_version_is_asked_for() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let shop = Workshop::new(&services).await;
+    shop.compile("plugins/a-newer", &["new/Words", "Sign"]);
+    shop.compile("plugins/greeter", &["old/Words", "Greeter", "Sign"]);
+    let cluster = shop.cluster(&services, &["plugins"]).await;
+    let (topic, output) = (of_this_run("java-signed"), cluster.file("out.txt"));
+    let signed = json!({
+        "connector.class": GREETER, "topic.prefix": topic, "value.converter": STRING,
+        "transforms": "sign", "transforms.sign.type": "acme.Sign",
+    });
+    cluster.rest.create("beside", signed.clone()).await;
+    let sink = connector("FileStreamSink", &output, ("topics", &topic));
+    cluster.rest.create(&topic, sink).await;
+    expect_lines(&cluster, &output, &["1.9"]).await;
+    let pinned = with(signed, json!({ "transforms.sign.plugin.version": "1.10" }));
+    cluster.rest.create("pinned", pinned).await;
+    expect_lines(&cluster, &output, &["1.9", "1.10"]).await;
+}
+
 /// Waits until the connector runs this way. The version is reported by the code that runs.
 async fn expect_implementation(cluster: &Cluster, name: &str, implementation: &str) {
     let version = if implementation == "java" {

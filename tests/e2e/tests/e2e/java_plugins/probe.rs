@@ -15,7 +15,7 @@ pub(super) struct Probe<'c> {
     cluster: &'c Cluster,
     /// Of the connector, and of a source's topic.
     pub(super) name: String,
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
 }
 
 impl<'c> Probe<'c> {

@@ -35,13 +35,28 @@ final class Connection implements AutoCloseable {
 
     private final SocketChannel channel;
     private final ByteBuffer received = ByteBuffer.allocateDirect(1 << 16).flip();
+    private volatile boolean isBroken;
 
     Connection(SocketChannel channel) {
         this.channel = channel;
     }
 
+    /** Tells an `IOException` of this connection from one that a plugin has thrown. */
+    boolean isBroken() {
+        return isBroken;
+    }
+
     /** @return the next frame, or null when the worker has closed the connection. */
     Frame read() throws IOException {
+        try {
+            return readFrame();
+        } catch (IOException e) {
+            isBroken = true;
+            throw e;
+        }
+    }
+
+    private Frame readFrame() throws IOException {
         byte[] header = new byte[HEADER_BYTES];
         if (!fill(header, true)) {
             return null;
@@ -108,6 +123,9 @@ final class Connection implements AutoCloseable {
             while (bytes.hasRemaining()) {
                 channel.write(bytes);
             }
+        } catch (IOException e) {
+            isBroken = true;
+            throw e;
         } finally {
             if (wasInterrupted) {
                 Thread.currentThread().interrupt();

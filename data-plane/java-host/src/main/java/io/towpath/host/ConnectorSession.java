@@ -45,7 +45,7 @@ final class ConnectorSession implements Session {
             ArrayNode configs = answer.putArray("configs");
             connector.taskConfigs(question.path("max_tasks").asInt()).forEach(config -> configs.add(Start.json(config)));
             return answer;
-        } catch (RuntimeException | Error e) {
+        } catch (Exception | Error e) {
             LOG.warn("the connector could not say its tasks", e);
             return Failure.of(e);
         }

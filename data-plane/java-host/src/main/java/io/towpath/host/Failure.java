@@ -2,6 +2,8 @@ package io.towpath.host;
 
 import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
+import java.io.PrintWriter;
+import java.io.StringWriter;
 import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.common.errors.SerializationException;
 import org.apache.kafka.connect.errors.DataException;
@@ -10,6 +12,8 @@ import org.apache.kafka.connect.errors.RetriableException;
 /** What a plugin has thrown, as the worker is told. */
 final class Failure {
     private static final int MAX_CAUSES = 16;
+    /** More than a dead letter takes, so that the worker masks secrets before its own cut. */
+    private static final int MAX_STACK_CHARS = 16_000;
 
     private Failure() {}
 
@@ -27,7 +31,44 @@ final class Failure {
             }
             next = next.getCause();
         }
+        StringWriter stack = new StringWriter();
+        thrown.printStackTrace(new PrintWriter(stack));
+        // By code points, because half of a surrogate pair is not valid in JSON.
+        int[] kept = stack.toString().codePoints().limit(MAX_STACK_CHARS).toArray();
+        return message.put("stack", new String(kept, 0, kept.length));
+    }
+
+    /**
+     * What a transform, predicate or converter has thrown for a record. Any exception is the record's fault, as in Kafka
+     * Connect. An `Error` or a missing class is not: it gets the kind `config`, which `errors.tolerance` never skips.
+     */
+    static ObjectNode ofStage(Throwable thrown) {
+        ObjectNode message = of(thrown);
+        if (thrown instanceof Error || thrown instanceof StagePlugins.StartException || hasLinkageError(thrown)) {
+            return message.put("kind", "config");
+        }
+        return thrown instanceof ConfigException ? message.put("kind", "data") : message;
+    }
+
+    /** A record cannot leave the JVM. Its successors will be alike, so the task fails instead of skipping them all. */
+    static ObjectNode ofLimit(UnportableException limit, String receiver) {
+        ObjectNode message = Connection.message("error").put("kind", "config");
+        message.putArray("causes").addObject()
+                .put("class", ConfigException.class.getName())
+                .put("message", "the record cannot be passed from Java to " + receiver + ": " + limit.getMessage()
+                        + ". Only Java plugins and Kafka's own transforms and converters can take such a record; use one "
+                        + "of those, or convert the record with a Java transform first");
         return message;
+    }
+
+    private static boolean hasLinkageError(Throwable thrown) {
+        Throwable next = thrown;
+        for (int depth = 0; next != null && depth < MAX_CAUSES; depth++, next = next.getCause()) {
+            if (next instanceof LinkageError) {
+                return true;
+            }
+        }
+        return false;
     }
 
     private static String kind(Throwable thrown) {

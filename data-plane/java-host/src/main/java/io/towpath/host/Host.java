@@ -82,15 +82,17 @@ public final class Host {
         try (connection) {
             try {
                 run(connection);
-            } catch (RuntimeException | Error | ReflectiveOperationException e) {
+            } catch (Exception | Error e) {
+                // Plugins in Kotlin or Scala throw checked exceptions without declaring them.
+                if (e instanceof IOException ended && connection.isBroken()) {
+                    throw ended;
+                }
                 LOG.error("it failed", e);
                 connection.send(Failure.of(e));
             }
         } catch (IOException e) {
             // The worker has given the thing up; it says why itself.
             LOG.debug("a connection ended", e);
-        } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
         }
     }
 
@@ -111,6 +113,7 @@ public final class Host {
             case "start_source_task" -> new SourceTaskSession();
             case "start_sink_task" -> new SinkTaskSession();
             case "start_part" -> new PartSession();
+            case "start_stages" -> StagesSession.from(wanted, plugins());
             case "start_config_provider" -> new ProviderSession();
             default -> throw new IOException("a connection cannot begin with the message \"" + type + "\"");
         };

@@ -2,10 +2,12 @@ package io.towpath.host;
 
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.node.ArrayNode;
+import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.IOException;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -15,6 +17,8 @@ final class Monitor {
     /** How long a call may go on after its task was told to stop, before it is interrupted. */
     static final long PATIENCE_MS = 5000;
     private static final int EXIT_STUCK = 4;
+    /** Below the usual scrape intervals. There can be thousands of values, too many to read with each ping. */
+    private static final long MBEAN_INTERVAL_SECONDS = 5;
 
     private static volatile ArrayNode metrics = Connection.MAPPER.createArrayNode();
     /** Zero, for no limit, until the first ping. */
@@ -24,14 +28,17 @@ final class Monitor {
 
     static void answerPings(Connection connection, Connection.Frame first) throws IOException {
         // On another thread: a gauge that waits for its task's lock must not make the JVM look stuck.
-        ScheduledExecutorService meter = Executors.newSingleThreadScheduledExecutor();
+        ScheduledExecutorService meter = Executors.newScheduledThreadPool(2);
         meter.scheduleWithFixedDelay(() -> metrics = Unit.measureAll(), 1, 1, TimeUnit.SECONDS);
+        AtomicReference<ArrayNode> unsentMBeans = new AtomicReference<>();
+        meter.scheduleWithFixedDelay(() -> unsentMBeans.set(MBeans.measureAll()), 1, MBEAN_INTERVAL_SECONDS, TimeUnit.SECONDS);
         try {
             for (Connection.Frame frame = first; frame != null; frame = connection.read()) {
                 JsonNode ping = frame.json();
                 stuckTimeoutMs = ping.path("stuck_timeout_ms").asLong();
                 Start.config(ping.path("log_levels")).forEach(Logging::setLevel);
-                connection.send(Connection.message("pong").set("metrics", metrics));
+                ObjectNode pong = Connection.message("pong").set("metrics", metrics);
+                connection.send(pong.set("mbeans", unsentMBeans.getAndSet(null)));
             }
         } finally {
             meter.shutdown();

@@ -59,6 +59,15 @@ final class Output {
         return value == null ? putByte(0) : putByte(1).putString(value);
     }
 
+    int length() {
+        return length;
+    }
+
+    /** Discards what was put after this length. */
+    void truncate(int kept) {
+        length = kept;
+    }
+
     /** What was put since the last call; valid until something is put again. */
     ByteBuffer take() {
         ByteBuffer taken = ByteBuffer.wrap(bytes, 0, length);

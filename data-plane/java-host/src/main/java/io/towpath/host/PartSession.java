@@ -31,8 +31,8 @@ final class PartSession implements Session {
         void process(SinkRecord record, List<SourceRecord> processed, ArrayNode tested);
     }
 
-    private final RecordReader reader = new RecordReader();
-    private final RecordWriter writer = new RecordWriter();
+    private final RecordReader reader = RecordReader.keepingMapOrder();
+    private final RecordWriter writer = new RecordWriter(null);
 
     @Override
     public void run(Connection connection, Start start) throws IOException, ReflectiveOperationException {
@@ -67,10 +67,12 @@ final class PartSession implements Session {
             } else {
                 connection.sendRecords(writer.write(processed));
             }
-        } catch (RuntimeException | LinkageError e) {
+        } catch (UnportableException e) {
+            connection.send(Failure.ofLimit(e, "the worker"));
+        } catch (Exception | Error e) {
             // The worker decides what becomes of the record, and says it.
             LOG.debug("a record could not be processed", e);
-            connection.send(Failure.of(e));
+            connection.send(Failure.ofStage(e));
         }
     }
 
@@ -153,7 +155,7 @@ final class PartSession implements Session {
         return new SourceRecord(null, null, topic, converted.schema(), converted.value());
     }
 
-    private static SourceRecord source(SinkRecord record) {
+    static SourceRecord source(SinkRecord record) {
         Integer partition = record.kafkaPartition() < 0 ? null : record.kafkaPartition();
         return new SourceRecord(
                 null, null, record.topic(), partition, record.keySchema(), record.key(), record.valueSchema(),

@@ -135,18 +135,19 @@ final class Plugins {
                         .put("kind", kind.shown)
                         .put("version", version)
                         .put("location", source.location().toString())
+                        .put("runs_stages", true)
                         .set("config", keys(instance));
             }
         } catch (NoSuchMethodException e) {
             LOG.debug("{} in {} is no plugin: it has no constructor without arguments", name, source.location());
-        } catch (ReflectiveOperationException | RuntimeException | LinkageError | ServiceConfigurationError e) {
+        } catch (Exception | LinkageError | ServiceConfigurationError e) {
             LOG.warn("plugin {} in {} cannot be used and is left out", name, source.location(), e);
         }
     }
 
-    /** @return the kinds that the class was added as; none if this version of it is there already. */
+    /** @return the kinds that the class was added as; none if this copy of it is there already. */
     private List<Kind> add(Class<?> type, String version) {
-        List<Kind> kinds = lookUp(type.getName(), version).isPresent() ? List.of() : kinds(type);
+        List<Kind> kinds = findIn(type.getClassLoader(), type.getName()).isPresent() ? List.of() : kinds(type);
         for (Kind kind : kinds) {
             found.add(new PluginDesc<Object>(type, version, kind.pluginType, type.getClassLoader()));
         }
@@ -158,7 +159,7 @@ final class Plugins {
             if (plugin instanceof Versioned versioned) {
                 return String.valueOf(versioned.version());
             }
-        } catch (RuntimeException | LinkageError e) {
+        } catch (Exception | LinkageError e) {
             LOG.warn("plugin {} does not say which version it has", plugin.getClass().getName(), e);
         }
         return PluginDesc.UNDEFINED_VERSION;
@@ -167,7 +168,7 @@ final class Plugins {
     private static ArrayNode keys(Object plugin) {
         try {
             return Definitions.of(Definitions.declaredBy(plugin));
-        } catch (RuntimeException | LinkageError e) {
+        } catch (Exception | LinkageError e) {
             LOG.warn("plugin {} does not say which keys it has", plugin.getClass().getName(), e);
             return Connection.MAPPER.createArrayNode();
         }
@@ -181,6 +182,11 @@ final class Plugins {
     PluginDesc<?> find(String className, String version) {
         return lookUp(className, version).orElseThrow(() -> new IllegalArgumentException(
                 "version " + version + " of plugin " + className + " is no longer on `plugin.path`"));
+    }
+
+    /** The copy of a plugin in the folder or jar of this class loader. */
+    Optional<PluginDesc<?>> findIn(ClassLoader loader, String className) {
+        return found.stream().filter(plugin -> plugin.loader() == loader && plugin.className().equals(className)).findFirst();
     }
 
     private Optional<PluginDesc<?>> lookUp(String className, String version) {
@@ -214,14 +220,25 @@ final class Plugins {
             super(Plugins.class.getClassLoader());
         }
 
+        /** Jersey and Jetty need their service files, so a plugin without its own copy of them sees ours. */
+        private static boolean isHidden(String name) {
+            if (!name.startsWith(SERVICES)) {
+                return false;
+            }
+            String service = name.substring(SERVICES.length());
+            boolean isNeeded = Stream.of("org.glassfish.", "org.eclipse.jetty.", "jakarta.ws.rs.").anyMatch(service::startsWith);
+            return !isNeeded || (Thread.currentThread().getContextClassLoader() instanceof PluginClassLoader plugin
+                    && plugin.findResource(service.replace('.', '/') + ".class") != null);
+        }
+
         @Override
         public URL getResource(String name) {
-            return name.startsWith(SERVICES) ? getPlatformClassLoader().getResource(name) : super.getResource(name);
+            return isHidden(name) ? getPlatformClassLoader().getResource(name) : super.getResource(name);
         }
 
         @Override
         public Enumeration<URL> getResources(String name) throws IOException {
-            if (!name.startsWith(SERVICES)) {
+            if (!isHidden(name)) {
                 return super.getResources(name);
             }
             Enumeration<URL> found = getPlatformClassLoader().getResources(name);

@@ -76,7 +76,7 @@ final class Polled {
             } catch (InterruptedException e) {
                 Thread.currentThread().interrupt();
                 return;
-            } catch (RuntimeException | LinkageError e) {
+            } catch (Exception | LinkageError e) {
                 LOG.warn("the source could not be told that a record is done", e);
             }
         }

@@ -31,7 +31,7 @@ final class ProviderSession implements Session {
             ObjectNode answer = Connection.message("values");
             answer.set("values", Start.json(provider.get(question.path("path").asText(), keys).data()));
             return answer;
-        } catch (RuntimeException | LinkageError e) {
+        } catch (Exception | LinkageError e) {
             LOG.warn("a config provider has no answer", e);
             return Failure.of(e);
         }

@@ -13,34 +13,77 @@ import org.apache.kafka.connect.data.ConnectSchema;
 import org.apache.kafka.connect.data.Field;
 import org.apache.kafka.connect.data.Schema;
 import org.apache.kafka.connect.data.Struct;
+import org.apache.kafka.connect.errors.DataException;
 import org.apache.kafka.connect.header.ConnectHeaders;
 import org.apache.kafka.connect.sink.SinkRecord;
 
 /** Sink records from the bytes that the worker sends, with the schemas that came with earlier ones. */
 final class RecordReader {
     private static final int FORGET_SCHEMAS = 1;
+    private static final int HAS_HELD_NUMBERS = 2;
     private static final Schema.Type[] TYPES = Schema.Type.values();
     private static final TimestampType[] TIMESTAMP_TYPES = {
         TimestampType.NO_TIMESTAMP_TYPE, TimestampType.CREATE_TIME, TimestampType.LOG_APPEND_TIME
     };
+    /** Some plugins compare schemas with these constants by identity. */
+    private static final List<Schema> CONSTANTS = List.of(
+            Schema.INT8_SCHEMA, Schema.INT16_SCHEMA, Schema.INT32_SCHEMA, Schema.INT64_SCHEMA, Schema.FLOAT32_SCHEMA,
+            Schema.FLOAT64_SCHEMA, Schema.BOOLEAN_SCHEMA, Schema.STRING_SCHEMA, Schema.BYTES_SCHEMA,
+            Schema.OPTIONAL_INT8_SCHEMA, Schema.OPTIONAL_INT16_SCHEMA, Schema.OPTIONAL_INT32_SCHEMA,
+            Schema.OPTIONAL_INT64_SCHEMA, Schema.OPTIONAL_FLOAT32_SCHEMA, Schema.OPTIONAL_FLOAT64_SCHEMA,
+            Schema.OPTIONAL_BOOLEAN_SCHEMA, Schema.OPTIONAL_STRING_SCHEMA, Schema.OPTIONAL_BYTES_SCHEMA);
+
+    /**
+     * A record of a frame.
+     *
+     * @param heldNumber the record in {@link HeldRecords} that this one stands for, if any
+     * @param invalid set if a struct in the record does not match its schema
+     */
+    record Entry(SinkRecord record, long heldNumber, DataException invalid) {
+        SinkRecord validRecord() {
+            if (invalid != null) {
+                throw invalid;
+            }
+            return record;
+        }
+    }
 
     /** The schema of number 1 is the first. */
     private final List<Schema> schemas = new ArrayList<>();
+    /** Otherwise maps are in hash order, as a sink gets them from Kafka's converters. */
+    private boolean keepsMapOrder;
+    /** Of the record that is being read. */
+    private DataException invalid;
+
+    static RecordReader keepingMapOrder() {
+        RecordReader reader = new RecordReader();
+        reader.keepsMapOrder = true;
+        return reader;
+    }
 
     List<SinkRecord> read(byte[] frame) {
+        return readEntries(frame).stream().map(Entry::validRecord).toList();
+    }
+
+    List<Entry> readEntries(byte[] frame) {
         Input in = new Input(frame);
-        if (in.getByte() == FORGET_SCHEMAS) {
+        int flags = in.getByte();
+        if ((flags & FORGET_SCHEMAS) != 0) {
             schemas.clear();
         }
         for (int left = in.getInt(); left > 0; left--) {
-            schemas.add(readSchema(in));
+            Schema schema = readSchema(in);
+            int constant = CONSTANTS.indexOf(schema);
+            schemas.add(constant < 0 ? schema : CONSTANTS.get(constant));
         }
         int count = in.getInt();
-        List<SinkRecord> records = new ArrayList<>(count);
+        List<Entry> entries = new ArrayList<>(count);
         for (int index = 0; index < count; index++) {
-            records.add(readRecord(in));
+            invalid = null;
+            SinkRecord record = readRecord(in);
+            entries.add(new Entry(record, (flags & HAS_HELD_NUMBERS) != 0 ? in.getLong() : HeldRecords.NONE, invalid));
         }
-        return records;
+        return entries;
     }
 
     private SinkRecord readRecord(Input in) {
@@ -142,7 +185,7 @@ final class RecordReader {
     }
 
     private Map<Object, Object> readMap(Input in) {
-        Map<Object, Object> map = new HashMap<>();
+        Map<Object, Object> map = keepsMapOrder ? new LinkedHashMap<>() : new HashMap<>();
         for (int left = in.getInt(); left > 0; left--) {
             Object key = readValue(in);
             map.put(key, readValue(in));
@@ -154,8 +197,13 @@ final class RecordReader {
         Struct struct = new Struct(schema(in.getInt()));
         for (Field field : struct.schema().fields()) {
             Object value = readValue(in);
-            if (value != null) {
-                struct.put(field, value);
+            try {
+                if (value != null) {
+                    struct.put(field, value);
+                }
+            } catch (DataException e) {
+                // The rest of the frame is still read, since only this record is bad.
+                invalid = invalid == null ? e : invalid;
             }
         }
         return struct;

@@ -14,7 +14,7 @@ interface Session {
         Thread.interrupted();
         try {
             stop.run();
-        } catch (RuntimeException | Error e) {
+        } catch (Exception | Error e) {
             LoggerFactory.getLogger(Session.class).warn("the plugin did not stop cleanly", e);
         }
     }

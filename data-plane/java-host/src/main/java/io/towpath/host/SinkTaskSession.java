@@ -26,12 +26,15 @@ final class SinkTaskSession implements Session {
     private final RecordReader reader = new RecordReader();
     private TaskConsumer consumer;
     private SinkTask task;
+    /** Null if the task has no stages in the JVM. */
+    private HeldRecords held;
 
     @Override
     public void run(Connection connection, Start start)
             throws IOException, InterruptedException, ReflectiveOperationException {
         task = SourceTaskSession.task(start.plugin(), start.config(), SinkTask.class);
-        try (Unit unit = Unit.enterTask(start)) {
+        try (Unit unit = Unit.enterTask(start); HeldRecords opened = HeldRecords.open(PipelineLink.from(start))) {
+            held = opened;
             Queries queries = new Queries(connection);
             Inbox inbox = new Inbox(connection, queries);
             consumer = new TaskConsumer(connection, queries);
@@ -50,8 +53,8 @@ final class SinkTaskSession implements Session {
     private ObjectNode answer(Connection.Frame frame) {
         try {
             if (frame.type() == Connection.RECORDS) {
-                List<SinkRecord> records = reader.read(frame.content());
-                records.replaceAll(SinkTaskSession::consumed);
+                List<SinkRecord> records = new ArrayList<>();
+                reader.readEntries(frame.content()).forEach(entry -> records.add(consumed(resolve(entry))));
                 task.put(records);
                 return Connection.message("done");
             }
@@ -84,6 +87,19 @@ final class SinkTaskSession implements Session {
             LOG.error("the sink failed", e);
             return Failure.of(e);
         }
+    }
+
+    /** For a held record the worker sends only where it was read, which a transform must not change. */
+    private SinkRecord resolve(RecordReader.Entry entry) {
+        SinkRecord sent = entry.validRecord();
+        if (entry.heldNumber() == HeldRecords.NONE) {
+            return sent;
+        }
+        SinkRecord record = (SinkRecord) held.get(entry.heldNumber()).record();
+        return new SinkRecord(
+                record.topic(), record.kafkaPartition(), record.keySchema(), record.key(), record.valueSchema(),
+                record.value(), record.kafkaOffset(), record.timestamp(), record.timestampType(), record.headers(),
+                sent.originalTopic(), sent.originalKafkaPartition(), sent.originalKafkaOffset());
     }
 
     /** Some sinks look into this class of Kafka Connect for where a record was read, and commit nothing of other records. */

@@ -3,6 +3,7 @@ package io.towpath.host;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.IOException;
+import java.nio.ByteBuffer;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -33,13 +34,16 @@ final class SourceTaskSession implements Session {
     private static final long MAX_IDLE_NANOS = TimeUnit.MILLISECONDS.toNanos(500);
 
     private final Semaphore wanted = new Semaphore(0);
-    private final RecordWriter writer = new RecordWriter();
     /** The last commit since a poll began, if there is one. */
     private final AtomicReference<CountDownLatch> lastCommit = new AtomicReference<>();
     private Connection connection;
     private Queries queries;
     private SourceTask task;
     private Polled polled;
+    /** Null if the worker has not linked the task to its stages; so is `held`. */
+    private PipelineLink link;
+    private HeldRecords held;
+    private RecordWriter writer;
     /** Null unless the task says where transactions end. */
     private Transactions transactions;
     private Thread poller;
@@ -57,7 +61,10 @@ final class SourceTaskSession implements Session {
         this.task = task(start.plugin(), start.config(), SourceTask.class);
         this.polled = new Polled(task);
         this.committer = Executors.newSingleThreadExecutor(work -> thread(work, start));
-        try (Unit unit = Unit.enterTask(start)) {
+        this.link = PipelineLink.from(start);
+        this.writer = new RecordWriter(link);
+        try (Unit unit = Unit.enterTask(start); HeldRecords opened = HeldRecords.open(link)) {
+            held = opened;
             poller = thread(() -> pollWhileWanted(start, unit), start);
             poller.start();
             for (Connection.Frame frame = connection.read(); frame != null; frame = connection.read()) {
@@ -106,7 +113,7 @@ final class SourceTaskSession implements Session {
             }
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
-        } catch (RuntimeException | LinkageError e) {
+        } catch (Exception | LinkageError e) {
             LOG.warn("the source could not be told of committed offsets", e);
         } finally {
             done.countDown();
@@ -174,12 +181,23 @@ final class SourceTaskSession implements Session {
                 if (transactions != null) {
                     connection.send(transactions.ends(batch));
                 }
-                connection.sendRecords(writer.write(batch));
+                connection.sendRecords(link == null ? writer.write(batch) : writeOrHold(batch));
             }
         } catch (RetriableException | org.apache.kafka.common.errors.RetriableException e) {
             LOG.warn("the source cannot be polled now", e);
             connection.send(Failure.of(e));
         }
+    }
+
+    /** A record stays in the JVM if its first stage runs here, or if it would not reach the worker unchanged. */
+    private ByteBuffer[] writeOrHold(List<SourceRecord> batch) {
+        writer.begin();
+        for (SourceRecord record : batch) {
+            if (link.holdsPolled() || !writer.appendPolled(record)) {
+                writer.appendHeldPolled(record, held.holdPolled(record));
+            }
+        }
+        return writer.finish();
     }
 
     private void tell(ObjectNode message) {

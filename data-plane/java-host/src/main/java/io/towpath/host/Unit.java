@@ -84,7 +84,7 @@ final class Unit implements AutoCloseable {
                 ObjectNode tags = entry.put("value", Double.isFinite(value) ? value : null).putObject("tags");
                 name.tags().forEach((key, tag) -> tags.put(key, String.valueOf(tag)));
             }
-        } catch (RuntimeException | Error e) {
+        } catch (Exception | Error e) {
             LOG.debug("the metric {} could not be read", name, e);
         }
     }

@@ -1,0 +1,74 @@
+//! Options in the worker's `java.options` that open a port. Only one JVM at a time can have them.
+
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+/// Alive while a JVM has the ports. A std mutex: held for a look, never across an await.
+static OWNER: Mutex<Weak<()>> = Mutex::new(Weak::new());
+
+/// The right to open the ports, until it is dropped.
+#[derive(Debug)]
+pub(super) struct PortLease {
+    _owner: Arc<()>,
+}
+
+impl PortLease {
+    /// `None` if another JVM has the ports.
+    pub(super) fn acquire() -> Option<Self> {
+        let mut owner = OWNER.lock().unwrap_or_else(PoisonError::into_inner);
+        (owner.strong_count() == 0).then(|| {
+            let lease = Arc::new(());
+            *owner = Arc::downgrade(&lease);
+            Self { _owner: lease }
+        })
+    }
+}
+
+/// Recognizes remote JMX, a debugger, and agents that are given a port, such as the JMX exporter and Jolokia.
+pub(crate) fn opens_port(option: &str) -> bool {
+    let (name, arguments) = option.split_once('=').unwrap_or((option, ""));
+    if name.starts_with("-javaagent:") {
+        let is_port = |part: &str| part.parse::<u16>().is_ok();
+        // The exporter takes `[host:]port:file`, Jolokia `port=…` among other settings.
+        let is_exporter = !arguments.contains('=') && arguments.split(':').any(is_port);
+        return is_exporter || arguments.split(',').any(|part| part.starts_with("port="));
+    }
+    (name.starts_with("-Dcom.sun.management.jmxremote") && name.ends_with(".port"))
+        || name == "-agentlib:jdwp"
+        || name.starts_with("-Xrunjdwp")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_options_that_listen_count_as_opening_a_port() {
+        for option in [
+            "-Dcom.sun.management.jmxremote.port=9010",
+            "-Dcom.sun.management.jmxremote.rmi.port=9010",
+            "-javaagent:/opt/exporter.jar=8080:/opt/rules.yml",
+            "-javaagent:/opt/exporter.jar=localhost:8080:/opt/rules.yml",
+            "-javaagent:/opt/jolokia.jar=host=localhost,port=8778",
+            "-agentlib:jdwp=transport=dt_socket,server=y,address=5005",
+        ] {
+            assert!(opens_port(option), "{option}");
+        }
+        for option in [
+            "-Xmx1g",
+            "-Dcom.sun.management.jmxremote.ssl=false",
+            "-Dhttp.proxy.port=3128",
+            "-javaagent:/opt/opentelemetry.jar",
+            "-javaagent:/opt/tracer.jar=collector=traces:4317",
+        ] {
+            assert!(!opens_port(option), "{option}");
+        }
+    }
+
+    #[test]
+    fn the_ports_are_free_again_when_their_jvm_is_gone() {
+        let first = PortLease::acquire().unwrap();
+        assert!(PortLease::acquire().is_none());
+        drop(first);
+        assert!(PortLease::acquire().is_some());
+    }
+}

@@ -1,0 +1,53 @@
+//! A blocking connection for transforms and converters, which the runtime calls without awaiting.
+
+use std::io::Write;
+
+use bytes::BytesMut;
+use towpath_connect::error::{Chain, Interruption};
+use towpath_connect::{ConnectorError, Result};
+
+use crate::blocking::YieldingStream;
+use crate::link::{self, Frame, LinkError};
+use crate::process::Host;
+use crate::records::{SinkRecordWriter, SourceRecordReader};
+
+#[derive(Debug)]
+pub(crate) struct RoundTrips {
+    stream: YieldingStream,
+    pub(crate) writer: SinkRecordWriter,
+    pub(crate) reader: SourceRecordReader,
+    /// The frames that the next exchange sends.
+    pub(crate) outgoing: BytesMut,
+}
+
+impl RoundTrips {
+    pub(crate) fn open(host: &Host, writer: SinkRecordWriter) -> Result<Self> {
+        let stream = host
+            .open_blocking()
+            .map_err(|cause| unreachable_process(&cause))?;
+        Ok(Self {
+            stream: YieldingStream::new(stream).map_err(|cause| unreachable_process(&cause))?,
+            writer,
+            reader: SourceRecordReader::default(),
+            outgoing: BytesMut::new(),
+        })
+    }
+
+    /// Sends what is outgoing, if anything, and returns the next frame.
+    pub(crate) fn exchange(&mut self) -> Result<Frame, LinkError> {
+        self.stream.write_all(&self.outgoing)?;
+        self.outgoing.clear();
+        link::read(&mut self.stream)
+    }
+}
+
+/// Makes the task start over from what is committed. Its kind keeps `errors.tolerance=all` from skipping the record.
+pub(crate) fn unreachable_process(cause: &(dyn std::error::Error + Send + Sync + 'static)) -> ConnectorError {
+    ConnectorError::bug("the process that runs the plugin is not ready")
+        .with_source(Interruption(Chain(cause).to_string()))
+}
+
+/// A new process has ended on the same request as the previous one.
+pub(crate) fn crashes_again(cause: LinkError) -> ConnectorError {
+    ConnectorError::bug("the process that runs the plugin ends with every record").with_source(cause)
+}

@@ -1,0 +1,26 @@
+//! The exception that a hosted plugin threw, kept as the innermost cause of its error so that dead letters can show it.
+
+use std::error::Error as _;
+
+use towpath_connect::ConnectorError;
+
+/// `Display` has only the place: the errors around this one carry the classes and messages.
+#[derive(Debug, thiserror::Error)]
+#[error("at {}", .place.as_deref().unwrap_or("an unknown place"))]
+pub struct PluginException {
+    /// The class of the outermost exception.
+    pub class: String,
+    /// Its message.
+    pub message: Option<String>,
+    /// Its stack trace, with the causes.
+    pub stack: String,
+    /// Where the innermost cause was thrown.
+    pub place: Option<String>,
+}
+
+impl PluginException {
+    /// The exception among the causes of `error`.
+    pub fn behind(error: &ConnectorError) -> Option<&Self> {
+        std::iter::successors(error.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref())
+    }
+}

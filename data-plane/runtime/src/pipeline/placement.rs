@@ -1,0 +1,108 @@
+//! Decides which stages of a pipeline run in the JVM.
+
+use bytes::Bytes;
+use towpath_connect::transform::RecordOrigin;
+use towpath_connect::{
+    ConnectRecord, ConnectorError, Converter, HeaderConverter, Result, SchemaAndValue, SchemaRef, Transform,
+    Value,
+};
+
+use super::hosted::{Direction, Placement, StagePlugin, StageSpec};
+
+/// Every JVM has the original of a native plugin in this package.
+const KAFKA_PACKAGE: &str = "org.apache.kafka.connect.";
+/// Keys that the native `ReplaceField` honours and Kafka's ignores, which would let fields through.
+const NATIVE_ONLY_KEYS: [&str; 2] = ["blacklist", "whitelist"];
+/// Does nothing but drop what its predicate selects.
+const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
+/// Too cheap to be worth a round trip when they are between Java stages.
+const SIMPLE_CONVERTERS: [&str; 3] = [
+    "org.apache.kafka.connect.converters.ByteArrayConverter",
+    "org.apache.kafka.connect.storage.SimpleHeaderConverter",
+    "org.apache.kafka.connect.storage.StringConverter",
+];
+
+/// Sets the placement of each stage.
+pub(super) fn place(stages: &mut [StageSpec], direction: Direction, has_java_task: bool) {
+    for spec in stages.iter_mut() {
+        spec.placement = own_placement(spec);
+    }
+    let is_simple = |spec: &StageSpec| {
+        spec.placement == Placement::Fallback && SIMPLE_CONVERTERS.contains(&spec.plugin.plugin.class)
+    };
+    for index in 0..stages.len() {
+        // The nearest stage on that side that is not a simple converter, or else the task or Kafka.
+        let is_java = |neighbour: Option<&StageSpec>, task_side: Direction| {
+            neighbour.map_or(has_java_task && direction == task_side, |spec| {
+                spec.placement == Placement::Jvm
+            })
+        };
+        let before = stages[..index].iter().rfind(|spec| !is_simple(spec));
+        let after = stages[index..].iter().find(|spec| !is_simple(spec));
+        if is_simple(&stages[index]) && is_java(before, Direction::Source) && is_java(after, Direction::Sink)
+        {
+            stages[index].placement = Placement::Jvm;
+        }
+    }
+}
+
+fn own_placement(spec: &StageSpec) -> Placement {
+    match (of_plugin(&spec.plugin), spec.predicate.as_ref().map(of_plugin)) {
+        (Placement::Worker, _) | (_, Some(Placement::Worker)) => Placement::Worker,
+        (Placement::Fallback, Some(Placement::Jvm)) if spec.plugin.plugin.class == FILTER => Placement::Jvm,
+        (placement, _) => placement,
+    }
+}
+
+fn of_plugin(named: &StagePlugin) -> Placement {
+    let has_original = !named.plugin.is_hosted()
+        && named.plugin.class.starts_with(KAFKA_PACKAGE)
+        && NATIVE_ONLY_KEYS.iter().all(|key| named.config.get(key).is_none());
+    if named.plugin.stage_host.is_some() {
+        Placement::Jvm
+    } else if has_original {
+        Placement::Fallback
+    } else {
+        Placement::Worker
+    }
+}
+
+/// Fills the worker's slot of a stage that runs in the JVM.
+#[derive(Debug)]
+pub(super) struct InJvm;
+
+fn misplaced<T>() -> Result<T> {
+    Err(ConnectorError::bug("a stage of the JVM was called in the worker"))
+}
+
+impl Transform for InJvm {
+    fn apply(&mut self, _: ConnectRecord, _: RecordOrigin) -> Result<Option<ConnectRecord>> {
+        misplaced()
+    }
+}
+
+impl Converter for InJvm {
+    fn from_connect(&mut self, _: &str, _: Option<&SchemaRef>, _: &Value) -> Result<Option<Bytes>> {
+        misplaced()
+    }
+
+    fn to_connect(&mut self, _: &str, _: Option<&Bytes>) -> Result<SchemaAndValue> {
+        misplaced()
+    }
+}
+
+impl HeaderConverter for InJvm {
+    fn from_connect_header(
+        &mut self,
+        _: &str,
+        _: &str,
+        _: Option<&SchemaRef>,
+        _: &Value,
+    ) -> Result<Option<Bytes>> {
+        misplaced()
+    }
+
+    fn to_connect_header(&mut self, _: &str, _: &str, _: Option<&Bytes>) -> Result<SchemaAndValue> {
+        misplaced()
+    }
+}

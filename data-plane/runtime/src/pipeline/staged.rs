@@ -1,0 +1,222 @@
+//! Takes a batch through a pipeline that has stages in the JVM, with one round trip for each run of consecutive ones. The
+//! task's loop still gets the results one by one and handles their errors.
+//!
+//! Each stage sees the records in order: those behind a record that may be retried wait until the loop has taken it.
+
+use std::collections::VecDeque;
+
+use towpath_connect::{ConnectorError, ErrorKind, SinkRecord};
+
+use super::Failure;
+use super::hosted::{Direction, HostedStages, Placement, StagePlan, StageResult, held_number};
+use crate::errors::Stage;
+
+/// `None` if a transform dropped the record.
+pub(super) type Outcome = Result<Option<SinkRecord>, Failure>;
+
+/// The stages that run in the worker.
+pub(super) trait WorkerStages {
+    /// Runs the stage of this index; false if it dropped the record.
+    fn run_stage(&mut self, index: usize, record: &mut SinkRecord) -> Result<bool, Failure>;
+}
+
+#[derive(Debug)]
+pub(super) struct Staged {
+    pub(super) jvm: Box<dyn HostedStages>,
+    slots: Vec<Slot>,
+    /// The indexes at which the JVM takes over.
+    entries: Vec<usize>,
+    queue: VecDeque<Item>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    stage: Stage,
+    class: &'static str,
+    is_in_jvm: bool,
+}
+
+/// A record in progress. That of a source has the offset -1.
+#[derive(Debug)]
+struct Item {
+    record: SinkRecord,
+    next_stage: usize,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    Open,
+    Dropped,
+    Failed(Box<Failure>),
+}
+
+impl Item {
+    fn new(record: SinkRecord, next_stage: usize) -> Self {
+        Self {
+            record,
+            next_stage,
+            state: State::Open,
+        }
+    }
+
+    fn is_before(&self, stage: usize) -> bool {
+        matches!(self.state, State::Open) && self.next_stage < stage
+    }
+
+    fn is_held(&self) -> bool {
+        held_number(&self.record.record).is_some()
+    }
+
+    /// Whether the records behind this one must wait, because it may be retried or ends the task.
+    fn blocks(&self) -> bool {
+        let State::Failed(failure) = &self.state else {
+            return false;
+        };
+        let kind = failure.error.kind();
+        kind == ErrorKind::Retriable || kind.breaks_pipeline()
+    }
+}
+
+impl Staged {
+    pub(super) fn new(jvm: Box<dyn HostedStages>, plan: &StagePlan<'_>) -> Self {
+        let slots = plan.stages.iter().map(|spec| Slot {
+            stage: spec.stage,
+            class: spec.plugin.plugin.class,
+            is_in_jvm: spec.placement == Placement::Jvm,
+        });
+        let slots: Vec<Slot> = slots.collect();
+        let is_entry = |index: &usize| match index.checked_sub(1) {
+            Some(previous) => slots[*index].is_in_jvm && !slots[previous].is_in_jvm,
+            // A Java source keeps in the JVM what cannot leave it.
+            None => slots[0].is_in_jvm || (plan.has_java_task && plan.direction == Direction::Source),
+        };
+        Self {
+            jvm,
+            entries: (0..slots.len()).filter(is_entry).collect(),
+            slots,
+            queue: VecDeque::new(),
+        }
+    }
+
+    /// If not, only placeholders need the JVM.
+    pub(super) fn has_jvm_stages(&self) -> bool {
+        self.slots.iter().any(|slot| slot.is_in_jvm)
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    /// Replaces what is left of the previous batch.
+    pub(super) fn begin_batch(&mut self, records: impl Iterator<Item = SinkRecord>) {
+        self.jvm.begin_batch();
+        self.queue.clear();
+        self.queue.extend(records.map(|record| Item::new(record, 0)));
+    }
+
+    /// Discards the records before the first that is wanted, such as those of revoked partitions.
+    pub(super) fn skip_to(&mut self, is_wanted: impl Fn(&SinkRecord) -> bool) {
+        while self.queue.pop_front_if(|item| !is_wanted(&item.record)).is_some() {}
+    }
+
+    /// The result of the batch's next record; `None` at its end.
+    pub(super) fn take_next(&mut self, worker: &mut impl WorkerStages) -> Option<Outcome> {
+        if self.queue.front()?.is_before(self.slots.len()) {
+            let mut queue = std::mem::take(&mut self.queue);
+            self.advance(queue.make_contiguous(), worker);
+            self.queue = queue;
+        }
+        let item = self.queue.pop_front()?;
+        Some(self.outcome(item))
+    }
+
+    /// Runs a record that is not in the batch, from the stage of this index.
+    pub(super) fn run_one(
+        &mut self,
+        record: SinkRecord,
+        stage: usize,
+        worker: &mut impl WorkerStages,
+    ) -> Outcome {
+        let mut item = Item::new(record, stage);
+        self.advance(std::slice::from_mut(&mut item), worker);
+        self.outcome(item)
+    }
+
+    fn outcome(&self, item: Item) -> Outcome {
+        match (item.state, self.slots.get(item.next_stage)) {
+            (State::Open, None) => Ok(Some(item.record)),
+            (State::Open, Some(slot)) => {
+                let error = ConnectorError::bug("the JVM has not processed the record");
+                Err(Failure::new(slot.stage, slot.class, error))
+            }
+            (State::Dropped, _) => Ok(None),
+            (State::Failed(failure), _) => Err(*failure),
+        }
+    }
+
+    fn advance(&mut self, items: &mut [Item], worker: &mut impl WorkerStages) {
+        for number in 0..self.entries.len() {
+            let entry = self.entries[number];
+            let next_entry = self.entries.get(number + 1).copied();
+            run_in_worker(items, entry, worker);
+            self.run_in_jvm(items, entry, next_entry.unwrap_or(self.slots.len()));
+        }
+        run_in_worker(items, self.slots.len(), worker);
+    }
+
+    fn run_in_jvm(&mut self, items: &mut [Item], entry: usize, next_entry: usize) {
+        let slot = self.slots[entry];
+        let mut ready: Vec<&mut Item> = items
+            .iter_mut()
+            .take_while(|item| !item.blocks())
+            .filter(|item| item.is_before(next_entry))
+            .filter(|item| item.is_held() || (slot.is_in_jvm && item.next_stage == entry))
+            .collect();
+        if ready.is_empty() {
+            return;
+        }
+        let records: Vec<&SinkRecord> = ready.iter().map(|item| &item.record).collect();
+        match self.jvm.run(entry, &records) {
+            Ok(results) => {
+                for (item, result) in ready.into_iter().zip(results) {
+                    self.apply(item, result);
+                }
+            }
+            Err(error) => {
+                ready[0].state = State::Failed(Box::new(Failure::new(slot.stage, slot.class, error)));
+            }
+        }
+    }
+
+    fn apply(&self, item: &mut Item, result: StageResult) {
+        match result {
+            StageResult::Dropped => item.state = State::Dropped,
+            StageResult::Reached(record, stage) => {
+                item.record.record = record;
+                item.next_stage = stage;
+            }
+            StageResult::Failed(record, stages_done, error) => {
+                let slot = self.slots[stages_done.min(self.slots.len() - 1)];
+                let failure = Failure::new(slot.stage, slot.class, error);
+                item.state = State::Failed(Box::new(failure.resuming_at(stages_done, record)));
+            }
+        }
+    }
+}
+
+/// Brings the records that are in the worker up to the stage `end`.
+fn run_in_worker(items: &mut [Item], end: usize, worker: &mut impl WorkerStages) {
+    for item in items {
+        while item.is_before(end) && !item.is_held() {
+            match worker.run_stage(item.next_stage, &mut item.record) {
+                Ok(true) => item.next_stage += 1,
+                Ok(false) => item.state = State::Dropped,
+                Err(failure) => item.state = State::Failed(Box::new(failure)),
+            }
+        }
+        if item.blocks() {
+            return;
+        }
+    }
+}
