@@ -47,7 +47,9 @@ impl BodyFormat {
         };
         Ok(Self {
             style,
-            has_numeric_decimals: values.is("decimal.format", "NUMERIC"),
+            has_numeric_decimals: ["decimal.format", "json.decimal.format"]
+                .iter()
+                .any(|key| values.is(key, "NUMERIC")),
         })
     }
 
@@ -76,10 +78,17 @@ impl Framing {
                 ..Self::default()
             };
         }
+        let accepts_old_spelling =
+            values.flavour == Flavour::Confluent && !values.given.contains_key("batch.separator");
+        let separator_key = if accepts_old_spelling {
+            "batch.seperator"
+        } else {
+            "batch.separator"
+        };
         let mut framing = Self {
             max_records: values.parsed.count("batch.max.size"),
             prefix: values.untrimmed("batch.prefix"),
-            separator: values.untrimmed("batch.separator"),
+            separator: values.untrimmed(separator_key),
             suffix: values.untrimmed("batch.suffix"),
             frames_single_records: true,
         };

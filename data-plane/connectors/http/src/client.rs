@@ -1,5 +1,6 @@
 //! The HTTP client with its timeouts, proxy and TLS, headers from a configuration, and reading a response.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::header::{
@@ -11,6 +12,7 @@ use towpath_connect::error::Chain;
 use towpath_connect::hosts;
 use towpath_key_stores::{client_identity, trusted_authorities, with_tls};
 
+use crate::addresses::AddressFilter;
 use crate::retry;
 use crate::settings::{Problem, Values};
 use crate::template::http_url;
@@ -38,12 +40,32 @@ pub(crate) fn build(values: &Values<'_>) -> Result<Client, Problem> {
         .referer(false)
         // The environment's proxies are for the user's other programs.
         .no_proxy();
+    // The HTTP library cannot keep the spelling of each name, and some servers compare names exactly.
+    if !has_only_lowercase_names(values) {
+        builder = builder.http1_title_case_headers();
+    }
+    let filter = AddressFilter::read(values)?;
+    if filter.is_active() {
+        builder = builder.dns_resolver(Arc::new(filter));
+    }
     if let Some(host) = values.optional("http.proxy.host") {
         builder = builder.proxy(proxy(host, values)?);
     }
     tls(builder, values)?
         .build()
         .map_err(|cause| unusable_tls(values, &cause))
+}
+
+/// Whether the configuration names headers, and all of them in lower case.
+fn has_only_lowercase_names(values: &Values<'_>) -> bool {
+    let split = ["headers", "sensitive.headers"].map(|key| values.split(key, "header.separator"));
+    let lists = ["http.headers.additional", "headers.from.record"].map(|key| values.parsed.list(key));
+    let entries = split
+        .into_iter()
+        .flatten()
+        .chain(lists.into_iter().flatten().map(String::as_str));
+    let names: String = entries.filter_map(|entry| entry.split(':').next()).collect();
+    !names.is_empty() && !names.contains(char::is_uppercase)
 }
 
 /// The error leaves out the URL, whose path can hold a secret or a part of a record.
@@ -84,7 +106,16 @@ pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMa
         let (name, value) = entry
             .split_once(':')
             .ok_or_else(|| Problem::new(key, "must have each header as `Name: value`"))?;
-        headers.append(header_name(key, name)?, header_value(key, value)?);
+        let is_persistence = name.trim().eq_ignore_ascii_case(CONNECTION.as_str())
+            && ["close", "keep-alive"]
+                .iter()
+                .any(|word| value.trim().eq_ignore_ascii_case(word));
+        let name = if is_persistence {
+            CONNECTION
+        } else {
+            header_name(key, name)?
+        };
+        headers.append(name, header_value(key, value)?);
     }
     Ok(headers)
 }
@@ -127,9 +158,12 @@ fn same_origin_redirects() -> Policy {
     })
 }
 
-/// Refuses a URL that the worker does not let connectors reach.
-pub(crate) fn check_host(key: &str, url: &str) -> Result<(), Problem> {
+/// Refuses a URL that the worker or the connector's own keys do not let it reach.
+pub(crate) fn check_host(values: &Values<'_>, key: &str, url: &str) -> Result<(), Problem> {
     let url = http_url(url).map_err(|rest| Problem::new(key, rest))?;
+    AddressFilter::read(values)?
+        .check_literal(url.host_str().unwrap_or_default())
+        .map_err(|error| Problem::new(key, format!("cannot be used: {error}")))?;
     hosts::check(url.host_str(), url.port_or_known_default())
         .map_err(|error| Problem::new(key, error.to_string()))
 }
@@ -145,7 +179,7 @@ fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, Problem> {
     let proxy = Proxy::all(&url).ok().filter(|_| !host.contains('/'));
     let proxy = proxy
         .ok_or_else(|| Problem::new("http.proxy.host", "must be a host name without a scheme or port"))?;
-    check_host("http.proxy.host", &url)?;
+    check_host(values, "http.proxy.host", &url)?;
     Ok(match values.optional("http.proxy.user") {
         Some(user) => proxy.basic_auth(user, values.text("http.proxy.password")),
         None => proxy,

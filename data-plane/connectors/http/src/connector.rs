@@ -3,7 +3,6 @@
 use async_trait::async_trait;
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask};
-use tracing::warn;
 
 use crate::keys::Flavour;
 use crate::settings::{Settings, Values};
@@ -27,7 +26,6 @@ impl HttpSinkConnector {
 impl SinkConnector for HttpSinkConnector {
     async fn start(&mut self, _context: ConnectorContext, config: &ConfigMap) -> Result<()> {
         Settings::parse(self.flavour, config)?;
-        warn_of_keys_without_effect(&Values::parse(self.flavour, config)?);
         self.config = config.clone();
         Ok(())
     }
@@ -58,24 +56,5 @@ impl SinkConnector for HttpSinkConnector {
             "io.confluent.connect.http.HttpSinkTask",
             "io.aiven.kafka.connect.http.HttpSinkTask",
         )
-    }
-}
-
-fn warn_of_keys_without_effect(values: &Values<'_>) {
-    let warn_if_set = |key: &str, reason: &str| {
-        if values.optional(key).is_some() {
-            warn!(key, "this setting of the connector has no effect: {reason}");
-        }
-    };
-    for (keys, reason) in values.flavour.keys_without_effect() {
-        keys.iter().for_each(|key| warn_if_set(key, reason));
-    }
-    if values.is("request.body.format", "json") {
-        warn_if_set("regex.patterns", "it needs `request.body.format=string`");
-    }
-    if values.optional("reporter.bootstrap.servers").is_some() {
-        warn!(
-            "reports go to the worker's Kafka cluster, whichever cluster `reporter.bootstrap.servers` names"
-        );
     }
 }

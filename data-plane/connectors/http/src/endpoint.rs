@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use reqwest::Client;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
-use reqwest::{Client, StatusCode};
 use towpath_connect::error::Chain;
 
 use crate::client::{self, Response, header_value};
@@ -35,6 +35,22 @@ impl Failure {
         match self {
             Self::Status(response) => Some(response),
             Self::NoResponse(_) | Self::NoToken(_) => None,
+        }
+    }
+
+    /// Whether other records would fail in the same way, so that `errors.tolerance` must not skip this request.
+    pub(crate) fn breaks_pipeline(&self, target: &Target) -> bool {
+        match self {
+            Self::Status(response) => match response.status.as_u16() {
+                // The credentials can be in headers that come from the record.
+                401 | 403 => target.headers.is_empty(),
+                404 | 405 | 410 => !target.has_own_url,
+                300..=399 | 407 | 408 | 415 | 429 | 501..=505 => true,
+                _ => false,
+            },
+            // A request that was sent and got no answer can be the record's fault.
+            Self::NoResponse(cause) => cause.is_connect(),
+            Self::NoToken(_) => true,
         }
     }
 
@@ -74,7 +90,7 @@ impl Endpoint {
     pub(crate) async fn send(&self, request: &Request) -> Result<Response, Failure> {
         let mut response = self.exchange(request).await?;
         if let Some(oauth) = &self.oauth
-            && response.status == StatusCode::UNAUTHORIZED
+            && oauth.renews_token_after(response.status)
         {
             // A token can be revoked before it expires. Replacing it does not count as a retry.
             oauth.forget_token().await;

@@ -32,58 +32,22 @@ impl Flavour {
             "Where to send records. The path and query may use `${topic}`, `${key}` and `${field.name}`.",
         );
         let own = match self {
-            Self::Confluent => [confluent_requests(), confluent_login(), confluent_reports()].concat(),
+            Self::Confluent => [
+                confluent_requests(),
+                confluent_login(),
+                confluent_reports(),
+                confluent_addresses(),
+                confluent_aliases(),
+            ]
+            .concat(),
             Self::Aiven => [aiven_requests(), aiven_login()].concat(),
         };
-        let inert = self.keys_without_effect().iter().flat_map(|(names, reason)| {
-            names
-                .iter()
-                .map(move |name| text(name, "", &format!("Has no effect: {reason}.")).low())
-        });
         let groups = [vec![url], own, delivery(self), connection(self)];
-        groups
+        let def = groups
             .into_iter()
             .flatten()
-            .chain(inert)
-            .fold(ConfigDef::new(), ConfigDef::define)
-    }
-
-    /// Keys that existing configurations have and that do nothing here, with the reason. Setting one logs a warning.
-    pub(crate) fn keys_without_effect(self) -> &'static [(&'static [&'static str], &'static str)] {
-        match self {
-            Self::Confluent => &[
-                (
-                    &[
-                        "confluent.license",
-                        "confluent.topic",
-                        "confluent.topic.bootstrap.servers",
-                        "confluent.topic.replication.factor",
-                    ],
-                    "no license is needed",
-                ),
-                (
-                    &[
-                        "reporter.result.topic.partitions",
-                        "reporter.result.topic.replication.factor",
-                        "reporter.error.topic.partitions",
-                        "reporter.error.topic.replication.factor",
-                    ],
-                    "a missing topic is created with the broker's defaults",
-                ),
-                (
-                    &["https.ssl.truststore.type", "https.ssl.keystore.type"],
-                    "the type of a store is detected",
-                ),
-                (
-                    &["ssl.enabled", "https.ssl.protocol", "https.ssl.enabled.protocols"],
-                    "an https URL always uses TLS 1.2 or 1.3",
-                ),
-            ],
-            Self::Aiven => &[(
-                &["kafka.retry.backoff.ms"],
-                "`retry.backoff.ms` sets the wait between attempts",
-            )],
-        }
+            .fold(ConfigDef::new(), ConfigDef::define);
+        crate::unsupported::declare(def, self)
     }
 }
 
@@ -138,7 +102,7 @@ fn delivery(flavour: Flavour) -> Vec<ConfigKey> {
         ),
         number(
             "max.retries",
-            flavour.pick("10", "1"),
+            flavour.pick("5", "1"),
             0,
             "How often a failed request is repeated.",
         ),
@@ -215,7 +179,7 @@ fn confluent_requests() -> Vec<ConfigKey> {
         ),
         text(
             "batch.key.pattern",
-            "${key}-${topic}",
+            "someKey",
             "Consecutive records share a request only if this is the same for them.",
         ),
         flag(
@@ -251,6 +215,38 @@ fn confluent_requests() -> Vec<ConfigKey> {
             "One for each pattern; may use `$1`, `${key}` and `${topic}`.",
         ),
         text("regex.separator", "~", "Text between patterns or replacements."),
+    ]
+}
+
+fn confluent_aliases() -> Vec<ConfigKey> {
+    vec![
+        choice(
+            "json.decimal.format",
+            &["BASE64", "NUMERIC"],
+            "How decimals are written in JSON; the same as `decimal.format`.",
+        ),
+        text("batch.seperator", ",", "An old spelling of `batch.separator`.").low(),
+    ]
+}
+
+fn confluent_addresses() -> Vec<ConfigKey> {
+    let disallow = |name: &str, what: &str| {
+        let doc = format!("Refuses to connect to {what} addresses.");
+        flag(&format!("connection.disallow.{name}.ips"), "false", &doc).low()
+    };
+    let ranges = |name: &str, doc: &str| ConfigKey::list(name).default("").low().doc(doc);
+    vec![
+        disallow("local", "loopback, link-local and unspecified"),
+        disallow("private", "private"),
+        disallow("class.e", "class E"),
+        ranges(
+            "connection.disallow.cidr.ranges",
+            "Refuses to connect to these CIDR ranges.",
+        ),
+        ranges(
+            "connection.allow.cidr.ranges",
+            "Exceptions to the `connection.disallow.*` keys.",
+        ),
     ]
 }
 
@@ -298,12 +294,12 @@ fn confluent_reports() -> Vec<ConfigKey> {
         ),
         text(
             "reporter.result.topic.name",
-            "success-responses",
+            "${connector}-success",
             "The topic for responses. Empty turns it off.",
         ),
         text(
             "reporter.error.topic.name",
-            "error-responses",
+            "${connector}-error",
             "The topic for errors. Empty turns it off.",
         ),
         choice(
@@ -364,6 +360,11 @@ fn aiven_login() -> Vec<ConfigKey> {
             "oauth2.response.token.property",
             "access_token",
             "The response field with the token.",
+        ),
+        text(
+            "oauth2.token.renew.on.status.codes",
+            "401",
+            "The statuses after which a new token is fetched.",
         ),
         text("oauth2.grant.type", "client_credentials", "The grant type."),
         text(

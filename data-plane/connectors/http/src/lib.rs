@@ -1,6 +1,7 @@
 //! The HTTP sink: sends records to an endpoint, in order and at least once. Accepts the configurations of Confluent's and
 //! Aiven's connectors. `message` encodes records, `sender` queues and retries them, and `endpoint` makes the requests.
 
+mod addresses;
 mod body;
 mod client;
 mod connector;
@@ -15,6 +16,7 @@ mod sender;
 mod settings;
 mod task;
 mod template;
+mod unsupported;
 
 use towpath_connect::{Plugin, PluginFactory};
 

@@ -21,6 +21,8 @@ pub(crate) struct Target {
     pub(crate) method: Method,
     pub(crate) url: Url,
     pub(crate) headers: HeaderMap,
+    /// Whether a part of the URL comes from the record's key or value.
+    pub(crate) has_own_url: bool,
     batch_key: Vec<Option<Vec<u8>>>,
 }
 
@@ -55,7 +57,7 @@ impl Encoder {
             .iter()
             .map(|name| header_name(FORWARDED, name));
         let url = UrlTemplate::parse(values.text(url_key)).map_err(|rest| Problem::new(url_key, rest))?;
-        crate::client::check_host(url_key, values.text(url_key))?;
+        crate::client::check_host(values, url_key, values.text(url_key))?;
         Ok(Self {
             method: method.unwrap_or(Method::POST),
             url,
@@ -96,6 +98,7 @@ impl Encoder {
             self.url.fill(record)?
         };
         let target = Target {
+            has_own_url: method == Method::DELETE || self.url.uses_key_or_value(),
             method,
             url,
             headers: self.headers(record)?,

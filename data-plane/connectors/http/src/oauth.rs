@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
-use reqwest::{Client, Url};
+use reqwest::{Client, StatusCode, Url};
 use serde_json::Value as Json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -11,6 +11,8 @@ use towpath_connect::error::Chain;
 
 use crate::client;
 use crate::endpoint::basic;
+use crate::keys::Flavour;
+use crate::retry::Statuses;
 use crate::settings::{Problem, Values};
 use crate::template::http_url;
 
@@ -19,6 +21,9 @@ pub(crate) struct OAuth {
     headers: HeaderMap,
     form: Vec<(String, String)>,
     token_field: String,
+    /// Whether the response's `token_type` is the authentication scheme, as in Aiven's connector.
+    uses_token_type: bool,
+    renewing_statuses: Statuses,
     /// An async mutex: held while a token is fetched.
     token: Mutex<Option<Token>>,
 }
@@ -31,11 +36,12 @@ struct Token {
 impl OAuth {
     pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
         const HEADERS: &str = "oauth2.client.headers";
+        const RENEW: &str = "oauth2.token.renew.on.status.codes";
         const ID: &str = "oauth2.client.id";
         let flavour = values.flavour;
         let url_key = flavour.pick("oauth2.token.url", "oauth2.access.token.url");
         let url = http_url(values.credential(url_key)?).map_err(|rest| Problem::new(url_key, rest))?;
-        client::check_host(url_key, url.as_str())?;
+        client::check_host(values, url_key, url.as_str())?;
         let (id, secret) = (values.credential(ID)?, values.credential("oauth2.client.secret")?);
         let or = |key, default| values.optional(key).unwrap_or(default);
 
@@ -71,6 +77,8 @@ impl OAuth {
             token_field: values
                 .text(flavour.pick("oauth2.token.property", "oauth2.response.token.property"))
                 .to_owned(),
+            uses_token_type: flavour == Flavour::Aiven,
+            renewing_statuses: Statuses::parse(RENEW, flavour.pick("401", values.text(RENEW)))?,
             token: Mutex::default(),
         })
     }
@@ -81,6 +89,10 @@ impl OAuth {
             Some(token) if token.renew_at.is_none_or(|at| Instant::now() < at) => Ok(token.header.clone()),
             _ => Ok(kept.insert(self.fetch(client).await?).header.clone()),
         }
+    }
+
+    pub(crate) fn renews_token_after(&self, status: StatusCode) -> bool {
+        !status.is_success() && self.renewing_statuses.contains(status)
     }
 
     pub(crate) async fn forget_token(&self) {
@@ -101,9 +113,16 @@ impl OAuth {
         }
         let json: Json = serde_json::from_str(&response.body).unwrap_or_default();
         let field = &self.token_field;
+        // Some servers issue `bearer` tokens, but accept only `Bearer`.
+        let scheme = json["token_type"]
+            .as_str()
+            .filter(|scheme| {
+                self.uses_token_type && !scheme.is_empty() && !scheme.eq_ignore_ascii_case("bearer")
+            })
+            .unwrap_or("Bearer");
         let header = json[field]
             .as_str()
-            .and_then(|token| client::header_value(field, &format!("Bearer {token}")).ok());
+            .and_then(|token| client::header_value(field, &format!("{scheme} {token}")).ok());
         // A tenth early, so that it does not expire on the way.
         let lifetime = json["expires_in"]
             .as_u64()

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use towpath_connect::{
-    ConnectorError, ErrorKind, RecordReference, Result, SinkRecord, SinkTaskContext, TopicRecord,
-};
+use towpath_connect::{ConnectorError, RecordReference, Result, SinkRecord, SinkTaskContext, TopicRecord};
+use tracing::warn;
 
 use crate::client::{MAX_KEPT_BYTES, Response};
 use crate::endpoint::Request;
 use crate::settings::Values;
 use crate::template::plain;
+
+/// How much of a response body is shown in an error.
+const MAX_EXCERPT_CHARS: usize = 400;
 
 /// What a report needs to know of a record.
 pub(crate) struct Origin {
@@ -24,6 +26,8 @@ pub(crate) struct Origin {
 pub(crate) struct Attempt<'a> {
     pub(crate) request: Option<&'a Request>,
     pub(crate) response: Option<&'a Response>,
+    /// The endpoint or the configuration is at fault, not the record.
+    pub(crate) breaks_pipeline: bool,
 }
 
 pub(crate) struct Reporter {
@@ -31,6 +35,9 @@ pub(crate) struct Reporter {
     errors: Option<ReportTopic>,
     adds_http_details: bool,
     skips_errors: bool,
+    logs_skipped: bool,
+    /// Response bodies often repeat the record, so errors have them only if the user allows records in logs.
+    shows_responses: bool,
 }
 
 struct ReportTopic {
@@ -58,6 +65,11 @@ impl Reporter {
             skips_errors: ["ignore", "log"]
                 .iter()
                 .any(|word| values.is("behavior.on.error", word)),
+            logs_skipped: values.is("behavior.on.error", "log"),
+            shows_responses: values
+                .given
+                .get("errors.log.include.messages")
+                .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
         }
     }
 
@@ -86,21 +98,52 @@ impl Reporter {
             }
             context.write(report);
         }
+        let error = self.with_response(context, error, attempt.response);
+        let place = origin.reference.place();
         if self.skips_errors {
+            if self.logs_skipped {
+                let error = context.masked(error.message());
+                warn!(topic = %place.topic, partition = place.partition, offset = place.offset, %error, "record skipped");
+            }
             context.leave_out(&origin.reference, error);
             return Ok(());
         }
-        // With `errors.tolerance=all` alone, an outage would discard good records without a trace.
-        if context.tolerates_errors() && (context.keeps_reports() || error.kind() == ErrorKind::Data) {
-            return context.report(&origin.reference, error);
-        }
-        let place = origin.reference.place();
+        let advice = if attempt.breaks_pipeline {
+            "check the endpoint, the URL and the credentials; `errors.tolerance` does not skip this error, but \
+             `behavior.on.error=log` does in Confluent's class"
+        } else if context.tolerates_errors() && context.keeps_reports() {
+            return context.report_or_fail(&origin.reference, error);
+        } else {
+            "to skip such records, set `errors.tolerance=all` and a dead letter topic"
+        };
         let what = format!(
-            "could not deliver the record at offset {} of topic \"{}\", partition {} (to skip such records, set \
-             `errors.tolerance=all` and a dead letter topic)",
+            "could not deliver the record at offset {} of topic \"{}\", partition {} ({advice})",
             place.offset, place.topic, place.partition
         );
         Err(ConnectorError::new(error.kind(), what).with_source(error))
+    }
+
+    /// Adds the start of the endpoint's explanation to an error, or says how to see it.
+    fn with_response(
+        &self,
+        context: &SinkTaskContext,
+        error: ConnectorError,
+        response: Option<&Response>,
+    ) -> ConnectorError {
+        let Some(body) = response
+            .map(|response| response.body.trim())
+            .filter(|body| !body.is_empty())
+        else {
+            return error;
+        };
+        let message = if self.shows_responses {
+            let masked = context.masked(body);
+            let one_line = masked.chars().map(|c| if c.is_control() { ' ' } else { c });
+            format!("{error}: {}", String::from_iter(one_line.take(MAX_EXCERPT_CHARS)))
+        } else {
+            format!("{error}; set `errors.log.include.messages=true` to see the response body")
+        };
+        ConnectorError::new(error.kind(), message)
     }
 }
 
@@ -137,8 +180,11 @@ impl ReportTopic {
                 .timestamp
                 .map(|millis| header("input_record_timestamp", millis)),
         );
+        // Connector names may have characters that Kafka refuses in topic names.
+        let is_illegal = |c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c);
+        let connector = context.connector().replace(is_illegal, "_");
         TopicRecord {
-            topic: self.name.replace("${connector}", context.connector()).into(),
+            topic: self.name.replace("${connector}", &connector).into(),
             key: origin.key.as_ref().map(|key| encode(key, self.has_json_keys)),
             value: Some(encode(text.as_bytes(), self.has_json_values)),
             headers,

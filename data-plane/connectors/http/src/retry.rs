@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
+use reqwest::StatusCode;
+
 use crate::client::Response;
 use crate::settings::{Problem, Values};
 
@@ -15,37 +17,39 @@ pub(crate) struct RetryPolicy {
     max_retries: i64,
     backoff: Duration,
     is_exponential: bool,
-    statuses: Vec<RangeInclusive<u16>>,
+    statuses: Statuses,
+}
+
+/// A list such as `404-408,429,500-`.
+pub(crate) struct Statuses(Vec<RangeInclusive<u16>>);
+
+impl Statuses {
+    pub(crate) fn parse(key: &str, text: &str) -> Result<Self, Problem> {
+        let ranges: Option<_> = text.split_terminator(',').map(status_range).collect();
+        ranges
+            .map(Self)
+            .ok_or_else(|| Problem::new(key, "must list statuses and ranges, such as `404-408,429,500-`"))
+    }
+
+    pub(crate) fn contains(&self, status: StatusCode) -> bool {
+        self.0.iter().any(|range| range.contains(&status.as_u16()))
+    }
 }
 
 impl RetryPolicy {
     pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
         const STATUSES: &str = "retry.on.status.codes";
-        let statuses = values
-            .text(STATUSES)
-            .split_terminator(',')
-            .map(status_range)
-            .collect::<Option<_>>();
         Ok(Self {
             max_retries: values.parsed.long("max.retries"),
             backoff: values.parsed.duration_ms("retry.backoff.ms"),
             is_exponential: values.is("retry.backoff.policy", "exponential_with_jitter"),
-            statuses: statuses.ok_or_else(|| {
-                Problem::new(
-                    STATUSES,
-                    "must list statuses and ranges, such as `404-408,429,500-`",
-                )
-            })?,
+            statuses: Statuses::parse(STATUSES, values.text(STATUSES))?,
         })
     }
 
     /// The wait before the next attempt, given the retries so far. `None`: give up.
     pub(crate) fn wait(&self, retries: u32, response: Option<&Response>) -> Option<Duration> {
-        let is_listed = |response: &Response| {
-            self.statuses
-                .iter()
-                .any(|range| range.contains(&response.status.as_u16()))
-        };
+        let is_listed = |response: &Response| self.statuses.contains(response.status);
         if i64::from(retries) >= self.max_retries || !response.is_none_or(is_listed) {
             return None;
         }
@@ -112,7 +116,7 @@ mod tests {
             max_retries: 100,
             backoff: Duration::from_secs(3),
             is_exponential: true,
-            statuses: Vec::new(),
+            statuses: Statuses(Vec::new()),
         };
         for (retries, seconds) in [(0, 3..=6), (2, 12..=24), (99, 30..=60)] {
             assert!(seconds.contains(&policy.wait(retries, None).unwrap().as_secs()));

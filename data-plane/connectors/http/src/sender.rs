@@ -13,6 +13,7 @@ use towpath_connect::record::SinkPlace;
 use towpath_connect::{ConnectorError, Result, SinkRecord, SinkTaskContext};
 use tracing::debug;
 
+use crate::addresses::is_disallowed;
 use crate::client::Response;
 use crate::endpoint::{Failure, Request};
 use crate::message::Message;
@@ -184,6 +185,9 @@ impl Sender {
             }
             Err(failure) => failure,
         };
+        if matches!(&failure, Failure::NoResponse(cause) if is_disallowed(cause)) {
+            return Err(ConnectorError::config(failure.describe(&batch.request)));
+        }
         let Some(wait) = self.settings.retry.wait(batch.retries, failure.response()) else {
             return self.give_up(&batch, &failure);
         };
@@ -209,6 +213,7 @@ impl Sender {
         let attempt = Attempt {
             request: Some(&batch.request),
             response: failure.response(),
+            breaks_pipeline: failure.breaks_pipeline(&batch.request.target),
         };
         for entry in self.queue.range(..batch.count) {
             self.settings.reporter.failed(

@@ -28,7 +28,7 @@ pub(crate) struct Values<'a> {
 }
 
 /// What is wrong with a key. The message never has the value: URLs and headers can hold secrets.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Problem {
     pub(crate) key: String,
     pub(crate) message: String,
@@ -65,10 +65,13 @@ impl Settings {
                 retry,
                 reporter: Reporter::read(values),
             }),
-            (encoder, endpoint, retry) => Err([encoder.err(), endpoint.err(), retry.err()]
-                .into_iter()
-                .flatten()
-                .collect()),
+            (encoder, endpoint, retry) => {
+                let mut problems =
+                    Vec::from_iter([encoder.err(), endpoint.err(), retry.err()].into_iter().flatten());
+                // The encoder and the endpoint both read the address filter.
+                problems.dedup();
+                Err(problems)
+            }
         }
     }
 }

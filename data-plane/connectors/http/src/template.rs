@@ -61,6 +61,10 @@ impl UrlTemplate {
         Ok(Self(template))
     }
 
+    pub(crate) fn uses_key_or_value(&self) -> bool {
+        self.0.parts.iter().any(|(name, _)| name != "topic")
+    }
+
     pub(crate) fn fill(&self, record: &ConnectRecord) -> Result<Url> {
         let mut url = self.0.head.clone();
         for (name, tail) in &self.0.parts {

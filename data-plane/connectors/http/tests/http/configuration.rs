@@ -2,7 +2,7 @@
 
 use towpath_testkit::conformance;
 
-use crate::harness::{Server, confluent};
+use crate::harness::{Server, aiven, confluent};
 
 #[tokio::test]
 async fn the_sinks_conform() {
@@ -42,6 +42,14 @@ async fn validation_names_the_key_but_not_its_value_and_sends_nothing() {
         ("regex.patterns", "(", None),
         ("https.ssl.truststore.location", "missing.jks", None),
         ("oauth2.jwt.enabled", "true", None),
+        ("headers", "Connection: hush", None),
+        ("connection.disallow.cidr.ranges", "hush", None),
+        (
+            "connection.disallow.cidr.ranges",
+            "127.0.0.0/8",
+            Some("http.api.url"),
+        ),
+        ("connection.disallow.local.ips", "true", Some("http.api.url")),
         ("regex.patterns", "a~b", Some("regex.replacements")),
         ("auth.type", "BEARER", Some("bearer.token")),
         ("http.proxy.host", "proxy.invalid", Some("http.proxy.port")),
@@ -54,4 +62,44 @@ async fn validation_names_the_key_but_not_its_value_and_sends_nothing() {
         );
     }
     assert!(server.seen().is_empty());
+}
+
+#[test]
+fn every_key_of_the_java_connectors_is_known() {
+    conformance::original_keys(&confluent(), include_str!("confluent_keys.txt")).unwrap();
+    conformance::original_keys(&aiven(), include_str!("aiven_keys.txt")).unwrap();
+}
+
+#[test]
+fn settings_without_effect_give_warnings() {
+    for (key, value, is_blocking) in [
+        ("csfle.enabled", "true", Some(true)),
+        ("csfle.enabled", "false", None),
+        ("https.ssl.cipher.suites", "TLS_AES_256_GCM_SHA384", Some(false)),
+        ("https.ssl.truststore.type", "JKS", None),
+        (
+            "confluent.topic.bootstrap.servers",
+            "broker.invalid:9092",
+            Some(false),
+        ),
+        ("reporter.bootstrap.servers", "broker.invalid:9092", Some(false)),
+        ("reporter.error.topic.value.format", "string", None),
+        ("regex.patterns", "a", Some(false)),
+    ] {
+        let entries = [
+            ("http.api.url", "http://api.invalid"),
+            ("request.body.format", "json"),
+            (key, value),
+        ];
+        let warnings = (confluent().config_def)().warnings(&entries.into_iter().collect());
+        let found = Vec::from_iter(
+            warnings
+                .iter()
+                .map(|warning| (warning.key.as_str(), warning.is_blocking)),
+        );
+        assert_eq!(
+            found,
+            Vec::from_iter(is_blocking.map(|is_blocking| (key, is_blocking)))
+        );
+    }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use towpath_connect::ErrorKind;
+use towpath_connect::{ErrorKind, Value};
+use towpath_testkit::conformance;
 
 use crate::harness::{
     Keys, Server, aiven, confluent, failure, partition, records, reply, reply_with, reported_offsets,
@@ -154,7 +155,7 @@ async fn responses_and_errors_go_to_their_topics() {
         ("behavior.on.error", "log"),
         ("max.retries", "0"),
         ("report.errors.as", "http_response"),
-        ("reporter.result.topic.name", "${connector}-ok"),
+        ("reporter.bootstrap.servers", "broker.invalid:9092"),
         ("reporter.error.topic.name", "errors"),
         ("reporter.error.topic.value.format", "string"),
     ];
@@ -164,7 +165,7 @@ async fn responses_and_errors_go_to_their_topics() {
     let [error, result] = &run.context.take_outgoing().records[..] else {
         panic!("each record should have one report");
     };
-    assert_eq!([&*error.topic, &*result.topic], ["errors", "conformance-ok"]);
+    assert_eq!([&*error.topic, &*result.topic], ["errors", "conformance-success"]);
     assert_eq!(result.value, Some("\"thanks\"".into()));
     assert!(error.value.as_ref().unwrap().ends_with(b"no such customer"));
     for (name, value) in [
@@ -194,11 +195,94 @@ async fn only_redirects_that_keep_the_server_and_the_body_are_followed() {
     let run = server
         .deliver(
             confluent(),
-            DEAD_LETTERS,
+            &[("behavior.on.error", "ignore")],
             &records(&["moved", "as get", "loop", "away"]),
         )
         .await;
     assert_eq!(server.bodies()[..2], ["moved", "moved"]);
     assert_eq!(reported_offsets(&run), [1, 2, 3]);
     assert!(elsewhere.seen().is_empty());
+}
+
+#[tokio::test]
+async fn an_endpoint_that_refuses_every_request_is_a_broken_pipeline() {
+    for plugin in [confluent(), aiven()] {
+        for (status, url) in [
+            (301, "SERVER/${key}"),
+            (401, "SERVER/${key}"),
+            (403, "SERVER"),
+            (404, "SERVER/${topic}"),
+            (415, "SERVER"),
+            (429, "SERVER"),
+            (503, "SERVER"),
+            // The TLS handshake fails, so there is no connection.
+            (200, "TLS"),
+        ] {
+            let server = Server::start(move |_| reply(status, "")).await;
+            let url = url.replace("TLS", &server.url.replace("http:", "https:"));
+            let config = server.config(&[("http.api.url", &url), ("http.url", &url), ("max.retries", "0")]);
+            let outcome = conformance::broken_pipeline(&plugin, &config, &records(&["a", "b"])).await;
+            assert!(outcome.is_ok(), "{status}: {outcome:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_refused_body_a_missing_resource_and_a_tombstone_are_bad_records() {
+    let server = Server::start(|seen| match seen.body.as_str() {
+        "bad" => reply(400, ""),
+        "missing" => reply(404, ""),
+        _ => reply(200, ""),
+    })
+    .await;
+    let config = server.config(&[
+        ("http.api.url", "SERVER/${key}"),
+        ("http.url", "SERVER/${key}"),
+        ("behavior.on.null.values", "fail"),
+    ]);
+    for plugin in [confluent(), aiven()] {
+        for value in ["bad".into(), "missing".into(), Value::Null] {
+            let mut records = records(&["first", "", "last"]);
+            records[1].record.value = value;
+            conformance::bad_record(&plugin, &config, &records, 1)
+                .await
+                .unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_response_body_is_in_the_error_if_the_user_allows_it() {
+    let server = moody().await;
+    for (allows, expected) in [
+        ("true", "no such customer"),
+        ("false", "to see the response body"),
+    ] {
+        let keys = [DEAD_LETTERS, &[("errors.log.include.messages", allows)]].concat();
+        let run = server.deliver(aiven(), &keys, &records(&["bad"])).await;
+        let error = run.context.take_outgoing().reported[0].error.to_string();
+        assert!(error.ends_with(expected), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_name_with_only_disallowed_addresses_gets_no_request_and_skips_no_record() {
+    let server = Server::accepting().await;
+    let url = server.url.replace("127.0.0.1", "localhost");
+    let keys = [
+        ("http.api.url", url.as_str()),
+        ("connection.disallow.local.ips", "true"),
+        ("behavior.on.error", "ignore"),
+    ];
+    let mut run = server.sink(confluent(), &keys, &records(&["a"])).await;
+    let error = failure(&mut run).await;
+    assert!(
+        error.contains("`connection.disallow.local.ips` disallows"),
+        "{error}"
+    );
+    assert!(server.seen().is_empty() && reported_offsets(&run).is_empty());
+
+    let keys = [&keys[..], &[("connection.allow.cidr.ranges", "127.0.0.1/32")]].concat();
+    server.deliver(confluent(), &keys, &records(&["a"])).await;
+    assert_eq!(server.bodies(), ["a"]);
 }

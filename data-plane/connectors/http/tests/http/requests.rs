@@ -1,5 +1,6 @@
 //! What the server receives: URLs, headers, bodies and credentials.
 
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use towpath_connect::data::logical;
 use towpath_connect::{Schema, SchemaBuilder, Struct, Type, Value};
 
@@ -16,13 +17,15 @@ const OAUTH: Keys<'_> = &[
 #[tokio::test]
 async fn batches_are_framed_as_configured() {
     let json = ("request.body.format", "json");
+    let by_key = ("batch.key.pattern", "${key}-${topic}");
     for (plugin, keys, expected) in [
-        (confluent(), &[][..], "a,b|c|d"),
-        (confluent(), &[("batch.key.pattern", "")], "a,b|c,d"),
-        (confluent(), &[json], r#"["a","b"]|["c"]|["d"]"#),
+        (confluent(), &[][..], "a,b|c,d"),
+        (confluent(), &[by_key], "a,b|c|d"),
+        (confluent(), &[("batch.seperator", ";")], "a;b|c;d"),
+        (confluent(), &[json, by_key], r#"["a","b"]|["c"]|["d"]"#),
         (
             confluent(),
-            &[json, ("batch.json.as.array", "false")],
+            &[json, by_key, ("batch.json.as.array", "false")],
             r#"["a","b"]|"c"|"d""#,
         ),
         (
@@ -32,7 +35,7 @@ async fn batches_are_framed_as_configured() {
                 ("batch.separator", " "),
                 ("batch.suffix", ">"),
             ],
-            "<a b>|<c>|<d>",
+            "<a b>|<c d>",
         ),
         (
             confluent(),
@@ -40,7 +43,7 @@ async fn batches_are_framed_as_configured() {
                 ("regex.patterns", "(a)~$"),
                 ("regex.replacements", r"\$$10~=${key}"),
             ],
-            "$a0=k,b=k|c=k|d=$1",
+            "$a0=k,b=k|c=k,d=$1",
         ),
         (aiven(), &[], "a|b|c|d"),
         (aiven(), &[("batching.enabled", "true")], "a\nb\n|c\nd\n"),
@@ -68,12 +71,16 @@ async fn a_struct_becomes_json_and_fills_the_url() {
     ];
     let mut records = records(&[""]);
     records[0].record.value = Value::Struct(Struct::of(schema.build().unwrap(), fields).unwrap());
-    for (format, price) in [("NUMERIC", "1.50"), ("BASE64", "\"AJY=\"")] {
+    for (format, price) in [
+        (("decimal.format", "NUMERIC"), "1.50"),
+        (("json.decimal.format", "NUMERIC"), "1.50"),
+        (("json.decimal.format", "BASE64"), "\"AJY=\""),
+    ] {
         let server = Server::accepting().await;
         let keys = [
             ("http.api.url", "SERVER/${topic}/${name}"),
             ("request.body.format", "json"),
-            ("decimal.format", format),
+            format,
         ];
         server.deliver(confluent(), &keys, &records).await;
         let seen = &server.seen()[0];
@@ -101,6 +108,7 @@ async fn tombstones_are_skipped_deleted_or_reported() {
             ("request.method", "put"),
             ("behavior.on.null.values", behavior),
             ("errors.tolerance", "all"),
+            ("errors.log.enable", "true"),
         ];
         let run = server.deliver(confluent(), &keys, &records).await;
         assert_eq!(
@@ -123,6 +131,7 @@ async fn a_tombstone_deletes_its_key_and_never_the_collection() {
         ("http.api.url", "SERVER/messages?v=1"),
         ("behavior.on.null.values", "delete"),
         ("errors.tolerance", "all"),
+        ("errors.log.enable", "true"),
     ];
     let run = server.deliver(confluent(), &keys, &records).await;
     let lines = Vec::from_iter(server.seen().into_iter().map(|seen| seen.line));
@@ -220,4 +229,64 @@ async fn refused_client_credentials_fail_the_task_and_skip_no_record() {
     assert!(failure(&mut run).await.contains("OAuth2 token"));
     assert!(reported_offsets(&run).is_empty());
     assert!(server.bodies()[0].ends_with("&client_id=app&client_secret=a%26b"));
+}
+
+#[tokio::test]
+async fn aivens_class_renews_a_token_after_the_listed_statuses_and_uses_its_type() {
+    let server = Server::start(|seen| match (seen.line.as_str(), seen.repeats) {
+        ("POST /token", 0) => reply(200, r#"{"access_token":"old","token_type":"bearer"}"#),
+        ("POST /token", _) => reply(200, r#"{"access_token":"new","token_type":"Ticket"}"#),
+        (_, 0) => reply(403, ""),
+        _ => reply(200, ""),
+    })
+    .await;
+    let keys = [
+        ("http.authorization.type", "oauth2"),
+        ("oauth2.access.token.url", "SERVER/token"),
+        ("oauth2.token.renew.on.status.codes", "401, 403"),
+    ];
+    server
+        .deliver(aiven(), &[OAUTH, &keys].concat(), &records(&["a"]))
+        .await;
+    let seen = server.seen();
+    assert_eq!(seen[1].headers["authorization"], "Bearer old");
+    assert_eq!(seen[3].headers["authorization"], "Ticket new");
+}
+
+#[tokio::test]
+async fn a_timestamp_without_a_schema_is_written_in_milliseconds() {
+    let mut records = records(&[""]);
+    records[0].record.value = Value::Map([("at".into(), Value::Instant(1500))].into_iter().collect());
+    let keys = [("request.body.format", "json"), ("batch.json.as.array", "false")];
+    for plugin in [confluent(), aiven()] {
+        let server = Server::accepting().await;
+        server.deliver(plugin, &keys, &records).await;
+        assert_eq!(server.bodies(), [r#"{"at":1500}"#]);
+    }
+}
+
+/// Reads the request from the socket, because HTTP servers normalize header names.
+#[tokio::test]
+async fn header_names_are_capitalized_unless_all_are_configured_in_lower_case() {
+    let unused = Server::accepting().await;
+    for headers in ["X-Api-Key: 1|Connection: close", "x-api-key: 1"] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let serve = async {
+            let mut socket = BufReader::new(listener.accept().await.unwrap().0);
+            let mut head = String::new();
+            while socket.read_line(&mut head).await.unwrap() > "\r\n".len() {}
+            socket
+                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+                .await
+                .unwrap();
+            head
+        };
+        let (keys, records) = (
+            [("http.api.url", url.as_str()), ("headers", headers)],
+            records(&[""]),
+        );
+        let (head, _) = tokio::join!(serve, unused.deliver(confluent(), &keys, &records));
+        assert!(headers.split('|').all(|header| head.contains(header)), "{head}");
+    }
 }
