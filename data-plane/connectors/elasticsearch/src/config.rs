@@ -5,6 +5,7 @@ mod groups;
 pub(crate) mod keys;
 mod read;
 pub(crate) mod tls;
+mod unsupported;
 mod valid;
 
 use std::time::Duration;

@@ -178,6 +178,8 @@ impl<'a> Delivery<'a> {
             429 | 502..=504 => Ok(Step::Again(Trouble::Busy, problem())),
             _ if error.is_full_disk() => Ok(Step::Again(Trouble::Busy, problem())),
             500..=599 => Ok(Step::Again(Trouble::Broken, problem())),
+            // Not an error of a search engine: a proxy refuses the request, whatever its documents are.
+            400 if error.kind.is_empty() => Err(client::refusal("a bulk request", answer)),
             // One entry may be what is wrong with the request; the others must not suffer for it.
             400 | 413 if bulk.operations.len() > 1 => Ok(Step::Split),
             400 | 413 => self.judge(bulk, vec![Verdict::Malformed(problem())]),

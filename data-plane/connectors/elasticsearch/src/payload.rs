@@ -137,7 +137,8 @@ fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// `None` when the schema says nothing about dates.
 fn instant(out: &mut Vec<u8>, schema: Option<&Schema>, millis: i64, style: Style) -> Option<Result<()>> {
-    let number = match schema?.name()? {
+    // `TimestampConverter` puts timestamps into values that have no schema.
+    let number = match schema.map_or(Some(logical::TIMESTAMP), Schema::name)? {
         logical::TIMESTAMP => Ok(millis),
         // The mapping made of the schema says `date`, and such a field reads numbers as milliseconds.
         logical::DATE if style != Style::Plain => Ok(millis),

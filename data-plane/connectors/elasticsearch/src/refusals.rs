@@ -53,6 +53,18 @@ impl Refusals {
         self.decide(self.malformed, record, error)
     }
 
+    /// The index takes no document at all. `errors.tolerance` does not cover that; only the connector's own key does, as
+    /// in the Java connectors.
+    ///
+    /// # Errors
+    /// What ends the task.
+    pub(crate) fn unusable_index(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
+        match self.malformed {
+            Refused::Ignore | Refused::Warn => self.decide(self.malformed, record, error),
+            Refused::Unsaid | Refused::Fail => Err(task_failure(record, &error)),
+        }
+    }
+
     /// The record's topic has no index and cannot have one.
     ///
     /// # Errors
@@ -94,20 +106,9 @@ impl Refusals {
 
     /// The error that ends the task for a record, whatever is tolerated. As with Kafka Connect's connector the record is
     /// reported all the same, and so becomes a dead letter.
-    pub(crate) fn fatal(&self, record: &RecordReference, error: ConnectorError) -> ConnectorError {
-        let place = record.place();
-        let text = format!(
-            "the record at offset {} of topic \"{}\", partition {}, could not be written: {}",
-            place.offset,
-            place.topic,
-            place.partition,
-            Chain(&error)
-        );
-        let kind = error.kind();
-        match self.context.report(record, error) {
-            Ok(()) => ConnectorError::new(kind, text),
-            Err(refused) => refused,
-        }
+    fn fatal(&self, record: &RecordReference, error: ConnectorError) -> ConnectorError {
+        let failure = task_failure(record, &error);
+        self.context.report(record, error).err().unwrap_or(failure)
     }
 
     fn decide(&self, behavior: Refused, record: &RecordReference, error: ConnectorError) -> Result<()> {
@@ -117,10 +118,23 @@ impl Refusals {
                 Ok(())
             }
             // The record is safe there, and the user wants such errors tolerated or not. Without one it would be lost.
-            Refused::Unsaid if record.original().is_some() => self.context.report(record, error),
+            Refused::Unsaid if record.original().is_some() => self.context.report_or_fail(record, error),
             Refused::Unsaid | Refused::Fail => Err(self.fatal(record, error)),
         }
     }
+}
+
+/// The error that fails the task at this record. The record is not reported.
+pub(crate) fn task_failure(record: &RecordReference, error: &ConnectorError) -> ConnectorError {
+    let place = record.place();
+    let text = format!(
+        "the record at offset {} of topic \"{}\", partition {}, could not be written: {}",
+        place.offset,
+        place.topic,
+        place.partition,
+        Chain(error)
+    );
+    ConnectorError::new(error.kind(), text)
 }
 
 #[cfg(test)]
@@ -139,7 +153,9 @@ mod tests {
         }
         let settings = Settings::read(Flavour::Confluent, &config).unwrap();
         Refusals::new(
-            SinkTaskContext::new("c", 0).tolerating_errors(tolerates),
+            SinkTaskContext::new("c", 0)
+                .tolerating_errors(tolerates)
+                .keeping_reports(true),
             &settings,
         )
     }

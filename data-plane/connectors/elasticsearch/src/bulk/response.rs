@@ -16,6 +16,13 @@ const MALFORMED: &[&str] = &[
     "document_parsing_exception",
 ];
 
+/// Reasons of an `illegal_argument_exception` that is about the index, and so hits every document.
+const INDEX_FAULTS: &[&str] = &[
+    "no write index is defined for alias",
+    "only write ops with an op_type of create are allowed in data streams",
+    "pipeline with id [",
+];
+
 /// What became of one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -34,6 +41,8 @@ pub(crate) enum Verdict {
     Hindered(Trouble, String),
     /// The document is at fault.
     Malformed(String),
+    /// The index is at fault, but the Java connectors count the error as a malformed document.
+    UnusableIndex(String),
     Refused(String),
 }
 
@@ -102,12 +111,18 @@ fn verdict(outcome: Outcome, operation: &Operation) -> Verdict {
             match status {
                 429 | 502..=504 => Verdict::Hindered(Trouble::Busy, text),
                 _ if error.is_full_disk() => Verdict::Hindered(Trouble::Busy, text),
+                _ if is_index_fault(&error) => Verdict::UnusableIndex(text),
                 _ if MALFORMED.contains(&error.kind.as_str()) => Verdict::Malformed(text),
                 500..=599 => Verdict::Hindered(Trouble::Broken, text),
                 _ => Verdict::Refused(text),
             }
         }
     }
+}
+
+fn is_index_fault(error: &EngineError) -> bool {
+    error.kind == "illegal_argument_exception"
+        && INDEX_FAULTS.iter().any(|start| error.reason.starts_with(start))
 }
 
 fn conflict(error: &EngineError, index: Option<String>, sharing: Sharing) -> Verdict {

@@ -6,7 +6,7 @@ use towpath_connect::{ConfigDef, ConfigKey};
 use super::groups::{
     aws, batching, boolean, choice, connection, conversion, external, legacy, optional, proxy, text, tls,
 };
-use super::valid;
+use super::{unsupported, valid};
 use crate::flavour::Flavour;
 
 /// What can be done with a record that is not written, for keys that are not Confluent's.
@@ -56,7 +56,7 @@ pub(crate) fn confluent() -> ConfigDef {
     let def = tls(def, flavour.tls_prefix())
         .define(optional("kerberos.user.principal", "Kerberos is not supported.").low())
         .define(optional("kerberos.keytab.path", "Kerberos is not supported.").low());
-    legacy(external(confluent_data_streams(def)))
+    unsupported::declare(legacy(external(confluent_data_streams(def))), flavour)
 }
 
 fn confluent_data_streams(def: ConfigDef) -> ConfigDef {
@@ -112,7 +112,8 @@ pub(crate) fn opensearch() -> ConfigDef {
         "connection.trust.all.certificates",
         "Take any certificate of the server. For trying things out only.",
     ));
-    legacy(aws(opensearch_targets(tls(def, flavour.tls_prefix()))))
+    let def = legacy(aws(opensearch_targets(tls(def, flavour.tls_prefix()))));
+    unsupported::declare(def, flavour)
 }
 
 fn opensearch_targets(def: ConfigDef) -> ConfigDef {

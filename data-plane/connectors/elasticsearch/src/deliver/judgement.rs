@@ -3,7 +3,7 @@
 use towpath_connect::{ConnectorError, Result};
 
 use crate::bulk::{Operation, Verdict};
-use crate::refusals::Refusals;
+use crate::refusals::{Refusals, task_failure};
 use crate::retry::Trouble;
 
 /// What came of the entries that were decided.
@@ -61,10 +61,16 @@ impl<'a> Judgement<'a> {
                 self.refusals
                     .malformed(&operation.record, ConnectorError::external(error))
             }
+            Verdict::UnusableIndex(problem) => {
+                let error = format!("the index accepts no documents from this connector: {problem}");
+                self.refusals
+                    .unusable_index(&operation.record, ConnectorError::external(error))
+            }
+            // A closed, blocked or missing index, or a missing permission: a dead letter would blame the record.
             Verdict::Refused(problem) => {
                 let error =
                     ConnectorError::external(format!("the search engine refused the document: {problem}"));
-                Err(self.refusals.fatal(&operation.record, error))
+                Err(task_failure(&operation.record, &error))
             }
         };
         match outcome {

@@ -120,11 +120,8 @@ async fn an_answer_to_the_whole_request_is_waited_out_split_or_fatal() {
             .unwrap();
         assert!(is_again(&step, trouble), "{status}: {step:?}");
     }
-    for status in [400, 413] {
-        let step = delivery
-            .answered(&mut bulk, &answer(status, "<html>"))
-            .await
-            .unwrap();
+    for (status, body) in [(400, r#"{"error":{"type":"parse_exception"}}"#), (413, "<html>")] {
+        let step = delivery.answered(&mut bulk, &answer(status, body)).await.unwrap();
         assert_eq!(step, Step::Split);
     }
     let body =
@@ -336,7 +333,7 @@ async fn a_refusal_fails_the_task_but_what_is_written_counts() {
     let text = Chain(&error).to_string();
     assert!(text.contains("offset 1 of topic \"t\""), "{text}");
     assert_eq!(fixture.decided(), 1);
-    assert!(!fixture.context.take_outgoing().reported[0].left_out);
+    assert!(fixture.context.take_outgoing().reported.is_empty());
 }
 
 #[tokio::test]

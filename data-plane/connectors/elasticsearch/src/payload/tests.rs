@@ -51,12 +51,11 @@ fn values_without_schemas_are_json_as_they_are() {
 }
 
 #[test]
-fn a_point_in_time_without_its_schema_has_no_json() {
-    let instant = try_text(None, &Value::Instant(0), Style::Plain).unwrap_err();
-    assert_eq!(
-        instant.to_string(),
-        "Java class class java.util.Date does not have corresponding schema type."
-    );
+fn a_timestamp_without_a_schema_is_written_in_milliseconds() {
+    let value = map(vec![("at".into(), Value::Instant(1500))]);
+    for style in [PREPARED, Style::Plain] {
+        assert_eq!(text(None, &value, style), r#"{"at":1500}"#);
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::Started;
 use crate::bulk::Operation;
 use crate::document::Unwritable;
 use crate::prepare::{Mapping, Unready};
-use crate::refusals::Refusals;
+use crate::refusals::{Refusals, task_failure};
 
 /// Why records of a batch cannot be written, by the name of their target.
 pub(super) type Problems = HashMap<Arc<str>, Problem>;
@@ -32,9 +32,8 @@ impl Problem {
                     record.record.topic
                 )),
             ),
-            Self::Unmappable(reason) => {
-                refusals.malformed(&record.reference(), ConnectorError::data(reason.as_str()))
-            }
+            // The converter and `schema.ignore` do not go together. The Java connectors always fail here too.
+            Self::Unmappable(reason) => Err(task_failure(&record.reference(), &ConnectorError::config(reason.as_str()))),
         }
     }
 }

@@ -1,8 +1,27 @@
 //! Each class of the sink passes the conformance suite.
 
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use serde_json::json;
+use tokio::task::JoinSet;
+use towpath_connect::{ConfigMap, SinkRecord};
 use towpath_testkit::conformance;
 
-use crate::harness::Search;
+use crate::harness::{Search, numbered, object};
+
+/// Records as a task gets them when its connector has a dead letter topic.
+fn records(topic: &str) -> Vec<SinkRecord> {
+    let with_original = |record: SinkRecord| record.with_original(Arc::default());
+    numbered(topic, 0..3).into_iter().map(with_original).collect()
+}
+
+async fn assert_broken(config: &ConfigMap, topic: &str) {
+    for plugin in towpath_elasticsearch::plugins() {
+        let outcome = conformance::broken_pipeline(&plugin, config, &records(topic)).await;
+        assert!(outcome.is_ok(), "{topic}: {outcome:?}");
+    }
+}
 
 #[tokio::test]
 async fn the_sinks_conform() {
@@ -12,5 +31,82 @@ async fn the_sinks_conform() {
         conformance::sink(&plugin, &search.config(&[]), written)
             .await
             .expect(plugin.class);
+    }
+}
+
+#[test]
+fn every_key_of_the_java_connectors_is_known() {
+    let lists = [include_str!("confluent_keys.txt"), include_str!("aiven_keys.txt")];
+    for (plugin, keys) in towpath_elasticsearch::plugins().iter().zip(lists) {
+        conformance::original_keys(plugin, keys).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_document_that_does_not_fit_the_mapping_is_a_bad_record() {
+    for plugin in towpath_elasticsearch::plugins() {
+        let search = Search::shared("bad-record").await;
+        let mut records = records(&search.index);
+        records[1].record.value = object(&[("n", "text".into())]);
+        conformance::bad_record(&plugin, &search.config(&[]), &records, 1)
+            .await
+            .expect(plugin.class);
+    }
+}
+
+#[tokio::test]
+async fn an_index_that_takes_no_documents_is_a_broken_pipeline() {
+    for (name, definition) in [
+        ("closed", json!({})),
+        ("blocked", json!({ "settings": { "index.blocks.write": true } })),
+        (
+            "no-pipeline",
+            json!({ "settings": { "index.default_pipeline": "missing" } }),
+        ),
+    ] {
+        let search = Search::shared(name).await;
+        let path = format!("/{}", search.index);
+        search.request("PUT", &path, Some(definition)).await;
+        if name == "closed" {
+            search.request("POST", &format!("{path}/_close"), None).await;
+        }
+        assert_broken(&search.config(&[]), &search.index).await;
+    }
+}
+
+#[tokio::test]
+async fn an_alias_without_a_write_index_is_a_broken_pipeline() {
+    let search = Search::shared("alias").await;
+    let alias = &search.index;
+    let definition = json!({ "aliases": { alias: { "is_write_index": false } } });
+    search
+        .request("PUT", &format!("/{alias}-1"), Some(definition))
+        .await;
+    assert_broken(&search.config(&[]), alias).await;
+}
+
+#[tokio::test]
+async fn a_missing_mapping_or_an_impossible_index_name_is_a_broken_pipeline() {
+    let search = Search::shared("unmappable").await;
+    assert_broken(&search.config(&[("schema.ignore", "false")]), &search.index).await;
+    assert_broken(&search.config(&[]), "__x").await;
+}
+
+#[tokio::test]
+async fn a_proxy_that_refuses_every_bulk_is_a_broken_pipeline() {
+    for status in [
+        StatusCode::BAD_REQUEST,
+        StatusCode::UNAUTHORIZED,
+        StatusCode::NOT_FOUND,
+    ] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let search = Search::at(&format!("http://{}", listener.local_addr().unwrap()), "proxy");
+        let refuse = axum::routing::post(move |_body: String| async move { (status, "<html>No</html>") });
+        let routes = axum::Router::new()
+            .route("/_bulk", refuse)
+            .fallback(|| async { "{}" });
+        let mut serving = JoinSet::new();
+        serving.spawn(axum::serve(listener, routes).into_future());
+        assert_broken(&search.config(&[]), &search.index).await;
     }
 }

@@ -95,7 +95,7 @@ async fn a_value_without_a_schema_makes_no_mapping() {
     let search = Search::shared("no-schema").await;
     let mut sink = Sink::start(&search.config(&[("schema.ignore", "false")])).await;
     let error = sink.put(&numbered(&search.index, 0..3)).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Data);
+    assert_eq!(error.kind(), ErrorKind::Config);
     let text = Chain(&error).to_string();
     assert!(text.contains("set `schema.ignore` to `true`"), "{text}");
 }

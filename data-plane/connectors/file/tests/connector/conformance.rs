@@ -1,6 +1,6 @@
 //! Both connectors pass the conformance suite.
 
-use towpath_connect::{ConfigMap, Plugin, PluginSet};
+use towpath_connect::{ConfigMap, Plugin, PluginSet, TopicPartition};
 use towpath_testkit::conformance;
 
 fn plugin(name: &str) -> Plugin {
@@ -39,4 +39,26 @@ async fn the_sink_conforms() {
     conformance::sink(&plugin("FileStreamSink"), &config, written)
         .await
         .unwrap();
+}
+
+#[test]
+fn every_key_of_the_java_connectors_is_known() {
+    conformance::original_keys(&plugin("FileStreamSource"), "file topic batch.size").unwrap();
+    conformance::original_keys(&plugin("FileStreamSink"), "file").unwrap();
+}
+
+#[tokio::test]
+async fn a_file_that_cannot_be_written_is_a_broken_pipeline() {
+    let folder = tempfile::tempdir().unwrap();
+    let partition = TopicPartition {
+        topic: "lines".into(),
+        partition: 0,
+    };
+    let records = conformance::numbered_records(&partition, 0..3).unwrap();
+    for file in [folder.path().to_str().unwrap(), "/dev/full"] {
+        let config = ConfigMap::from_iter([("file", file)]);
+        conformance::broken_pipeline(&plugin("FileStreamSink"), &config, &records)
+            .await
+            .expect(file);
+    }
 }

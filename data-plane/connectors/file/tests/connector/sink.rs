@@ -55,6 +55,7 @@ async fn values_are_appended_as_java_prints_them() {
         Value::Array(vec![Value::Boolean(true), Value::Float64(1.0)]),
         Value::Decimal(Decimal::new(150, 2)),
         Value::Bytes(Bytes::from_static(b"ab")),
+        Value::Instant(0),
     ];
     let records: Vec<SinkRecord> = values.into_iter().map(sink_record).collect();
 
@@ -74,7 +75,7 @@ async fn values_are_appended_as_java_prints_them() {
     task.stop().await;
     assert_eq!(
         std::fs::read_to_string(&file).unwrap(),
-        "before\nplain ä\nnull\nStruct{a=1,c=x}\n{a=1, b=x}\n[true, 1.0]\n1.50\n[B@2\n"
+        "before\nplain ä\nnull\nStruct{a=1,c=x}\n{a=1, b=x}\n[true, 1.0]\n1.50\n[B@2\nThu Jan 01 00:00:00 UTC 1970\n"
     );
 }
 

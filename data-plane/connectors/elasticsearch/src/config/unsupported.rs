@@ -1,0 +1,41 @@
+//! Keys of the Java connectors that have no effect here. Kerberos and AWS credentials are errors instead; see `check`.
+
+use towpath_connect::ConfigDef;
+use towpath_connect::config_def::UnsupportedKey;
+
+use crate::flavour::Flavour;
+
+pub(super) fn declare(def: ConfigDef, flavour: Flavour) -> ConfigDef {
+    let tls = |name: &str| format!("{}ssl.{name}", flavour.tls_prefix());
+    let mut keys = vec![
+        UnsupportedKey::ignored("type.name", "search engines no longer have mapping types").unless(&["_doc"]),
+        UnsupportedKey::ignored(
+            "auto.create.indices.at.start",
+            "an index is created for its first record",
+        )
+        .unless(&["false"]),
+        UnsupportedKey::blocking(tls("engine.factory.class"), "use a trust store and a key store"),
+    ];
+    keys.extend(["protocol", "enabled.protocols"].map(|name| {
+        UnsupportedKey::ignored(tls(name), "TLS 1.2 or 1.3 is always used")
+            .unless(&["TLS", "TLSv1.2,TLSv1.3"])
+    }));
+    let algorithms = [
+        "cipher.suites",
+        "provider",
+        "keymanager.algorithm",
+        "trustmanager.algorithm",
+        "secure.random.implementation",
+    ];
+    let advice = "the TLS library's own algorithms and cipher suites are used";
+    keys.extend(algorithms.map(|name| UnsupportedKey::ignored(tls(name), advice)));
+    if flavour == Flavour::OpenSearch {
+        let signing = [
+            "aws.sts.role.external.id",
+            "aws.sts.role.session.*",
+            "aws.service.signing.name",
+        ];
+        keys.extend(signing.map(|name| UnsupportedKey::ignored(name, "requests are not signed for AWS")));
+    }
+    keys.into_iter().fold(def, ConfigDef::unsupported)
+}
