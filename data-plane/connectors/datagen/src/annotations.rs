@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use serde_json::{Map, Value as Json};
-use towpath_connect::{Schema, SchemaRef, Type, Value};
+use towpath_connect::data::logical;
+use towpath_connect::{Decimal, Schema, SchemaRef, Type, Value};
 
 use crate::generator::{Counter, Generator, Rule};
 use crate::text::Text;
@@ -13,6 +14,9 @@ use crate::{literal, schema_text};
 pub(crate) const PROPERTY: &str = "arg.properties";
 /// Of strings, bytes, arrays and maps, as in the Java connector.
 const DEFAULT_LENGTH: Range<usize> = 8..16;
+/// The least number of decimals that a float counts with.
+const MIN_FLOAT_SCALE: i32 = 9;
+const NUMBER_NAMES: [&str; 6] = ["min", "max", "start", "restart", "step", "initial"];
 
 #[derive(Debug)]
 pub(crate) struct Annotations(Map<String, Json>);
@@ -30,6 +34,18 @@ impl Annotations {
         self.0.remove(name)
     }
 
+    /// Takes an annotation whose members are numbers.
+    fn take_numbers(&mut self, name: &str) -> Result<Option<Json>, String> {
+        let json = self.take(name);
+        let is_quoted = |member: &&str| json.as_ref().is_some_and(|json| json[*member].is_string());
+        match NUMBER_NAMES.into_iter().find(is_quoted) {
+            Some(member) => Err(format!(
+                "`{member}` of `{name}` must not be a string; remove its quotes"
+            )),
+            None => Ok(json),
+        }
+    }
+
     pub(crate) fn unused(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
     }
@@ -37,13 +53,14 @@ impl Annotations {
     /// Applies the annotations that override or extend the rule of the type itself.
     pub(crate) fn apply(&mut self, Generator { schema, mut rule }: Generator) -> Result<Generator, String> {
         if let Some(list) = self.take("options") {
-            rule = options(&schema, &list)?;
-        } else if let Some(iteration) = self.take("iteration") {
-            rule = Rule::Counter(counter(&schema, &iteration).ok_or(
-                "`iteration` needs a `start` that fits the type, and a `step` that leads from there past `initial` to `restart`",
+            rule = options(&schema, &as_utf8_bytes(&schema, list))?;
+        } else if let Some(iteration) = self.take_numbers("iteration")? {
+            rule = Rule::Counter(typed_counter(&schema, &iteration).ok_or(
+                "`iteration` needs a `start` and an `initial` that fit the type, and a `step` that leads from `start` to `restart`",
             )?);
         }
-        if schema.kind() == Type::String {
+        // The Java generator adds no prefix or suffix to options.
+        if schema.kind() == Type::String && !matches!(rule, Rule::Options { .. }) {
             let prefix = self.string("prefix")?.unwrap_or_default();
             let suffix = self.string("suffix")?.unwrap_or_default();
             if !prefix.is_empty() || !suffix.is_empty() {
@@ -58,7 +75,7 @@ impl Annotations {
     }
 
     pub(crate) fn length(&mut self) -> Result<Range<usize>, String> {
-        let Some(length) = self.take("length") else {
+        let Some(length) = self.take_numbers("length")? else {
             return Ok(DEFAULT_LENGTH);
         };
         let count = |json: &Json| usize::try_from(json.as_i64()?).ok();
@@ -73,10 +90,13 @@ impl Annotations {
     }
 
     pub(crate) fn text(&mut self) -> Result<Rule, String> {
-        Ok(Rule::Text(match self.string("regex")? {
-            Some(pattern) => Text::matching(&pattern)?,
-            None => Text::letters(self.length()?),
-        }))
+        Ok(match self.string("regex")? {
+            Some(pattern) if self.0.contains_key("length") => {
+                Rule::SizedText(self.length()?, Text::matching(&pattern)?)
+            }
+            Some(pattern) => Rule::Text(Text::matching(&pattern)?),
+            None => Rule::Text(Text::letters(self.length()?)),
+        })
     }
 
     pub(crate) fn odds(&mut self) -> Result<Rule, String> {
@@ -90,7 +110,7 @@ impl Annotations {
     pub(crate) fn number(&mut self, schema: &Schema) -> Result<Rule, String> {
         let is_float = matches!(schema.kind(), Type::Float32 | Type::Float64);
         let bounds = literal::bounds(schema);
-        let rule = match self.take("range") {
+        let rule = match self.take_numbers("range")? {
             None if is_float => Some(Rule::Float(0.0..1.0)),
             None => Some(Rule::Integer(bounds)),
             Some(json) if is_float => range(&json, f32::MIN.into()..f32::MAX.into(), Json::as_f64)
@@ -132,6 +152,18 @@ pub(crate) fn options(schema: &SchemaRef, list: &Json) -> Result<Rule, String> {
     Ok(Rule::Options { values, max_bytes })
 }
 
+/// The Java generator encodes listed `bytes` options as UTF-8. This rewrites them in Avro's notation, one character a byte.
+fn as_utf8_bytes(schema: &Schema, mut list: Json) -> Json {
+    if schema.kind() == Type::Bytes && schema.name() != Some(logical::DECIMAL) {
+        for option in list.as_array_mut().into_iter().flatten() {
+            if let Json::String(text) = option {
+                *text = text.bytes().map(char::from).collect();
+            }
+        }
+    }
+    list
+}
+
 /// From `min` up to, but not including, `max`.
 fn range<T: PartialOrd>(
     json: &Json,
@@ -140,6 +172,32 @@ fn range<T: PartialOrd>(
 ) -> Option<Range<T>> {
     let limit = |name, default| json.as_object()?.get(name).map_or(Some(default), &read);
     Some(limit("min", default.start)?..limit("max", default.end)?).filter(|range| !range.is_empty())
+}
+
+/// A float counts as a decimal with as many places as its numbers need.
+fn typed_counter(schema: &Schema, json: &Json) -> Option<Counter> {
+    if !matches!(schema.kind(), Type::Float32 | Type::Float64) {
+        return counter(schema, json);
+    }
+    let scale_of = |name| {
+        Some(
+            json[name]
+                .as_number()?
+                .to_string()
+                .parse::<Decimal>()
+                .ok()?
+                .scale(),
+        )
+    };
+    let scale = NUMBER_NAMES
+        .into_iter()
+        .filter_map(scale_of)
+        .fold(MIN_FLOAT_SCALE, i32::max);
+    let units = logical::decimal(scale).build().ok()?;
+    Some(Counter {
+        float_scale: Some(scale),
+        ..counter(&units, json)?
+    })
 }
 
 fn counter(schema: &Schema, json: &Json) -> Option<Counter> {
@@ -156,6 +214,7 @@ fn counter(schema: &Schema, json: &Json) -> Option<Counter> {
             span: 2,
             step: 1,
             distance: start,
+            float_scale: None,
         });
     }
     let direction = if read("restart", Some(start))? < start {
@@ -166,12 +225,13 @@ fn counter(schema: &Schema, json: &Json) -> Option<Counter> {
     let step = read("step", literal::unscaled(schema, &direction.into()))?;
     let (below, above) = (bounds.start - 1, bounds.end);
     let span = read("restart", Some(if step < 0 { below } else { above }))?.clamp(below, above) - start;
-    let distance = read("initial", Some(start))?.checked_sub(start)?;
-    let is_valid = step.signum() * span.signum() == 1 && distance.signum() != -span.signum();
+    let distance = read("initial", Some(start)).filter(|initial| bounds.contains(initial))? - start;
+    let is_valid = step.signum() * span.signum() == 1;
     is_valid.then(|| Counter {
         start,
         span,
         step,
         distance: distance % span,
+        float_scale: None,
     })
 }

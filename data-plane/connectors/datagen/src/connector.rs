@@ -7,7 +7,7 @@ use towpath_connect::{
 };
 use tracing::warn;
 
-use crate::settings::{Settings, keys};
+use crate::settings::{SCHEMA_FILE, Settings, keys, unused_message};
 use crate::task::{DatagenTask, Position, TASK_ID};
 
 #[derive(Debug, Default)]
@@ -18,11 +18,11 @@ pub(crate) struct DatagenConnector {
 #[async_trait]
 impl SourceConnector for DatagenConnector {
     async fn start(&mut self, _context: ConnectorContext, config: &ConfigMap) -> Result<()> {
-        for annotation in Settings::parse(config)?.unused_annotations {
-            warn!(
-                annotation,
-                "this annotation has no effect; check its spelling, and that it is inside a type it applies to"
-            );
+        let settings = Settings::parse(config)?;
+        if config.get(SCHEMA_FILE).is_some_and(|file| !file.is_empty()) {
+            for annotation in settings.unused_annotations {
+                warn!("{}", unused_message(&annotation));
+            }
         }
         self.config = config.clone();
         Ok(())

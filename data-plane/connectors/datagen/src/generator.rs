@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rand::Rng;
 use rand::rngs::SmallRng;
-use towpath_connect::{ConnectorError, Result, SchemaRef, Struct, Value};
+use towpath_connect::{ConnectorError, Decimal, Result, SchemaRef, Struct, Value};
 
 use crate::literal;
 use crate::text::Text;
@@ -31,6 +31,8 @@ pub(crate) enum Rule {
     Float(Range<f64>),
     Counter(Counter),
     Text(Text),
+    /// With its number of characters.
+    SizedText(Range<usize>, Text),
     Affixed {
         prefix: String,
         text: Box<Generator>,
@@ -55,6 +57,8 @@ pub(crate) struct Counter {
     pub(crate) step: i128,
     /// How far the next value is from `start`.
     pub(crate) distance: i128,
+    /// Floats count in units of this many decimals, so that steps such as 0.1 add up exactly.
+    pub(crate) float_scale: Option<i32>,
 }
 
 impl Counter {
@@ -82,9 +86,13 @@ impl Generator {
             Rule::Counter(counter) => {
                 let number = counter.start + counter.distance;
                 counter.advance(1);
-                integer(number)?
+                match counter.float_scale {
+                    Some(scale) => literal::float(schema, Decimal::new(number, scale).to_f64()),
+                    None => integer(number)?,
+                }
             }
             Rule::Text(text) => Value::string(text.generate(random)),
+            Rule::SizedText(length, text) => Value::string(text.generate_with_length(length, random)),
             Rule::Affixed { prefix, text, suffix } => {
                 let text = text.generate(random)?;
                 Value::string([prefix, text.as_str().unwrap_or_default(), suffix].concat())
@@ -132,6 +140,7 @@ impl Generator {
             | Rule::Integer(_)
             | Rule::Float(_)
             | Rule::Text(_)
+            | Rule::SizedText(..)
             | Rule::Bytes(_) => return,
         };
         for part in parts {
@@ -146,6 +155,9 @@ impl Generator {
             Rule::Options { max_bytes, .. } => *max_bytes,
             Rule::Odds(_) | Rule::Integer(_) | Rule::Float(_) | Rule::Counter(_) => 0,
             Rule::Text(text) => text.max_bytes(),
+            Rule::SizedText(length, text) => {
+                length.end.saturating_mul(size_of::<char>()).max(text.max_bytes())
+            }
             Rule::Affixed { prefix, text, suffix } => {
                 text.max_bytes().saturating_add(prefix.len() + suffix.len())
             }

@@ -2,6 +2,7 @@
 
 mod annotations;
 mod connector;
+mod dialect;
 mod generator;
 mod literal;
 mod schema;

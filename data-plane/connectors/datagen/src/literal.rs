@@ -7,17 +7,19 @@ use serde_json::Value as Json;
 use towpath_connect::data::logical;
 use towpath_connect::{Decimal, Schema, SchemaRef, Struct, Type, Value};
 
+pub(crate) const ENUM: &str = "io.confluent.connect.avro.Enum";
+pub(crate) const UNION: &str = "io.confluent.connect.avro.Union";
 pub(crate) const PRECISION: &str = "connect.decimal.precision";
 /// Numbers have at most this many digits, so that the difference of two fits 128 bits.
 const MAX_DIGITS: u32 = 37;
-/// Floats count in billionths, so that steps such as 0.1 add up exactly.
-const FLOAT_SCALE: i32 = 9;
 
 /// The integers that [`integer`] accepts for this type.
 pub(crate) fn bounds(schema: &Schema) -> Range<i128> {
     match (schema.name(), schema.kind()) {
         (Some(logical::TIME), _) => 0..logical::MILLIS_PER_DAY.into(),
         (_, Type::Boolean) => 0..2,
+        (_, Type::Int8) => -(1 << 7)..1 << 7,
+        (_, Type::Int16) => -(1 << 15)..1 << 15,
         (_, Type::Int32) => -(1 << 31)..1 << 31,
         (_, Type::Int64 | Type::String) => -(1 << 63)..1 << 63,
         _ => {
@@ -30,11 +32,10 @@ pub(crate) fn bounds(schema: &Schema) -> Range<i128> {
 
 /// A number in the units that [`integer`] takes: 1.5 is 150 for a decimal of scale 2.
 pub(crate) fn unscaled(schema: &Schema, json: &Json) -> Option<i128> {
-    let scale = match schema.kind() {
-        Type::Boolean if json.is_boolean() => return json.as_bool().map(i128::from),
-        Type::Float32 | Type::Float64 => FLOAT_SCALE,
-        _ => logical::decimal_scale(schema).unwrap_or(0),
-    };
+    if schema.kind() == Type::Boolean && json.is_boolean() {
+        return json.as_bool().map(i128::from);
+    }
+    let scale = logical::decimal_scale(schema).unwrap_or(0);
     let number: Decimal = json.as_number()?.to_string().parse().ok()?;
     let digits = i128::try_from(number.unscaled()).ok()?;
     let shift = scale.checked_sub(number.scale())?;
@@ -53,11 +54,12 @@ pub(crate) fn integer(schema: &Schema, number: i128) -> Option<Value> {
         }
         (Some(logical::DATE), _) => Value::Instant(logical::days_to_date(number.try_into().ok()?)),
         (Some(logical::TIME | logical::TIMESTAMP), _) => Value::Instant(number.try_into().ok()?),
+        (_, Type::Int8) => Value::Int8(number.try_into().ok()?),
+        (_, Type::Int16) => Value::Int16(number.try_into().ok()?),
         (_, Type::Int32) => Value::Int32(number.try_into().ok()?),
         (_, Type::Int64) => Value::Int64(number.try_into().ok()?),
-        (_, Type::Float32 | Type::Float64) => float(schema, Decimal::new(number, FLOAT_SCALE).to_f64()),
         (_, Type::Boolean) => Value::Boolean(number != 0),
-        (None, Type::String) => Value::string(number.to_string()),
+        (_, Type::String) if schema.parameter(ENUM).is_none() => Value::string(number.to_string()),
         _ => return None,
     })
 }
@@ -81,7 +83,7 @@ pub(crate) fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
         (Type::Boolean, Json::Bool(value)) => Value::Boolean(*value),
         (Type::String, Json::String(text)) => Value::from(text.as_str()),
         (Type::Float32 | Type::Float64, _) => float(schema, json.as_f64()?),
-        (Type::Int32 | Type::Int64 | Type::Bytes, Json::Number(_)) => integer(
+        (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 | Type::Bytes, Json::Number(_)) => integer(
             schema,
             unscaled(schema, json).filter(|number| bounds(schema).contains(number))?,
         )?,
@@ -106,6 +108,7 @@ pub(crate) fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
                 .map(|(key, item)| Some((key.as_str().into(), value(schema.value_schema()?, item)?)));
             Value::Map(entries.collect::<Option<_>>()?)
         }
+        (Type::Struct, _) if schema.name() == Some(UNION) => union(schema, json)?,
         (Type::Struct, Json::Object(members)) => {
             let values = schema.fields().iter().map(|field| {
                 match (members.get(&*field.name), field.schema.default_value()) {
@@ -117,4 +120,25 @@ pub(crate) fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
         }
         _ => return None,
     })
+}
+
+/// A value of the first branch that fits, or `{"branch": value}` as in Avro's JSON encoding.
+fn union(schema: &SchemaRef, json: &Json) -> Option<Value> {
+    let branches = schema.fields();
+    let named = branches.iter().find_map(|branch| {
+        let inner = json
+            .as_object()
+            .filter(|members| members.len() == 1)?
+            .get(&*branch.name)?;
+        Some((branch.index, value(&branch.schema, inner)?))
+    });
+    let first_fit = || {
+        branches
+            .iter()
+            .find_map(|branch| Some((branch.index, value(&branch.schema, json)?)))
+    };
+    let (index, chosen) = named.or_else(first_fit)?;
+    let mut values = vec![Value::Null; branches.len()];
+    values[index] = chosen;
+    Some(Value::Struct(Struct::of(Arc::clone(schema), values).ok()?))
 }

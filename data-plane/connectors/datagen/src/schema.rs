@@ -9,7 +9,7 @@ use towpath_connect::{SchemaBuilder, SchemaRef, Type, Value};
 
 use crate::annotations::{self, Annotations, PROPERTY};
 use crate::generator::{Generator, MAX_RECORD_BYTES, Rule};
-use crate::literal;
+use crate::literal::{self, ENUM, UNION};
 
 /// Also stops recursive types, which Connect schemas cannot express.
 const MAX_DEPTH: usize = 32;
@@ -17,8 +17,7 @@ const MAX_DEPTH: usize = 32;
 const MAX_EXPANDED_BYTES: usize = 32 << 20;
 /// About what a compiled type takes without its annotations.
 const TYPE_BYTES: usize = 512;
-const ENUM: &str = "io.confluent.connect.avro.Enum";
-const UNION: &str = "io.confluent.connect.avro.Union";
+const CONNECT_PACKAGE: &str = "org.apache.kafka.connect.data.";
 
 /// What a type inherits from its surroundings.
 #[derive(Clone, Copy, Default)]
@@ -122,6 +121,10 @@ impl<'a> Compiler<'a> {
         for name in annotations.unused() {
             self.report_unused(name);
         }
+        // ksql-datagen's annotation, which the Java connector ignores too.
+        if avro.get("format_as_time").is_some() {
+            self.report_unused("format_as_time");
+        }
         self.expanded_bytes += TYPE_BYTES
             + match &generator.rule {
                 Rule::Options { values, max_bytes } => values.len() * max_bytes,
@@ -138,7 +141,7 @@ impl<'a> Compiler<'a> {
 
     fn report_unused(&mut self, name: &str) {
         self.unused
-            .push(format!("{name} of field {}", self.path.join(".")));
+            .push(format!("`{name}` of field \"{}\"", self.path.join(".")));
     }
 
     /// Registers a named type. Returns its full name and the scope of its parts.
@@ -264,12 +267,18 @@ fn with_default(schema: &SchemaRef, default: &Json) -> Option<SchemaRef> {
 }
 
 fn primitive(avro: &Json, annotations: &mut Annotations, scope: Scope<'_>) -> Result<Generator, String> {
-    let plain = SchemaBuilder::new;
-    let number = match (type_name(avro), avro["logicalType"].as_str()) {
+    let connect_name = avro["connect.name"].as_str();
+    let plain = |kind| match connect_name.filter(|name| !name.starts_with(CONNECT_PACKAGE)) {
+        Some(name) => SchemaBuilder::new(kind).name(name),
+        None => SchemaBuilder::new(kind),
+    };
+    let number = match (type_name(avro), avro["logicalType"].as_str().or(connect_name)) {
         ("bytes" | "fixed", Some("decimal")) => decimal(avro)?,
-        ("int", Some("date")) => logical::date(),
-        ("int", Some("time-millis")) => logical::time(),
-        ("long", Some("timestamp-millis")) => logical::timestamp(),
+        ("int", Some("date" | logical::DATE)) => logical::date(),
+        ("int", Some("time-millis" | logical::TIME)) => logical::time(),
+        ("long", Some("timestamp-millis" | logical::TIMESTAMP)) => logical::timestamp(),
+        ("int", _) if avro["connect.type"] == "int8" => plain(Type::Int8),
+        ("int", _) if avro["connect.type"] == "int16" => plain(Type::Int16),
         ("int", _) => plain(Type::Int32),
         ("long", _) => plain(Type::Int64),
         ("float", _) => plain(Type::Float32),

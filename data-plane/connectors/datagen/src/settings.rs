@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::{Map, Value as Json};
-use towpath_connect::config_def::Validator;
+use towpath_connect::config_def::{ConfigWarning, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectorError, Field, ParsedConfig, Result, Topic};
 
 use crate::generator::Generator;
@@ -13,7 +13,7 @@ const TOPIC: &str = "kafka.topic";
 const MAX_INTERVAL: &str = "max.interval";
 const ITERATIONS: &str = "iterations";
 const SCHEMA_STRING: &str = "schema.string";
-const SCHEMA_FILE: &str = "schema.filename";
+pub(crate) const SCHEMA_FILE: &str = "schema.filename";
 const KEY_FIELD: &str = "schema.keyfield";
 const QUICKSTART: &str = "quickstart";
 const SEED: &str = "random.seed";
@@ -57,6 +57,25 @@ pub(crate) fn keys() -> ConfigDef {
     ]
     .into_iter()
     .fold(ConfigDef::new(), ConfigDef::define)
+    .warn_with(annotation_warnings)
+}
+
+/// Checks only `schema.string`. The connector logs the same for a schema file when it starts.
+fn annotation_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let avro = config
+        .get(SCHEMA_STRING)
+        .and_then(|text| schema_text::parse(text).ok());
+    let unused = avro
+        .and_then(|avro| schema::compile(&avro).ok())
+        .map(|(_, unused)| unused);
+    let warning = |annotation: String| ConfigWarning::new(SCHEMA_STRING, unused_message(&annotation));
+    unused.into_iter().flatten().map(warning).collect()
+}
+
+pub(crate) fn unused_message(annotation: &str) -> String {
+    format!(
+        "{annotation} has no effect; check its spelling, and that it applies to this type and its other annotations"
+    )
 }
 
 impl Settings {

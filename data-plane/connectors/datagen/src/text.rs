@@ -1,5 +1,7 @@
 //! Random text that matches a regular expression.
 
+mod length;
+
 use std::ops::{Range, RangeInclusive};
 
 use rand::Rng;
@@ -7,6 +9,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind};
 
+use crate::dialect;
 use crate::generator::times;
 
 /// How many repetitions `*`, `+` and `{n,}` add at most.
@@ -16,19 +19,28 @@ const OPEN_REPETITIONS: u32 = 10;
 pub(crate) enum Text {
     Literal(String),
     Class(Vec<RangeInclusive<char>>),
-    Repeat(Range<usize>, Box<Text>),
+    Repeat {
+        count: Range<usize>,
+        /// The pattern sets no upper limit, so a `length` can ask for more than `count`.
+        is_open: bool,
+        part: Box<Text>,
+    },
     Sequence(Vec<Text>),
     Either(Vec<Text>),
 }
 
 impl Text {
     pub(crate) fn letters(length: Range<usize>) -> Self {
-        Self::Repeat(length, Box::new(Self::Class(vec!['a'..='z', 'A'..='Z'])))
+        Self::Repeat {
+            count: length,
+            is_open: false,
+            part: Box::new(Self::Class(vec!['a'..='z', 'A'..='Z'])),
+        }
     }
 
     pub(crate) fn matching(pattern: &str) -> Result<Self, String> {
-        let parsed =
-            regex_syntax::parse(pattern).map_err(|cause| format!("`regex` is not valid: {cause}"))?;
+        let parsed = regex_syntax::parse(&dialect::translate(pattern))
+            .map_err(|cause| format!("`regex` is not valid: {cause}"))?;
         // People who write `\d` or `.` do not expect every digit or character of Unicode.
         let last = if pattern.is_ascii() { '~' } else { char::MAX };
         let preferred = ClassUnicode::new([ClassUnicodeRange::new(' ', last)]);
@@ -50,10 +62,11 @@ impl Text {
             HirKind::Class(Class::Bytes(class)) => Self::class(&class.to_unicode_class()?, preferred)?,
             HirKind::Repetition(repeat) => {
                 let max = repeat.max.unwrap_or(repeat.min.saturating_add(OPEN_REPETITIONS));
-                Self::Repeat(
-                    repeat.min as usize..max as usize + 1,
-                    Box::new(Self::of(&repeat.sub, preferred)?),
-                )
+                Self::Repeat {
+                    count: repeat.min as usize..max as usize + 1,
+                    is_open: repeat.max.is_none(),
+                    part: Box::new(Self::of(&repeat.sub, preferred)?),
+                }
             }
             HirKind::Capture(group) => Self::of(&group.sub, preferred)?,
             HirKind::Concat(parts) => Self::Sequence(all(parts)?),
@@ -85,7 +98,7 @@ impl Text {
                 let range = ranges.choose_weighted(random, |range| range.size_hint().0);
                 out.push(random.random_range(range.expect("a class is not empty").clone()));
             }
-            Self::Repeat(count, part) => times(count, random).for_each(|_| part.append(out, random)),
+            Self::Repeat { count, part, .. } => times(count, random).for_each(|_| part.append(out, random)),
             Self::Sequence(parts) => parts.iter().for_each(|part| part.append(out, random)),
             Self::Either(parts) => parts[random.random_range(0..parts.len())].append(out, random),
         }
@@ -95,7 +108,7 @@ impl Text {
         match self {
             Self::Literal(text) => text.len().max(1),
             Self::Class(ranges) => ranges.last().map_or(1, |range| range.end().len_utf8()),
-            Self::Repeat(count, part) => part.max_bytes().saturating_mul(count.end - 1),
+            Self::Repeat { count, part, .. } => part.max_bytes().saturating_mul(count.end - 1),
             Self::Sequence(parts) => parts.iter().map(Self::max_bytes).fold(0, usize::saturating_add),
             Self::Either(parts) => parts.iter().map(Self::max_bytes).max().unwrap_or(1),
         }
@@ -116,6 +129,15 @@ mod tests {
             let generated = text.generate(&mut rand::SeedableRng::seed_from_u64(seed));
             let whole = regex::Regex::new(&format!("^{pattern}$")).unwrap();
             prop_assert!(whole.is_match(&generated) && generated.len() <= text.max_bytes(), "{}", generated);
+        }
+
+        #[test]
+        fn text_has_the_wanted_length(pattern in r"((é|a\?|\(x\|yz\))(\*|\{1,2\})?){0,3}", length in 12..200_usize, seed: u64) {
+            let pattern = pattern.replace("a?", "(a?)") + "[0-9]+";
+            let text = super::Text::matching(&pattern).unwrap();
+            let generated = text.generate_with_length(&(length..length + 1), &mut rand::SeedableRng::seed_from_u64(seed));
+            prop_assert!(regex::Regex::new(&format!("^{pattern}$")).unwrap().is_match(&generated), "{}", generated);
+            prop_assert_eq!(generated.chars().count(), length);
         }
     }
 }

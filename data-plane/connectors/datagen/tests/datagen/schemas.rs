@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use rand::SeedableRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value as Json, json};
-use towpath_connect::data::java_text;
-use towpath_connect::{ErrorKind, Value};
+use towpath_connect::data::{java_text, logical};
+use towpath_connect::{ErrorKind, Type, Value};
 use towpath_testkit::conformance::{self, SourceRun};
 
 use crate::source::{config, generate, plugin};
@@ -81,6 +81,16 @@ async fn iterations_count_and_wrap_around() {
         ),
         ("long", json!({ "start": 1, "restart": -2 }), "1 0 -1 1"),
         ("double", json!({ "start": 0, "step": 0.1 }), "0.0 0.1 0.2 0.3"),
+        (
+            "float",
+            json!({ "start": 10.5, "step": 5, "initial": 0 }),
+            "0.0 5.0 10.0 15.0",
+        ),
+        (
+            "double",
+            json!({ "start": 0, "step": 1e-12 }),
+            "0.0 1.0E-12 2.0E-12 3.0E-12",
+        ),
         ("string", json!({ "start": 5, "step": 5 }), "5 10 15 20"),
         ("boolean", json!({ "start": true }), "true false true false"),
     ] {
@@ -116,6 +126,11 @@ async fn a_schema_that_cannot_work_is_refused_with_the_reason() {
             annotated("int", json!({ "range": { "min": 2, "max": 2 } })),
             "`range`",
         ),
+        (
+            annotated("int", json!({ "range": { "min": "-10", "max": 2 } })),
+            "`min` of `range` must not be a string",
+        ),
+        (json!("null"), "`null` must be in a union"),
         (annotated("int", json!({ "options": [1, "two"] })), "option 2"),
         (
             annotated("string", json!({ "regex": "(a{9999}){9999}" })),
@@ -168,4 +183,90 @@ async fn random_annotations_are_refused_or_give_valid_records() {
         }
     }
     assert!(accepted > 50, "only {accepted} schemas reached the generator");
+}
+
+#[tokio::test]
+async fn patterns_are_read_as_by_the_java_generator() {
+    for (annotations, expected) in [
+        (json!({ "regex": "room-<9-11>" }), "room-10 room-11 room-9"),
+        (json!({ "regex": "<09-10>" }), "09 10"),
+        (json!({ "regex": "$[12]" }), "$1 $2"),
+        (json!({ "regex": "^[12]$" }), "1 2"),
+        (json!({ "regex": r#""a.b"\Q+\E\<"# }), "a.b+<"),
+        (json!({ "regex": "[a-b[]" }), "[ a b"),
+        (json!({ "regex": "7+", "length": 16 }), "7777777777777777"),
+        (json!({ "regex": "a{2,}", "length": { "max": 4 } }), "aa aaa"),
+        (json!({ "regex": "a{3}", "length": 1 }), "aaa"),
+        (json!({ "options": ["a"], "prefix": "x" }), "a"),
+    ] {
+        let distinct = BTreeSet::from_iter(values(&annotated("string", annotations)).await);
+        assert_eq!(Vec::from_iter(distinct).join(" "), expected);
+    }
+}
+
+#[tokio::test]
+async fn options_may_have_unions_and_any_text_as_bytes() {
+    let record = json!({
+        "type": "record", "name": "Inner", "fields": [{ "name": "u", "type": ["null", "int", "string"] }],
+        "arg.properties": { "options": [{ "u": 1 }, { "u": "a" }, { "u": { "int": 2 } }] },
+    });
+    let expected = ["int=1", "int=2", "string=a"].map(|branch| format!("Struct{{u=Struct{{{branch}}}}}"));
+    assert_eq!(
+        BTreeSet::from_iter(values(&record).await),
+        BTreeSet::from(expected)
+    );
+    let bytes = schema(&annotated("bytes", json!({ "options": ["é€"] })));
+    let records = generate(&[("schema.string", &bytes), ("schema.keyfield", "f")]).await;
+    assert_eq!(records[0].record.key, Value::Bytes("é€".into()));
+}
+
+#[tokio::test]
+async fn connect_properties_decide_the_type() {
+    for (field, kind, name) in [
+        (
+            json!({ "type": "long", "connect.name": logical::TIMESTAMP }),
+            Type::Int64,
+            Some(logical::TIMESTAMP),
+        ),
+        (
+            json!({ "type": "int", "connect.name": logical::DATE }),
+            Type::Int32,
+            Some(logical::DATE),
+        ),
+        (
+            json!({ "type": "string", "connect.name": "a.Uuid" }),
+            Type::String,
+            Some("a.Uuid"),
+        ),
+        (
+            json!({ "type": "int", "connect.type": "int16" }),
+            Type::Int16,
+            None,
+        ),
+    ] {
+        let records = generate(&[("schema.string", &schema(&field)), ("schema.keyfield", "f")]).await;
+        let schema = records[0].record.key_schema.as_ref().unwrap();
+        assert_eq!((schema.kind(), schema.name()), (kind, name));
+    }
+}
+
+#[test]
+fn an_annotation_without_effect_gives_a_warning() {
+    for (field, expected) in [
+        (
+            json!({ "type": "long", "format_as_time": "unix_long" }),
+            &["`format_as_time`"][..],
+        ),
+        (
+            annotated("string", json!({ "options": ["a"], "prefix": "x" })),
+            &["`prefix`"],
+        ),
+        (annotated("string", json!({ "regex": "a+", "length": 2 })), &[]),
+    ] {
+        let warnings = (plugin().config_def)().warnings(&config(&[("schema.string", &schema(&field))]));
+        let names = warnings
+            .iter()
+            .filter_map(|warning| warning.message.split(' ').next());
+        assert_eq!(Vec::from_iter(names), expected);
+    }
 }

@@ -32,6 +32,12 @@ async fn the_source_conforms() {
         .unwrap();
 }
 
+#[test]
+fn every_key_of_the_java_connector_is_known() {
+    let keys = "kafka.topic max.interval iterations schema.string schema.filename schema.keyfield quickstart random.seed";
+    conformance::original_keys(&plugin(), keys).unwrap();
+}
+
 #[tokio::test]
 async fn typical_configurations_are_accepted() {
     let undefined = conformance::examples(towpath_datagen::plugins(), include_str!("configurations.jsonl"));
