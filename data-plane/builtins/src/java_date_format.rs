@@ -65,7 +65,13 @@ impl DateFormat {
     /// The instant that the beginning of `text` means; `None` if it does not fit the pattern. Text after that is
     /// ignored, and numbers out of range carry over: month 13 is January of the next year.
     pub fn parse(&self, text: &str) -> Option<i64> {
-        parse::parse(&self.items, text, self.century_start_ms)
+        parse::parse(&self.items, text, self.century_start_ms).map(|(instant, _)| instant)
+    }
+
+    /// As [`DateFormat::parse`], but `None` if any text is left over.
+    pub fn parse_whole(&self, text: &str) -> Option<i64> {
+        let (instant, rest) = parse::parse(&self.items, text, self.century_start_ms)?;
+        rest.is_empty().then_some(instant)
     }
 }
 

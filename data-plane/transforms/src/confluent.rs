@@ -3,7 +3,9 @@
 mod drop;
 mod extract_topic;
 mod filter;
+mod gzip_decompress;
 mod message_timestamp_router;
+mod time_pattern;
 mod tombstone_handler;
 
 pub use drop::Drop;
@@ -13,10 +15,11 @@ pub use message_timestamp_router::MessageTimestampRouter;
 pub use tombstone_handler::TombstoneHandler;
 
 use towpath_builtins::transforms::Side;
-use towpath_connect::Plugin;
+use towpath_connect::{ConfigDef, Plugin};
 
 use crate::plugin;
 use extract_topic::Origin;
+use gzip_decompress::GzipDecompress;
 
 /// The plugins of this module.
 pub fn plugins() -> Vec<Plugin> {
@@ -55,6 +58,16 @@ pub fn plugins() -> Vec<Plugin> {
             "io.confluent.connect.transforms.Filter$Value",
             filter::config_def,
             |config| Ok(Box::new(Filter::new(Side::Value, config)?)),
+        ),
+        plugin(
+            "io.confluent.connect.transforms.GzipDecompress$Key",
+            ConfigDef::new,
+            |_| Ok(Box::new(GzipDecompress(Side::Key))),
+        ),
+        plugin(
+            "io.confluent.connect.transforms.GzipDecompress$Value",
+            ConfigDef::new,
+            |_| Ok(Box::new(GzipDecompress(Side::Value))),
         ),
         plugin(
             "io.confluent.connect.transforms.MessageTimestampRouter",

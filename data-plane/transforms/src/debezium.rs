@@ -33,6 +33,11 @@ pub fn plugins() -> Vec<Plugin> {
             |config| Ok(Box::new(ByLogicalTableRouter::new(config)?)),
         ),
         plugin(
+            "io.debezium.transforms.ToLogicalTopicRouter",
+            by_logical_table_router::topic_router_config_def,
+            |config| Ok(Box::new(ByLogicalTableRouter::topic_router(config)?)),
+        ),
+        plugin(
             "io.debezium.transforms.outbox.EventRouter",
             event_router::config_def,
             |config| Ok(Box::new(EventRouter::new(config)?)),

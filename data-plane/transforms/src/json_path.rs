@@ -55,10 +55,35 @@ impl JsonPath {
     /// # Errors
     /// `Data` when a condition is put to a value that is neither an object nor an array.
     pub(crate) fn find<'v>(&self, root: &'v Value) -> Result<Found<'v>> {
+        self.walk(root, |_, _| false)
+    }
+
+    /// As [`JsonPath::find`], but [`Found::Missing`] also if a condition can be decided for none of the values that it is
+    /// applied to, because their fields are missing or null.
+    pub(crate) fn find_requiring_fields<'v>(&self, root: &'v Value) -> Result<Found<'v>> {
+        self.walk(root, |condition, values| {
+            let candidates = values.iter().flat_map(|value| match value {
+                Value::Array(elements) => &elements[..],
+                Value::Struct(_) | Value::Map(_) => std::slice::from_ref(*value),
+                _ => &[],
+            });
+            let mut verdicts = candidates.map(|candidate| condition.verdict(candidate, root));
+            verdicts.next() == Some(None) && verdicts.all(|verdict| verdict.is_none())
+        })
+    }
+
+    fn walk<'v>(
+        &self,
+        root: &'v Value,
+        lacks_fields: impl Fn(&Condition, &[&Value]) -> bool,
+    ) -> Result<Found<'v>> {
         let mut found = vec![root];
         let mut is_definite = true;
         for step in &self.steps {
             if is_definite && matches!((step, &found[..]), (Step::Filter(_), [Value::Null])) {
+                return Ok(Found::Missing);
+            }
+            if matches!(step, Step::Filter(condition) if lacks_fields(condition, &found)) {
                 return Ok(Found::Missing);
             }
             let mut next = Vec::new();

@@ -217,3 +217,35 @@ fn old_names_lead_to_the_same_transform() {
     assert!(deleted.value.is_null());
     assert!(Arc::ptr_eq(&deleted.topic, &deleted.topic));
 }
+
+#[test]
+fn the_topic_router_has_its_own_name_for_the_key_field() {
+    let data: Json = serde_json::from_str(DEBEZIUM).unwrap();
+    let mut text = Text::new(data["schemas"].clone());
+    let config = [("topic.regex", "shard.*"), ("topic.replacement", "all")]
+        .into_iter()
+        .collect();
+    let mut router = transform("io.debezium.transforms.ToLogicalTopicRouter", &config).unwrap();
+    let record = text.record(&json!({ "topic": "shard1", "key": ["key", { "id": 1 }] }));
+    let routed = router.apply(record, RecordOrigin::Source).unwrap().unwrap();
+    assert_eq!(&*routed.topic, "all");
+    let key = routed.key.as_struct().unwrap();
+    assert_eq!(
+        *key.get("__dbz__sourceIdentifier").unwrap(),
+        Value::from("shard1")
+    );
+}
+
+#[test]
+fn a_default_that_differs_between_versions_gives_a_warning() {
+    let set = PluginSet::new(crate::plugins());
+    for (class, key, value) in [
+        ("ExtractNewRecordState", "delete.tombstone.handling.mode", "drop"),
+        ("ExtractNewRecordState", "drop.tombstones", "false"),
+        ("MessageTimestampRouter", "topic.timestamp.format", "yyyy"),
+    ] {
+        let def = (set.find(PluginKind::Transformation, class).unwrap().config_def)();
+        assert!(matches!(&def.warnings(&ConfigMap::new())[..], [only] if !only.is_blocking));
+        assert_eq!(def.warnings(&[(key, value)].into_iter().collect()), []);
+    }
+}

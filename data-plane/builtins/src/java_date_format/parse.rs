@@ -7,7 +7,8 @@ use super::pattern::{Item, Part};
 use super::zone::{self, strip_ignoring_case};
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
-pub(super) fn parse(items: &[Item], text: &str, century_start_ms: i64) -> Option<i64> {
+/// The instant, and the text after it.
+pub(super) fn parse<'a>(items: &[Item], text: &'a str, century_start_ms: i64) -> Option<(i64, &'a str)> {
     let mut parser = Parser {
         rest: text,
         fields: Fields::default(),
@@ -26,9 +27,9 @@ pub(super) fn parse(items: &[Item], text: &str, century_start_ms: i64) -> Option
     let instant = parser.fields.instant();
     if parser.ambiguous_year && instant < century_start_ms {
         parser.fields.add_to_year(100);
-        return Some(parser.fields.instant());
+        return Some((parser.fields.instant(), parser.rest));
     }
-    Some(instant)
+    Some((instant, parser.rest))
 }
 
 struct Parser<'a> {

@@ -42,8 +42,8 @@ pub(super) fn config_def() -> ConfigDef {
                 .default("fail")
                 .valid(Validator::OneOf(&["fail", "include", "exclude"]))
                 .doc(
-                    "What happens if a field on the path is missing or null: `fail`, `include` keeps the record, `exclude` \
-                     drops it. Fields in a condition in brackets simply do not match.",
+                    "What happens if a field that the path or its condition needs is missing or null: `fail`, `include` \
+                     keeps the record, `exclude` drops it.",
                 ),
         )
 }
@@ -81,11 +81,11 @@ impl Filter {
 impl Transform for Filter {
     fn apply(&mut self, record: ConnectRecord, _origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
         let (_, value) = parts::of(&record, self.side);
-        let is_kept = match self.condition.find(value)? {
+        let is_kept = match self.condition.find_requiring_fields(value)? {
             Found::Missing | Found::One(Value::Null) => self.keeps_without_field.ok_or_else(|| {
                 ConnectorError::data(format!(
-                    "a field of `{CONDITION}` is missing or null in a record of topic \"{}\"; `{MISSING}` says what becomes \
-                     of such records",
+                    "a field of `{CONDITION}` is missing or null in a record of topic \"{}\"; set `{MISSING}` to \
+                     `include` to keep such records, or to `exclude` to drop them",
                     record.topic
                 ))
             })?,

@@ -1,10 +1,11 @@
 //! MessageTimestampRouter: makes the topic of a record from its topic and a time that stands in its value.
 
-use towpath_builtins::java_date_format::DateFormat;
 use towpath_builtins::transforms::TimestampRouter;
-use towpath_connect::config_def::Validator;
+use towpath_connect::config_def::{ConfigWarning, Validator};
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Result, Value};
+
+use super::time_pattern::{self, TimePattern};
 
 const TOPIC_FORMAT: &str = "topic.format";
 const TOPIC_TIMESTAMP: &str = "topic.timestamp.format";
@@ -16,7 +17,7 @@ const KEYS: &str = "message.timestamp.keys";
 pub struct MessageTimestampRouter {
     keys: Vec<String>,
     pattern: String,
-    format: DateFormat,
+    format: TimePattern,
     topics: TimestampRouter,
 }
 
@@ -30,15 +31,15 @@ pub(super) fn config_def() -> ConfigDef {
         )
         .define(
             ConfigKey::string(MESSAGE_TIMESTAMP)
-                .valid(Validator::NonEmptyString)
+                .default("")
                 .high()
-                .doc("The pattern of the time in the message, as for Java's `SimpleDateFormat`, in UTC."),
+                .doc("The pattern of the time in the message, as for Java's `DateTimeFormatter`. Empty: ISO 8601."),
         )
         .define(
             ConfigKey::string(TOPIC_TIMESTAMP)
                 .default("yyyyMMdd")
                 .high()
-                .doc("The pattern of the time in the topic."),
+                .doc("The pattern of the time in the topic, in UTC."),
         )
         .define(
             ConfigKey::list(KEYS)
@@ -46,6 +47,11 @@ pub(super) fn config_def() -> ConfigDef {
                 .high()
                 .doc("Fields that may hold the time; the first that is there counts."),
         )
+        .warn_with(|config| {
+            let message = "this key is not set, so topics are named with `yyyyMMdd`, and Confluent's transform may use \
+                           `yyyy.MM.dd`; set it to keep the names of existing topics";
+            Vec::from_iter(config.get(TOPIC_TIMESTAMP).is_none().then(|| ConfigWarning::new(TOPIC_TIMESTAMP, message)))
+        })
 }
 
 impl MessageTimestampRouter {
@@ -56,18 +62,22 @@ impl MessageTimestampRouter {
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let pattern = parsed.string(MESSAGE_TIMESTAMP);
-        let format = DateFormat::new(pattern).map_err(|problem| {
+        let invalid = |key: &str, problem: String| {
             ConnectorError::config(format!(
-                "Invalid value {pattern} for configuration {MESSAGE_TIMESTAMP}: {problem}"
+                "Invalid value {} for configuration {key}: {problem}",
+                parsed.string(key)
             ))
-        })?;
+        };
+        let format = TimePattern::new(pattern).map_err(|problem| invalid(MESSAGE_TIMESTAMP, problem))?;
+        let topic_pattern = time_pattern::for_writing(parsed.string(TOPIC_TIMESTAMP))
+            .map_err(|problem| invalid(TOPIC_TIMESTAMP, problem))?;
         let of_topics = [
             (TOPIC_FORMAT, parsed.string(TOPIC_FORMAT)),
-            ("timestamp.format", parsed.string(TOPIC_TIMESTAMP)),
+            ("timestamp.format", topic_pattern.as_str()),
         ];
         Ok(Self {
             keys: parsed.list(KEYS).to_vec(),
-            pattern: pattern.to_owned(),
+            pattern: if pattern.is_empty() { "ISO 8601" } else { pattern }.to_owned(),
             format,
             topics: TimestampRouter::new(&of_topics.into_iter().collect())?,
         })

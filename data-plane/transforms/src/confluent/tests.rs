@@ -193,3 +193,100 @@ fn a_dropped_key_leaves_the_schema_that_is_wanted() {
     assert_eq!(key_schema("force_optional").unwrap(), Some((Type::Int32, true)));
     assert!(key_schema("validate").is_err(), "the schema is not optional");
 }
+
+#[test]
+fn a_condition_that_depends_on_a_missing_field_follows_the_missing_behavior() {
+    // `None`: the behavior decides.
+    for (condition, value, matches) in [
+        ("$[?(@.a == 1)]", json!({}), None),
+        ("$[?(@.a != 1)]", json!({ "a": null }), None),
+        ("$[?(!(@.a =~ /x/))]", json!({}), None),
+        ("$[?(@.a == 1 || @.b == 1)]", json!({ "b": 2 }), None),
+        ("$[?(@.a == 1 || @.b == 1)]", json!({ "b": 1 }), Some(true)),
+        ("$[?(@.a && @.a == 1)]", json!({}), Some(false)),
+        ("$[?(@.a == null)]", json!({ "a": null }), Some(true)),
+        ("$.l[?(@.a == 1)]", json!({ "l": [{}, {}] }), None),
+        ("$.l[?(@.a == 1)]", json!({ "l": [{}, { "a": 2 }] }), Some(false)),
+        ("$.l[?(@.a == 1)]", json!({ "l": [] }), Some(false)),
+        ("$..[?(@.a == 1)]", json!({ "o": { "a": 1 } }), Some(true)),
+    ] {
+        for (behavior, kept) in [("include", Some(true)), ("exclude", Some(false)), ("fail", None)] {
+            let config = [
+                ("filter.condition", condition),
+                ("filter.type", "include"),
+                ("missing.or.null.behavior", behavior),
+            ];
+            let outcome = apply("Filter$Value", &config, record(&json!(1), &value));
+            assert_eq!(
+                outcome.ok().map(|kept| kept.is_some()),
+                matches.or(kept),
+                "{condition} {value} {behavior}"
+            );
+        }
+    }
+}
+
+#[test]
+fn times_are_read_as_iso_8601_or_with_patterns_of_java_time() {
+    for (pattern, time, expected) in [
+        ("", "2024-03-10", Some("2024.03.10-00")),
+        ("", "2024-03-10T07:30", Some("2024.03.10-07")),
+        ("", "2024-03-10T07:30:00.123456Z", Some("2024.03.10-07")),
+        ("", "2024-03-10T23:30:00-02:00", Some("2024.03.11-01")),
+        ("", "2024-03-10 or so", None),
+        ("uuuu-MM-dd", "2024-03-10", Some("2024.03.10-00")),
+        (
+            "uuuu-MM-dd HH:mm:ss[.SSS]xxx",
+            "2024-03-10 07:30:00+01:00",
+            Some("2024.03.10-06"),
+        ),
+        (
+            "uuuu-MM-dd HH:mm:ss[.SSS]ZZZZZ",
+            "2024-03-10 07:30:00.500+01:00",
+            Some("2024.03.10-06"),
+        ),
+        ("'[u'dd/MM/yyyy']'", "[u10/03/2024]", Some("2024.03.10-00")),
+    ] {
+        let config = [
+            ("message.timestamp.keys", "ts"),
+            ("message.timestamp.format", pattern),
+            ("topic.format", "${timestamp}"),
+            ("topic.timestamp.format", "uuuu.MM.dd[-HH]"),
+        ];
+        let routed = apply(
+            "MessageTimestampRouter",
+            &config,
+            record(&json!(1), &json!({ "ts": time })),
+        );
+        let topic = routed.ok().flatten().map(|record| record.topic);
+        assert_eq!(topic.as_deref(), expected, "{pattern} {time}");
+    }
+}
+
+#[test]
+fn gzip_bytes_are_decompressed_up_to_a_limit() {
+    let gzip = |bytes: &[u8]| {
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        std::io::Write::write_all(&mut encoder, bytes).unwrap();
+        encoder.finish().unwrap()
+    };
+    let decompressed = |value| {
+        let record = ConnectRecord::of_value("t".into(), None, value);
+        apply("GzipDecompress$Value", &[], record).map(|record| record.unwrap().value)
+    };
+    assert_eq!(
+        decompressed(Value::Bytes(gzip(b"hello").into())).unwrap(),
+        Value::Bytes("hello".into())
+    );
+    assert_eq!(decompressed(Value::Null).unwrap(), Value::Null);
+    for (value, reason) in [
+        ("text".into(), "ByteArrayConverter"),
+        (Value::Bytes("plain".into()), "not valid gzip"),
+        (Value::Bytes(gzip(&vec![0; 1 << 20]).repeat(65).into()), "64 MB"),
+    ] {
+        assert!(
+            decompressed(value).unwrap_err().message().contains(reason),
+            "{reason}"
+        );
+    }
+}

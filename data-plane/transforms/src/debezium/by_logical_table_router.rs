@@ -8,8 +8,8 @@ use towpath_builtins::transforms::SchemaCache;
 use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Pattern, Result, Schema, SchemaBuilder,
-    SchemaRef, Struct, Topic, Type, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, ParsedConfig, Pattern, Result, Schema,
+    SchemaBuilder, SchemaRef, Struct, Topic, Type, Value,
 };
 
 use super::choice;
@@ -24,6 +24,7 @@ const KEY_FIELD_REGEX: &str = "key.field.regex";
 const KEY_FIELD_REPLACEMENT: &str = "key.field.replacement";
 const SCHEMA_NAME_ADJUSTMENT: &str = "schema.name.adjustment.mode";
 const CACHE_SIZE: &str = "logical.table.cache.size";
+const NEW_CACHE_SIZE: &str = "logical.destination.cache.size";
 const PURPOSE: &str = "Updating schema";
 
 /// Joins tables in one topic.
@@ -65,6 +66,23 @@ struct Route {
 }
 
 pub(super) fn config_def() -> ConfigDef {
+    keys("__dbz__physicalTableIdentifier").define(cache_size(CACHE_SIZE))
+}
+
+/// The keys of ToLogicalTopicRouter, the newer name of the transform.
+pub(super) fn topic_router_config_def() -> ConfigDef {
+    keys("__dbz__sourceIdentifier")
+}
+
+fn cache_size(key: &str) -> ConfigKey {
+    ConfigKey::int(key)
+        .default("16")
+        .valid(Validator::AtLeast(1))
+        .low()
+        .doc("How many topics have their route cached.")
+}
+
+fn keys(default_field_name: &str) -> ConfigDef {
     ConfigDef::new()
         .define(
             ConfigKey::string(TOPIC_REGEX)
@@ -86,7 +104,7 @@ pub(super) fn config_def() -> ConfigDef {
         )
         .define(
             ConfigKey::string(KEY_FIELD_NAME)
-                .default("__dbz__physicalTableIdentifier")
+                .default(default_field_name)
                 .low()
                 .doc("The name of that field."),
         )
@@ -110,13 +128,7 @@ pub(super) fn config_def() -> ConfigDef {
                 .low()
                 .doc("How names of schemas, made of the topic, are adjusted: `none`, `avro`, `avro_unicode`."),
         )
-        .define(
-            ConfigKey::int(CACHE_SIZE)
-                .default("16")
-                .valid(Validator::AtLeast(1))
-                .low()
-                .doc("How many topics are remembered with what becomes of their records."),
-        )
+        .define(cache_size(NEW_CACHE_SIZE))
 }
 
 impl Replacement {
@@ -146,7 +158,19 @@ impl ByLogicalTableRouter {
     /// # Errors
     /// `Config` when the configuration is wrong.
     pub fn new(config: &ConfigMap) -> Result<Self> {
-        let parsed = config_def().parse(config)?;
+        let cache_key = if config.contains_key(CACHE_SIZE) {
+            CACHE_SIZE
+        } else {
+            NEW_CACHE_SIZE
+        };
+        Self::from_parsed(&config_def().parse(config)?, cache_key)
+    }
+
+    pub(super) fn topic_router(config: &ConfigMap) -> Result<Self> {
+        Self::from_parsed(&topic_router_config_def().parse(config)?, NEW_CACHE_SIZE)
+    }
+
+    fn from_parsed(parsed: &ParsedConfig, cache_key: &str) -> Result<Self> {
         let regex = parsed.string(KEY_FIELD_REGEX);
         let replacement = parsed.string(KEY_FIELD_REPLACEMENT);
         if !regex.is_empty() && replacement.is_empty() {
@@ -166,7 +190,7 @@ impl ByLogicalTableRouter {
             table_field,
             adjustment: choice::of(&CHOICES, parsed.string(SCHEMA_NAME_ADJUSTMENT))
                 .unwrap_or(Adjustment::None),
-            limit: parsed.count(CACHE_SIZE),
+            limit: parsed.count(cache_key),
             routes: HashMap::new(),
         })
     }

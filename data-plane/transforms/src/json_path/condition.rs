@@ -33,6 +33,9 @@ pub(super) enum Operator {
     Contains,
     Size,
     Empty,
+    AnyOf,
+    NoneOf,
+    SubsetOf,
 }
 
 /// One side of a comparison.
@@ -61,9 +64,45 @@ impl Condition {
             }
         }
     }
+
+    /// As [`Condition::holds`], in the three-valued logic of SQL: `None` if the result depends on a missing or null field.
+    /// A test for existence and a comparison with `null` always have a result.
+    pub(super) fn verdict(&self, here: &Value, root: &Value) -> Option<bool> {
+        let is_absent = |operand: &Operand| operand.value(here, root).is_none_or(Value::is_null);
+        let join = |conditions: &[Self], decisive: bool| {
+            let mut joined = Some(!decisive);
+            for condition in conditions {
+                match condition.verdict(here, root) {
+                    Some(verdict) if verdict == decisive => return Some(decisive),
+                    Some(_) => {}
+                    None => joined = None,
+                }
+            }
+            joined
+        };
+        let is_unknown = match self {
+            Self::Or(conditions) => return join(conditions, true),
+            Self::And(conditions) => return join(conditions, false),
+            Self::Not(condition) => return condition.verdict(here, root).map(|verdict| !verdict),
+            Self::Exists(_) => false,
+            Self::Compare(left, _, right) => {
+                (is_absent(left) || is_absent(right)) && !left.mentions_null() && !right.mentions_null()
+            }
+            Self::Matches(operand, _) => is_absent(operand),
+        };
+        (!is_unknown).then(|| self.holds(here, root))
+    }
 }
 
 impl Operand {
+    fn mentions_null(&self) -> bool {
+        match self {
+            Self::Literal(Value::Array(elements)) => elements.iter().any(Value::is_null),
+            Self::Literal(value) => value.is_null(),
+            Self::Here(_) | Self::Root(_) => false,
+        }
+    }
+
     fn value<'v>(&'v self, here: &'v Value, root: &'v Value) -> Option<&'v Value> {
         match self {
             Self::Here(path) => path.value(here),
@@ -100,10 +139,24 @@ impl Operator {
                 (Value::Array(elements), right) => elements.iter().any(|element| are_equal(right, element)),
                 _ => false,
             },
+            Self::AnyOf => memberships(left, right).is_some_and(|mut found| found.any(|is_in| is_in)),
+            Self::NoneOf => memberships(left, right).is_some_and(|mut found| !found.any(|is_in| is_in)),
+            Self::SubsetOf => memberships(left, right).is_some_and(|mut found| found.all(|is_in| is_in)),
             Self::Size => size(left).is_some_and(|size| number(right) == Some(size as f64)),
             Self::Empty => size(left).is_some_and(|size| Value::Boolean(size == 0) == *right),
         }
     }
+}
+
+/// For each element of one array, whether the other has it. `None` unless both are arrays.
+fn memberships(left: &Value, right: &Value) -> Option<impl Iterator<Item = bool>> {
+    let (Value::Array(left), Value::Array(right)) = (left, right) else {
+        return None;
+    };
+    Some(
+        left.iter()
+            .map(move |element| right.iter().any(|other| are_equal(element, other))),
+    )
 }
 
 /// Numbers equal texts that are written like them.

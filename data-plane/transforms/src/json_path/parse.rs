@@ -11,7 +11,7 @@ type Result<T> = std::result::Result<T, String>;
 const MAX_DEPTH: usize = 32;
 
 /// Beside `=~`, which has a pattern on its right.
-const OPERATORS: [(&str, Operator); 11] = [
+const OPERATORS: [(&str, Operator); 14] = [
     ("==", Operator::Equal),
     ("!=", Operator::NotEqual),
     ("<=", Operator::LessOrEqual),
@@ -23,6 +23,9 @@ const OPERATORS: [(&str, Operator); 11] = [
     ("contains", Operator::Contains),
     ("size", Operator::Size),
     ("empty", Operator::Empty),
+    ("anyof", Operator::AnyOf),
+    ("noneof", Operator::NoneOf),
+    ("subsetof", Operator::SubsetOf),
 ];
 
 pub(super) fn path(text: &str) -> Result<JsonPath> {
@@ -93,9 +96,7 @@ impl<'t> Reader<'t> {
                 if !self.rest.starts_with('[') {
                     steps.push(self.name()?);
                 }
-            } else if self.eat(".") {
-                steps.push(self.name()?);
-            } else if self.eat("[") {
+            } else if self.eat(".[") || self.eat("[") {
                 self.blanks();
                 steps.push(self.bracket()?);
                 self.blanks();
@@ -105,6 +106,8 @@ impl<'t> Reader<'t> {
                     );
                 }
                 self.expect("]")?;
+            } else if self.eat(".") {
+                steps.push(self.name()?);
             } else {
                 return Ok(JsonPath { steps });
             }

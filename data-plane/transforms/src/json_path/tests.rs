@@ -51,7 +51,7 @@ fn what_is_not_supported_is_named() {
         ("$[?(@.a.length() > 1)]", "functions are not supported"),
         (
             "$[?(@.a = 'x')]",
-            "`=` is no operator of a condition; there are == != <= >= < > in nin contains size empty and =~",
+            "`=` is no operator of a condition; there are == != <= >= < > in nin contains size empty anyof noneof subsetof and =~",
         ),
         (
             "$.a == 'x'",

@@ -12,8 +12,9 @@ type Problem = String;
 
 /// The document in a text.
 pub(super) fn read(text: &str) -> Result<Json, Problem> {
-    if !text.starts_with(['{', '[']) {
-        return Err("it is neither an object nor an array in JSON".to_owned());
+    // Debezium leaves an array as text too.
+    if !text.starts_with('{') {
+        return Err("it is not a JSON object".to_owned());
     }
     // The reader refuses documents that are nested deeper than 128 times.
     serde_json::from_str(text).map_err(|_| "it is no valid JSON".to_owned())
@@ -21,7 +22,7 @@ pub(super) fn read(text: &str) -> Result<Json, Problem> {
 
 /// The schema of a document. `name` becomes the name of the outermost struct, and the beginning of those in it.
 pub(super) fn schema(name: &str, document: &Json, keeps_nulls: bool) -> Result<SchemaRef, Problem> {
-    schema_of(Some(name), &[document], keeps_nulls)?.ok_or_else(|| "it is an empty array".to_owned())
+    schema_of(Some(name), &[document], keeps_nulls)?.ok_or_else(|| "it has no schema".to_owned())
 }
 
 /// The value of a document that has this schema.
@@ -64,6 +65,15 @@ fn schema_of(name: Option<&str>, samples: &[&Json], keeps_nulls: bool) -> Result
     for sample in &samples {
         kind = common(kind, self::kind(sample)?)
             .ok_or_else(|| "elements of an array are of different types".to_owned())?;
+    }
+    let is_inexact = |number: i64| number.unsigned_abs() > 1 << f64::MANTISSA_DIGITS;
+    if kind == Type::Float64
+        && samples
+            .iter()
+            .filter_map(|sample| integer(sample.as_number()?))
+            .any(is_inexact)
+    {
+        return Err("an array has fractions and an integer that is too large for a double".to_owned());
     }
     match kind {
         Type::Array => {
@@ -125,12 +135,14 @@ fn kind(json: &Json) -> Result<Type, Problem> {
     })
 }
 
-/// The type that has the values of both exactly.
+/// The type for the values of both.
 fn common(one: Type, other: Type) -> Option<Type> {
     match (one, other) {
         _ if one == other => Some(one),
-        (Type::Int32, Type::Int64 | Type::Float64) => Some(other),
-        (Type::Int64 | Type::Float64, Type::Int32) => Some(one),
+        (Type::Int32, Type::Int64) | (Type::Int64, Type::Int32) => Some(Type::Int64),
+        (Type::Int32 | Type::Int64, Type::Float64) | (Type::Float64, Type::Int32 | Type::Int64) => {
+            Some(Type::Float64)
+        }
         _ => None,
     }
 }

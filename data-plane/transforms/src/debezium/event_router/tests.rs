@@ -6,12 +6,18 @@ use towpath_connect::transform::RecordOrigin;
 use super::json_payload;
 use crate::tests::{Text, transform};
 
+/// The field names of the elements, and the value, of `text` as a member of a payload.
 fn expanded(text: &str) -> Result<(String, String), String> {
-    let document = json_payload::read(text)?;
+    let document = json_payload::read(&format!(r#"{{"member":{text}}}"#))?;
     let schema = json_payload::schema("payload", &document, false)?;
-    let value = json_payload::value(&document, &schema);
-    let kind = schema.value_schema().unwrap_or(&schema);
-    let fields = kind.fields().iter().map(|field| field.name.as_ref());
+    let member = &schema.fields()[0].schema;
+    let value = json_payload::value(&document["member"], member);
+    let fields = member
+        .value_schema()
+        .unwrap()
+        .fields()
+        .iter()
+        .map(|field| field.name.as_ref());
     Ok((
         fields.collect::<Vec<_>>().join(","),
         towpath_connect::data::java_text::to_string(&value),
@@ -29,6 +35,7 @@ fn elements_with_different_fields_keep_all_of_them() {
 fn numbers_in_an_array_get_a_type_that_holds_all_of_them() {
     let (_, value) = expanded(r#"[{"price":10,"n":1},{"price":12.5,"n":3000000000}]"#).unwrap();
     assert_eq!(value, "[Struct{price=10.0,n=1}, Struct{price=12.5,n=3000000000}]");
+    assert_eq!(expanded("[1.5, 3000000000]").unwrap().1, "[1.5, 3.0E9]");
 }
 
 #[test]
@@ -39,12 +46,13 @@ fn what_has_no_schema_stays_text() {
         r#"{"a":12345678901234567890}"#,
         r#"{"a":[null]}"#,
         r#"{"":1}"#,
-        "[]",
-        "17",
         "{",
         &format!("{}{}", "[".repeat(200), "]".repeat(200)),
     ] {
         assert!(expanded(text).is_err(), "{text}");
+    }
+    for text in ["[1,2]", r#"[{"a":1}]"#, "17"] {
+        assert!(json_payload::read(text).is_err(), "{text}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! The keys of ExtractNewRecordState, with those that only older releases of Debezium have.
 
 use towpath_builtins::transforms::SchemaCache;
-use towpath_connect::config_def::Validator;
+use towpath_connect::config_def::{ConfigWarning, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, Result};
 
 use super::deletes::{Deletes, MODES, OLD_MODES};
@@ -31,7 +31,23 @@ const OPERATION_HEADER: &str = "operation.header";
 const PREFIX: &str = "__";
 
 pub(in crate::debezium) fn config_def() -> ConfigDef {
-    old_keys(today())
+    old_keys(today()).warn_with(unset_mode_warning)
+}
+
+/// The default changed in Debezium 3.2, so a migrated sink could start to delete rows that it used to keep.
+fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let keys = [
+        DELETE_TOMBSTONE_HANDLING,
+        DELETE_HANDLING,
+        DROP_TOMBSTONES,
+        DROP_DELETES,
+    ];
+    if keys.iter().any(|key| config.get(key).is_some()) {
+        return Vec::new();
+    }
+    let message = "this key is not set, so deletes become tombstones, as in Debezium 3.2 and later; Debezium 3.1 and \
+                   earlier drop them. Set it to `drop` or `tombstone`";
+    vec![ConfigWarning::new(DELETE_TOMBSTONE_HANDLING, message)]
 }
 
 fn today() -> ConfigDef {

@@ -1,0 +1,98 @@
+//! Date patterns of `java.time`, translated to those of `SimpleDateFormat`. A pattern with optional sections becomes one
+//! format for each combination of its sections.
+
+use std::str::Chars;
+
+use towpath_builtins::java_date_format::DateFormat;
+
+/// ISO 8601: a date with an optional time and offset. Before an offset, each `S` reads exactly one digit.
+const ISO_8601: &str = "uuuu-MM-dd['T'HH:mm[:ss[.S[S[S[S[S[S[S[S[S]]]]]]]]]][XXX]]";
+/// Each optional section can double the number of formats.
+const MAX_SECTIONS: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct TimePattern {
+    formats: Vec<DateFormat>,
+}
+
+impl TimePattern {
+    /// An empty pattern reads ISO 8601.
+    pub(super) fn new(pattern: &str) -> Result<Self, String> {
+        let variants = match pattern {
+            "" => section(&mut ISO_8601.chars()),
+            _ => variants(pattern)?,
+        };
+        let formats: Result<_, _> = variants.iter().map(|variant| DateFormat::new(variant)).collect();
+        Ok(Self {
+            formats: formats.map_err(|error| error.to_string())?,
+        })
+    }
+
+    /// Milliseconds since the epoch.
+    pub(super) fn parse(&self, text: &str) -> Option<i64> {
+        if let [only] = &self.formats[..] {
+            return only.parse(text);
+        }
+        self.formats.iter().find_map(|format| format.parse_whole(text))
+    }
+}
+
+/// The pattern for writing a time, which has all optional sections.
+pub(super) fn for_writing(pattern: &str) -> Result<String, String> {
+    Ok(variants(pattern)?.swap_remove(0))
+}
+
+/// The first variant has every section.
+fn variants(pattern: &str) -> Result<Vec<String>, String> {
+    if pattern.matches('[').count() > MAX_SECTIONS {
+        return Err(format!(
+            "a pattern may have at most {MAX_SECTIONS} optional sections"
+        ));
+    }
+    Ok(section(&mut pattern.chars()))
+}
+
+/// Reads up to the `]` that ends the current section.
+fn section(chars: &mut Chars<'_>) -> Vec<String> {
+    let (mut variants, mut is_quoted) = (vec![String::new()], false);
+    while let Some(next) = chars.next() {
+        is_quoted ^= next == '\'';
+        let endings = match next {
+            _ if is_quoted => vec![next.to_string()],
+            ']' => break,
+            '[' => [section(chars), vec![String::new()]].concat(),
+            'u' => vec!["y".to_owned()],
+            'x' => vec!["X".to_owned()],
+            'Z' if chars.as_str().starts_with("ZZZZ") => {
+                chars.nth(3);
+                vec!["XXX".to_owned()]
+            }
+            _ => vec![next.to_string()],
+        };
+        let extended = variants
+            .iter()
+            .flat_map(|start| endings.iter().map(move |end| format!("{start}{end}")));
+        variants = extended.collect();
+    }
+    variants
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::TimePattern;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(28), ..ProptestConfig::default() })]
+
+        #[test]
+        fn an_optional_suffix_does_not_change_a_date(suffix in r"[\[\]'xZHm:é]{0,12}") {
+            if let Ok(pattern) = TimePattern::new(&format!("uuuu-MM-dd[{suffix}")) {
+                let parsed = pattern.parse("1970-01-02");
+                prop_assert!(parsed == Some(86_400_000) || parsed.is_none() && suffix.contains(']'));
+            }
+        }
+    }
+}
