@@ -57,9 +57,11 @@ pub(crate) enum DbError {
         problem: FieldError,
         advice: &'static str,
     },
-    /// A row that was to be written; others may be fine. Says nothing of its values.
-    #[error("{}{problem}", column.as_ref().map(|column| format!("column \"{column}\": ")).unwrap_or_default())]
-    Row { column: Option<String>, problem: String },
+    #[error(transparent)]
+    Row(RowError),
+    /// A table or column that records need does not exist. A migration may be about to create it.
+    #[error("{0}")]
+    Missing(String),
     #[error("{0}")]
     Setting(String),
     #[error("the schema of the rows cannot be made")]
@@ -67,6 +69,26 @@ pub(crate) enum DbError {
     /// Not an error: nobody takes the rows any more.
     #[error("the task is stopping")]
     Stopped,
+}
+
+/// The database rejected one row; other rows may be fine. The message contains none of the row's values.
+#[derive(Debug, thiserror::Error)]
+#[error("{}{problem}", column.as_ref().map(|column| format!("column \"{column}\": ")).unwrap_or_default())]
+pub(crate) struct RowError {
+    pub(crate) column: Option<String>,
+    pub(crate) problem: String,
+    /// The cause is another row, such as a missing parent, which another task or connector may write soon.
+    pub(crate) is_retriable: bool,
+}
+
+impl RowError {
+    pub(crate) fn new(column: Option<&str>, problem: impl Into<String>) -> Self {
+        Self {
+            column: column.map(str::to_owned),
+            problem: problem.into(),
+            is_retriable: false,
+        }
+    }
 }
 
 /// What is to be done about an error.
@@ -101,7 +123,8 @@ impl DbError {
             | Self::Refused { .. }
             | Self::Statement(_)
             | Self::Field { .. }
-            | Self::Row { .. }
+            | Self::Row(_)
+            | Self::Missing(_)
             | Self::Setting(_)
             | Self::Schema(_)
             | Self::Stopped => false,
@@ -115,7 +138,8 @@ impl DbError {
             Self::Refused { .. }
             | Self::Statement(_)
             | Self::Field { .. }
-            | Self::Row { .. }
+            | Self::Row(_)
+            | Self::Missing(_)
             | Self::Setting(_)
             | Self::Schema(_) => Remedy::Fail,
             Self::Stopped => Remedy::Stop,
@@ -127,8 +151,8 @@ impl DbError {
         let error = match self.remedy() {
             Remedy::Reconnect | Remedy::Retry | Remedy::Stop => ConnectorError::retriable(attempt),
             Remedy::Fail => match self {
-                Self::Setting(_) => ConnectorError::config(attempt),
-                Self::Field { .. } | Self::Row { .. } | Self::Schema(_) => ConnectorError::data(attempt),
+                Self::Missing(_) | Self::Setting(_) => ConnectorError::config(attempt),
+                Self::Field { .. } | Self::Row(_) | Self::Schema(_) => ConnectorError::data(attempt),
                 _ => ConnectorError::external(attempt),
             },
         };

@@ -6,6 +6,7 @@ mod connector;
 mod database;
 mod mode;
 pub(crate) mod sink;
+mod unsupported;
 mod validators;
 
 use towpath_connect::config_def::ConfigKey;
@@ -106,10 +107,9 @@ pub(crate) fn definition(flavour: Flavour) -> ConfigDef {
         mode::keys(flavour),
         connector::keys(flavour),
     ];
-    groups.into_iter().flatten().fold(
-        ConfigDef::new().pass_through(CONNECTION_PREFIX),
-        ConfigDef::define,
-    )
+    let empty = ConfigDef::new().pass_through(CONNECTION_PREFIX);
+    let keys = groups.into_iter().flatten();
+    unsupported::declare_for_source(keys.fold(empty, ConfigDef::define), flavour)
 }
 
 fn titled(mut key: ConfigKey, width: Width, title: &str, doc: &str) -> ConfigKey {

@@ -184,10 +184,18 @@ pub(crate) fn connection(parsed: &ParsedConfig, config: &ConfigMap) -> Option<Co
         .take("password")
         .map(Password::new)
         .or_else(|| url.password.clone());
-    let user = parsed.optional_string(keys::USER).map(str::to_owned);
+    let user = parsed
+        .optional_string(keys::USER)
+        .filter(|user| !user.is_empty())
+        .map(str::to_owned);
+    let password = parsed.password(keys::PASSWORD).cloned();
+    let password = match password {
+        Some(password) if !password.expose().is_empty() => Some(password),
+        empty => password_in_url.or(empty),
+    };
     Some(Connection {
         user: user.or(user_in_url).filter(|user| !user.is_empty()),
-        password: parsed.password(keys::PASSWORD).cloned().or(password_in_url),
+        password,
         url,
         properties,
         isolation: Isolation::of(parsed.string(keys::ISOLATION)).unwrap_or(Isolation::Default),

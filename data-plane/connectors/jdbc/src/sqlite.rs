@@ -1,8 +1,10 @@
 //! SQLite. The library blocks, so each piece of work runs on a thread for blocking work, one at a time.
 
+pub(crate) mod dates;
 mod decode;
 mod files;
 mod metadata;
+pub(crate) mod pragmas;
 pub(crate) mod write;
 
 use std::path::PathBuf;
@@ -34,21 +36,26 @@ pub(crate) const MOMENT_FUNCTION: &str = "towpath_micros";
 
 /// Properties that are read here, and properties that tune the Java driver and mean nothing to this client.
 pub(crate) const KNOWN: [&[&str]; 2] = [
-    &["busy_timeout", "date_precision", "mode"],
+    &[
+        "busy_timeout",
+        "date_class",
+        "date_precision",
+        "date_string_format",
+        "foreign_keys",
+        "journal_mode",
+        "mode",
+        "synchronous",
+    ],
     &[
         "cache",
         "cache_size",
-        "date_class",
         "enable_load_extension",
         "encoding",
-        "foreign_keys",
-        "journal_mode",
         "locking_mode",
         "mmap_size",
         "open_mode",
         "read_uncommitted",
         "shared_cache",
-        "synchronous",
         "temp_store",
         "transaction_mode",
     ],

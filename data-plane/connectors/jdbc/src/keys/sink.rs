@@ -27,6 +27,8 @@ pub(crate) const RETRY_BACKOFF: &str = "retry.backoff.ms";
 pub(crate) const TRIM_LOG: &str = "trim.sensitive.log";
 /// Not of Java's connectors, which never write a record exactly once unless its row has a key.
 pub(crate) const OFFSETS_TABLE: &str = "offsets.table";
+/// Not a key of the Java connectors, which do not understand change events.
+pub(crate) const UNWRAP_EVENTS: &str = "change.events.unwrap";
 
 const INSERT_MODES: &[&str] = &["insert", "upsert", "update"];
 const AIVEN_INSERT_MODES: &[&str] = &["insert", "multi", "upsert", "update"];
@@ -43,10 +45,9 @@ pub(crate) fn sink_definition(flavour: Flavour) -> ConfigDef {
         in_group("SQL/DML Support", names(flavour)),
         in_group("Retries", retries()),
     ];
-    groups.into_iter().flatten().fold(
-        ConfigDef::new().pass_through(super::CONNECTION_PREFIX),
-        ConfigDef::define,
-    )
+    let empty = ConfigDef::new().pass_through(CONNECTION_PREFIX);
+    let keys = groups.into_iter().flatten();
+    unsupported::declare_for_sink(keys.fold(empty, ConfigDef::define), flavour)
 }
 
 fn connection(flavour: Flavour) -> Vec<ConfigKey> {
@@ -112,6 +113,13 @@ fn writes(flavour: Flavour) -> Vec<ConfigKey> {
         ));
     }
     keys.push(titled(
+        ConfigKey::boolean(UNWRAP_EVENTS).default("true").low(),
+        Width::Short,
+        "Unwrap Change Events",
+        "Whether Debezium's change events are applied to the table. `false` writes each event as a row, with columns such as \
+         `op`, `before` and `after`.",
+    ));
+    keys.push(titled(
         ConfigKey::string(OFFSETS_TABLE).default("").low(),
         Width::Medium,
         "Table of Offsets",
@@ -143,7 +151,7 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
                 .valid(Validator::Custom(topics_to_tables)),
             Width::Long,
             "Topics To Tables Mapping",
-            "The table of each topic, as `TOPIC:TABLE`. Records of other topics are refused then.",
+            "The table of each topic, as `TOPIC:TABLE`. A record of any other topic fails the task.",
         ));
     }
     keys.extend([
@@ -291,8 +299,8 @@ fn retries() -> Vec<ConfigKey> {
                 .valid(Validator::AtLeast(0)),
             Width::Short,
             "Maximum Retries",
-            "How often a batch is tried again that the database refuses for reasons which are not those of its records. A \
-             database that is away or busy is waited for without a limit.",
+            "How often a batch is retried after a missing table or column, a foreign key violation or a rejected statement. An \
+             unavailable or busy database is waited for without a limit.",
         ),
         titled(
             ConfigKey::int(RETRY_BACKOFF)

@@ -1,45 +1,36 @@
-//! Writing to MySQL and MariaDB: statements of many rows with their values in them, as their own tools make them. One of
-//! any size takes one round trip and no preparation.
+//! Writing to MySQL and MariaDB: statements with their values in them, many to a request and without preparation. The server
+//! executes the rows of an `INSERT` one by one and in order, so inserts and upserts can share a statement.
 
+mod catalog;
 mod literals;
 mod refused;
-
-use std::ops::Range;
-use std::sync::Arc;
+mod repeated_hour;
 
 use async_trait::async_trait;
 use mysql_async::Value;
 use mysql_async::prelude::Queryable;
 
-use super::metadata::text;
 use super::{MySqlSession, errors};
 use crate::database::Database;
-use crate::error::DbError;
+use crate::error::{DbError, RowError};
 use crate::session::Session;
 use crate::settings::Connection;
-use crate::sink::store::{Action, Step, Store, TableColumn, TableFacts, Target};
+use crate::sink::store::{Action, Coupling, Part, Step, Store, TableFacts, Target, WriteError};
 use crate::table::TableId;
 use literals::Literals;
+use repeated_hour::RepeatedHours;
 
-/// Takes the database and the table.
-const DESCRIBE: &str = "SELECT c.column_name, c.data_type, IF(c.collation_name IS NULL, '1', '0'), t.table_type, \
-     IF(c.extra LIKE '% GENERATED%', '1', '0') \
-     FROM information_schema.columns c JOIN information_schema.tables t \
-     ON t.table_schema = c.table_schema AND t.table_name = c.table_name \
-     WHERE c.table_schema = COALESCE(?, DATABASE()) AND c.table_name = ? \
-     ORDER BY c.ordinal_position";
-
-/// Takes the database and the table. Gives a row for each unique index, and for each foreign key to the table itself.
-const CONSTRAINTS: &str = "SELECT DISTINCT constraint_name FROM information_schema.key_column_usage \
-     WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? \
-     AND COALESCE(referenced_table_name, table_name) = table_name";
 /// As Java's drivers do. Without it, a value that does not fit is cut and not refused.
 const BE_STRICT: &str = "SET sql_mode = CONCAT(@@session.sql_mode, ',STRICT_TRANS_TABLES')";
 
 /// The longest text of a statement; longer ones are no faster.
 const MOST_BYTES: usize = 4 << 20;
+/// A request of this length gets no further statement: the server allocates the rest of the text again for each one.
+const MOST_SCRIPT_BYTES: usize = 64 << 10;
 /// What a packet holds beside the text.
 const PACKET_MARGIN: usize = 1024;
+/// Far below the server's limit of 4,096 columns in a result.
+const SLOTS_PER_QUERY: usize = 1000;
 
 /// A connection that writes.
 pub(crate) struct MySqlStore {
@@ -47,29 +38,83 @@ pub(crate) struct MySqlStore {
     literals: Literals,
     /// The longest text that the server takes.
     most_bytes: usize,
+    /// Without strict mode, a null for a NOT NULL column is rejected only in a statement with a single row.
+    is_strict: bool,
+    /// `None` if the session's time zone repeats no hour, or instants are not preserved.
+    repeated_hours: Option<RepeatedHours>,
+}
+
+/// Statements that have not been sent yet.
+#[derive(Default)]
+struct Request<'p> {
+    sql: String,
+    /// What ends the last statement, if more rows can be added to it.
+    open_end: Option<String>,
+    /// The table of the first statement.
+    table: Option<&'p TableId>,
+    has_other_tables: bool,
+}
+
+impl<'p> Request<'p> {
+    fn end_statement(&mut self) {
+        self.sql.push_str(&self.open_end.take().unwrap_or_default());
+    }
+
+    fn add(&mut self, table: &'p TableId, shape: &Shape, row: &str) {
+        if self.open_end.is_some() {
+            self.sql.push(',');
+        } else {
+            if !self.sql.is_empty() {
+                self.sql.push(';');
+            }
+            self.has_other_tables |= *self.table.get_or_insert(table) != table;
+            self.sql.push_str(&shape.begin);
+            self.open_end = Some(shape.end.clone());
+        }
+        self.sql.push_str(row);
+    }
 }
 
 impl MySqlStore {
     pub(crate) async fn open(connection: &Connection) -> Result<Self, DbError> {
         let mut session = MySqlSession::open(connection).await?;
-        let sql = "SELECT @@session.sql_mode, @@max_allowed_packet";
-        let answer: Option<(String, u64)> = {
+        let sql = "SELECT @@session.sql_mode, @@max_allowed_packet, \
+             IF(@@session.time_zone = 'SYSTEM', @@system_time_zone, @@session.time_zone)";
+        let answer: Option<(String, u64, Option<String>)> = {
             let result = session.conn()?.query_first(sql).await;
             result.map_err(|error| errors::while_running(error, &session.shown))?
         };
-        let (mode, packet) = answer.unwrap_or_default();
+        let (mode, packet, zone) = answer.unwrap_or_default();
         let packet = usize::try_from(packet).unwrap_or(usize::MAX);
+        let is_fixed_zone = zone.is_some_and(|zone| zone == "UTC" || zone.contains(':'));
+        let preserves_instants = connection.properties.flag("preserveInstants") != Some(false);
         let mut store = Self {
             session,
             literals: Literals {
                 backslash_escapes: !mode.contains("NO_BACKSLASH_ESCAPES"),
+                preserves_instants,
             },
             most_bytes: packet.saturating_sub(PACKET_MARGIN).max(PACKET_MARGIN),
+            is_strict: mode.contains("STRICT_"),
+            repeated_hours: (preserves_instants && !is_fixed_zone).then(RepeatedHours::default),
         };
-        if !mode.contains("STRICT_") && connection.properties.flag("jdbcCompliantTruncation") != Some(false) {
+        if !store.is_strict && connection.properties.flag("jdbcCompliantTruncation") != Some(false) {
             store.run(BE_STRICT).await?;
+            store.is_strict = true;
         }
+        store.choose_isolation().await?;
         Ok(store)
+    }
+
+    /// Under REPEATABLE READ, gap locks make tasks that write neighboring rows wait or deadlock. But InnoDB rejects all writes
+    /// under READ COMMITTED if the binary log records statements.
+    async fn choose_isolation(&mut self) -> Result<(), DbError> {
+        let format = self.read("SHOW SESSION VARIABLES LIKE 'binlog_format'").await?;
+        if format.iter().flatten().any(|value| value == "STATEMENT") {
+            return Ok(());
+        }
+        self.run("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+            .await
     }
 
     async fn write_text(&mut self, sql: String) -> Result<(), DbError> {
@@ -85,29 +130,7 @@ impl MySqlStore {
 #[async_trait]
 impl Store for MySqlStore {
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError> {
-        let binds = vec![table.container.as_deref().into(), table.name.as_str().into()];
-        let rows_interact = self.session.rows(CONSTRAINTS, binds.clone()).await?.len() > 1;
-        let rows = self.session.rows(DESCRIBE, binds).await?;
-        let kind = rows.first().and_then(|row| text(row, 3));
-        let columns = rows.iter().filter_map(|row| {
-            Some(TableColumn {
-                name: text(row, 0)?,
-                sql_type: text(row, 1)?.to_ascii_lowercase(),
-                declared: String::new(),
-                compares_bytes: text(row, 2)? == "1",
-                is_generated: text(row, 4)? == "1",
-            })
-        });
-        let kind = kind.map(|kind| match kind.as_str() {
-            "BASE TABLE" | "SYSTEM VERSIONED" => "TABLE".to_owned(),
-            _ => kind,
-        });
-        let columns = columns.collect();
-        Ok(kind.map(|kind| TableFacts {
-            kind,
-            columns,
-            rows_interact,
-        }))
+        catalog::describe(&mut self.session, table).await
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {
@@ -127,34 +150,13 @@ impl Store for MySqlStore {
         Ok(rows.into_iter().map(cells).collect())
     }
 
-    async fn write(&mut self, step: &Arc<Step>, rows: Range<usize>) -> Result<(), DbError> {
-        let shape = Shape::of(&step.target, step.action);
-        if step.action == Action::Truncate {
-            return self.run(&shape.begin).await;
+    async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError> {
+        self.look_up_repeated_hours(parts).await?;
+        let mut request = Request::default();
+        for part in parts {
+            self.add_part(&mut request, part).await?;
         }
-        let limit = self.most_bytes.min(MOST_BYTES);
-        let mut sql = String::new();
-        for row in rows {
-            let before = sql.len();
-            sql.push_str(if before == 0 { &shape.begin } else { shape.between });
-            self.append(&mut sql, step, row)?;
-            if sql.len() - before > self.most_bytes {
-                return Err(DbError::Row {
-                    column: None,
-                    problem: "the row is larger than the database takes; raise its `max_allowed_packet`"
-                        .to_owned(),
-                });
-            }
-            if sql.len() + shape.end.len() > limit && before > 0 {
-                let last = sql.split_off(before);
-                sql.push_str(&shape.end);
-                self.write_text(std::mem::replace(&mut sql, shape.begin.clone()))
-                    .await?;
-                sql.push_str(last.strip_prefix(shape.between).unwrap_or(&last));
-            }
-        }
-        sql.push_str(&shape.end);
-        self.write_text(sql).await
+        self.send(&mut request).await
     }
 
     async fn close(self: Box<Self>) {
@@ -163,51 +165,111 @@ impl Store for MySqlStore {
 }
 
 impl MySqlStore {
+    async fn look_up_repeated_hours(&mut self, parts: &[Part]) -> Result<(), DbError> {
+        let unknown = self
+            .repeated_hours
+            .as_mut()
+            .map(|hours| hours.unknown_slots(parts));
+        for slots in unknown.unwrap_or_default().chunks(SLOTS_PER_QUERY) {
+            let answers = self.read(&RepeatedHours::query(slots)).await?.concat();
+            if let Some(hours) = &mut self.repeated_hours {
+                hours.learn(slots, &answers);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the rows to the request, which is sent whenever it is full.
+    async fn add_part<'p>(&mut self, request: &mut Request<'p>, part: &'p Part) -> Result<(), WriteError> {
+        let (step, target) = (&part.step, &part.step.target);
+        let shape = Shape::of(target, step.action);
+        let shares_statement = matches!(step.action, Action::Insert | Action::Upsert)
+            && target.coupling < Coupling::PerRecord
+            && self.is_strict;
+        let mut text = String::new();
+        for row in part.rows.clone() {
+            text.clear();
+            self.append(&mut text, step, row)
+                .map_err(|error| part.error(error))?;
+            let length = shape.begin.len() + text.len() + shape.end.len();
+            if length > self.most_bytes {
+                let problem = "the row is larger than the database takes; raise its `max_allowed_packet`";
+                return Err(part.error(DbError::Row(RowError::new(None, problem))));
+            }
+            let limit = match request.open_end {
+                Some(_) => MOST_BYTES,
+                None => MOST_SCRIPT_BYTES,
+            };
+            let is_ambiguous = self
+                .repeated_hours
+                .as_ref()
+                .is_some_and(|hours| hours.affect(step, row));
+            if is_ambiguous || request.sql.len() + length > limit.min(self.most_bytes) {
+                self.send(request).await?;
+            }
+            request.add(&target.table, &shape, &text);
+            if is_ambiguous {
+                self.run(repeated_hour::FIX_OFFSET).await?;
+                let sent = self.send(request).await;
+                self.run(repeated_hour::RESTORE_ZONE).await?;
+                sent?;
+            } else if !shares_statement {
+                request.end_statement();
+            }
+        }
+        request.end_statement();
+        Ok(())
+    }
+
+    async fn send(&mut self, request: &mut Request<'_>) -> Result<(), WriteError> {
+        request.end_statement();
+        let request = std::mem::take(request);
+        if request.table.is_none() {
+            return Ok(());
+        }
+        let table = request.table.filter(|_| !request.has_other_tables);
+        self.write_text(request.sql).await.map_err(|error| WriteError {
+            table: table.cloned(),
+            error,
+        })
+    }
+
+    /// Appends the part of a statement that depends on the row.
     fn append(&self, sql: &mut String, step: &Step, row: usize) -> Result<(), DbError> {
         let (target, cells) = (&step.target, step.row(row));
         let literal =
             |sql: &mut String, index: usize| self.literals.append(sql, &cells[index], &target.columns[index]);
-        if step.action == Action::Update {
-            return update(sql, target, literal);
-        }
-        sql.push('(');
-        for index in 0..target.columns.len() {
-            if index > 0 {
-                sql.push(',');
+        let pair = |sql: &mut String, before: &str, index: usize| {
+            sql.push_str(before);
+            sql.push_str(&Database::MySql.quoted(&target.columns[index].name));
+            sql.push('=');
+            literal(sql, index)
+        };
+        match step.action {
+            Action::Insert | Action::Upsert => {
+                for index in 0..target.columns.len() {
+                    sql.push(if index == 0 { '(' } else { ',' });
+                    literal(sql, index)?;
+                }
+                sql.push(')');
             }
-            literal(sql, index)?;
+            Action::Update | Action::Delete => {
+                for (count, index) in target.others().enumerate() {
+                    pair(sql, if count == 0 { " SET " } else { "," }, index)?;
+                }
+                for (count, index) in target.keys.iter().enumerate() {
+                    pair(sql, if count == 0 { " WHERE " } else { " AND " }, *index)?;
+                }
+            }
+            Action::Truncate => {}
         }
-        sql.push(')');
         Ok(())
     }
-}
-
-/// A statement of its own.
-fn update(
-    sql: &mut String,
-    target: &Target,
-    literal: impl Fn(&mut String, usize) -> Result<(), DbError>,
-) -> Result<(), DbError> {
-    sql.push_str("UPDATE ");
-    sql.push_str(&target.table.quoted(Database::MySql));
-    let parts = target
-        .others()
-        .zip(std::iter::once(" SET ").chain(std::iter::repeat(",")));
-    let keys = target.keys.iter().copied();
-    let conditions = keys.zip(std::iter::once(" WHERE ").chain(std::iter::repeat(" AND ")));
-    for (index, before) in parts.chain(conditions) {
-        sql.push_str(before);
-        sql.push_str(&Database::MySql.quoted(&target.columns[index].name));
-        sql.push('=');
-        literal(sql, index)?;
-    }
-    Ok(())
 }
 
 /// What stands around the rows of a statement.
 struct Shape {
     begin: String,
-    between: &'static str,
     end: String,
 }
 
@@ -215,38 +277,26 @@ impl Shape {
     fn of(target: &Target, action: Action) -> Self {
         let table = target.table.quoted(Database::MySql);
         let name = |index: usize| Database::MySql.quoted(&target.columns[index].name);
-        let names = || (0..target.columns.len()).map(name).collect::<Vec<_>>().join(",");
-        let (begin, between, end) = match action {
-            Action::Insert => (
-                format!("INSERT INTO {table} ({}) VALUES ", names()),
-                ",",
-                String::new(),
-            ),
-            Action::Upsert => {
-                let mut changed: Vec<usize> = target.others().collect();
-                if changed.is_empty() {
-                    changed.clone_from(&target.keys);
-                }
-                let set = changed
-                    .iter()
-                    .map(|index| format!("{0}=VALUES({0})", name(*index)));
-                let set: Vec<String> = set.collect();
-                (
-                    format!("INSERT INTO {table} ({}) VALUES ", names()),
-                    ",",
-                    format!(" ON DUPLICATE KEY UPDATE {}", set.join(",")),
-                )
+        let begin = match action {
+            Action::Insert | Action::Upsert => {
+                let names: Vec<String> = (0..target.columns.len()).map(name).collect();
+                format!("INSERT INTO {table} ({}) VALUES ", names.join(","))
             }
-            // Statements one after the other, in one text.
-            Action::Update => (String::new(), ";", String::new()),
-            Action::Delete => (
-                format!("DELETE FROM {table} WHERE ({}) IN (", names()),
-                ",",
-                ")".to_owned(),
-            ),
+            Action::Update => format!("UPDATE {table}"),
             // `TRUNCATE` would end the transaction.
-            Action::Truncate => (format!("DELETE FROM {table}"), "", String::new()),
+            Action::Delete | Action::Truncate => format!("DELETE FROM {table}"),
         };
-        Self { begin, between, end }
+        let mut end = String::new();
+        if action == Action::Upsert {
+            let mut changed: Vec<usize> = target.others().collect();
+            if changed.is_empty() {
+                changed.clone_from(&target.keys);
+            }
+            let set = changed
+                .iter()
+                .map(|index| format!("{0}=VALUES({0})", name(*index)));
+            end = format!(" ON DUPLICATE KEY UPDATE {}", set.collect::<Vec<_>>().join(","));
+        }
+        Self { begin, end }
     }
 }

@@ -3,14 +3,16 @@
 //! columns of any type can be filled.
 
 mod arrays;
+mod catalog;
 mod refused;
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::ops::Range;
-use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::FutureExt;
+use futures::future::maybe_done;
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::{ToSql, Type};
 
@@ -19,57 +21,22 @@ use crate::database::Database;
 use crate::error::DbError;
 use crate::session::Session;
 use crate::sink::cell::Cell;
-use crate::sink::store::{Action, Step, Store, TableColumn, TableFacts, Target};
+use crate::sink::store::{Action, Coupling, Part, Step, Store, TableFacts, Target, WriteError};
 use crate::table::TableId;
 use arrays::{Column, Wire};
 
-/// Takes the table as a statement calls it. Columns of a domain are described by the type below it: a cast to that keeps
-/// what the domain checks for the row. The length of a type is left out, as a cast to it would cut text short.
-const DESCRIBE: &str = "WITH RECURSIVE described AS (\
-     SELECT a.attnum, a.attname, a.atttypid, a.atttypmod, a.attcollation, \
-     COALESCE(to_jsonb(a)->>'attgenerated', '') <> '' AS computed \
-     FROM pg_catalog.pg_attribute a WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped \
-     UNION ALL SELECT d.attnum, d.attname, t.typbasetype, t.typtypmod, d.attcollation, d.computed \
-     FROM described d JOIN pg_catalog.pg_type t ON t.oid = d.atttypid WHERE t.typtype = 'd') \
-     SELECT d.attname::text, format_type(d.atttypid, -1), \
-     COALESCE((SELECT (to_jsonb(l)->>'collisdeterministic')::boolean FROM pg_catalog.pg_collation l \
-     WHERE l.oid = d.attcollation), true), \
-     (SELECT c.relkind::text FROM pg_catalog.pg_class c WHERE c.oid = to_regclass($1)), \
-     format_type(d.atttypid, d.atttypmod), d.computed, \
-     EXISTS (SELECT FROM pg_catalog.pg_constraint k WHERE k.conrelid = to_regclass($1) AND k.confrelid = k.conrelid) \
-     FROM described d JOIN pg_catalog.pg_type t ON t.oid = d.atttypid WHERE t.typtype <> 'd' ORDER BY d.attnum";
+/// How many statements are sent before their results are awaited.
+const PIPELINE_DEPTH: usize = 256;
 
 #[async_trait]
 impl Store for PostgresSession {
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError> {
-        let name = table.quoted(Database::Postgres);
-        let rows = self.rows(DESCRIBE, &[(&name, Type::TEXT)]).await?;
-        let Some(first) = rows.first() else {
-            return Ok(None);
-        };
-        let kind = match first.get::<_, String>(3).as_str() {
-            "p" => "PARTITIONED TABLE",
-            "v" => "VIEW",
-            "m" => "MATERIALIZED VIEW",
-            _ => "TABLE",
-        };
-        let columns = rows.iter().map(|row| TableColumn {
-            name: row.get(0),
-            sql_type: row.get(1),
-            compares_bytes: row.get(2),
-            declared: row.get(4),
-            is_generated: row.get(5),
-        });
-        Ok(Some(TableFacts {
-            kind: kind.to_owned(),
-            columns: columns.collect(),
-            rows_interact: first.get(6),
-        }))
+        catalog::describe(self, table).await
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {
         let ran = self.heard(self.client.batch_execute(sql)).await?;
-        ran.map_err(|error| refused::while_writing(error, &self.shown))
+        ran.map_err(|error| refused::while_writing(error, None, &self.shown))
     }
 
     async fn read(&mut self, sql: &str) -> Result<Vec<Vec<String>>, DbError> {
@@ -85,25 +52,27 @@ impl Store for PostgresSession {
         Ok(rows.collect())
     }
 
-    async fn write(&mut self, step: &Arc<Step>, rows: Range<usize>) -> Result<(), DbError> {
-        let target = &step.target;
-        if step.action == Action::Truncate {
-            let table = target.table.quoted(Database::Postgres);
-            // TRUNCATE is refused for any table that a foreign key refers to.
-            return self.run(&format!("DELETE FROM {table}")).await;
+    async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError> {
+        let mut statements = Vec::with_capacity(parts.len());
+        for part in parts {
+            statements.extend(split(part).into_iter().map(|rows| (part, rows)));
         }
-        // A statement changes a row only once: of two updates it would silently take either.
-        let mut first = rows.start;
-        if step.action == Action::Update || (step.action == Action::Upsert && !target.can_reorder) {
-            let mut seen = HashSet::new();
-            for row in rows.clone() {
-                if let Some(repeated) = seen.replace(step.key_of(row)) {
-                    self.write_rows(step, first..row).await?;
-                    (first, seen) = (row, HashSet::from([repeated]));
+        for group in statements.chunks(PIPELINE_DEPTH) {
+            let mut sent = Vec::with_capacity(group.len());
+            for (part, rows) in group {
+                let mut write = Box::pin(maybe_done(self.write_rows(&part.step, rows.clone())));
+                // The client sends a request when its future is first polled, so this fixes the order of the statements.
+                write.as_mut().now_or_never();
+                sent.push((part, write));
+            }
+            for (part, mut write) in sent {
+                write.as_mut().await;
+                if let Some(Err(error)) = write.as_mut().take_output() {
+                    return Err(part.error(error));
                 }
             }
         }
-        self.write_rows(step, first..rows.end).await
+        Ok(())
     }
 
     /// Asks for each value alone whether it fits its column.
@@ -114,7 +83,12 @@ impl Store for PostgresSession {
             }
             self.run("SAVEPOINT value").await?;
             let value = column(step, index, Wire::of(target), row..row + 1);
-            let sql = format!("SELECT r.c::{} FROM unnest($1) AS r(c)", target.declared);
+            let via = match Wire::of(target) {
+                Wire::Numeric => "::numeric",
+                Wire::Bit => "::int",
+                _ => "",
+            };
+            let sql = format!("SELECT r.c{via}::{} FROM unnest($1) AS r(c)", target.declared);
             let parameters: [(&(dyn ToSql + Sync), Type); 1] = [(&value, value.array_type())];
             let asked = self.heard(self.client.execute_typed(&sql, &parameters)).await?;
             self.run("ROLLBACK TO SAVEPOINT value").await?;
@@ -131,9 +105,10 @@ impl Store for PostgresSession {
 }
 
 impl PostgresSession {
-    async fn write_rows(&mut self, step: &Step, rows: Range<usize>) -> Result<(), DbError> {
+    async fn write_rows(&self, step: &Step, rows: Range<usize>) -> Result<(), DbError> {
         let target = &step.target;
-        let wires: Vec<Wire> = target.columns.iter().map(Wire::of).collect();
+        let written = target.columns.iter().filter(|_| step.action != Action::Truncate);
+        let wires: Vec<Wire> = written.map(Wire::of).collect();
         let sql = statement(target, step.action, &wires);
         let columns = wires.iter().enumerate();
         let columns: Vec<Column> = columns
@@ -146,8 +121,37 @@ impl PostgresSession {
         let written = self.heard(self.client.execute_typed(&sql, &parameters)).await?;
         written
             .map(drop)
-            .map_err(|error| refused::while_writing(error, &self.shown))
+            .map_err(|error| refused::while_writing(error, Some(step.action), &self.shown))
     }
+}
+
+/// The rows of each statement for a part. Rows share a statement only if the result is that of one statement for each.
+fn split(part: &Part) -> Vec<Range<usize>> {
+    let (step, rows) = (&part.step, part.rows.clone());
+    let target = &step.target;
+    // `INSERT` processes its rows in order. `UPDATE` and `DELETE` process them in the order of the query plan.
+    let can_share = match step.action {
+        Action::Insert | Action::Upsert => target.coupling < Coupling::PerRecord,
+        Action::Update => target.can_reorder,
+        Action::Delete => target.coupling < Coupling::Referenced,
+        Action::Truncate => false,
+    };
+    if !can_share {
+        return rows.map(|row| row..row + 1).collect();
+    }
+    let (mut statements, mut first) = (Vec::new(), rows.start);
+    // A statement can change a row only once.
+    if matches!(step.action, Action::Upsert | Action::Update) && !step.is_reduced {
+        let mut seen = HashSet::new();
+        for row in rows.clone() {
+            if let Some(repeated) = seen.replace(step.key_of(row)) {
+                statements.push(first..row);
+                (first, seen) = (row, HashSet::from([repeated]));
+            }
+        }
+    }
+    statements.push(first..rows.end);
+    statements
 }
 
 fn column(step: &Step, index: usize, wire: Wire, rows: Range<usize>) -> Column {
@@ -176,6 +180,8 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
     let name = |index: usize| Database::Postgres.quoted(&target.columns[index].name);
     let value = |index: usize| match wires[index] {
         Wire::Cast => format!("r.c{index}::{}", target.columns[index].sql_type),
+        Wire::Numeric => format!("r.c{index}::numeric"),
+        Wire::Bit => format!("r.c{index}::int::bit(1)"),
         _ => format!("r.c{index}"),
     };
     let (mut places, mut labels) = (String::new(), String::new());
@@ -191,7 +197,14 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
     };
     let all = 0..wires.len();
     let keys = || target.keys.iter().copied();
-    let same_key = |index: usize| format!("t.{} = {}", name(index), key(&value(index), target, index, wires));
+    let same_key = |index: usize| {
+        equals(
+            &name(index),
+            &value(index),
+            &target.columns[index].sql_type,
+            wires[index],
+        )
+    };
     match action {
         Action::Insert | Action::Upsert => {
             let (names, values) = (
@@ -228,14 +241,19 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
             let condition = list(&mut keys(), &same_key, " AND ");
             format!("DELETE FROM {table} AS t USING {rows} WHERE {condition}")
         }
+        // TRUNCATE is refused for any table that a foreign key refers to.
         Action::Truncate => format!("DELETE FROM {table}"),
     }
 }
 
-/// A value to compare a column with: of its very type, or an index on it could not be used.
-fn key(value: &str, target: &Target, index: usize, wires: &[Wire]) -> String {
-    match wires[index] {
-        Wire::Cast => value.to_owned(),
-        _ => format!("{value}::{}", target.columns[index].sql_type),
+/// Compares a key column with a value. The value is cast to the column's type, or an index on it could not be used.
+fn equals(column: &str, value: &str, sql_type: &str, wire: Wire) -> String {
+    match wire {
+        Wire::Cast => format!("t.{column} = {value}"),
+        // The cast rounds, and 12.5 must not match the key 13.
+        Wire::Numeric | Wire::Float4 | Wire::Float8 if arrays::is_integer(sql_type) => {
+            format!("t.{column} = {value}::{sql_type} AND t.{column} = {value}")
+        }
+        _ => format!("t.{column} = {value}::{sql_type}"),
     }
 }

@@ -57,6 +57,17 @@ fn keys_of_the_connection_win_over_the_url_and_others_are_for_the_client() {
 }
 
 #[test]
+fn an_empty_user_and_password_leave_those_of_the_url() {
+    let settings = settings(&[
+        ("connection.url", "jdbc:postgresql://h/db?user=app&password=hush"),
+        ("connection.user", ""),
+        ("connection.password", ""),
+    ]);
+    assert_eq!(settings.connection.user.as_deref(), Some("app"));
+    assert_eq!(settings.connection.password.unwrap().expose(), "hush");
+}
+
+#[test]
 fn keys_that_exclude_each_other_are_refused() {
     let whitelist = ("table.whitelist", "a");
     let include = ("table.include.list", "a");

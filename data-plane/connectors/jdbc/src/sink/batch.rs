@@ -7,7 +7,7 @@ use towpath_connect::SinkRecord;
 
 use super::cell::Cell;
 use super::change::{self, Operation};
-use super::layout::Place;
+use super::layout::{Origin, Place};
 use super::plan::{Plan, Refusal};
 use super::settings::{InsertMode, SinkSettings};
 use super::store::{Action, Step, Target};
@@ -124,6 +124,7 @@ impl Filling<'_> {
         self.row.clear();
         if action != Action::Truncate {
             fill(&mut self.row, target, place, settings)?;
+            check_key(&self.row, target, action)?;
         }
         let narrowed = self.drop_unchanged(target, action);
         let target = narrowed.as_ref().unwrap_or(target);
@@ -219,19 +220,27 @@ fn fill(
     place: Place<'_>,
     settings: &SinkSettings,
 ) -> Result<(), Refusal> {
-    for (index, column) in target.columns.iter().enumerate() {
+    for column in &target.columns {
         let cell = place.cell(column.origin, &column.field_type, &settings.clocks);
         let cell = cell.map_err(|problem| format!("has a field \"{}\" that holds {problem}", column.name))?;
-        if cell.is_null() && target.is_key(index) {
-            return Err(format!(
-                "has no value for \"{}\", which is part of the key of table \"{}\"; check `pk.mode` and `pk.fields`",
-                column.name, target.table
-            )
-            .into());
-        }
         row.push(cell);
     }
     Ok(())
+}
+
+/// A null in the key matches no row to update or delete. In a new row the database decides: it may generate the value.
+fn check_key(row: &[Cell], target: &Target, action: Action) -> Result<(), Refusal> {
+    let finds_row = matches!(action, Action::Update | Action::Delete);
+    let nulls = target.keys.iter().filter(|key| row[**key].is_null());
+    let mut columns = nulls.map(|key| &target.columns[*key]);
+    match columns.find(|column| finds_row || column.origin == Origin::Key) {
+        Some(column) => Err(format!(
+            "has no value for \"{}\", which is part of the key of table \"{}\"; check `pk.mode` and `pk.fields`",
+            column.name, target.table
+        )
+        .into()),
+        None => Ok(()),
+    }
 }
 
 /// Of rows with the same key the last counts. They are sorted by it, so that two tasks that write the same rows wait for
@@ -252,6 +261,7 @@ fn reduce(deletes: &mut Step, upserts: &mut Step) {
     keep_last(upserts, rows);
     let rows = ids(deletes);
     keep_last(deletes, rows);
+    (deletes.is_reduced, upserts.is_reduced) = (true, true);
 }
 
 /// The key of each row as bytes, and the row.
@@ -280,9 +290,8 @@ fn keep_last(step: &mut Step, mut rows: Vec<(Vec<u8>, usize)>) {
 mod tests {
     use super::*;
     use crate::sink::cell::Kind;
-    use crate::sink::layout::Origin;
     use crate::sink::reading::{FieldType, Reading};
-    use crate::sink::store::TargetColumn;
+    use crate::sink::store::{Coupling, TargetColumn};
     use crate::table::TableId;
 
     fn step(action: Action, rows: &[(i64, usize)]) -> Step {
@@ -305,6 +314,8 @@ mod tests {
             columns: vec![column],
             keys: vec![0],
             can_reorder: true,
+            coupling: Coupling::Independent,
+            unfilled: Vec::new(),
         };
         let mut step = Step::new(&Arc::new(target), action);
         for (id, record) in rows {

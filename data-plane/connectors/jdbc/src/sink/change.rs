@@ -4,6 +4,7 @@
 use towpath_connect::{ConnectRecord, SchemaRef, Struct, Type, Value};
 
 use super::cell::Cell;
+use super::settings::Fields;
 
 /// How the names of the schemas of change events end, and of no others.
 const ENVELOPE: &str = ".Envelope";
@@ -30,11 +31,19 @@ pub(crate) struct Change<'r> {
 }
 
 /// The schema of a row that is within a change event.
-pub(crate) fn schema_in_event(schema: &SchemaRef) -> Option<&SchemaRef> {
+fn schema_in_event(schema: &SchemaRef) -> Option<&SchemaRef> {
     let is_event =
         schema.kind() == Type::Struct && schema.name().is_some_and(|name| name.ends_with(ENVELOPE));
     let row = schema.field("after").filter(|_| is_event)?;
     schema.field("op").map(|_| &row.schema)
+}
+
+/// The schema of the row, if `schema` is that of a change event which is to be applied to its table. An event is written as an
+/// ordinary record if `fields.whitelist` selects fields of the envelope, such as `op`, and not of the row.
+pub(crate) fn row_to_unwrap<'s>(schema: &'s SchemaRef, fields: &Fields) -> Option<&'s SchemaRef> {
+    let row = schema_in_event(schema).filter(|_| fields.unwraps_events)?;
+    let has_all = |schema: &SchemaRef| fields.wanted.iter().all(|name| schema.field(name).is_some());
+    (has_all(row) || !has_all(schema)).then_some(row)
 }
 
 /// What the record asks for. `is_event`: its schema is that of a change event.

@@ -5,8 +5,11 @@ use towpath_connect::Value;
 use super::cell::{Cell, Kind};
 use super::layout::{Field, Layout};
 use super::reading::Clocks;
+use super::settings::SinkSettings;
 use super::text;
 use crate::database::Database;
+use crate::error::DbError;
+use crate::sqlite::dates::DateClass;
 use crate::table::TableId;
 
 /// What all columns of a key may have together in MySQL, in characters.
@@ -18,14 +21,23 @@ const KEY_COLLATION: &str = "/*M! utf8mb4_nopad_bin */ /*!50700 utf8mb4_bin */";
 /// How columns are written for a database.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ddl<'s> {
-    pub(crate) database: Database,
-    pub(crate) clocks: &'s Clocks,
+    database: Database,
+    clocks: &'s Clocks,
+    sqlite_dates: DateClass,
 }
 
-impl Ddl<'_> {
+impl<'s> Ddl<'s> {
+    pub(crate) fn new(settings: &'s SinkSettings) -> Self {
+        Self {
+            database: settings.database(),
+            clocks: &settings.clocks,
+            sqlite_dates: DateClass::from_properties(&settings.connection.properties),
+        }
+    }
+
     /// # Errors
     /// Which field has no counterpart in this database.
-    pub(crate) fn create(&self, table: &TableId, layout: &Layout) -> Result<String, String> {
+    pub(crate) fn create(&self, table: &TableId, layout: &Layout) -> Result<String, DbError> {
         let mut parts = Vec::new();
         for (index, field) in layout.fields.iter().enumerate() {
             parts.push(self.column(field, layout.is_key(index).then_some(layout.keys.len()))?);
@@ -49,12 +61,28 @@ impl Ddl<'_> {
     ///
     /// # Errors
     /// Which field has no counterpart in this database.
-    pub(crate) fn add(&self, table: &TableId, fields: &[&Field]) -> Result<Vec<String>, String> {
+    pub(crate) fn add(&self, table: &TableId, fields: &[&Field]) -> Result<Vec<String>, DbError> {
+        let has_default = |field: &Field| {
+            field
+                .default
+                .iter()
+                .any(|value| self.default(field, value).is_some())
+        };
+        if let Some(field) = fields
+            .iter()
+            .find(|field| !field.is_optional && !has_default(field))
+        {
+            return Err(DbError::Missing(format!(
+                "{} cannot store the default of field \"{}\", so the existing rows of table \"{table}\" would have no value; \
+                 add the column by hand",
+                self.database, field.name
+            )));
+        }
         let table = table.quoted(self.database);
         let columns = fields
             .iter()
             .map(|field| Ok(format!("ADD {}", self.column(field, None)?)));
-        let columns: Vec<String> = columns.collect::<Result<_, String>>()?;
+        let columns: Vec<String> = columns.collect::<Result<_, DbError>>()?;
         Ok(match self.database {
             Database::Sqlite => columns
                 .iter()
@@ -67,12 +95,12 @@ impl Ddl<'_> {
     }
 
     /// `keys`: the column is one of so many of the key.
-    fn column(&self, field: &Field, keys: Option<usize>) -> Result<String, String> {
+    fn column(&self, field: &Field, keys: Option<usize>) -> Result<String, DbError> {
         let sql_type = self.sql_type(&field.field_type.kind, keys).ok_or_else(|| {
-            format!(
-                "has a field \"{}\" of a type that {} has no column for; create the table with a column that fits",
-                field.name, self.database
-            )
+            DbError::Missing(format!(
+                "{} has no column type for field \"{}\"; create the table with a column that fits",
+                self.database, field.name
+            ))
         })?;
         let name = self.database.quoted(&field.name);
         let default = field.default.as_ref().filter(|_| keys.is_none());
@@ -98,20 +126,29 @@ impl Ddl<'_> {
         let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
         let is_postgres = self.database == Database::Postgres;
         Some(match &cell {
-            Cell::Null | Cell::Bytes(_) | Cell::Array(_) => return None,
+            Cell::Null => return None,
+            Cell::Bytes(bytes) => match self.database {
+                Database::Postgres => format!("decode('{}', 'hex')", text::hex(bytes)),
+                Database::MySql => format!("(x'{}')", text::hex(bytes)),
+                Database::Sqlite => format!("x'{}'", text::hex(bytes)),
+            },
+            Cell::Array(_) => quoted(&text::of_cell(&cell)?),
             Cell::Boolean(value) if is_postgres => value.to_string().to_uppercase(),
             Cell::Boolean(value) => u8::from(*value).to_string(),
             Cell::Integer(number) => number.to_string(),
             Cell::Float32(number) if number.is_finite() => number.to_string(),
             Cell::Float64(number) if number.is_finite() => number.to_string(),
+            Cell::Float32(_) | Cell::Float64(_) if is_postgres => quoted(&text::of_cell(&cell)?),
             Cell::Float32(_) | Cell::Float64(_) => return None,
             Cell::Decimal(number) => text::decimal(number),
-            // MySQL takes constants for long text in parentheses only; a backslash may mean something there.
-            Cell::Text(text) if self.database == Database::MySql && text.contains('\\') => return None,
+            // MySQL takes constants for long text in parentheses only. What a backslash means there depends on `sql_mode`.
+            Cell::Text(text) if self.database == Database::MySql && text.contains('\\') => {
+                format!("(CONVERT(UNHEX('{}') USING utf8mb4))", text::hex(text.as_bytes()))
+            }
             Cell::Text(text) if self.database == Database::MySql => format!("({})", quoted(text)),
             Cell::Text(text) => quoted(text),
             Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) if self.database == Database::Sqlite => {
-                text::epoch_millis(&cell)?.to_string()
+                self.sqlite_dates.literal(&cell)?
             }
             Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => quoted(&text::of_time(&cell)?),
         })

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use bytestring::ByteString;
 use towpath_connect::Value;
+use towpath_connect::data::java_text;
 
 /// The text of a value.
 pub(crate) fn text(value: &Value) -> Result<ByteString, &'static str> {
@@ -20,10 +21,10 @@ fn append(out: &mut String, value: &Value) -> Result<(), &'static str> {
         Value::Int16(number) => write!(out, "{number}").unwrap_or_default(),
         Value::Int32(number) => write!(out, "{number}").unwrap_or_default(),
         Value::Int64(number) | Value::Instant(number) => write!(out, "{number}").unwrap_or_default(),
-        // JSON has no number for the others.
         Value::Float32(number) if number.is_finite() => write!(out, "{number}").unwrap_or_default(),
         Value::Float64(number) if number.is_finite() => write!(out, "{number}").unwrap_or_default(),
-        Value::Float32(_) | Value::Float64(_) => out.push_str("null"),
+        // JSON has no number for NaN and infinity.
+        Value::Float32(_) | Value::Float64(_) => quote(out, &java_text::to_string(value)),
         Value::Boolean(value) => write!(out, "{value}").unwrap_or_default(),
         Value::String(text) => quote(out, text),
         Value::Bytes(bytes) => quote(out, &openssl::base64::encode_block(bytes)),
@@ -98,6 +99,12 @@ mod tests {
     use towpath_connect::{Map, Schema, SchemaBuilder, Struct, Type};
 
     use super::*;
+
+    #[test]
+    fn nan_and_infinity_are_kept_as_text() {
+        let numbers = vec![Value::Float64(f64::NAN), Value::Float32(f32::NEG_INFINITY)];
+        assert_eq!(&*text(&Value::Array(numbers)).unwrap(), r#"["NaN","-Infinity"]"#);
+    }
 
     #[test]
     fn values_in_values_are_one_text() {

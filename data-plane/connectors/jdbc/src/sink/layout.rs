@@ -5,6 +5,7 @@ use towpath_connect::{Schema, SchemaRef, SinkRecord, Struct, Type, Value};
 use super::cell::{Cell, Kind};
 use super::reading::{Clocks, FieldType, Reading};
 use super::settings::{Fields, KeyMode};
+use crate::sqlite::dates::DateClass;
 
 const KAFKA_COLUMNS: [&str; 3] = ["__connect_topic", "__connect_partition", "__connect_offset"];
 
@@ -139,6 +140,17 @@ impl Layout {
         for field in &mut self.fields {
             if matches!(field.field_type.kind, Kind::Array(_)) {
                 field.field_type = FieldType::json();
+            }
+        }
+    }
+
+    /// For SQLite, whose Java driver stores the instant of a Date or Time, regardless of time zone and calendar. As text, a
+    /// Date stays a date, so that `db.timezone` does not move it to another day.
+    pub(crate) fn write_times_as_instants(&mut self, class: DateClass) {
+        for field in &mut self.fields {
+            let reading = &mut field.field_type.reading;
+            if *reading == Reading::Time || (*reading == Reading::Date && class != DateClass::Text) {
+                *reading = Reading::Timestamp;
             }
         }
     }

@@ -20,6 +20,7 @@ impl TableNames {
         database: Database,
         current: Option<&str>,
     ) -> Result<TableId, String> {
+        let normal = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
         let name = match self.by_topic.get(topic) {
             Some(name) => name.clone(),
             None if !self.by_topic.is_empty() => {
@@ -27,13 +28,8 @@ impl TableNames {
                     "topic \"{topic}\" has no table in `topics.to.tables.mapping`; add it there"
                 ));
             }
+            None if self.are_normalized => self.format.replace(TOPIC, topic).chars().map(normal).collect(),
             None => self.format.replace(TOPIC, topic),
-        };
-        let normal = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-        let name = if self.are_normalized {
-            name.chars().map(normal).collect()
-        } else {
-            name
         };
         let mut table = parse(&name, database, current)?;
         if self.are_folded {
@@ -44,18 +40,35 @@ impl TableNames {
     }
 }
 
-/// The parts of a name as Java's connector sees them, between dots.
+/// Splits a name at the dots that are not between quotes, and removes the quotes.
+fn split(name: &str, database: Database) -> Vec<&str> {
+    // Java's driver for SQLite reports the double quote, and SQLite accepts both.
+    let is_quote = |c: &char| *c == database.quote() || (database == Database::Sqlite && *c == '"');
+    let (mut parts, mut rest) = (Vec::new(), Some(name));
+    while let Some(text) = rest {
+        let quoted = text.chars().next().filter(is_quote).and_then(|quote| {
+            let (inner, after) = text.strip_prefix(quote)?.split_once(quote)?;
+            let next = after.strip_prefix('.');
+            (after.is_empty() || next.is_some()).then_some((inner, next))
+        });
+        let plain = || {
+            text.split_once('.')
+                .map_or((text, None), |(part, next)| (part, Some(next)))
+        };
+        let (part, next) = quoted.unwrap_or_else(plain);
+        parts.push(part);
+        rest = next;
+    }
+    parts
+}
+
+/// The table that a qualified name refers to. `current` is the database of the connection.
 pub(crate) fn parse(name: &str, database: Database, current: Option<&str>) -> Result<TableId, String> {
-    let unquoted = |part: &str| {
-        let quote = database.quote();
-        let inner = part.strip_prefix(quote).and_then(|part| part.strip_suffix(quote));
-        inner.unwrap_or(part).to_owned()
-    };
     let table = |container: Option<&str>, name: &str| TableId {
-        container: container.map(unquoted),
-        name: unquoted(name),
+        container: container.map(str::to_owned),
+        name: name.to_owned(),
     };
-    let parts: Vec<&str> = name.split('.').collect();
+    let parts = split(name, database);
     if parts.iter().any(|part| part.is_empty()) {
         return Err(format!(
             "\"{name}\" is no name of a table: a dot stands between two names; set `table.name.format`, or rename the topic \
@@ -68,14 +81,14 @@ pub(crate) fn parse(name: &str, database: Database, current: Option<&str>) -> Re
             Ok(table(Some(container), name))
         }
         // There is nothing that a dot could lead into.
-        (Database::Sqlite, _) => Ok(table(None, name)),
+        (Database::Sqlite, _) => Ok(table(None, &parts.join("."))),
         (_, [container, name]) => Ok(table(Some(container), name)),
         (Database::Postgres, [catalog, container, name]) if current == Some(*catalog) => {
             Ok(table(Some(container), name))
         }
         _ => Err(format!(
-            "\"{name}\" has too many parts for a table of {database}; set `table.name.format`, or shorten the name of the \
-             topic with a `RegexRouter`"
+            "\"{name}\" has too many parts for a table of {database}; set `table.name.format` (quotes around `${{topic}}` keep \
+             its dots), or shorten the name of the topic with a `RegexRouter`"
         )),
     }
 }
@@ -125,13 +138,31 @@ mod tests {
     }
 
     #[test]
+    fn quotes_keep_the_dots_of_a_name() {
+        for (format, database, container) in [
+            ("\"${topic}\"", Database::Postgres, None),
+            ("shop.\"${topic}\"", Database::Postgres, Some("shop")),
+            ("`x.y`.`${topic}`", Database::MySql, Some("x.y")),
+            ("\"${topic}\"", Database::Sqlite, None),
+            ("main.`${topic}`", Database::Sqlite, Some("main")),
+        ] {
+            let table = names(format).table("a.b.c", database, None).unwrap();
+            assert_eq!(
+                (table.container.as_deref(), table.name.as_str()),
+                (container, "a.b.c"),
+                "{format}"
+            );
+        }
+    }
+
+    #[test]
     fn a_mapping_of_topics_leaves_no_other_topic() {
         let mut names = names("${topic}");
         names.by_topic = [("a".to_owned(), "Shop.T-1".to_owned())].into();
         names.are_normalized = true;
         names.are_folded = true;
         let table = names.table("a", Database::Postgres, None).unwrap();
-        assert_eq!(table.to_string(), "shop_t_1");
+        assert_eq!(table.to_string(), "shop.t-1", "a mapped name is not normalized");
         let error = names.table("b", Database::Postgres, None).unwrap_err();
         assert!(error.contains("topics.to.tables.mapping"), "{error}");
     }

@@ -79,7 +79,7 @@ impl Offsets {
         );
         match store.run(&sql).await {
             // Two tasks at once are not always told apart by `IF NOT EXISTS`; if it is not there now, the next statement says so.
-            Err(DbError::Row { .. } | DbError::Statement(_)) | Ok(()) => Ok(()),
+            Err(DbError::Row(_) | DbError::Statement(_)) | Ok(()) => Ok(()),
             Err(error) => Err(error),
         }
     }

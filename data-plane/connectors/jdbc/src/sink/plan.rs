@@ -6,11 +6,13 @@ use towpath_connect::{ConnectRecord, Schema, SchemaRef, SinkRecord, Topic};
 
 use super::change;
 use super::layout::{Layout, Shapes};
-use super::settings::SinkSettings;
+use super::settings::{KeyMode, SinkSettings};
 use super::store::{Store, Target};
-use super::tables::{Tables, Unready, Wanted};
+use super::tables::{Tables, Wanted};
 use crate::database::Database;
 use crate::error::DbError;
+use crate::sqlite::dates::DateClass;
+use crate::table::TableId;
 
 /// More schemas than this are not kept.
 const MOST_PLANS: usize = 1000;
@@ -33,7 +35,7 @@ impl Plan {
     }
 }
 
-/// Why all records of a schema are refused.
+/// Why a record is refused. The text continues a sentence that begins with "the record".
 pub(crate) type Refusal = Arc<str>;
 
 struct Entry {
@@ -43,7 +45,7 @@ struct Entry {
     /// Records without a value may have the schema of others.
     has_value: bool,
     truncates: bool,
-    plan: Result<Arc<Plan>, Refusal>,
+    plan: Arc<Plan>,
 }
 
 impl Entry {
@@ -73,11 +75,6 @@ impl Plans {
         self.entries.clear();
     }
 
-    /// A table that was not there may be there now.
-    pub(crate) fn forget_refusals(&mut self) {
-        self.entries.retain(|entry| entry.plan.is_ok());
-    }
-
     fn find(&mut self, record: &ConnectRecord) -> Option<usize> {
         if self
             .entries
@@ -90,7 +87,8 @@ impl Plans {
         Some(self.last)
     }
 
-    /// The plan for a record; makes its table ready if it is the first of its schema.
+    /// The plan for a record; makes its table ready if it is the first of its schema. What affects every record of the schema
+    /// is an error and not a refusal, so that `errors.tolerance` cannot skip a whole topic.
     pub(crate) async fn of(
         &mut self,
         record: &SinkRecord,
@@ -98,19 +96,18 @@ impl Plans {
         tables: &mut Tables,
         settings: &SinkSettings,
     ) -> Result<Result<Arc<Plan>, Refusal>, DbError> {
+        if let Some(refusal) = missing_part(&record.record, settings) {
+            return Ok(Err(refusal.into()));
+        }
         if let Some(index) = self.find(&record.record) {
             let plan = &self.entries[index].plan;
-            if !plan.as_ref().is_ok_and(|plan| plan.has_no_table()) {
-                return Ok(plan.clone());
+            if !plan.has_no_table() {
+                return Ok(Ok(Arc::clone(plan)));
             }
             // The table may have come with a record in between.
             self.entries.remove(index);
         }
-        let plan = match make(&record.record, store, tables, settings).await {
-            Ok(plan) => Ok(Arc::new(plan)),
-            Err(Unready::Record(problem)) => Err(problem.into()),
-            Err(Unready::Db(error)) => return Err(error),
-        };
+        let plan = Arc::new(make(record, store, tables, settings).await?);
         if self.entries.len() >= MOST_PLANS {
             self.entries.clear();
         }
@@ -121,44 +118,60 @@ impl Plans {
             value: record.record.value_schema.clone(),
             has_value: !record.record.value.is_null(),
             truncates: change::is_truncation(&record.record),
-            plan: plan.clone(),
+            plan: Arc::clone(&plan),
         });
-        Ok(plan)
+        Ok(Ok(plan))
     }
 }
 
+/// Tombstones and records without a key occur in topics whose other records are fine.
+fn missing_part(record: &ConnectRecord, settings: &SinkSettings) -> Option<&'static str> {
+    if record.value.is_null() && !settings.deletes {
+        return Some(
+            "has no value, which asks to delete a row; set `delete.enabled` to `true`, or drop such records with the \
+             transform `Filter` and the predicate `RecordIsTombstone`",
+        );
+    }
+    let lacks_key = settings.fields.key_mode == KeyMode::RecordKey && record.key.is_null();
+    (lacks_key && !change::is_truncation(record)).then_some(
+        "has no key, which `pk.mode` `record_key` needs; check the producer, or use `record_value`",
+    )
+}
+
 async fn make(
-    record: &ConnectRecord,
+    sink_record: &SinkRecord,
     store: &mut dyn Store,
     tables: &mut Tables,
     settings: &SinkSettings,
-) -> Result<Plan, Unready> {
-    let in_event = record.value_schema.as_ref().and_then(change::schema_in_event);
+) -> Result<Plan, DbError> {
+    let record = &sink_record.record;
+    let unusable = |problem: &str| {
+        DbError::Setting(format!(
+            "the record at offset {} of topic \"{}\", partition {}, {problem}",
+            sink_record.original_offset(),
+            sink_record.original_topic(),
+            sink_record.original_partition()
+        ))
+    };
     let has_value = !record.value.is_null();
     if has_value && record.value_schema.is_none() {
-        return Err(Unready::Record(
-            "has a value without a schema, so nobody knows its columns; use a converter with schemas, such as \
-             `AvroConverter`, or `JsonConverter` with `schemas.enable` and records that have theirs"
-                .to_owned(),
+        return Err(unusable(
+            "has a value without a schema, so its columns are unknown; use a converter with schemas, such as \
+             `AvroConverter`, or `JsonConverter` with `schemas.enable` and records that carry their schema",
         ));
     }
-    if !has_value && !settings.deletes {
-        return Err(Unready::Record(
-            "has no value, which asks to delete a row; set `delete.enabled` to `true`, or leave such records out by the \
-             transform `Filter` with the predicate `RecordIsTombstone`"
-                .to_owned(),
-        ));
-    }
+    let schema = record.value_schema.as_ref();
+    let in_event = schema.and_then(|schema| change::row_to_unwrap(schema, &settings.fields));
     let shapes = Shapes {
         key: record.key_schema.as_ref(),
-        row: in_event.or(record.value_schema.as_ref()).filter(|_| has_value),
+        row: in_event.or(schema).filter(|_| has_value),
         is_event: in_event.is_some(),
     };
-    let truncates = change::is_truncation(record);
+    let truncates = shapes.is_event && change::is_truncation(record);
     let mut layout = if truncates {
         Layout::default()
     } else {
-        Layout::new(&settings.fields, shapes).map_err(Unready::Record)?
+        Layout::new(&settings.fields, shapes).map_err(|problem| unusable(&problem))?
     };
     if settings.names.are_folded {
         layout.fold_names();
@@ -166,9 +179,10 @@ async fn make(
     if settings.database() != Database::Postgres {
         layout.write_arrays_as_json();
     }
-    let current = settings.connection.url.name.as_deref();
-    let table = settings.names.table(&record.topic, settings.database(), current);
-    let table = table.map_err(|problem| Unready::Record(format!("belongs to no table: {problem}")))?;
+    if settings.database() == Database::Sqlite {
+        layout.write_times_as_instants(DateClass::from_properties(&settings.connection.properties));
+    }
+    let table = table_of(&record.topic, store, settings).await?;
     let wanted = |layout| Wanted {
         table: &table,
         layout,
@@ -186,4 +200,23 @@ async fn make(
         rows: rows.filter(|_| has_value),
         keys,
     })
+}
+
+async fn table_of(topic: &str, store: &mut dyn Store, settings: &SinkSettings) -> Result<TableId, DbError> {
+    let (connection, database) = (&settings.connection, settings.database());
+    let table = settings
+        .names
+        .table(topic, database, connection.url.name.as_deref());
+    let mut table = table.map_err(DbError::Setting)?;
+    // `auto.create` makes the table in the first schema, even if a later schema has a table of that name.
+    let schemas = connection.properties.get("currentSchema").unwrap_or_default();
+    if database == Database::Postgres
+        && settings.creates
+        && table.container.is_none()
+        && schemas.contains(',')
+    {
+        let rows = store.read("SELECT current_schema()").await?;
+        table.container = rows.into_iter().flatten().find(|schema| !schema.is_empty());
+    }
+    Ok(table)
 }

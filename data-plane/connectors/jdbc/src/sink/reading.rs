@@ -5,7 +5,7 @@ use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{Decimal, Schema, Type, Value};
 
 use super::cell::{Cell, Kind};
-use super::json;
+use super::{json, text};
 use crate::moment::{Calendar, Moment, SECONDS_PER_DAY, Wall};
 use crate::zone::Zone;
 
@@ -52,6 +52,8 @@ pub(crate) enum Reading {
     /// As it is.
     Plain,
     Json,
+    /// A map, for a column of PostgreSQL's `hstore`.
+    Hstore,
     Date,
     Time,
     Timestamp,
@@ -86,6 +88,11 @@ impl FieldType {
     /// Anything as JSON text.
     pub(crate) fn json() -> Self {
         Self::new(Kind::Json, Reading::Json)
+    }
+
+    /// A map as the text of an `hstore`.
+    pub(crate) fn hstore() -> Self {
+        Self::new(Kind::Text, Reading::Hstore)
     }
 
     /// What the type and the logical types of Kafka Connect say. Others count as what is below them.
@@ -199,6 +206,7 @@ impl Reading {
         match self {
             Self::Plain => plain(value),
             Self::Json => json::text(value).map(Cell::Text),
+            Self::Hstore => hstore(value),
             Self::Date => instant(value).map(|millis| Cell::Date(clocks.date(millis))),
             Self::Time => instant(value).map(|millis| clocks.time(millis)),
             Self::Timestamp => instant(value).map(|millis| clocks.timestamp(Moment::from_millis(millis))),
@@ -242,6 +250,18 @@ fn plain(value: &Value) -> Result<Cell, &'static str> {
             return Err("a value of another type than its schema");
         }
     })
+}
+
+fn hstore(value: &Value) -> Result<Cell, &'static str> {
+    let Value::Map(map) = value else {
+        return Err("something other than a map, which its `hstore` column needs");
+    };
+    let item = |value: &Value| plain(value).map(|cell| text::element(&cell));
+    let mut pairs = Vec::new();
+    for (key, value) in map.iter() {
+        pairs.push(format!("{}=>{}", item(key)?, item(value)?));
+    }
+    Ok(Cell::Text(pairs.join(",").into()))
 }
 
 fn instant(value: &Value) -> Result<i64, &'static str> {

@@ -77,6 +77,8 @@ pub(crate) struct Fields {
     /// The column for values that are just text.
     pub(crate) text_column: Option<String>,
     pub(crate) nulls_are_defaults: bool,
+    /// Debezium's change events are applied to the table, not stored as they are.
+    pub(crate) unwraps_events: bool,
 }
 
 /// Everything.
@@ -174,6 +176,7 @@ fn fields(flavour: Flavour, parsed: &ParsedConfig) -> Fields {
         timestamp_unit: if is_nanos { Unit::Nanos } else { Unit::Micros },
         text_column: parsed.optional_string(keys::STRING_COLUMN).map(str::to_owned),
         nulls_are_defaults: flavour == Flavour::Aiven || parsed.boolean(keys::NULL_DEFAULTS),
+        unwraps_events: parsed.boolean(keys::UNWRAP_EVENTS),
     }
 }
 

@@ -12,7 +12,6 @@ use super::layout::Origin;
 use super::reading::FieldType;
 use crate::database::Database;
 use crate::error::DbError;
-use crate::keys::choices::Isolation;
 use crate::settings::Connection;
 use crate::table::TableId;
 use crate::{mysql, postgres, sqlite};
@@ -27,18 +26,46 @@ pub(crate) struct TableColumn {
     pub(crate) declared: String,
     /// Two texts are equal for the database only if their bytes are.
     pub(crate) compares_bytes: bool,
-    /// The database computes it, so it cannot be written.
-    pub(crate) is_generated: bool,
+    pub(crate) is_nullable: bool,
+    pub(crate) fallback: Fallback,
 }
 
-/// What a table is, and its columns.
+/// What a column holds when a statement does not write it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fallback {
+    Null,
+    /// A default that does not depend on other rows.
+    Constant,
+    /// The next value of a sequence, or the result of a function that may use one.
+    Sequence,
+    /// The database computes it, so it cannot be written.
+    Generated,
+}
+
+/// How much of the order of a table's writes can be observed. Each level includes the restrictions of the previous one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Coupling {
+    /// The catalog shows that a write affects nothing but its own row.
+    Independent,
+    /// Foreign keys to other tables, or sequences. The whole batch is written in the order of its records.
+    Ordered,
+    /// A delete may cascade, so each delete is a statement of its own.
+    Referenced,
+    /// Triggers, rules or versioning see each statement, so each record gets its own.
+    PerRecord,
+    /// The storage engine has no transactions, so a batch must not be written on trial.
+    NoRollback,
+}
+
+/// A table as the catalog describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableFacts {
     /// In JDBC's words.
     pub(crate) kind: String,
     pub(crate) columns: Vec<TableColumn>,
-    /// Writing one row can silently change another: by a foreign key within the table, or in MySQL a second unique index.
-    pub(crate) rows_interact: bool,
+    pub(crate) coupling: Coupling,
+    /// There is at most one unique index or exclusion constraint, so rows with different keys cannot conflict.
+    pub(crate) has_single_key: bool,
 }
 
 /// A column that is written.
@@ -63,6 +90,9 @@ pub(crate) struct Target {
     pub(crate) keys: Vec<usize>,
     /// Rows with the same key are known here as surely as the database knows them, and other rows do not affect them.
     pub(crate) can_reorder: bool,
+    pub(crate) coupling: Coupling,
+    /// Columns that need a value, have no default and are not among the records' fields.
+    pub(crate) unfilled: Vec<String>,
 }
 
 impl Target {
@@ -78,6 +108,7 @@ impl Target {
             columns: kept.map(|index| self.columns[index].clone()).collect(),
             keys: self.keys.iter().map(moved).collect(),
             table: self.table.clone(),
+            unfilled: self.unfilled.clone(),
             ..*self
         }
     }
@@ -108,6 +139,8 @@ pub(crate) struct Step {
     pub(crate) cells: Vec<Cell>,
     /// The index of each row's record in its batch.
     pub(crate) records: Vec<usize>,
+    /// No two rows have the same key.
+    pub(crate) is_reduced: bool,
 }
 
 impl Step {
@@ -117,6 +150,7 @@ impl Step {
             action,
             cells: Vec::new(),
             records: Vec::new(),
+            is_reduced: false,
         }
     }
 
@@ -142,6 +176,36 @@ impl Step {
     }
 }
 
+/// Consecutive rows of a step.
+#[derive(Clone, Debug)]
+pub(crate) struct Part {
+    pub(crate) step: Arc<Step>,
+    pub(crate) rows: Range<usize>,
+}
+
+impl Part {
+    pub(crate) fn error(&self, error: DbError) -> WriteError {
+        WriteError {
+            table: Some(self.step.target.table.clone()),
+            error,
+        }
+    }
+}
+
+/// A failed statement of the sink.
+#[derive(Debug)]
+pub(crate) struct WriteError {
+    /// `None` if the error is of no particular table, or the table is not known.
+    pub(crate) table: Option<TableId>,
+    pub(crate) error: DbError,
+}
+
+impl From<DbError> for WriteError {
+    fn from(error: DbError) -> Self {
+        Self { table: None, error }
+    }
+}
+
 /// A connection that writes. After an error whose remedy is to reconnect it is of no more use.
 #[async_trait]
 pub(crate) trait Store: Send {
@@ -154,9 +218,9 @@ pub(crate) trait Store: Send {
     /// The numbers and texts of the rows of a query, as text.
     async fn read(&mut self, sql: &str) -> Result<Vec<Vec<String>>, DbError>;
 
-    /// Writes these rows of the step; `DbError::Row` if one of them is to blame. After an error some may be written, which
-    /// the end of the transaction undoes.
-    async fn write(&mut self, step: &Arc<Step>, rows: Range<usize>) -> Result<(), DbError>;
+    /// Writes the parts in order, and stops at the first error: `DbError::Row` if a row caused it. The caller then has to
+    /// roll back, since earlier rows may have been written.
+    async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError>;
 
     /// The column that the database refuses of this row, if it did not say so by itself.
     async fn blame(&mut self, _step: &Step, _row: usize) -> Result<Option<String>, DbError> {
@@ -183,14 +247,7 @@ pub(crate) async fn open(connection: &Connection) -> Result<Box<dyn Store>, DbEr
 
 async fn open_of(connection: &Connection) -> Result<Box<dyn Store>, DbError> {
     Ok(match connection.url.database {
-        Database::MySql => {
-            // Under the server's default, tasks that write neighbouring rows wait for each other, or for ever.
-            let connection = Connection {
-                isolation: Isolation::ReadCommitted,
-                ..connection.clone()
-            };
-            Box::new(mysql::write::MySqlStore::open(&connection).await?)
-        }
+        Database::MySql => Box::new(mysql::write::MySqlStore::open(connection).await?),
         Database::Postgres => Box::new(postgres::PostgresSession::open(connection).await?),
         Database::Sqlite => Box::new(sqlite::write::SqliteStore::open(connection).await?),
     })

@@ -1,6 +1,6 @@
 //! The tables that a task writes to: what they are, and how they come to have the columns that records need.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use towpath_connect::error::Chain;
@@ -10,7 +10,7 @@ use super::ddl::Ddl;
 use super::layout::{Field, Layout};
 use super::reading::{FieldType, Reading};
 use super::settings::SinkSettings;
-use super::store::{Store, TableColumn, TableFacts, Target, TargetColumn};
+use super::store::{Coupling, Fallback, Store, TableColumn, TableFacts, Target, TargetColumn};
 use crate::error::{DbError, Remedy};
 use crate::table::TableId;
 
@@ -22,6 +22,8 @@ const ALTER_ATTEMPTS: usize = 3;
 pub(crate) struct Tables {
     known: HashMap<TableId, TableFacts>,
     numbers: HashMap<TableId, usize>,
+    /// A known table was found to be different.
+    has_changed: bool,
 }
 
 /// A table, and the columns that records need there.
@@ -33,24 +35,31 @@ pub(crate) struct Wanted<'w> {
     pub(crate) for_deletes: bool,
 }
 
-/// Why records cannot go to their table.
-#[derive(Debug)]
-pub(crate) enum Unready {
-    Db(DbError),
-    /// What the record is like, and what to do; it follows on "the record".
-    Record(String),
-}
-
-impl From<DbError> for Unready {
-    fn from(error: DbError) -> Self {
-        Self::Db(error)
-    }
-}
-
 impl Tables {
     /// Tables may have been changed: they are looked at again.
     pub(crate) fn forget(&mut self) {
         self.known.clear();
+    }
+
+    /// Whether a table has changed since the previous call, which outdates the targets made before.
+    pub(crate) fn take_changed(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    /// Whether the catalog still describes the tables as they were when these targets were made. A new trigger or column type
+    /// causes no error, so nothing else would reveal it.
+    pub(crate) async fn are_current(
+        &self,
+        store: &mut dyn Store,
+        targets: &[&Target],
+    ) -> Result<bool, DbError> {
+        let tables: BTreeSet<&TableId> = targets.iter().map(|target| &target.table).collect();
+        for table in tables {
+            if store.describe(table).await?.as_ref() != self.known.get(table) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// The table with all columns of the layout, made as far as the configuration allows it. `None`: only rows of a table
@@ -60,7 +69,7 @@ impl Tables {
         store: &mut dyn Store,
         settings: &SinkSettings,
         wanted: Wanted<'_>,
-    ) -> Result<Option<Arc<Target>>, Unready> {
+    ) -> Result<Option<Arc<Target>>, DbError> {
         let Wanted { table, layout, .. } = wanted;
         let mut facts = match self.known.get(table) {
             Some(facts) => Some(facts.clone()),
@@ -82,17 +91,18 @@ impl Tables {
         let next = self.numbers.len();
         let number = *self.numbers.entry(table.clone()).or_insert(next);
         let target = bind(table, number, &facts, layout);
+        self.has_changed |= self.known.get(table).is_some_and(|known| *known != facts);
         self.known.insert(table.clone(), facts);
         Ok(Some(Arc::new(target)))
     }
 }
 
-fn check_kind(settings: &SinkSettings, table: &TableId, facts: &TableFacts) -> Result<(), Unready> {
+fn check_kind(settings: &SinkSettings, table: &TableId, facts: &TableFacts) -> Result<(), DbError> {
     if settings.table_types.contains(&facts.kind) {
         return Ok(());
     }
-    Err(Unready::Record(format!(
-        "belongs to \"{table}\", which is a {}; add that to `table.types` to write to it",
+    Err(DbError::Setting(format!(
+        "\"{table}\" is a {}; add that to `table.types` to write to it",
         facts.kind
     )))
 }
@@ -102,17 +112,13 @@ async fn create(
     settings: &SinkSettings,
     table: &TableId,
     layout: &Layout,
-) -> Result<TableFacts, Unready> {
+) -> Result<TableFacts, DbError> {
     if !settings.creates {
-        return Err(Unready::Record(format!(
-            "belongs to table \"{table}\", which is not there; create it, or set `auto.create` to `true`"
+        return Err(DbError::Missing(format!(
+            "table \"{table}\" does not exist; create it, or set `auto.create` to `true`"
         )));
     }
-    let ddl = Ddl {
-        database: settings.database(),
-        clocks: &settings.clocks,
-    };
-    let sql = ddl.create(table, layout).map_err(Unready::Record)?;
+    let sql = Ddl::new(settings).create(table, layout)?;
     let created = store.run(&sql).await;
     // Another task may have been quicker.
     let facts = match &created {
@@ -126,10 +132,18 @@ async fn create(
             }
             Ok(facts)
         }
-        (None, Err(error)) => Err(error.into()),
-        (None, Ok(())) => Err(Unready::Db(DbError::Setting(format!(
+        (None, Err(error)) => Err(of_ddl(error)),
+        (None, Ok(())) => Err(DbError::Setting(format!(
             "table \"{table}\" was created but cannot be seen; check the user's rights and its schema"
-        )))),
+        ))),
+    }
+}
+
+/// `CREATE` and `ALTER` write no record, so a rejected value is a fault of the table or of a default.
+fn of_ddl(error: DbError) -> DbError {
+    match error {
+        DbError::Row(error) => DbError::Missing(format!("a table or column could not be created: {error}")),
+        other => other,
     }
 }
 
@@ -138,11 +152,8 @@ async fn add_columns(
     settings: &SinkSettings,
     table: &TableId,
     layout: &Layout,
-) -> Result<TableFacts, Unready> {
-    let ddl = Ddl {
-        database: settings.database(),
-        clocks: &settings.clocks,
-    };
+) -> Result<TableFacts, DbError> {
+    let ddl = Ddl::new(settings);
     let mut last_error = None;
     for _ in 0..ALTER_ATTEMPTS {
         // What was known may be old.
@@ -154,13 +165,13 @@ async fn add_columns(
             return Ok(facts);
         }
         check_addition(settings, table, &facts, &fields)?;
-        for sql in ddl.add(table, &fields).map_err(Unready::Record)? {
+        for sql in ddl.add(table, &fields)? {
             match store.run(&sql).await {
                 Ok(()) => {
                     let columns = names(&fields);
                     tracing::info!(%table, columns, "columns added");
                 }
-                Err(error) if error.remedy() == Remedy::Reconnect => return Err(error.into()),
+                Err(error) if error.remedy() == Remedy::Reconnect => return Err(error),
                 Err(error) => {
                     tracing::debug!(%table, error = %Chain(&error), "columns were not added; looking at the table again");
                     last_error = Some(error);
@@ -170,10 +181,10 @@ async fn add_columns(
     }
     match (store.describe(table).await?, last_error) {
         (Some(facts), _) if missing(&facts, layout).is_empty() => Ok(facts),
-        (_, Some(error)) => Err(error.into()),
-        (_, None) => Err(Unready::Db(DbError::Busy(
-            format!("table \"{table}\" changes all the time").into(),
-        ))),
+        (_, Some(error)) => Err(of_ddl(error)),
+        (_, None) => Err(DbError::Busy(
+            format!("table \"{table}\" keeps being altered").into(),
+        )),
     }
 }
 
@@ -182,11 +193,11 @@ fn check_addition(
     table: &TableId,
     facts: &TableFacts,
     fields: &[&Field],
-) -> Result<(), Unready> {
+) -> Result<(), DbError> {
     let problem = |advice: &str| {
         let names = names(fields);
-        Err(Unready::Record(format!(
-            "has fields that table \"{table}\" has no columns for: {names}; {advice}"
+        Err(DbError::Missing(format!(
+            "table \"{table}\" has no columns for the fields {names}; {advice}"
         )))
     };
     if !settings.evolves {
@@ -251,19 +262,38 @@ fn bind(table: &TableId, number: usize, facts: &TableFacts, layout: &Layout) -> 
             (target, is_exact)
         })
         .collect();
+    let is_written = |column: &TableColumn| columns.iter().any(|(written, _)| written.name == column.name);
+    let unwritten: Vec<&TableColumn> = facts
+        .columns
+        .iter()
+        .filter(|column| !is_written(column))
+        .collect();
+    let coupling = if unwritten
+        .iter()
+        .any(|column| column.fallback == Fallback::Sequence)
+    {
+        facts.coupling.max(Coupling::Ordered)
+    } else {
+        facts.coupling
+    };
+    let is_exact_key = |key: &usize| columns.get(*key).is_some_and(|(_, is_exact)| *is_exact);
+    let unfilled = unwritten
+        .iter()
+        .filter(|column| !column.is_nullable && column.fallback == Fallback::Null);
     let target = Target {
         table: table.clone(),
         number,
-        can_reorder: !facts.rows_interact
-            && layout
-                .keys
-                .iter()
-                .all(|key| columns.get(*key).is_some_and(|(_, is_exact)| *is_exact)),
+        can_reorder: facts.coupling < Coupling::PerRecord
+            && facts.has_single_key
+            && layout.keys.iter().all(is_exact_key),
+        coupling,
+        unfilled: unfilled.map(|column| column.name.clone()).collect(),
         columns: columns.into_iter().map(|(column, _)| column).collect(),
         keys: layout.keys.clone(),
     };
-    let is_generated =
-        |index: &usize| find(facts, &target.columns[*index].name).is_some_and(|column| column.is_generated);
+    let is_generated = |index: &usize| {
+        find(facts, &target.columns[*index].name).is_some_and(|column| column.fallback == Fallback::Generated)
+    };
     target.without(&target.others().filter(is_generated).collect::<Vec<_>>())
 }
 
@@ -273,13 +303,17 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
     let holds_times = ["timestamp", "date", "time"]
         .iter()
         .any(|name| sql_type.starts_with(name));
-    let holds_numbers = ["numeric", "decimal"].contains(&sql_type.as_str());
+    // MariaDB's JSON is a LONGTEXT.
+    let holds_json = sql_type.starts_with("json") || sql_type == "longtext";
+    if field.field_type.reading == Reading::Json && sql_type.rsplit('.').next() == Some("hstore") {
+        return FieldType::hstore();
+    }
     let is_array = matches!(field.field_type.kind, Kind::Array(_));
     if is_array && sql_type.starts_with("json") {
         return FieldType::json();
     }
     let counts = |semantic: &&FieldType| match semantic.reading {
-        Reading::ScaledDecimal => holds_numbers,
+        Reading::ScaledDecimal => !holds_json,
         Reading::Duration => sql_type == "interval",
         Reading::Bits => sql_type == "bit",
         Reading::Days | Reading::TimeOfDay(_) | Reading::WallEpoch(_) | Reading::Zoned => holds_times,
@@ -293,13 +327,13 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
         .clone()
 }
 
-/// Whether the database takes two values of this column for equal only if they are the same here.
+/// Whether PostgreSQL takes two values of this column for equal exactly if they are the same here. Nulls never are equal.
 fn is_exact(kind: &Kind, column: &TableColumn) -> bool {
-    let sql_type = column.sql_type.to_ascii_lowercase();
-    match kind {
-        Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 => sql_type.contains("int"),
-        Kind::Text => column.compares_bytes && ["text", "character varying"].contains(&sql_type.as_str()),
-        Kind::Uuid | Kind::Boolean | Kind::Date => ["uuid", "boolean", "date"].contains(&sql_type.as_str()),
-        _ => false,
-    }
+    let types: &[&str] = match kind {
+        Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 => &["smallint", "integer", "bigint"],
+        Kind::Text if column.compares_bytes => &["text", "character varying"],
+        Kind::Uuid | Kind::Boolean | Kind::Date => &["uuid", "boolean", "date"],
+        _ => &[],
+    };
+    !column.is_nullable && types.contains(&column.sql_type.as_str())
 }

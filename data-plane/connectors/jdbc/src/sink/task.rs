@@ -1,10 +1,11 @@
 //! The sink task: each `put` is one transaction. What is written is written when `put` returns.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tokio::time::Instant;
 use towpath_connect::{
     ConfigMap, ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, Topic, TopicPartition,
     TopicPartitionOffsets,
@@ -14,11 +15,17 @@ use super::batch::{Batch, Order, Refused};
 use super::offsets::{self, Offsets};
 use super::plan::{Plan, Plans, Refusal};
 use super::settings::SinkSettings;
-use super::store::{self, Store};
+use super::store::{self, Coupling, Store, Target, WriteError};
 use super::tables::Tables;
-use super::writer::{self, Failure};
+use super::writer::{self, Failure, Pass};
 use crate::Flavour;
 use crate::error::{DbError, Remedy};
+
+/// How often a batch is rewritten at once because one of its tables was altered.
+const MAX_REWRITES: usize = 3;
+
+/// The plan of each record of a batch.
+type Planned = [Result<Arc<Plan>, Refusal>];
 
 /// Writes records to tables.
 pub(crate) struct JdbcSinkTask {
@@ -38,10 +45,44 @@ struct Started {
     reported: HashSet<(Topic, i32, i64)>,
     /// How many of those were reported before this call of `put`, so that Kafka has their dead letters.
     reported_earlier: usize,
-    /// How often the batch was refused as a whole.
-    refusals: u32,
+    retries: Retries,
     /// The database was reached once, so that it is there.
     has_connected: bool,
+}
+
+/// The failed attempts at one batch that count against `max.retries`.
+#[derive(Debug, Default)]
+struct Retries {
+    count: u32,
+    first: Option<Instant>,
+}
+
+impl Retries {
+    /// The runtime may retry sooner than `retry.backoff.ms`. Users size the two keys to bridge a period, so that period has
+    /// to be over too.
+    fn are_left(&self, settings: &SinkSettings) -> bool {
+        let period = settings.retry_backoff.saturating_mul(settings.max_retries);
+        self.count < settings.max_retries || self.first.is_some_and(|first| first.elapsed() < period)
+    }
+
+    fn add(&mut self) {
+        self.count = self.count.saturating_add(1);
+        self.first.get_or_insert_with(Instant::now);
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    pass: Pass,
+    /// `max.retries` is not used up.
+    can_retry: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Committed,
+    /// A table is no longer as it was planned for. The transaction is still open.
+    Outdated,
 }
 
 impl JdbcSinkTask {
@@ -75,7 +116,7 @@ impl SinkTask for JdbcSinkTask {
             plans: Plans::default(),
             reported: HashSet::new(),
             reported_earlier: 0,
-            refusals: 0,
+            retries: Retries::default(),
             has_connected: false,
         });
         Ok(())
@@ -93,17 +134,18 @@ impl SinkTask for JdbcSinkTask {
         task.reported_earlier = task.reported.len();
         // A connection that was idle may have been closed meanwhile, which is no outage.
         let was_connected = task.store.is_some();
-        let mut written = task.write(records).await;
+        let can_retry = task.retries.are_left(&task.settings);
+        let mut written = task.write(records, can_retry).await;
         if was_connected && task.store.is_none() {
-            written = task.write(records).await;
+            written = task.write(records, can_retry).await;
         }
         match written {
             Ok(()) => {
-                task.refusals = 0;
+                task.retries = Retries::default();
                 task.reported.clear();
                 Ok(())
             }
-            Err(failure) => Err(task.judge(failure)),
+            Err(failure) => Err(task.classify(failure, can_retry)),
         }
     }
 
@@ -160,7 +202,7 @@ impl Started {
     }
 
     /// Writes all records, or none. A connection that was lost is given up.
-    async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Failure> {
+    async fn write(&mut self, records: &[SinkRecord], can_retry: bool) -> Result<(), Failure> {
         let mut store = match self.store.take() {
             Some(store) => store,
             None => {
@@ -169,10 +211,9 @@ impl Started {
                 opened?
             }
         };
-        let mut written = self.write_by(store.as_mut(), records).await;
-        if let Err(Failure::Db { error, .. }) = &written
-            && error.remedy() == Remedy::Reconnect
-        {
+        let mut written = self.write_by(store.as_mut(), records, can_retry).await;
+        let db_error = written.as_ref().err().and_then(Failure::db_error);
+        if db_error.is_some_and(|error| error.remedy() == Remedy::Reconnect) {
             store.close().await;
             return written;
         }
@@ -180,7 +221,7 @@ impl Started {
             && let Err(error) = store.run("ROLLBACK").await
             && error.remedy() == Remedy::Reconnect
         {
-            if matches!(written, Err(Failure::Db { .. })) {
+            if matches!(written, Err(Failure::Db(_))) {
                 written = Err(error.into());
             }
             store.close().await;
@@ -190,23 +231,39 @@ impl Started {
         written
     }
 
-    async fn write_by(&mut self, store: &mut dyn Store, records: &[SinkRecord]) -> Result<(), Failure> {
-        self.plans.forget_refusals();
-        let plans = self.plan(store, records).await?;
-        let written = self.transact(store, records, &plans, Order::OfTables).await;
-        if let Err(Failure::Db {
-            error: DbError::Row { .. },
-            ..
-        }) = &written
-        {
-            store.run("ROLLBACK").await?;
-            // No record is to be refused for a column type that the table no longer has.
-            self.tables.forget();
-            self.plans.forget();
+    async fn write_by(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+        can_retry: bool,
+    ) -> Result<(), Failure> {
+        let (mut pass, mut rewrites) = (Pass::Optimistic, 0);
+        loop {
             let plans = self.plan(store, records).await?;
-            return self.transact(store, records, &plans, Order::OfRecords).await;
+            let attempt = Attempt { pass, can_retry };
+            match self.transact(store, records, &plans, attempt).await {
+                Ok(Outcome::Committed) => return Ok(()),
+                Ok(Outcome::Outdated) if rewrites < MAX_REWRITES => rewrites += 1,
+                Ok(Outcome::Outdated) => {
+                    self.forget_tables();
+                    return Err(DbError::Busy("a table of the batch keeps being altered".into()).into());
+                }
+                Err(failure) => match (failure.db_error(), pass.next()) {
+                    (Some(DbError::Row(error)), Some(next)) if !(error.is_retriable && can_retry) => {
+                        pass = next;
+                    }
+                    _ => return Err(failure),
+                },
+            }
+            store.run("ROLLBACK").await?;
+            // Also after a rejected row: no record is to be refused for a column type that the table no longer has.
+            self.forget_tables();
         }
-        written
+    }
+
+    fn forget_tables(&mut self) {
+        self.tables.forget();
+        self.plans.forget();
     }
 
     async fn plan(
@@ -215,12 +272,17 @@ impl Started {
         records: &[SinkRecord],
     ) -> Result<Vec<Result<Arc<Plan>, Refusal>>, Failure> {
         let mut plans = Vec::with_capacity(records.len());
-        for record in records {
+        while let Some(record) = records.get(plans.len()) {
             let plan = self
                 .plans
                 .of(record, store, &mut self.tables, &self.settings)
                 .await;
             plans.push(plan?);
+            if self.tables.take_changed() {
+                // The earlier plans were made for the table as it was before.
+                self.plans.forget();
+                plans.clear();
+            }
         }
         Ok(plans)
     }
@@ -229,11 +291,23 @@ impl Started {
         &mut self,
         store: &mut dyn Store,
         records: &[SinkRecord],
-        plans: &[Result<Arc<Plan>, Refusal>],
-        order: Order,
-    ) -> Result<(), Failure> {
-        let database = self.settings.database();
-        writer::begin(store, database, order).await?;
+        plans: &Planned,
+        attempt: Attempt,
+    ) -> Result<Outcome, Failure> {
+        let targets = distinct_targets(plans);
+        let coupling = targets.iter().map(|target| target.coupling).max();
+        let can_roll_back = coupling != Some(Coupling::NoRollback);
+        let is_optimistic = attempt.pass == Pass::Optimistic && can_roll_back;
+        let order = if is_optimistic && coupling == Some(Coupling::Independent) {
+            Order::OfTables
+        } else {
+            Order::OfRecords
+        };
+        let (database, zone) = (self.settings.database(), self.settings.clocks.zone);
+        writer::begin(store, database, zone, attempt.pass).await?;
+        if !can_roll_back && !self.tables.are_current(store, &targets).await? {
+            return Ok(Outcome::Outdated);
+        }
         let before = match &self.offsets {
             Some(offsets) => offsets.lock(store, records).await?,
             None => Default::default(),
@@ -254,10 +328,26 @@ impl Started {
         for refused in batch.refused {
             refuse(refused).map_err(Failure::Refused)?;
         }
-        match order {
-            Order::OfTables => writer::write(store, batch.steps, self.settings.batch_rows).await?,
-            Order::OfRecords => writer::write_with_care(store, batch.steps, refuse).await?,
+        if is_optimistic {
+            writer::write(store, batch.steps, self.settings.batch_rows).await?;
+        } else {
+            writer::write_isolating(store, batch.steps, attempt.can_retry, refuse).await?;
         }
+        // Checked after the writes, because their locks keep DDL out until the commit. An earlier check would race with it.
+        if can_roll_back && !self.tables.are_current(store, &targets).await? {
+            return Ok(Outcome::Outdated);
+        }
+        self.commit(store, records, &before).await?;
+        Ok(Outcome::Committed)
+    }
+
+    /// `before` is what [`Offsets::lock`] returned.
+    async fn commit(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+        before: &HashMap<TopicPartition, i64>,
+    ) -> Result<(), Failure> {
         let Some(offsets) = &mut self.offsets else {
             return Ok(store.run("COMMIT").await?);
         };
@@ -268,18 +358,18 @@ impl Started {
                 "the batch is written once its refused records have been reported",
             )));
         }
-        let ends = offsets::ends(records, &before);
+        let ends = offsets::ends(records, before);
         offsets.store(store, &ends).await?;
         store.run("COMMIT").await?;
         offsets.committed(ends);
         Ok(())
     }
 
-    /// What the runtime is told of a failure: that the batch is to come again, or that a person is needed.
-    fn judge(&mut self, failure: Failure) -> ConnectorError {
-        let (table, error) = match failure {
+    /// Decides whether the runtime retries the batch or fails the task.
+    fn classify(&mut self, failure: Failure, can_retry: bool) -> ConnectorError {
+        let WriteError { table, error } = match failure {
             Failure::Refused(error) => return error,
-            Failure::Db { table, error } => (table, error),
+            Failure::Db(failed) => failed,
         };
         let attempt = match table {
             Some(table) => format!("could not write to table \"{table}\""),
@@ -289,14 +379,18 @@ impl Started {
             return ConnectorError::external(attempt).with_source(error);
         }
         if matches!(error, DbError::Statement(_)) {
-            // The tables may have been changed, or this server may have become a read-only replica.
+            // This server may have become a read-only replica.
             self.store = None;
-            self.tables.forget();
-            self.plans.forget();
-            self.refusals += 1;
-            if self.refusals > self.settings.max_retries {
+        }
+        if matches!(
+            error,
+            DbError::Statement(_) | DbError::Missing(_) | DbError::Row(_)
+        ) {
+            self.forget_tables();
+            if !can_retry {
                 return error.during(&attempt);
             }
+            self.retries.add();
             self.context.timeout(self.settings.retry_backoff);
             return ConnectorError::retriable(attempt).with_source(error);
         }
@@ -305,6 +399,18 @@ impl Started {
         }
         error.during(&attempt)
     }
+}
+
+/// The targets of a batch, each at least once.
+fn distinct_targets(plans: &Planned) -> Vec<&Target> {
+    let mut distinct: Vec<&Arc<Plan>> = Vec::new();
+    for plan in plans.iter().flatten() {
+        if !distinct.iter().rev().any(|seen| Arc::ptr_eq(seen, plan)) {
+            distinct.push(plan);
+        }
+    }
+    let targets = distinct.into_iter().flat_map(|plan| [&plan.rows, &plan.keys]);
+    targets.filter_map(Option::as_deref).collect()
 }
 
 fn place(record: &SinkRecord) -> (Topic, i32, i64) {
@@ -327,5 +433,5 @@ fn refuse(
         return Ok(());
     }
     let error = ConnectorError::data(format!("the record {}", refused.problem));
-    context.report(&record.reference(), error)
+    context.report_or_fail(&record.reference(), error)
 }

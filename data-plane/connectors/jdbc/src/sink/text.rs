@@ -87,27 +87,34 @@ pub(crate) fn of_cell(cell: &Cell) -> Option<String> {
         Cell::Float64(number) => number.to_string(),
         Cell::Decimal(number) => decimal(number),
         Cell::Text(text) => text.to_string(),
-        Cell::Bytes(bytes) => {
-            let mut out = "\\x".to_owned();
-            for byte in bytes {
-                write!(out, "{byte:02x}").ok();
-            }
-            out
-        }
+        Cell::Bytes(bytes) => format!("\\x{}", hex(bytes)),
         Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => return of_time(cell),
         Cell::Array(cells) => array(cells),
     })
 }
 
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    let mut out = String::with_capacity(bytes.len() * 2);
+    for byte in bytes {
+        write!(out, "{byte:02x}").ok();
+    }
+    out
+}
+
 fn array(cells: &[Cell]) -> String {
     let elements = cells.iter().map(|cell| match cell {
         Cell::Array(inner) => array(inner),
-        other => match of_cell(other) {
-            Some(text) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")),
-            None => "NULL".to_owned(),
-        },
+        other => element(other),
     });
     format!("{{{}}}", elements.collect::<Vec<_>>().join(","))
+}
+
+/// A cell inside an array or `hstore` of PostgreSQL.
+pub(crate) fn element(cell: &Cell) -> String {
+    match of_cell(cell) {
+        Some(text) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")),
+        None => "NULL".to_owned(),
+    }
 }
 
 #[cfg(test)]

@@ -1,110 +1,187 @@
-//! Writes a batch in one transaction. If a row is refused, the batch is written once more, with care: each step is split
-//! until the rows that are to blame stand alone, and all others are written.
+//! Writes the steps of a batch. After a rejected row the batch is written again, and each step is bisected until the rejected
+//! rows stand alone, so that all others can be written.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use towpath_connect::ConnectorError;
 
-use super::batch::{Order, Refused};
-use super::store::{Step, Store};
+use super::batch::Refused;
+use super::store::{Action, Coupling, Part, Step, Store, WriteError};
 use crate::database::Database;
-use crate::error::DbError;
+use crate::error::{DbError, RowError};
+use crate::zone::Zone;
 
 /// What ended a write.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    Db {
-        /// The table that was written to; `None`: none in particular.
-        table: Option<String>,
-        error: DbError,
-    },
+    Db(WriteError),
     /// A record is refused, and the user does not tolerate that, or its dead letter has to be written first.
     Refused(ConnectorError),
 }
 
 impl From<DbError> for Failure {
     fn from(error: DbError) -> Self {
-        Self::Db { table: None, error }
+        Self::Db(error.into())
     }
 }
 
-fn at(step: &Step) -> impl Fn(DbError) -> Failure {
-    let table = step.target.table.to_string();
-    move |error| Failure::Db {
-        table: Some(table.clone()),
-        error,
+impl From<WriteError> for Failure {
+    fn from(error: WriteError) -> Self {
+        Self::Db(error)
     }
 }
 
-/// Begins a transaction that writes.
-pub(crate) async fn begin(store: &mut dyn Store, database: Database, order: Order) -> Result<(), DbError> {
-    let sql = match (database, order) {
-        // Readers that become writers would be refused instead of waiting.
-        (Database::Sqlite, _) => "BEGIN IMMEDIATE",
-        // What is checked at the end of a transaction would not tell which row is to blame.
-        (Database::Postgres, Order::OfRecords) => "BEGIN; SET CONSTRAINTS ALL IMMEDIATE",
-        (Database::MySql | Database::Postgres, _) => "BEGIN",
-    };
-    store.run(sql).await
-}
-
-/// Writes all steps, in statements of at most so many rows, or says what was wrong with one.
-pub(crate) async fn write(store: &mut dyn Store, steps: Vec<Step>, most_rows: usize) -> Result<(), Failure> {
-    for step in steps {
-        let step = Arc::new(step);
-        for first in (0..step.len()).step_by(most_rows) {
-            let rows = first..step.len().min(first + most_rows);
-            store.write(&step, rows).await.map_err(at(&step))?;
+impl Failure {
+    pub(crate) fn db_error(&self) -> Option<&DbError> {
+        match self {
+            Self::Db(failed) => Some(&failed.error),
+            Self::Refused(_) => None,
         }
     }
-    Ok(())
 }
 
-/// Writes all rows that the database takes, and hands the others to `refuse`, which may end it.
-pub(crate) async fn write_with_care(
+/// One attempt at a batch. A rejected row leads to the next pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pass {
+    /// Expects that every row is accepted.
+    Optimistic,
+    /// Finds the rejected rows by bisection.
+    Isolating,
+    /// Also checks deferred constraints after each statement, because a failed `COMMIT` does not identify the row.
+    IsolatingDeferred,
+}
+
+impl Pass {
+    pub(crate) fn next(self) -> Option<Self> {
+        match self {
+            Self::Optimistic => Some(Self::Isolating),
+            Self::Isolating => Some(Self::IsolatingDeferred),
+            Self::IsolatingDeferred => None,
+        }
+    }
+}
+
+/// Begins a transaction that writes. `zone` is `db.timezone`.
+pub(crate) async fn begin(
+    store: &mut dyn Store,
+    database: Database,
+    zone: Zone,
+    pass: Pass,
+) -> Result<(), DbError> {
+    match database {
+        // Readers that become writers would be refused instead of waiting.
+        Database::Sqlite => return store.run("BEGIN IMMEDIATE").await,
+        Database::MySql => return store.run("BEGIN").await,
+        Database::Postgres => {}
+    }
+    // Casts and defaults use the session's zone. `SET LOCAL` also works through a pooler.
+    let zone = match zone {
+        Zone::Fixed(0) => "'UTC'".to_owned(),
+        Zone::Fixed(seconds) => format!("INTERVAL '{seconds} seconds'"),
+        Zone::Named(zone) => format!("'{}'", zone.name()),
+    };
+    let mut sql = format!("BEGIN; SET LOCAL TIME ZONE {zone}");
+    if pass == Pass::IsolatingDeferred {
+        sql.push_str("; SET CONSTRAINTS ALL IMMEDIATE");
+    }
+    store.run(&sql).await.map_err(|error| match error {
+        DbError::Row(_) => DbError::Setting(format!(
+            "the server does not know the time zone {zone}; set `db.timezone` to a name in `pg_timezone_names`"
+        )),
+        other => other,
+    })
+}
+
+/// Writes all steps, in statements of at most `most_rows` rows.
+pub(crate) async fn write(store: &mut dyn Store, steps: Vec<Step>, most_rows: usize) -> Result<(), Failure> {
+    let mut parts = Vec::with_capacity(steps.len());
+    for step in steps {
+        let step = Arc::new(step);
+        parts.extend((0..step.len()).step_by(most_rows).map(|first| Part {
+            step: Arc::clone(&step),
+            rows: first..step.len().min(first + most_rows),
+        }));
+    }
+    Ok(store.write(&parts).await?)
+}
+
+/// Writes all rows that the database accepts, and passes the others to `refuse`, which may end the write. While `can_retry`
+/// is set, a retriable rejection ends it too.
+pub(crate) async fn write_isolating(
     store: &mut dyn Store,
     steps: Vec<Step>,
+    can_retry: bool,
     mut refuse: impl FnMut(Refused) -> Result<(), ConnectorError> + Send,
 ) -> Result<(), Failure> {
     for step in steps {
         let step = Arc::new(step);
-        // The next part is the last of these.
-        let mut parts: Vec<Range<usize>> = std::iter::once(0..step.len()).collect();
-        while let Some(part) = parts.pop() {
-            store.run("SAVEPOINT part").await?;
-            let error = match store.write(&step, part.clone()).await {
-                Ok(()) => {
-                    store.run("RELEASE SAVEPOINT part").await?;
-                    continue;
-                }
-                Err(error @ DbError::Row { .. }) => error,
-                Err(error) => return Err(at(&step)(error)),
+        // A stack: the next rows to write are its last entry.
+        let mut pending: Vec<Range<usize>> = if step.target.coupling == Coupling::NoRollback {
+            (0..step.len()).rev().map(|row| row..row + 1).collect()
+        } else {
+            std::iter::once(0..step.len()).collect()
+        };
+        while let Some(rows) = pending.pop() {
+            let part = Part {
+                step: Arc::clone(&step),
+                rows: rows.clone(),
             };
-            store.run("ROLLBACK TO SAVEPOINT part").await?;
-            if part.len() > 1 {
-                let middle = part.start + part.len() / 2;
-                parts.push(middle..part.end);
-                parts.push(part.start..middle);
+            let Some(mut error) = try_part(store, &part).await? else {
+                continue;
+            };
+            if error.is_retriable && can_retry {
+                return Err(part.error(DbError::Row(error)).into());
+            }
+            if rows.len() > 1 {
+                let middle = rows.start + rows.len() / 2;
+                pending.extend([middle..rows.end, rows.start..middle]);
                 continue;
             }
-            let error = match error {
-                DbError::Row {
-                    column: None,
-                    problem,
-                } => DbError::Row {
-                    column: store.blame(&step, part.start).await?,
-                    problem,
-                },
-                other => other,
-            };
+            if error.column.is_none() {
+                error.column = store.blame(&step, rows.start).await?;
+            }
             let problem = format!("was refused by table \"{}\": {error}", step.target.table);
-            let refused = step.records.get(part.start).map(|record| Refused {
-                record: *record,
+            let refused = Refused {
+                record: step.records[rows.start],
                 problem: problem.into(),
-            });
-            refused.map_or(Ok(()), &mut refuse).map_err(Failure::Refused)?;
+            };
+            refuse(refused).map_err(Failure::Refused)?;
         }
     }
     Ok(())
+}
+
+/// Writes the part, or undoes it and returns why one of its rows was rejected.
+async fn try_part(store: &mut dyn Store, part: &Part) -> Result<Option<RowError>, WriteError> {
+    // A savepoint would undo nothing there, and MySQL with GTIDs rejects a write to such a table after one.
+    let has_savepoint = part.step.target.coupling != Coupling::NoRollback;
+    if has_savepoint {
+        store.run("SAVEPOINT part").await?;
+    }
+    let error = match store.write(std::slice::from_ref(part)).await {
+        Ok(()) => {
+            if has_savepoint {
+                store.run("RELEASE SAVEPOINT part").await?;
+            }
+            return Ok(None);
+        }
+        Err(WriteError {
+            error: DbError::Row(error),
+            ..
+        }) => error,
+        Err(other) => return Err(other),
+    };
+    let adds_rows = matches!(part.step.action, Action::Insert | Action::Upsert);
+    let unfilled = |column: &&String| adds_rows && part.step.target.unfilled.contains(column);
+    if let Some(column) = error.column.as_ref().filter(unfilled) {
+        return Err(part.error(DbError::Missing(format!(
+            "column \"{column}\" is NOT NULL without a default, and the records have no field for it; give it a default, or \
+             add the field"
+        ))));
+    }
+    if has_savepoint {
+        store.run("ROLLBACK TO SAVEPOINT part").await?;
+    }
+    Ok(Some(error))
 }

@@ -13,9 +13,9 @@ use crate::rows::Row;
 use crate::rows::temporal::Temporal;
 use crate::types::{FieldError, Target};
 
-const MILLIS_PER_DAY: f64 = 86_400_000.0;
+pub(super) const MILLIS_PER_DAY: f64 = 86_400_000.0;
 /// 1970-01-01T00:00:00Z as a Julian day.
-const EPOCH_JULIAN_DAY: f64 = 2_440_587.5;
+pub(super) const EPOCH_JULIAN_DAY: f64 = 2_440_587.5;
 
 /// What an integer in a column for times counts: the driver's property `date_precision`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,31 +1,31 @@
 //! Writing to a SQLite file: one prepared statement, row by row, which is its fastest way. The library blocks, so the
 //! connection goes to a thread for blocking work with each piece of it, and comes back with the answer.
 
-use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use rusqlite::types::Value as Wired;
-use rusqlite::{Connection as Db, ErrorCode, OpenFlags};
+use rusqlite::{Connection as Db, ErrorCode, OpenFlags, ffi};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::decode::Precision;
-use super::{BUSY_TIMEOUT, CLOSE_DEADLINE, while_opening, while_running};
+use super::dates::DateClass;
+use super::{BUSY_TIMEOUT, CLOSE_DEADLINE, pragmas, while_opening, while_running};
 use crate::database::Database;
-use crate::error::DbError;
+use crate::error::{DbError, RowError};
 use crate::settings::Connection;
 use crate::sink::cell::Cell;
-use crate::sink::store::{Action, Step, Store, TableColumn, TableFacts, Target};
+use crate::sink::store::{
+    Action, Coupling, Fallback, Part, Store, TableColumn, TableFacts, Target, WriteError,
+};
 use crate::sink::text;
 use crate::table::TableId;
 
 const DESCRIBE: &str = "SELECT c.name, upper(c.type), \
      (SELECT upper(type) FROM sqlite_master WHERE lower(name) = lower(?1) AND type IN ('table', 'view')), c.hidden > 1, \
-     EXISTS (SELECT 1 FROM pragma_foreign_key_list(?1)) \
+     c.dflt_value IS NOT NULL, NOT c.`notnull` \
      FROM pragma_table_xinfo(?1) c WHERE c.hidden <> 1 ORDER BY c.cid";
 
 /// A connection that writes.
@@ -33,7 +33,7 @@ pub(crate) struct SqliteStore {
     /// `None` while a thread has it, and after that if the thread panicked.
     db: Option<Db>,
     work: JoinSet<()>,
-    precision: Precision,
+    dates: DateClass,
     shown: String,
 }
 
@@ -46,17 +46,18 @@ impl SqliteStore {
             .millis("busy_timeout")
             .unwrap_or(BUSY_TIMEOUT);
         let shown = connection.url.to_string();
+        let pragmas = pragmas::statements(&connection.properties);
         let mut work = JoinSet::new();
         let (answer, opened) = oneshot::channel();
         work.spawn_blocking(move || {
-            answer.send(open(&path, patience)).ok();
+            answer.send(open(&path, patience, &pragmas)).ok();
         });
         let opened = opened.await.map_err(|error| lost(&shown, error.into()))?;
         let db = opened.map_err(|error| while_opening(error, &shown))?;
         Ok(Self {
             db: Some(db),
             work,
-            precision: Precision::of(&connection.properties),
+            dates: DateClass::from_properties(&connection.properties),
             shown,
         })
     }
@@ -88,12 +89,15 @@ impl SqliteStore {
     }
 }
 
-fn open(path: &std::path::Path, patience: Duration) -> rusqlite::Result<Db> {
+fn open(path: &std::path::Path, patience: Duration, pragmas: &[String]) -> rusqlite::Result<Db> {
     let flags =
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let db = Db::open_with_flags(path, flags)?;
     db.busy_timeout(patience)?;
     db.query_row("PRAGMA schema_version", [], |_| Ok(()))?;
+    for pragma in pragmas {
+        db.prepare(pragma)?.query([])?.next()?;
+    }
     Ok(db)
 }
 
@@ -106,16 +110,30 @@ fn lost(shown: &str, source: crate::error::BoxError) -> DbError {
 
 /// The library names columns and constraints, and no values.
 fn while_writing(error: rusqlite::Error, shown: &str) -> DbError {
-    match error.sqlite_error_code() {
-        Some(ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch | ErrorCode::TooBig) => DbError::Row {
-            column: None,
-            problem: format!(
-                "the database refuses the row: {error}; change the column, or use `insert.mode` `upsert` if later records \
-                 replace earlier ones"
-            ),
-        },
-        _ => while_running(error, shown),
+    let code = error.sqlite_error_code();
+    if !matches!(
+        code,
+        Some(ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch | ErrorCode::TooBig)
+    ) {
+        return while_running(error, shown);
     }
+    let (message, cause) = (
+        error.to_string(),
+        error.sqlite_error().map(|error| error.extended_code),
+    );
+    let column = message.rsplit_once('.').map(|(_, column)| column);
+    let column = column.filter(|_| cause == Some(ffi::SQLITE_CONSTRAINT_NOTNULL));
+    let advice = match cause {
+        Some(ffi::SQLITE_CONSTRAINT_PRIMARYKEY | ffi::SQLITE_CONSTRAINT_UNIQUE) => {
+            "; use `insert.mode` `upsert` if later records replace earlier ones"
+        }
+        Some(ffi::SQLITE_CONSTRAINT_NOTNULL) => "; make the column nullable, or give the field a default",
+        _ => "",
+    };
+    DbError::Row(RowError {
+        is_retriable: cause == Some(ffi::SQLITE_CONSTRAINT_FOREIGNKEY),
+        ..RowError::new(column, format!("the database refuses the row: {message}{advice}"))
+    })
 }
 
 #[async_trait]
@@ -124,16 +142,20 @@ impl Store for SqliteStore {
         let name = table.name.clone();
         self.query(move |db| {
             let mut statement = db.prepare(DESCRIBE)?;
-            let (mut kind, mut rows_interact) = (None, false);
+            let mut kind = None;
             let rows = statement.query_map([&name], |row| {
                 kind = row.get::<_, Option<String>>(2)?;
-                rows_interact = row.get(4)?;
                 Ok(TableColumn {
                     name: row.get(0)?,
                     sql_type: row.get(1)?,
                     declared: String::new(),
                     compares_bytes: false,
-                    is_generated: row.get(3)?,
+                    is_nullable: row.get(5)?,
+                    fallback: match (row.get(3)?, row.get(4)?) {
+                        (true, _) => Fallback::Generated,
+                        (false, true) => Fallback::Constant,
+                        (false, false) => Fallback::Null,
+                    },
                 })
             })?;
             let columns: Vec<TableColumn> = rows.collect::<rusqlite::Result<_>>()?;
@@ -141,7 +163,9 @@ impl Store for SqliteStore {
             Ok((!columns.is_empty()).then_some(TableFacts {
                 kind,
                 columns,
-                rows_interact,
+                // One statement for each record is the fastest way here, so the catalog need not show that more is safe.
+                coupling: Coupling::PerRecord,
+                has_single_key: false,
             }))
         })
         .await
@@ -170,22 +194,14 @@ impl Store for SqliteStore {
         .await
     }
 
-    async fn write(&mut self, step: &Arc<Step>, rows: Range<usize>) -> Result<(), DbError> {
-        let (step, precision) = (Arc::clone(step), self.precision);
-        self.query(move |db| {
-            let (sql, order) = statement(&step.target, step.action);
-            let mut statement = db.prepare_cached(&sql)?;
-            if step.action == Action::Truncate {
-                return statement.execute([]).map(drop);
-            }
-            for row in rows {
-                let cells = step.row(row);
-                let cells = order.iter().map(|index| wired(&cells[*index], precision));
-                statement.execute(rusqlite::params_from_iter(cells))?;
-            }
-            Ok(())
-        })
-        .await
+    async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError> {
+        let (owned, dates) = (parts.to_vec(), self.dates);
+        let written = self.on_thread(move |db| {
+            let mut numbered = owned.iter().enumerate();
+            numbered.try_for_each(|(index, part)| write_part(db, part, dates).map_err(|error| (index, error)))
+        });
+        let written = written.await?;
+        written.map_err(|(index, error)| parts[index].error(while_writing(error, &self.shown)))
     }
 
     async fn close(mut self: Box<Self>) {
@@ -198,6 +214,17 @@ impl Store for SqliteStore {
             tracing::debug!(database = %self.shown, "closing a database file took too long");
         }
     }
+}
+
+fn write_part(db: &Db, part: &Part, dates: DateClass) -> rusqlite::Result<()> {
+    let (sql, order) = statement(&part.step.target, part.step.action);
+    let mut statement = db.prepare_cached(&sql)?;
+    for row in part.rows.clone() {
+        let cells = part.step.row(row);
+        let cells = order.iter().map(|index| wired(&cells[*index], dates));
+        statement.execute(rusqlite::params_from_iter(cells))?;
+    }
+    Ok(())
 }
 
 /// The statement for a row, and the columns in the order of its places.
@@ -242,7 +269,7 @@ fn statement(target: &Target, action: Action) -> (String, Vec<usize>) {
     }
 }
 
-fn wired(cell: &Cell, precision: Precision) -> Wired {
+fn wired(cell: &Cell, dates: DateClass) -> Wired {
     match cell {
         Cell::Null => Wired::Null,
         Cell::Boolean(value) => Wired::Integer(i64::from(*value)),
@@ -251,13 +278,7 @@ fn wired(cell: &Cell, precision: Precision) -> Wired {
         Cell::Float64(number) => Wired::Real(*number),
         Cell::Text(text) => Wired::Text(text.to_string()),
         Cell::Bytes(bytes) => Wired::Blob(bytes.to_vec()),
-        Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => {
-            let millis = text::epoch_millis(cell).unwrap_or_default();
-            Wired::Integer(match precision {
-                Precision::Millis => millis,
-                Precision::Seconds => millis.div_euclid(1000),
-            })
-        }
+        Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => dates.value(cell).unwrap_or(Wired::Null),
         // The column makes a number of it where that loses nothing.
         Cell::Decimal(_) | Cell::Array(_) => text::of_cell(cell).map_or(Wired::Null, Wired::Text),
     }

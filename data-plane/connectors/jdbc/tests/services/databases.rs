@@ -227,3 +227,59 @@ impl Sqlite {
         format!("jdbc:sqlite:{}", self.folder.path().join("test.db").display())
     }
 }
+
+/// For tests that do the same on each database.
+pub(crate) enum AnyDatabase {
+    Postgres(Postgres),
+    MariaDb(MariaDb),
+    Sqlite(Sqlite),
+}
+
+impl AnyDatabase {
+    pub(crate) async fn create_all() -> [Self; 3] {
+        [
+            Self::Postgres(Postgres::create().await),
+            Self::MariaDb(MariaDb::create().await),
+            Self::Sqlite(Sqlite::create()),
+        ]
+    }
+
+    pub(crate) fn url(&self) -> String {
+        match self {
+            Self::Postgres(db) => db.url(),
+            Self::MariaDb(db) => db.url(),
+            Self::Sqlite(db) => db.url(),
+        }
+    }
+
+    pub(crate) async fn try_run(&self, sql: &str) -> Result<(), Box<dyn std::error::Error>> {
+        match self {
+            Self::Postgres(db) => db.client.batch_execute(sql).await?,
+            Self::MariaDb(db) => db.writer().await.query_drop(sql).await?,
+            Self::Sqlite(db) => db.db.execute_batch(sql)?,
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn run(&self, sql: &str) {
+        self.try_run(sql)
+            .await
+            .unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+    }
+
+    /// The first column of each row.
+    pub(crate) async fn texts(&self, sql: &str) -> Vec<String> {
+        match self {
+            Self::Postgres(db) => {
+                let rows = db.client.query(sql, &[]).await.unwrap();
+                rows.iter().map(|row| row.get(0)).collect()
+            }
+            Self::MariaDb(db) => db.writer().await.query(sql).await.unwrap(),
+            Self::Sqlite(db) => {
+                let mut statement = db.db.prepare(sql).unwrap();
+                let rows = statement.query_map([], |row| row.get(0)).unwrap();
+                rows.map(Result::unwrap).collect()
+            }
+        }
+    }
+}

@@ -36,11 +36,17 @@ mod sink_changes;
 #[cfg(test)]
 mod sink_configurations;
 #[cfg(test)]
+mod sink_errors;
+#[cfg(test)]
+mod sink_model;
+#[cfg(test)]
 mod sink_others;
 #[cfg(test)]
 mod sink_outages;
 #[cfg(test)]
 mod sink_postgres;
+#[cfg(test)]
+mod sink_values;
 #[cfg(test)]
 mod sinks;
 #[cfg(test)]

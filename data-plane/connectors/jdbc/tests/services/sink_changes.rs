@@ -5,13 +5,8 @@ use std::sync::Arc;
 use towpath_connect::{Schema, SchemaBuilder, Struct, Type, Value};
 
 use crate::databases::{MariaDb, Postgres};
-use crate::sinks::{Sink, name, names};
+use crate::sinks::{Sink, UPSERT, name, names};
 
-const UPSERT: [(&str, &str); 3] = [
-    ("insert.mode", "upsert"),
-    ("pk.mode", "record_key"),
-    ("delete.enabled", "true"),
-];
 const POSTGRES_ROWS: &str = "SELECT string_agg(t::text, '' ORDER BY id) FROM t";
 const MARIADB_ROWS: &str = "SELECT GROUP_CONCAT(id, ' ', name ORDER BY id) FROM t";
 

@@ -3,6 +3,10 @@
 use towpath_connect::ConfigMap;
 use towpath_testkit::conformance;
 
+use crate::sinks::{AIVEN, CONFLUENT, plugin};
+
+const SOURCE: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
+
 #[tokio::test]
 async fn typical_configurations_are_accepted() {
     let undefined = conformance::examples(towpath_jdbc::plugins(), include_str!("sink_configurations.jsonl"));
@@ -29,5 +33,80 @@ async fn other_databases_are_referred_to_the_java_connector() {
             );
             assert!(!message.contains("hush"), "{message}");
         }
+    }
+}
+
+#[test]
+fn every_key_of_the_java_connectors_is_known() {
+    let shared = "connection.url connection.user connection.password db.timezone dialect.name";
+    let sink = "table.name.format max.retries retry.backoff.ms batch.size delete.enabled auto.create auto.evolve insert.mode \
+        pk.fields pk.mode fields.whitelist";
+    let source = "connection.attempts connection.backoff.ms poll.interval.ms batch.max.rows numeric.precision.mapping \
+        numeric.mapping mode incrementing.column.name timestamp.column.name table.poll.interval.ms table.whitelist \
+        table.blacklist schema.pattern catalog.pattern query topic.prefix validate.non.null timestamp.delay.interval.ms \
+        table.types";
+    let confluent =
+        "date.calendar.system quote.sql.identifiers jdbc.credentials.provider.class sql.complex.types.enable";
+    let confluent_sink = "connection.attempts connection.backoff.ms replace.null.with.default string.output.value.column.name \
+        date.timezone timestamp.precision.mode timestamp.fields.list table.types trim.sensitive.log mssql.use.merge.holdlock";
+    let confluent_source = "max.buffer.size poll.linger.ms timestamp.columns.mapping incrementing.column.mapping \
+        timestamp.initial timestamp.granularity table.monitoring.startup.polling.limit.ms table.include.list \
+        table.exclude.list query.masked query.suffix query.retry.attempts transaction.isolation.mode hstore.handling.mode";
+    let aiven = "sql.quote.identifiers";
+    let aiven_sink = "table.name.normalize topics.to.tables.mapping";
+    let aiven_source = "incrementing.initial timestamp.initial.ms table.names.qualify";
+    for (class, keys) in [
+        (CONFLUENT, [shared, sink, confluent, confluent_sink]),
+        (AIVEN, [shared, sink, aiven, aiven_sink]),
+        (SOURCE, [shared, source, confluent, confluent_source]),
+        (
+            "io.aiven.connect.jdbc.JdbcSourceConnector",
+            [shared, source, aiven, aiven_source],
+        ),
+    ] {
+        conformance::original_keys(&plugin(class), &keys.join(" ")).expect(class);
+    }
+}
+
+#[test]
+fn settings_without_effect_give_warnings() {
+    let url = "connection.url";
+    for (class, key, value, is_blocking) in [
+        (
+            CONFLUENT,
+            url,
+            "jdbc:sqlite:a.db?date_class=TEXT&foreign_keys=on&journal_mode=wal",
+            None,
+        ),
+        (CONFLUENT, url, "jdbc:sqlite:a.db?journal_mode=OFF", Some(false)),
+        (
+            CONFLUENT,
+            url,
+            "jdbc:sqlite:a.db?date_class=TEXT&date_string_format=yyyy",
+            Some(true),
+        ),
+        (CONFLUENT, "connection.attempts", "10", Some(false)),
+        (AIVEN, "connection.kerberosServerName", "db", Some(false)),
+        (
+            SOURCE,
+            url,
+            "jdbc:mysql://db.invalid/shop?serverTimezone=Asia/Tokyo",
+            Some(false),
+        ),
+        (SOURCE, "hstore.handling.mode", "map", Some(true)),
+        (SOURCE, "sql.complex.types.enable", "false", None),
+    ] {
+        let mut config = ConfigMap::from_iter([(url, "jdbc:postgresql://db.invalid/shop")]);
+        config.insert(key, value);
+        let warnings = (plugin(class).config_def)().warnings(&config);
+        let found: Vec<_> = warnings
+            .iter()
+            .map(|warning| (warning.key.as_str(), warning.is_blocking))
+            .collect();
+        assert_eq!(
+            found,
+            Vec::from_iter(is_blocking.map(|blocks| (key, blocks))),
+            "{value}"
+        );
     }
 }

@@ -1,15 +1,10 @@
 //! The sink on MariaDB and SQLite, where they differ.
 
-use towpath_connect::Value;
+use towpath_connect::error::Chain;
+use towpath_connect::{ErrorKind, Value};
 
 use crate::databases::{MariaDb, Sqlite};
-use crate::sinks::{AIVEN, Sink, everything, name, names};
-
-const UPSERT: [(&str, &str); 3] = [
-    ("insert.mode", "upsert"),
-    ("pk.mode", "record_key"),
-    ("delete.enabled", "true"),
-];
+use crate::sinks::{AIVEN, Sink, UPSERT, everything, name, names};
 
 #[tokio::test]
 async fn every_type_gets_a_column_of_mariadb_that_holds_it() {
@@ -161,16 +156,14 @@ async fn aivens_keys_name_the_tables() {
         ("table.name.normalize", "true"),
     ];
     let mut sink = Sink::start_class(AIVEN, &db.url(), &entries, true).await;
-    let mut records = sink.rows("a", &names(), &[name(1, "x"), name(1, "y")]);
-    records.extend(sink.rows("b", &names(), &[name(2, "z")]));
+    let records = sink.rows("a", &names(), &[name(1, "x"), name(1, "y")]);
     sink.put(&records).await;
-    let sql = "SELECT group_concat(name) FROM first_table";
+    let sql = "SELECT group_concat(name) FROM `first-table`";
     let row: String = db.db.query_row(sql, [], |row| row.get(0)).unwrap();
     assert_eq!(row, "x,y");
-    let reported = sink.reported();
-    assert!(
-        reported.len() == 1 && reported[0].1.contains("topic \"b\" has no table"),
-        "{reported:?}"
-    );
+    let records = sink.rows("b", &names(), &[name(2, "z")]);
+    let error = sink.put_once(&records).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config);
+    assert!(Chain(&error).to_string().contains("topic \"b\" has no table"));
     sink.stop().await;
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use towpath_connect::error::Chain;
 use towpath_connect::{ErrorKind, Schema, SchemaBuilder, Struct, Type, Value};
 
 use crate::databases::Postgres;
@@ -165,7 +166,7 @@ async fn a_bad_record_that_is_not_tolerated_ends_the_task_and_leaves_nothing_hal
 #[tokio::test]
 async fn a_new_field_becomes_a_column_if_rows_that_are_there_can_go_without() {
     let db = Postgres::create().await;
-    let mut sink = Sink::start(&db.url(), &UPSERT).await;
+    let mut sink = Sink::start(&db.url(), &[UPSERT[0], UPSERT[1], ("max.retries", "0")]).await;
     let mut records = sink.rows("t", &names(), &[name(1, "a")]);
     let wider = SchemaBuilder::new_struct()
         .field("id", Schema::required(Type::Int32))
@@ -183,16 +184,16 @@ async fn a_new_field_becomes_a_column_if_rows_that_are_there_can_go_without() {
         .field("must", Schema::required(Type::Int64))
         .build()
         .unwrap();
-    records.extend(sink.rows("t", &required, &[vec![Value::Int32(3), Value::Int64(7)]]));
     sink.put(&records).await;
     let rows = "SELECT string_agg(concat_ws(' ', id, name, size), ', ' ORDER BY id) FROM t";
     assert_eq!(db.text(rows).await.unwrap(), "1 a, 2 b 7");
-    let reported = sink.reported();
+    let records = sink.rows("t", &required, &[vec![Value::Int32(3), Value::Int64(7)]]);
+    let error = sink.put_once(&records).await.unwrap_err();
+    let text = Chain(&error).to_string();
+    assert_eq!(error.kind(), ErrorKind::Config);
     assert!(
-        reported.len() == 1
-            && reported[0].1.contains("\"must\"")
-            && reported[0].1.contains("neither optional"),
-        "{reported:?}"
+        text.contains("\"must\"") && text.contains("neither optional"),
+        "{text}"
     );
     sink.stop().await;
 }

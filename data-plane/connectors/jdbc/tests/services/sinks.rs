@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use towpath_connect::data::logical;
 use towpath_connect::error::Chain;
 use towpath_connect::{
-    ConfigMap, ConnectRecord, ErrorKind, PluginFactory, Result, Schema, SchemaBuilder, SchemaRef,
+    ConfigMap, ConnectRecord, ErrorKind, Plugin, PluginFactory, Result, Schema, SchemaBuilder, SchemaRef,
     SinkConnector, SinkRecord, SinkTask, SinkTaskContext, Struct, TimestampType, Topic, Type, Value,
 };
 
@@ -15,10 +15,19 @@ use crate::pipeline::DEADLINE;
 pub(crate) const CONFLUENT: &str = "io.confluent.connect.jdbc.JdbcSinkConnector";
 pub(crate) const AIVEN: &str = "io.aiven.connect.jdbc.JdbcSinkConnector";
 
-pub(crate) fn connector(class: &str) -> Box<dyn SinkConnector> {
+pub(crate) const UPSERT: [(&str, &str); 3] = [
+    ("insert.mode", "upsert"),
+    ("pk.mode", "record_key"),
+    ("delete.enabled", "true"),
+];
+
+pub(crate) fn plugin(class: &str) -> Plugin {
     let plugins = towpath_jdbc::plugins();
-    let plugin = plugins.into_iter().find(|plugin| plugin.class == class).unwrap();
-    match plugin.factory {
+    plugins.into_iter().find(|plugin| plugin.class == class).unwrap()
+}
+
+pub(crate) fn connector(class: &str) -> Box<dyn SinkConnector> {
+    match plugin(class).factory {
         PluginFactory::Sink(new) => new(),
         other => panic!("{class} is no sink: {other:?}"),
     }

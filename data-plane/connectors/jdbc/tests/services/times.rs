@@ -134,7 +134,7 @@ async fn now_is_the_same_moment_whatever_zone_the_server_and_the_columns_have() 
 }
 
 /// What a server needs to know of summer time in Berlin; only few have all zones loaded.
-fn zone_of_berlin() -> String {
+pub(crate) fn zone_of_berlin() -> String {
     let offset = |seconds: i64| {
         let utc = chrono::DateTime::from_timestamp(seconds, 0).unwrap().naive_utc();
         let offset = chrono_tz::Europe::Berlin.offset_from_utc_datetime(&utc);

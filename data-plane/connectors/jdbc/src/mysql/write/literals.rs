@@ -2,8 +2,11 @@
 
 use std::fmt::Write as _;
 
-use crate::error::DbError;
-use crate::sink::cell::Cell;
+use towpath_connect::Decimal;
+use towpath_connect::data::java_text;
+
+use crate::error::{DbError, RowError};
+use crate::sink::cell::{Cell, Kind};
 use crate::sink::store::TargetColumn;
 use crate::sink::text;
 
@@ -14,6 +17,8 @@ const LAST_TIMESTAMP: i64 = 2_147_483_647;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Literals {
     pub(super) backslash_escapes: bool,
+    /// A TIMESTAMP column gets the record's instant, not its local time in `db.timezone` read in the session's zone.
+    pub(super) preserves_instants: bool,
 }
 
 impl Literals {
@@ -21,36 +26,33 @@ impl Literals {
         // Writing to a string cannot go wrong.
         match cell {
             Cell::Null => sql.push_str("NULL"),
-            Cell::Boolean(value) => sql.push(if *value { '1' } else { '0' }),
-            // MySQL compares a number and a text as numbers: 7 would match `007`, and `abc` would match 0.
-            Cell::Integer(number)
-                if column.sql_type.ends_with("char") || column.sql_type.ends_with("text") =>
-            {
-                write!(sql, "'{number}'").ok();
-            }
-            Cell::Text(text) if is_numeric(column) && !text.trim().parse().is_ok_and(f64::is_finite) => {
-                return Err(DbError::Row {
-                    column: Some(column.name.clone()),
-                    problem: "holds numbers, but the field's text is not a number".to_owned(),
-                });
-            }
-            Cell::Integer(number) => {
-                write!(sql, "{number}").ok();
-            }
-            Cell::Float32(number) if number.is_finite() => {
+            Cell::Boolean(value) => append_number(sql, u8::from(*value), column),
+            Cell::Integer(number) => append_number(sql, number, column),
+            Cell::Decimal(number) => append_number(sql, text::decimal(number), column),
+            Cell::Float32(number) if number.is_finite() && is_float(column) => {
                 write!(sql, "{number:e}").ok();
+            }
+            Cell::Float64(number) if number.is_finite() && is_float(column) => {
+                write!(sql, "{number:e}").ok();
+            }
+            // As Java's drivers send it: a decimal, which rounds half up, where a float would round half to even.
+            Cell::Float32(number) if number.is_finite() => {
+                append_number(sql, java_text::float32(*number), column);
             }
             Cell::Float64(number) if number.is_finite() => {
-                write!(sql, "{number:e}").ok();
+                append_number(sql, java_text::float64(*number), column);
             }
             Cell::Float32(_) | Cell::Float64(_) => {
-                return Err(DbError::Row {
-                    column: Some(column.name.clone()),
-                    problem: "would hold NaN or infinity, which MySQL and MariaDB have no number for"
-                        .to_owned(),
-                });
+                let problem = "would hold NaN or infinity, which MySQL and MariaDB have no number for";
+                return Err(DbError::Row(RowError::new(Some(&column.name), problem)));
             }
-            Cell::Decimal(number) => sql.push_str(&text::decimal(number)),
+            // The server may compare a quoted number as a float, and then neighboring 64-bit keys match too.
+            Cell::Text(text) if is_exact_number(column) => {
+                let problem = "holds numbers, but the field's text is not a number";
+                let number = exact_number(text)
+                    .ok_or_else(|| DbError::Row(RowError::new(Some(&column.name), problem)))?;
+                sql.push_str(&number);
+            }
             Cell::Text(text) => self.quote(sql, text),
             Cell::Bytes(bytes) => {
                 sql.push_str("x'");
@@ -63,7 +65,9 @@ impl Literals {
             }
             // A TIMESTAMP is a point in time, which the session shows on its own clock.
             Cell::Moment(moment, _)
-                if column.sql_type == "timestamp" && (1..=LAST_TIMESTAMP).contains(&moment.seconds()) =>
+                if column.sql_type == "timestamp"
+                    && (self.preserves_instants || column.field_type.kind == Kind::Instant)
+                    && (1..=LAST_TIMESTAMP).contains(&moment.seconds()) =>
             {
                 write!(
                     sql,
@@ -99,7 +103,30 @@ impl Literals {
     }
 }
 
-fn is_numeric(column: &TargetColumn) -> bool {
+/// A number is quoted for a column of text, or MySQL would compare both as numbers: 7 would match `007`, and 0 `abc`.
+fn append_number(sql: &mut String, number: impl std::fmt::Display, column: &TargetColumn) {
+    let is_text = ["char", "text", "binary", "blob"]
+        .iter()
+        .any(|end| column.sql_type.ends_with(end));
+    let quote = if is_text { "'" } else { "" };
+    write!(sql, "{quote}{number}{quote}").ok();
+}
+
+/// The text as a numeric constant, made from the parsed number so that none of the text reaches the statement.
+fn exact_number(text: &str) -> Option<String> {
+    let text = text.trim();
+    if let Ok(integer) = text.parse::<i128>() {
+        return Some(integer.to_string());
+    }
+    text.parse::<f64>().ok().filter(|number| number.is_finite())?;
+    text.parse::<Decimal>().ok().map(|number| text::decimal(&number))
+}
+
+fn is_float(column: &TargetColumn) -> bool {
+    matches!(column.sql_type.as_str(), "float" | "double")
+}
+
+fn is_exact_number(column: &TargetColumn) -> bool {
     matches!(
         column.sql_type.as_str(),
         "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal"
@@ -111,10 +138,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn text_becomes_a_number_with_all_its_digits() {
+        for (text, expected) in [
+            (" +01800000000000000001 ", Some("1800000000000000001")),
+            ("-1.50", Some("-1.50")),
+            ("1.8e18", Some("1800000000000000000")),
+            ("1 OR 1", None),
+            ("NaN", None),
+            ("", None),
+        ] {
+            assert_eq!(exact_number(text).as_deref(), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn quotes_and_backslashes_stay_within_the_text() {
         for (backslash_escapes, expected) in [(true, r"'a''b\\''\0'"), (false, "'a''b\\''\0'")] {
             let mut sql = String::new();
-            Literals { backslash_escapes }.quote(&mut sql, "a'b\\'\0");
+            Literals {
+                backslash_escapes,
+                preserves_instants: true,
+            }
+            .quote(&mut sql, "a'b\\'\0");
             assert_eq!(sql, expected);
         }
     }

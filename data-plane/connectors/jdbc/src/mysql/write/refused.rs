@@ -3,7 +3,7 @@
 use mysql_async::{Error, ServerError};
 
 use super::super::errors;
-use crate::error::DbError;
+use crate::error::{DbError, RowError};
 
 /// An error of a statement that writes.
 pub(super) fn while_writing(error: Error, database: &str) -> DbError {
@@ -13,14 +13,24 @@ pub(super) fn while_writing(error: Error, database: &str) -> DbError {
     let Some(problem) = problem(told) else {
         return errors::while_running(error, database);
     };
-    DbError::Row {
-        column: column(&told.message),
-        problem: problem.to_owned(),
-    }
+    DbError::Row(RowError {
+        // Foreign keys, in both directions.
+        is_retriable: matches!(told.code, 1216 | 1217 | 1451 | 1452),
+        ..RowError::new(column(&told.message).as_deref(), problem)
+    })
 }
 
+/// SQLSTATE classes that the server itself uses for other things than rows. Any other class comes from a `SIGNAL`.
+const NON_ROW_CLASSES: [&str; 18] = [
+    "08", "0A", "0K", "20", "21", "24", "25", "28", "2F", "35", "3D", "40", "42", "70", "HY", "OP", "S1",
+    "XA",
+];
+
 fn problem(told: &ServerError) -> Option<&'static str> {
+    let is_of_class = |classes: &[&str]| classes.iter().any(|class| told.state.starts_with(class));
     Some(match told.code {
+        // A `SIGNAL` can set any error number.
+        _ if is_of_class(&["45"]) => "a trigger refuses the row",
         1048 | 1263 => "must not be null; make it nullable, or give the field a default",
         1364 => "has no default, and the record no field for it; add one of the two",
         1022 | 1062 | 1169 | 1586 => {
@@ -35,10 +45,13 @@ fn problem(told: &ServerError) -> Option<&'static str> {
         1217 | 1451 => "another row refers to it (foreign key)",
         3819 | 4025 => "a check of the table does not allow the row",
         1526 => "no partition of the table takes the row",
-        1644 => "a trigger refuses the row",
-        _ if told.state.starts_with("22") || told.state.starts_with("23") => {
-            "the database does not take its values"
+        1369 => "the check option of the view does not allow the row",
+        1267 | 1270 | 1271 | 1300 | 1977 | 3854 | 3988 => {
+            "a text holds a character that the character set of its column lacks"
         }
+        1172 | 1242 | 1329 | 1643 | 1644 => "a trigger refuses the row",
+        _ if is_of_class(&["22", "23"]) => "the database does not take its values",
+        _ if !is_of_class(&NON_ROW_CLASSES) => "a trigger refuses the row",
         _ => return None,
     })
 }

@@ -24,21 +24,28 @@ pub(super) enum Wire {
     Date,
     Timestamp,
     TimestampTz,
+    /// As text that is cast to `numeric`: an integer column does not parse `12.00`, but accepts that number.
+    Numeric,
+    /// As a boolean that is cast to `bit(1)`.
+    Bit,
     /// As text that is cast to the column's type.
     Cast,
+}
+
+pub(super) fn is_integer(sql_type: &str) -> bool {
+    matches!(sql_type, "smallint" | "integer" | "bigint")
 }
 
 impl Wire {
     pub(super) fn of(column: &TargetColumn) -> Self {
         let sql_type = column.sql_type.as_str();
         let is_text = matches!(sql_type, "text" | "character varying" | "bpchar" | "name");
-        let is_number = matches!(
-            sql_type,
-            "smallint" | "integer" | "bigint" | "numeric" | "real" | "double precision"
-        );
+        let is_number = is_integer(sql_type) || matches!(sql_type, "numeric" | "real" | "double precision");
         match &column.field_type.kind {
             Kind::Boolean if sql_type == "boolean" => Self::Bool,
             Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 if is_number => Self::Int8,
+            Kind::Boolean if matches!(sql_type, "\"bit\"" | "bit varying") => Self::Bit,
+            Kind::Decimal(_) if is_integer(sql_type) => Self::Numeric,
             Kind::Float32 if is_number => Self::Float4,
             Kind::Float64 if is_number => Self::Float8,
             Kind::Date if sql_type == "date" => Self::Date,
@@ -56,11 +63,11 @@ impl Wire {
 
     fn array(self) -> Type {
         match self {
-            Self::Bool => Type::BOOL_ARRAY,
+            Self::Bool | Self::Bit => Type::BOOL_ARRAY,
             Self::Int8 => Type::INT8_ARRAY,
             Self::Float4 => Type::FLOAT4_ARRAY,
             Self::Float8 => Type::FLOAT8_ARRAY,
-            Self::Text | Self::Cast => Type::TEXT_ARRAY,
+            Self::Text | Self::Numeric | Self::Cast => Type::TEXT_ARRAY,
             Self::Bytea => Type::BYTEA_ARRAY,
             Self::Date => Type::DATE_ARRAY,
             Self::Timestamp => Type::TIMESTAMP_ARRAY,
@@ -70,11 +77,11 @@ impl Wire {
 
     fn element(self) -> Type {
         match self {
-            Self::Bool => Type::BOOL,
+            Self::Bool | Self::Bit => Type::BOOL,
             Self::Int8 => Type::INT8,
             Self::Float4 => Type::FLOAT4,
             Self::Float8 => Type::FLOAT8,
-            Self::Text | Self::Cast => Type::TEXT,
+            Self::Text | Self::Numeric | Self::Cast => Type::TEXT,
             Self::Bytea => Type::BYTEA,
             Self::Date => Type::DATE,
             Self::Timestamp => Type::TIMESTAMP,
@@ -111,7 +118,7 @@ impl Column {
         let out = &mut self.bytes;
         match (self.wire, cell) {
             (_, Cell::Null) => out.put_i32(-1),
-            (Wire::Bool, Cell::Boolean(value)) => {
+            (Wire::Bool | Wire::Bit, Cell::Boolean(value)) => {
                 out.put_i32(1);
                 out.put_u8(u8::from(*value));
             }

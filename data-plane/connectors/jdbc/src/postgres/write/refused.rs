@@ -1,53 +1,99 @@
-//! What the server says when it refuses rows, in words that hold none of their values.
+//! Tells a rejected row from a fault of the table, and describes it without the row's values.
 
 use tokio_postgres::Error;
+use tokio_postgres::error::DbError as ServerError;
 
 use super::super::errors;
-use crate::error::DbError;
+use crate::error::{DbError, RowError};
+use crate::sink::store::Action;
 
-/// An error of a statement that writes.
-pub(super) fn while_writing(error: Error, database: &str) -> DbError {
-    let Some(told) = error.as_db_error() else {
+/// SQLSTATE classes that describe the statement, the schema, the session or the server, and never one row.
+const NON_ROW_CLASSES: [&str; 27] = [
+    "03", "08", "0A", "0B", "0L", "0P", "25", "26", "28", "2B", "2D", "34", "39", "3B", "3D", "3F", "40",
+    "42", "53", "54", "55", "57", "58", "72", "F0", "HV", "XX",
+];
+
+/// An error of a statement that writes. `action` is `None` for statements without rows, such as `COMMIT`.
+pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str) -> DbError {
+    let Some(server) = error.as_db_error() else {
         return errors::while_running(error, database);
     };
-    let state = told.code().code();
-    let constraint = told.constraint().unwrap_or("?");
-    let problem = match state {
+    let state = server.code().code();
+    if let Some(problem) = problem(server, action) {
+        return DbError::Row(RowError {
+            // A foreign key, or a trigger's `SELECT … INTO STRICT` that found no row.
+            is_retriable: matches!(state, "23503" | "P0002"),
+            ..RowError::new(server.column(), problem)
+        });
+    }
+    match state {
+        "42P10" => DbError::Setting(
+            "the table has no primary key or unique index on just the columns that `pk.mode` and `pk.fields` give, by which \
+             rows are found; create one, or set `insert.mode` to `insert`"
+                .to_owned(),
+        ),
+        // For a write this is permanent: a deferrable key in an upsert, or a published table without a replica identity.
+        "55000" => DbError::Statement(error.into()),
+        _ => errors::while_running(error, database),
+    }
+}
+
+/// What is wrong with the row; `None` if the error is not about one.
+fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
+    let state = server.code().code();
+    let routine = server.routine().unwrap_or_default();
+    let is_of_class = |classes: &[&str]| classes.iter().any(|class| state.starts_with(class));
+    let constraint = server
+        .constraint()
+        .map(|name| format!(" \"{name}\""))
+        .unwrap_or_default();
+    let is_delete = matches!(action, Some(Action::Delete | Action::Truncate));
+    Some(match state {
         "23502" => "must not be null; make it nullable, or give the field a default".to_owned(),
         "23505" => format!(
-            "a row with the same key is there (constraint \"{constraint}\"); use `insert.mode` `upsert` if later records \
+            "a row with the same key is there (unique constraint{constraint}); use `insert.mode` `upsert` if later records \
              replace earlier ones"
         ),
-        "23503" => format!("the row that it refers to is not there (foreign key \"{constraint}\")"),
-        "23514" => format!("the check \"{constraint}\" does not allow the row"),
+        "23503" | "23001" if is_delete => format!("another row refers to it (foreign key{constraint})"),
+        "23503" => format!("the row that it refers to is not there (foreign key{constraint})"),
+        "23514" if routine == "ExecFindPartition" => {
+            "no partition of the table takes the row; create one".to_owned()
+        }
+        "23514" => format!("the check{constraint} does not allow the row"),
         "22001" => "a text is longer than its column allows; make the column longer".to_owned(),
         "54000" => {
             "a value is too large for an index or a row; drop the index, or shorten the value".to_owned()
         }
         "22003" => "a number is too large for its column; use a wider type".to_owned(),
-        "22P02" | "22007" | "22008" | "22023" | "22030" | "22032" => {
-            "a value cannot be read as the type of its column; change the column, or the field by a `Cast`"
-                .to_owned()
-        }
+        "22P02" | "22007" | "22008" | "22023" | "22030" | "22032" => UNREADABLE.to_owned(),
+        // The input functions of these types report bad text as a syntax error or an internal error.
+        "42601" | "XX000" if is_text_parser(server.file().unwrap_or_default()) => UNREADABLE.to_owned(),
         "22021" | "22P05" => {
             "a text holds a character that the database cannot store, such as a zero byte".to_owned()
         }
-        _ if state.starts_with("22") || state.starts_with("23") || state.starts_with("21") => {
+        "42501" if routine == "ExecWithCheckOptions" => {
+            "a row security policy does not allow the row".to_owned()
+        }
+        "44000" => "the check option of the view does not allow the row".to_owned(),
+        _ if is_of_class(&["21", "22", "23"]) => {
             format!("the database does not take its values (SQLSTATE {state})")
         }
-        // Its words may quote the row.
-        "P0001" => "a trigger or function refuses the row; the database's log has its words".to_owned(),
-        "42P10" => {
-            return DbError::Setting(
-                "the table has no primary key or unique index on just the columns that `pk.mode` and `pk.fields` give, by which \
-                 rows are found; create one, or set `insert.mode` to `insert`"
-                    .to_owned(),
-            );
+        // A function can raise any SQLSTATE, including one that asks for a retry.
+        _ if is_of_class(&NON_ROW_CLASSES) && !(routine == "exec_stmt_raise" && is_of_class(&["42"])) => {
+            return None;
         }
-        _ => return errors::while_running(error, database),
-    };
-    DbError::Row {
-        column: told.column().map(str::to_owned),
-        problem,
-    }
+        // The server's message may quote the row.
+        _ => format!(
+            "a trigger or function refuses the row (SQLSTATE {state}); the database's log has its message"
+        ),
+    })
+}
+
+const UNREADABLE: &str =
+    "a value cannot be read as the type of its column; change the column, or the field by a `Cast`";
+
+fn is_text_parser(source_file: &str) -> bool {
+    ["tsvector", "tsquery", "hstore_io", "ltree_io", "jsonpath_"]
+        .iter()
+        .any(|prefix| source_file.starts_with(prefix))
 }

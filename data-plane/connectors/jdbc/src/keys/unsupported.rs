@@ -1,0 +1,101 @@
+//! Keys of the Java connectors and properties of their drivers that have no effect here, as warnings for the user.
+
+use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConfigWarning, UnsupportedKey};
+
+use super::sink::{HOLDLOCK, TRIM_LOG};
+use super::{ATTEMPTS, BACKOFF, CONNECTION_PREFIX, TIMEZONE, URL};
+use crate::database::Database;
+use crate::settings::{self, Connection};
+use crate::sqlite::pragmas;
+use crate::zone::{UTC, Zone};
+use crate::{Flavour, session};
+
+const COMPLEX_TYPES: &str = "sql.complex.types.enable";
+
+pub(super) fn declare_for_source(definition: ConfigDef, flavour: Flavour) -> ConfigDef {
+    let definition = definition.warn_with(check_properties);
+    if flavour == Flavour::Aiven {
+        return definition;
+    }
+    let complex =
+        "arrays always become arrays, and `json` and `jsonb` columns become strings without a logical type";
+    let hstore = "`hstore` columns become strings in PostgreSQL's notation; for JSON, use `hstore_to_json` in a `query`";
+    definition
+        .unsupported(UnsupportedKey::ignored(COMPLEX_TYPES, complex).unless(&["false"]))
+        .unsupported(UnsupportedKey::blocking("hstore.handling.mode", hstore).unless(&["none"]))
+}
+
+pub(super) fn declare_for_sink(definition: ConfigDef, flavour: Flavour) -> ConfigDef {
+    let waits =
+        "the sink waits for an unavailable database without a limit, and retries every `retry.backoff.ms`";
+    let definition = definition
+        .warn_with(check_properties)
+        .warn_with(check_sqlite_sink)
+        .unsupported(UnsupportedKey::ignored(ATTEMPTS, waits).unless(&["3"]))
+        .unsupported(UnsupportedKey::ignored(BACKOFF, waits).unless(&["10000"]));
+    if flavour == Flavour::Aiven {
+        return definition;
+    }
+    let complex = "structs and maps are always written as JSON; for a string that holds JSON, create the `jsonb` column yourself";
+    definition
+        .unsupported(UnsupportedKey::ignored(COMPLEX_TYPES, complex).unless(&["false"]))
+        .unsupported(UnsupportedKey::ignored(HOLDLOCK, "it applies only to SQL Server").unless(&["true"]))
+        .unsupported(
+            UnsupportedKey::ignored(TRIM_LOG, "errors about a row never contain its values")
+                .unless(&["true"]),
+        )
+}
+
+/// The URL and the driver properties, even if other keys are invalid.
+fn connection(config: &ConfigMap) -> Option<Connection> {
+    let parsed = ConfigDef::new()
+        .define(ConfigKey::string(URL))
+        .parse(config)
+        .ok()?;
+    settings::connection(&parsed, config)
+}
+
+/// The key that sets a driver property.
+fn key_of(property: &str, config: &ConfigMap) -> String {
+    let own = format!("{CONNECTION_PREFIX}{property}");
+    if config.get(&own).is_some() {
+        own
+    } else {
+        URL.to_owned()
+    }
+}
+
+fn check_properties(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let Some(connection) = connection(config) else {
+        return Vec::new();
+    };
+    let unknown = session::unknown_properties(&connection).into_iter().map(|name| {
+        let database = connection.url.database;
+        let message =
+            format!("the connection property `{name}` is not supported for {database} and is ignored");
+        ConfigWarning::new(key_of(&name, config), message)
+    });
+    let zone = config.get(TIMEZONE).and_then(Zone::parse).unwrap_or(UTC);
+    let remark = session::remark(&connection, zone).map(|remark| ConfigWarning::new(URL, remark));
+    unknown.chain(remark).collect()
+}
+
+fn check_sqlite_sink(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let Some(connection) =
+        connection(config).filter(|connection| connection.url.database == Database::Sqlite)
+    else {
+        return Vec::new();
+    };
+    let ignored = pragmas::ignored(&connection.properties)
+        .into_iter()
+        .map(|(name, supported)| {
+            let message =
+                format!("this value of the connection property `{name}` is ignored; supported: {supported}");
+            ConfigWarning::new(key_of(name, config), message)
+        });
+    let format = pragmas::substituted_date_format(&connection.properties).map(|format| {
+        let message = format!("`date_string_format` is not supported: times are written as `{format}`");
+        ConfigWarning::blocking(key_of("date_string_format", config), message)
+    });
+    ignored.chain(format).collect()
+}

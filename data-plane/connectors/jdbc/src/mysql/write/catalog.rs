@@ -1,0 +1,74 @@
+//! What `information_schema` says about a table that the sink writes to. It is read once for each table and batch.
+//!
+//! A user without privileges on them sees neither triggers nor the foreign keys that refer to a table. So no table is known to
+//! be independent, and rows are always written in the order of their records.
+
+use mysql_async::Row;
+
+use super::super::MySqlSession;
+use super::super::metadata::text;
+use crate::error::DbError;
+use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts};
+use crate::table::TableId;
+
+/// Takes the database and the table. There is no join, because MariaDB would open every table of the server for it.
+const COLUMNS: &str = "SELECT column_name, data_type, is_nullable, CASE WHEN extra LIKE '% GENERATED%' THEN 'generated' \
+     WHEN extra LIKE '%auto_increment%' THEN 'sequence' WHEN column_default IS NULL THEN 'null' ELSE 'constant' END \
+     FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? \
+     ORDER BY ordinal_position";
+
+/// Takes the database and the table, twice.
+const BEHAVIOR: &str = "SELECT table_type, engine, IF(EXISTS (SELECT 1 FROM information_schema.triggers \
+     WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?), 'YES', 'NO') \
+     FROM information_schema.tables WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?";
+
+const ENGINES_WITHOUT_ROLLBACK: [&str; 6] = ["MyISAM", "MRG_MyISAM", "Aria", "MEMORY", "CSV", "ARCHIVE"];
+
+pub(super) async fn describe(
+    session: &mut MySqlSession,
+    table: &TableId,
+) -> Result<Option<TableFacts>, DbError> {
+    let binds: Vec<mysql_async::Value> = vec![table.container.as_deref().into(), table.name.as_str().into()];
+    let behavior = session.rows(BEHAVIOR, [&binds[..], &binds[..]].concat()).await?;
+    let Some(behavior) = behavior.first() else {
+        return Ok(None);
+    };
+    let [kind, engine, has_triggers] = [0, 1, 2].map(|index| text(behavior, index).unwrap_or_default());
+    let coupling = if ENGINES_WITHOUT_ROLLBACK
+        .iter()
+        .any(|name| name.eq_ignore_ascii_case(&engine))
+    {
+        Coupling::NoRollback
+    } else if kind != "BASE TABLE" || has_triggers == "YES" {
+        // All rows of a statement have the same timestamp, which would merge their versions in a history.
+        Coupling::PerRecord
+    } else {
+        Coupling::Referenced
+    };
+    let columns = session.rows(COLUMNS, binds).await?;
+    Ok(Some(TableFacts {
+        kind: match kind.as_str() {
+            "BASE TABLE" | "SYSTEM VERSIONED" => "TABLE".to_owned(),
+            _ => kind,
+        },
+        columns: columns.iter().filter_map(column).collect(),
+        coupling,
+        has_single_key: false,
+    }))
+}
+
+fn column(row: &Row) -> Option<TableColumn> {
+    Some(TableColumn {
+        name: text(row, 0)?,
+        sql_type: text(row, 1)?.to_ascii_lowercase(),
+        declared: String::new(),
+        compares_bytes: false,
+        is_nullable: text(row, 2)? == "YES",
+        fallback: match text(row, 3)?.as_str() {
+            "null" => Fallback::Null,
+            "sequence" => Fallback::Sequence,
+            "generated" => Fallback::Generated,
+            _ => Fallback::Constant,
+        },
+    })
+}

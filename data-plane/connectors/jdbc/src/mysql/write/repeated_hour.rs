@@ -1,0 +1,70 @@
+//! Finds TIMESTAMP values in the hour that the session's time zone repeats when daylight saving time ends.
+//!
+//! Every value passes through the session's local time, so both instants of such a time would be stored as the same one. Those
+//! rows are written with a fixed offset as the session's zone. Only the server knows its zone's rules, so it is asked.
+
+use std::collections::HashMap;
+
+use crate::sink::cell::Cell;
+use crate::sink::store::{Part, Step};
+
+/// Selects the offset that is in force now, which leaves `NOW()` in defaults and triggers unchanged.
+pub(super) const FIX_OFFSET: &str = "SET @towpath_time_zone = @@session.time_zone; SET time_zone = \
+     CONCAT(IF(NOW() < UTC_TIMESTAMP(), '', '+'), TIME_FORMAT(TIMEDIFF(NOW(), UTC_TIMESTAMP()), '%H:%i'))";
+pub(super) const RESTORE_ZONE: &str = "SET time_zone = @towpath_time_zone";
+
+/// Clocks change at multiples of a quarter of an hour.
+const SLOT_SECONDS: i64 = 900;
+/// About three years. The cache is emptied when it is larger.
+const MAX_SLOTS: usize = 100_000;
+
+/// For each quarter of an hour that was looked up, whether the session's local time leads back to another instant.
+#[derive(Debug, Default)]
+pub(super) struct RepeatedHours {
+    slots: HashMap<i64, bool>,
+}
+
+impl RepeatedHours {
+    /// The slots of these rows that have to be looked up.
+    pub(super) fn unknown_slots(&mut self, parts: &[Part]) -> Vec<i64> {
+        if self.slots.len() > MAX_SLOTS {
+            self.slots.clear();
+        }
+        let mut unknown = Vec::new();
+        for part in parts {
+            let used = part.rows.clone().flat_map(|row| slots(&part.step, row));
+            unknown.extend(used.filter(|slot| !self.slots.contains_key(slot)));
+        }
+        unknown.sort_unstable();
+        unknown.dedup();
+        unknown
+    }
+
+    /// A query with one column for each slot, which is 1 if the slot is ambiguous. `CONCAT` forces the local time.
+    pub(super) fn query(slots: &[i64]) -> String {
+        let columns = slots.iter().map(|slot| {
+            let seconds = slot * SLOT_SECONDS + 1;
+            format!("UNIX_TIMESTAMP(CONCAT(FROM_UNIXTIME({seconds}))) <> {seconds}")
+        });
+        format!("SELECT {}", columns.collect::<Vec<_>>().join(","))
+    }
+
+    pub(super) fn learn(&mut self, slots: &[i64], answers: &[String]) {
+        let answers = answers.iter().map(|answer| answer == "1");
+        self.slots.extend(slots.iter().copied().zip(answers));
+    }
+
+    pub(super) fn affect(&self, step: &Step, row: usize) -> bool {
+        slots(step, row).any(|slot| self.slots.get(&slot) == Some(&true))
+    }
+}
+
+fn slots(step: &Step, row: usize) -> impl Iterator<Item = i64> {
+    let cells = step.row(row).iter().zip(&step.target.columns);
+    cells.filter_map(|(cell, column)| match cell {
+        Cell::Moment(moment, _) if column.sql_type == "timestamp" => {
+            Some(moment.seconds().div_euclid(SLOT_SECONDS))
+        }
+        _ => None,
+    })
+}

@@ -1,0 +1,69 @@
+//! How the sink stores dates and times in SQLite, which has no type for them: the Java driver's property `date_class`.
+
+use rusqlite::types::Value as Wired;
+
+use super::decode::{EPOCH_JULIAN_DAY, MILLIS_PER_DAY, Precision};
+use crate::moment::{Moment, Wall};
+use crate::properties::Properties;
+use crate::sink::cell::Cell;
+use crate::sink::text;
+
+/// The driver's default `date_string_format`, and the only one that is supported.
+pub(super) const TEXT_FORMAT: &str = "yyyy-MM-dd HH:mm:ss.SSS";
+
+/// The stored form of a date or time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DateClass {
+    Millis,
+    Seconds,
+    JulianDay,
+    Text,
+}
+
+impl DateClass {
+    pub(crate) fn from_properties(properties: &Properties) -> Self {
+        let class = properties.get("date_class").unwrap_or_default();
+        match (class.to_ascii_uppercase().as_str(), Precision::of(properties)) {
+            ("TEXT", _) => Self::Text,
+            ("REAL", _) => Self::JulianDay,
+            (_, Precision::Millis) => Self::Millis,
+            (_, Precision::Seconds) => Self::Seconds,
+        }
+    }
+
+    /// The value for a date or time; `None` for other cells.
+    pub(super) fn value(self, cell: &Cell) -> Option<Wired> {
+        let millis = text::epoch_millis(cell)?;
+        Some(match (self, cell) {
+            (Self::Millis, _) => Wired::Integer(millis),
+            (Self::Seconds, _) => Wired::Integer(millis.div_euclid(1000)),
+            (Self::JulianDay, _) => Wired::Real(millis as f64 / MILLIS_PER_DAY + EPOCH_JULIAN_DAY),
+            (Self::Text, Cell::Moment(_, wall)) => Wired::Text(formatted(*wall)),
+            (Self::Text, _) => Wired::Text(formatted(Wall(Moment::from_millis(millis)))),
+        })
+    }
+
+    /// The same value as a constant of SQL.
+    pub(crate) fn literal(self, cell: &Cell) -> Option<String> {
+        match self.value(cell)? {
+            Wired::Integer(number) => Some(number.to_string()),
+            Wired::Real(number) => Some(number.to_string()),
+            Wired::Text(text) => Some(format!("'{text}'")),
+            Wired::Null | Wired::Blob(_) => None,
+        }
+    }
+}
+
+fn formatted(wall: Wall) -> String {
+    let civil = wall.civil();
+    format!(
+        "{:04}-{:02}-{:02} {:02}:{:02}:{:02}.{:03}",
+        civil.year,
+        civil.month,
+        civil.day,
+        civil.hour,
+        civil.minute,
+        civil.second,
+        civil.nanos / 1_000_000
+    )
+}

@@ -1,0 +1,306 @@
+//! Which errors skip a record, which are retried, and which fail the task.
+
+use towpath_connect::error::Chain;
+use towpath_connect::{ConfigMap, ErrorKind, TopicPartition, Value};
+use towpath_testkit::conformance;
+
+use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite};
+use crate::sinks::{AIVEN, CONFLUENT, Sink, UPSERT, name, names, plugin};
+
+const NO_RETRIES: (&str, &str) = ("max.retries", "0");
+const ROWS: &str = "SELECT concat_ws(' ', id, name) FROM t ORDER BY id";
+
+#[tokio::test]
+async fn a_broken_pipeline_is_never_tolerated() {
+    let partition = TopicPartition {
+        topic: "t".into(),
+        partition: 0,
+    };
+    let records = conformance::numbered_records(&partition, 0..3).unwrap();
+    let mut schemaless = records.clone();
+    for record in &mut schemaless {
+        record.record.value_schema = None;
+    }
+    for db in AnyDatabase::create_all().await {
+        db.run("CREATE TABLE t (n BIGINT); CREATE TABLE other (m INT); CREATE TABLE needy (n BIGINT, m INT NOT NULL)")
+            .await;
+        for (entries, records) in [
+            (&[("table.name.format", "absent")][..], &records),
+            (&[("table.name.format", "other")], &records),
+            (&[("table.name.format", "needy")], &records),
+            (&[("table.name.format", "a..b")], &records),
+            (&[("pk.mode", "record_value"), ("pk.fields", "typo")], &records),
+            (&[("pk.mode", "record_key")], &records),
+            (&[("fields.whitelist", "typo")], &records),
+            (&[], &schemaless),
+        ] {
+            let mut config: ConfigMap = entries.iter().copied().chain([NO_RETRIES]).collect();
+            config.insert("connection.url", db.url());
+            for class in [CONFLUENT, AIVEN] {
+                let outcome = conformance::broken_pipeline(&plugin(class), &config, records).await;
+                outcome.unwrap_or_else(|violation| panic!("{entries:?} on {}: {violation}", db.url()));
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_bad_record_is_skipped_only_if_it_is_recorded() {
+    for db in AnyDatabase::create_all().await {
+        db.run("CREATE TABLE t (id INT PRIMARY KEY, name TEXT NOT NULL)")
+            .await;
+        let rows = [name(1, "a"), vec![Value::Int32(2), Value::Null], name(3, "c")];
+        let records = Sink::start(&db.url(), &[]).await.rows("t", &names(), &rows);
+        let config = ConfigMap::from_iter([("connection.url", db.url().as_str())]);
+        for class in [CONFLUENT, AIVEN] {
+            db.run("DELETE FROM t").await;
+            conformance::bad_record(&plugin(class), &config, &records, 1)
+                .await
+                .unwrap();
+            assert_eq!(db.texts(ROWS).await, ["1 a", "3 c"]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_table_that_is_renamed_and_renamed_back_loses_nothing() {
+    for db in AnyDatabase::create_all().await {
+        db.run("CREATE TABLE t (id INT, name TEXT)").await;
+        let mut sink = Sink::start(&db.url(), &[("auto.create", "false")]).await;
+        let records = sink.rows("t", &names(), &[name(1, "a"), name(2, "b")]);
+        sink.put(&records[..1]).await;
+        db.run("ALTER TABLE t RENAME TO u").await;
+        for _ in 0..2 {
+            let error = sink.put_once(&records[1..]).await.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Retriable, "{}", Chain(&error));
+        }
+        db.run("ALTER TABLE u RENAME TO t").await;
+        sink.put_once(&records[1..]).await.unwrap();
+        assert_eq!(db.texts(ROWS).await, ["1 a", "2 b"]);
+        assert_eq!(sink.reported(), []);
+    }
+}
+
+#[tokio::test]
+async fn a_row_is_retried_until_its_parent_exists_or_the_retries_are_used_up() {
+    for db in AnyDatabase::create_all().await {
+        db.run("CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE t (id INT, name TEXT, FOREIGN KEY (id) REFERENCES p (id))")
+            .await;
+        let entries = [
+            ("max.retries", "2"),
+            ("retry.backoff.ms", "0"),
+            ("connection.foreign_keys", "on"),
+        ];
+        let mut sink = Sink::start(&db.url(), &entries).await;
+        let records = sink.rows("t", &names(), &[name(1, "a"), name(2, "orphan")]);
+        for record in records.chunks(1) {
+            for _ in 0..2 {
+                assert_eq!(
+                    sink.put_once(record).await.unwrap_err().kind(),
+                    ErrorKind::Retriable
+                );
+            }
+            db.run("INSERT INTO p SELECT 1 WHERE NOT EXISTS (SELECT 1 FROM p)")
+                .await;
+            sink.put_once(record).await.unwrap();
+        }
+        assert_eq!(db.texts(ROWS).await, ["1 a"]);
+        assert!(matches!(sink.reported()[..], [(1, _)]));
+    }
+}
+
+/// Writes the rows "a", `bad` and "c" to `t`, and returns why the second one was rejected.
+async fn rejection(url: &str, bad: &str) -> String {
+    let mut sink = Sink::start(
+        url,
+        &[NO_RETRIES, ("table.types", "TABLE,VIEW,PARTITIONED TABLE")],
+    )
+    .await;
+    let records = sink.rows("t", &names(), &[name(1, "a"), name(2, bad), name(3, "c")]);
+    sink.put(&records).await;
+    match &sink.reported()[..] {
+        [(1, reason)] => reason.clone(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn postgres_rejects_single_rows_in_many_ways() {
+    let table = "CREATE TABLE t (id int, name text)";
+    let trigger = |body: &str| {
+        format!(
+            "{table}; CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$DECLARE x int; BEGIN IF new.id = 2 THEN \
+             {body}; END IF; RETURN new; END$$; CREATE TRIGGER f BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION f()"
+        )
+    };
+    let db = Postgres::create().await;
+    for (setup, expected) in [
+        (trigger("RAISE '%', new.name USING ERRCODE = 'U0001'"), "SQLSTATE U0001"),
+        (trigger("RAISE insufficient_privilege"), "SQLSTATE 42501"),
+        (trigger("SELECT 1 INTO STRICT x WHERE false"), "SQLSTATE P0002"),
+        (
+            format!("{table}; ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (id <> 2)"),
+            "row security",
+        ),
+        (
+            "CREATE TABLE u (id int, name text); CREATE VIEW t AS SELECT * FROM u WHERE id <> 2 WITH CHECK OPTION".to_owned(),
+            "check option",
+        ),
+        ("CREATE TABLE t (id int, name tsvector)".to_owned(), "cannot be read"),
+        (
+            format!("{table} PARTITION BY LIST (id); CREATE TABLE u PARTITION OF t FOR VALUES IN (1, 3)"),
+            "no partition",
+        ),
+    ] {
+        db.run(&format!("DROP SCHEMA public CASCADE; CREATE SCHEMA public; {setup}")).await;
+        let reason = rejection(&db.url(), "'secret").await;
+        assert!(reason.contains(expected) && !reason.contains("secret"), "{reason}");
+        assert_eq!(db.text("SELECT count(*)::text FROM t").await.unwrap(), "2", "{setup}");
+    }
+}
+
+#[tokio::test]
+async fn faults_of_a_postgres_table_are_not_blamed_on_rows() {
+    let table = "CREATE TABLE t (id int PRIMARY KEY, name text)";
+    let db = Postgres::create().await;
+    for setup in [
+        "CREATE TABLE t (id int PRIMARY KEY DEFERRABLE, name text)".to_owned(),
+        "CREATE TABLE t (id int, name text)".to_owned(),
+        format!("{table}; REVOKE INSERT ON t FROM CURRENT_USER"),
+        format!(
+            "{table}; CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN DELETE FROM absent; END$$; \
+             CREATE TRIGGER f BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION f()"
+        ),
+    ] {
+        db.run(&format!(
+            "DROP SCHEMA public CASCADE; CREATE SCHEMA public; {setup}"
+        ))
+        .await;
+        let mut sink = Sink::start(&db.url(), &[UPSERT[0], UPSERT[1], NO_RETRIES]).await;
+        let records = sink.rows("t", &names(), &[name(1, "a")]);
+        let error = sink.put_once(&records).await.unwrap_err();
+        assert!(
+            matches!(error.kind(), ErrorKind::Config | ErrorKind::External),
+            "{setup}: {}",
+            Chain(&error)
+        );
+        assert_eq!(sink.reported(), [], "{setup}");
+    }
+}
+
+#[tokio::test]
+async fn a_delete_that_a_child_row_blocks_is_described_as_such() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE c (id int REFERENCES t)")
+        .await;
+    db.run("INSERT INTO t VALUES (1); INSERT INTO c VALUES (1)").await;
+    let mut sink = Sink::start(&db.url(), &[&UPSERT[..], &[NO_RETRIES]].concat()).await;
+    let records = sink.tombstones("t", &[1]);
+    sink.put(&records).await;
+    assert!(sink.reported()[0].1.contains("another row refers to it"));
+}
+
+#[tokio::test]
+async fn a_deferred_foreign_key_stays_deferred_when_another_row_is_rejected() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, name int REFERENCES t INITIALLY DEFERRED)")
+        .await;
+    let mut sink = Sink::start(&db.url(), &[NO_RETRIES]).await;
+    for rows in [
+        [name(1, "3"), name(2, "bad"), name(3, "3")],
+        [name(4, "1"), name(5, "99"), name(6, "4")],
+    ] {
+        let records = sink.rows("t", &names(), &rows);
+        sink.put(&records).await;
+    }
+    let written = db
+        .text("SELECT string_agg(id::text, ',' ORDER BY id) FROM t")
+        .await;
+    assert_eq!(written.unwrap(), "1,3,4,6");
+    assert!(matches!(sink.reported()[..], [(1, _), (4, _)]));
+}
+
+#[tokio::test]
+async fn mariadb_rejects_single_rows_in_many_ways() {
+    let table = "CREATE TABLE t (id INT, name VARCHAR(3))";
+    let signal = |condition: &str| {
+        format!(
+            "{table}; CREATE TRIGGER f BEFORE INSERT ON t FOR EACH ROW IF NEW.id = 2 THEN SIGNAL {condition}; END IF"
+        )
+    };
+    for (setup, bad, expected) in [
+        (signal("SQLSTATE '45000' SET MYSQL_ERRNO = 1205"), "b", "trigger"),
+        (signal("SQLSTATE 'U0001' SET MYSQL_ERRNO = 30001"), "b", "trigger"),
+        (format!("{table} ENGINE = MyISAM"), "long", "longer"),
+    ] {
+        let db = MariaDb::create().await;
+        db.run(&setup).await;
+        let reason = rejection(&db.url(), bad).await;
+        assert!(reason.contains(expected), "{reason}");
+        assert_eq!(
+            db.text("SELECT GROUP_CONCAT(name) FROM t").await.unwrap(),
+            "a,c",
+            "{setup}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_tombstone_whose_key_the_character_set_lacks_is_a_bad_record() {
+    let db = MariaDb::create().await;
+    db.run(
+        "CREATE TABLE t (id VARCHAR(5) CHARACTER SET utf8mb3 PRIMARY KEY); INSERT INTO t VALUES ('a'), ('b')",
+    )
+    .await;
+    let mut sink = Sink::start(&db.url(), &[&UPSERT[..], &[("pk.fields", "id")]].concat()).await;
+    let mut records = sink.tombstones("t", &[0, 0, 0]);
+    for (record, key) in records.iter_mut().zip(["a", "🦀", "b"]) {
+        record.record.key_schema = Some(towpath_connect::Schema::required(towpath_connect::Type::String));
+        record.record.key = key.into();
+    }
+    sink.put_once(&records).await.unwrap();
+    assert!(matches!(sink.reported()[..], [(1, _)]));
+    assert_eq!(db.number("SELECT COUNT(*) FROM t").await, Some(0));
+}
+
+#[tokio::test]
+async fn a_null_for_a_required_column_is_rejected_without_strict_mode() {
+    let db = MariaDb::create().await;
+    db.run("CREATE TABLE t (id INT, name TEXT NOT NULL)").await;
+    let url = db.url_with("&sessionVariables=sql_mode=''&jdbcCompliantTruncation=false");
+    let mut sink = Sink::start(&url, &[]).await;
+    let records = sink.rows("t", &names(), &[name(1, "a"), vec![Value::Int32(2), Value::Null]]);
+    sink.put(&records).await;
+    assert!(matches!(sink.reported()[..], [(1, _)]));
+}
+
+#[tokio::test]
+async fn mariadb_is_written_with_a_statement_based_binary_log() {
+    let db = MariaDb::create().await;
+    let mut sink = Sink::start(&db.url_with("&sessionVariables=binlog_format=STATEMENT"), &[]).await;
+    let records = sink.rows("t", &names(), &[name(1, "a")]);
+    sink.put_once(&records).await.unwrap();
+    assert_eq!(db.number("SELECT COUNT(*) FROM t").await, Some(1));
+}
+
+#[tokio::test]
+async fn sqlite_enforces_foreign_keys_only_on_request() {
+    let db = Sqlite::create();
+    db.run("CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE t (id INT REFERENCES p, name TEXT)");
+    for (query, rejected) in [
+        ("", 0),
+        ("?foreign_keys=false", 0),
+        ("?foreign_keys=true&journal_mode=wal", 1),
+    ] {
+        let mut sink = Sink::start(&(db.url() + query), &[NO_RETRIES]).await;
+        let records = sink.rows("t", &names(), &[name(1, "orphan")]);
+        sink.put(&records).await;
+        assert_eq!(sink.reported().len(), rejected, "{query}");
+        assert_eq!(
+            db.folder.path().join("test.db-wal").exists(),
+            rejected == 1,
+            "{query}"
+        );
+        sink.stop().await;
+    }
+}

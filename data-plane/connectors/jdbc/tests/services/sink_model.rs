@@ -1,0 +1,271 @@
+//! The sink against a model that runs one plain statement for each record, on twin tables in the same database.
+
+use std::sync::Arc;
+
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use towpath_connect::{
+    ConnectRecord, Schema, SchemaBuilder, SchemaRef, SinkRecord, Struct, TimestampType, Type, Value,
+};
+
+use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite};
+use crate::sinks::Sink;
+
+const SEEDS: u64 = 3;
+const BATCHES: usize = 40;
+/// Neighbors of this id are equal as 64-bit floats.
+const LARGE_ID: i64 = 1_800_000_000_000_000_000;
+
+/// `@` stands for the prefix of the sink's or the model's tables, and `SERIAL` for a generated key.
+const TABLES: &str = "CREATE TABLE @plain (id INT PRIMARY KEY, v INT, mark INT DEFAULT 0);
+    CREATE TABLE @late (id INT PRIMARY KEY, v INT);
+    CREATE TABLE @wide (tenant INT, id BIGINT, v INT, PRIMARY KEY (tenant, id));
+    CREATE TABLE @audited (id INT PRIMARY KEY, v INT);
+    CREATE TABLE @parent (id INT PRIMARY KEY, v INT);
+    CREATE TABLE @child (id INT PRIMARY KEY, v INT, FOREIGN KEY (v) REFERENCES @parent (id) ON DELETE CASCADE);
+    CREATE TABLE @guard (id INT PRIMARY KEY, v INT, FOREIGN KEY (v) REFERENCES @child (id));
+    CREATE TABLE @tree (id INT PRIMARY KEY, v INT, FOREIGN KEY (v) REFERENCES @tree (id) ON DELETE SET NULL);
+    CREATE TABLE @uniq (id INT PRIMARY KEY, v INT UNIQUE);
+    CREATE TABLE @numbered (n SERIAL, id INT NOT NULL UNIQUE, v INT);
+    CREATE TABLE @history (n SERIAL, entry TEXT)";
+
+/// The tables that one batch writes to.
+const MIXES: [&[&str]; 10] = [
+    &["plain"],
+    &["plain", "late", "wide"],
+    &["late"],
+    &["wide"],
+    &["audited", "plain"],
+    &["parent", "child"],
+    &["parent", "child", "guard", "plain"],
+    &["tree"],
+    &["uniq"],
+    &["numbered"],
+];
+
+/// The contents of each table. Sequences may have other gaps after a rollback, so only their order is compared.
+const CONTENTS: [&str; 11] = [
+    "SELECT concat_ws(' ', id, v, mark) FROM @plain ORDER BY id",
+    "SELECT concat_ws(' ', id, v) FROM @late ORDER BY id",
+    "SELECT concat_ws(' ', tenant, id, v) FROM @wide ORDER BY tenant, id",
+    "SELECT concat_ws(' ', id, v) FROM @audited ORDER BY id",
+    "SELECT concat_ws(' ', id, v) FROM @parent ORDER BY id",
+    "SELECT concat_ws(' ', id, v) FROM @child ORDER BY id",
+    "SELECT concat_ws(' ', id, v) FROM @guard ORDER BY id",
+    "SELECT concat_ws(' ', id, v) FROM @tree ORDER BY id",
+    "SELECT concat_ws(' ', id, v) FROM @uniq ORDER BY id",
+    "SELECT concat_ws(' ', id, v) FROM @numbered ORDER BY n",
+    "SELECT entry FROM @history ORDER BY n",
+];
+
+/// An upsert, or a delete if there is no value.
+#[derive(Debug)]
+struct Change {
+    table: &'static str,
+    id: i32,
+    value: Option<i32>,
+}
+
+impl Change {
+    fn random(random: &mut SmallRng, tables: &[&'static str]) -> Self {
+        Self {
+            table: tables.choose(random).unwrap(),
+            id: random.random_range(0..8),
+            value: random.random_bool(0.7).then(|| random.random_range(0..8)),
+        }
+    }
+
+    fn statement(&self, db: &AnyDatabase) -> String {
+        let (columns, key) = match self.table {
+            "wide" => (
+                "tenant, id",
+                format!("{}, {}", self.id % 2, LARGE_ID + i64::from(self.id)),
+            ),
+            _ => ("id", self.id.to_string()),
+        };
+        let Some(value) = self.value else {
+            return format!("DELETE FROM @{} WHERE ({columns}) = ({key})", self.table);
+        };
+        let on_conflict = match db {
+            AnyDatabase::MariaDb(_) => "ON DUPLICATE KEY UPDATE".to_owned(),
+            _ => format!("ON CONFLICT ({columns}) DO UPDATE SET"),
+        };
+        format!(
+            "INSERT INTO @{} ({columns}, v) VALUES ({key}, {value}) {on_conflict} v = {value}",
+            self.table
+        )
+    }
+}
+
+/// Shared by all records, as a converter's cache shares them.
+struct Schemas {
+    key: SchemaRef,
+    wide_key: SchemaRef,
+    value: SchemaRef,
+}
+
+impl Schemas {
+    fn new() -> Self {
+        let of = |fields: &[(&'static str, Type)]| {
+            let add = |builder: SchemaBuilder, (name, kind): &(&'static str, Type)| {
+                builder.field(*name, Schema::required(*kind))
+            };
+            fields
+                .iter()
+                .fold(SchemaBuilder::new_struct(), add)
+                .build()
+                .unwrap()
+        };
+        Self {
+            key: of(&[("id", Type::Int32)]),
+            wide_key: of(&[("tenant", Type::Int32), ("id", Type::String)]),
+            value: of(&[("v", Type::Int32)]),
+        }
+    }
+
+    fn record(&self, change: &Change, offset: i64) -> SinkRecord {
+        let of = |schema: &SchemaRef, values| Value::Struct(Struct::of(Arc::clone(schema), values).unwrap());
+        let value = change
+            .value
+            .map_or(Value::Null, |value| of(&self.value, vec![Value::Int32(value)]));
+        let schema = change.value.map(|_| Arc::clone(&self.value));
+        let mut record = ConnectRecord::of_value(change.table.into(), schema, value);
+        let large_id = (LARGE_ID + i64::from(change.id)).to_string();
+        let (schema, key) = match change.table {
+            "wide" => (
+                &self.wide_key,
+                vec![Value::Int32(change.id % 2), Value::string(large_id)],
+            ),
+            _ => (&self.key, vec![Value::Int32(change.id)]),
+        };
+        (record.key_schema, record.key) = (Some(Arc::clone(schema)), of(schema, key));
+        SinkRecord::new(record, 0, offset, TimestampType::CreateTime)
+    }
+}
+
+/// Triggers that log each change of the table, together with what they see of it and of `plain` at that moment.
+fn history_triggers(db: &AnyDatabase, table: &str) -> String {
+    let triggers = [("INSERT", "NEW"), ("UPDATE", "NEW"), ("DELETE", "OLD")].map(|(event, row)| {
+        let log = format!(
+            "INSERT INTO @history (entry) VALUES (concat_ws(' ', '{table} {event}', {row}.id, {row}.v, \
+             (SELECT sum(v) FROM @{table}), (SELECT sum(v) FROM @plain)))"
+        );
+        let name = format!("@{table}_{event}");
+        let trigger = format!("CREATE TRIGGER {name} AFTER {event} ON @{table} FOR EACH ROW");
+        match db {
+            AnyDatabase::Postgres(_) => format!(
+                "CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN {log}; RETURN NULL; END$$; \
+                 {trigger} EXECUTE FUNCTION {name}()"
+            ),
+            AnyDatabase::MariaDb(_) => format!("{trigger} {log}"),
+            AnyDatabase::Sqlite(_) => format!("{trigger} BEGIN {log}; END"),
+        }
+    });
+    triggers.join(";")
+}
+
+struct Twins<'d> {
+    db: &'d AnyDatabase,
+    sink: String,
+    model: String,
+}
+
+impl Twins<'_> {
+    async fn run_on_both(&self, sql: &str) {
+        for prefix in [&self.sink, &self.model] {
+            self.db.run(&sql.replace('@', prefix)).await;
+        }
+    }
+
+    async fn assert_equal(&self, context: &str) {
+        for query in CONTENTS {
+            let found = self.db.texts(&query.replace('@', &self.sink)).await;
+            let expected = self.db.texts(&query.replace('@', &self.model)).await;
+            assert_eq!(found, expected, "{query}; {context}");
+        }
+    }
+}
+
+async fn check_seed(db: &AnyDatabase, seed: u64) {
+    let (mut random, schemas) = (SmallRng::seed_from_u64(seed), Schemas::new());
+    let twins = Twins {
+        db,
+        sink: format!("sink{seed}_"),
+        model: format!("model{seed}_"),
+    };
+    let serial = match db {
+        AnyDatabase::Postgres(_) => "SERIAL",
+        AnyDatabase::MariaDb(_) => "INT AUTO_INCREMENT PRIMARY KEY",
+        AnyDatabase::Sqlite(_) => "INTEGER PRIMARY KEY",
+    };
+    twins.run_on_both(&TABLES.replace("SERIAL", serial)).await;
+    twins.run_on_both(&history_triggers(db, "audited")).await;
+    let format = format!("{}${{topic}}", twins.sink);
+    let entries = [
+        ("insert.mode", "upsert"),
+        ("pk.mode", "record_key"),
+        ("delete.enabled", "true"),
+        ("table.name.format", &format),
+        (
+            "batch.size",
+            ["3000", "1", "7"][usize::try_from(seed % 3).unwrap()],
+        ),
+        ("max.retries", "0"),
+        ("connection.foreign_keys", "true"),
+    ];
+    let mut sink = Sink::start(&db.url(), &entries).await;
+    for batch in 0..BATCHES {
+        if batch == BATCHES / 2 {
+            twins.run_on_both(&history_triggers(db, "late")).await;
+        }
+        // A rejected row sends the batch down another path, so most batches have none.
+        let keeps_rejected = random.random_bool(0.3);
+        let tables = MIXES[batch % MIXES.len()];
+        let (mut changes, mut records, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..random.random_range(1..60) {
+            let change = Change::random(&mut random, tables);
+            let is_accepted = db
+                .try_run(&change.statement(db).replace('@', &twins.model))
+                .await
+                .is_ok();
+            if is_accepted || keeps_rejected {
+                rejected.extend((!is_accepted).then_some(sink.next));
+                records.push(schemas.record(&change, sink.next));
+                changes.push(change);
+                sink.next += 1;
+            }
+        }
+        sink.put(&records).await;
+        let context = format!("seed {seed}, batch {batch}: {changes:?}");
+        twins.assert_equal(&context).await;
+        let reported: Vec<i64> = sink.reported().into_iter().map(|(offset, _)| offset).collect();
+        assert_eq!(reported, rejected, "{context}");
+        // A row that is deleted and added again loses its mark; one that is only updated keeps it.
+        twins.run_on_both("UPDATE @plain SET mark = mark + 1").await;
+    }
+    sink.stop().await;
+}
+
+async fn check(db: AnyDatabase) {
+    for seed in 0..SEEDS {
+        check_seed(&db, seed).await;
+    }
+}
+
+#[tokio::test]
+async fn batches_equal_single_statements_on_postgres() {
+    check(AnyDatabase::Postgres(Postgres::create().await)).await;
+}
+
+#[tokio::test]
+async fn batches_equal_single_statements_on_mariadb() {
+    check(AnyDatabase::MariaDb(MariaDb::create().await)).await;
+}
+
+#[tokio::test]
+async fn batches_equal_single_statements_on_sqlite() {
+    let file = Sqlite::create();
+    file.run("PRAGMA foreign_keys = ON; PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF");
+    check(AnyDatabase::Sqlite(file)).await;
+}
