@@ -20,6 +20,8 @@ x-group: &group
 x-worker: &worker
   <<: *towpath
   command: [towpath-worker, /etc/towpath/worker.properties]
+  # The object storage sink keeps waiting records in temporary files, which would be memory in /tmp.
+  environment: { TMPDIR: /var/lib/towpath }
   depends_on: [kafka, node-1, node-2, node-3]
   volumes:
     - ./worker.properties:/etc/towpath/worker.properties:ro

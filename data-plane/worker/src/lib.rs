@@ -6,6 +6,7 @@
 mod admin;
 mod answers;
 mod dry_run;
+mod file_limit;
 mod kafka;
 mod levels;
 mod log_lines;

@@ -61,6 +61,7 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
             return BAD_CONFIGURATION.into();
         }
     }
+    crate::file_limit::raise();
     let settings = WorkerSettings::from_file_with(properties, WorkerKind::Distributed, plugins);
     let settings = settings.and_then(|settings| {
         if args.require_tls {

@@ -1,0 +1,30 @@
+//! Raises the limit of open files at start, as a JVM does. A sink may hold a file for each partition, and the usual soft
+//! limit is only 1,024.
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+/// Raises the soft limit to the hard one.
+pub(crate) fn raise() {
+    let mut limit = getrlimit(Resource::Nofile);
+    let soft_limit = limit.current;
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::warn!(%error, soft_limit, "the limit of open files was not raised; set it with `ulimit -n`");
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_soft_limit_becomes_the_hard_one() {
+        let mut limit = getrlimit(Resource::Nofile);
+        let hard_limit = limit.maximum;
+        // Only slightly lower, because other tests share the process.
+        limit.current = hard_limit.map(|files| files - 1);
+        setrlimit(Resource::Nofile, limit).unwrap();
+        raise();
+        assert_eq!(getrlimit(Resource::Nofile).current, hard_limit);
+    }
+}
