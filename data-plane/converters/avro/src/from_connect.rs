@@ -252,6 +252,14 @@ impl<'s> Builder<'s> {
     fn fixed(&mut self, schema: &Schema, size: &str) -> Result<Node> {
         let (name, known) = self.name(schema)?;
         if let Some(index) = known {
+            // All decimals have the same name, so one with another size or scale than the first becomes `bytes`.
+            let (first, properties) = (&self.types[index], self.properties(schema)?);
+            let is_same = matches!(first.shape, Shape::Fixed(bytes) if size.parse() == Ok(bytes))
+                && first.properties.get(property::SCALE) == properties.get(property::SCALE);
+            if !is_same && schema.name() == Some(logical::DECIMAL) {
+                let kind = Kind::Primitive(Primitive::Bytes);
+                return Ok(Node { kind, properties });
+            }
             return Ok(Kind::Named(index).plain());
         }
         let size = size.parse().map_err(|cause| {
