@@ -5,28 +5,44 @@ use std::sync::Arc;
 
 use towpath_connect::{ConnectorError, Result};
 
-use crate::bucket::{Bucket, Existing, Offsets, Upload};
+use crate::bucket::{Bucket, Lookup, Object, Offsets, Outcome, Upload};
 use crate::format::{FileWriter, Layout, Row};
 use crate::naming::Name;
 use crate::spool::{Rows, Spool, frame, next_frame};
+use crate::stamp::{Content, Stamp};
 
-/// The library reports every conflict as a taken name, so after this many the task backs off.
+/// How many names (`…`, `…_1`, `…_2`) one call tries. The library reports every conflict as a taken name.
 const NAMES_AT_ONCE: usize = 10;
+
+/// What to do if an object with other content already has the name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Existing {
+    Replace,
+    Keep,
+}
 
 pub(crate) struct Batch {
     pub(crate) first_offset: i64,
+    pub(crate) last_offset: i64,
     pub(crate) first_time: i64,
     pub(crate) deadline: Option<i64>,
+    /// The last offset of a stored batch that began with the same record. This batch ends there, whatever the clock says.
+    pub(crate) stored_end: Option<i64>,
     pub(crate) records: usize,
     pub(crate) bytes: usize,
     pub(crate) bytes_in_memory: usize,
     pub(crate) groups: BTreeMap<Name, Group>,
+    /// The group of the first record. It is uploaded first, so its absence means that nothing of the batch is stored.
+    first_name: Name,
+    existing: Existing,
     spool: Spool,
 }
 
 /// The records that share a name: an object of values, and perhaps others of keys and headers.
 pub(crate) struct Group {
     offsets: Offsets,
+    /// Only computed if existing objects are kept.
+    content: Option<Content>,
     objects: Vec<(Arc<Layout>, Rows)>,
     /// How many of the objects are stored; a retry continues with the next.
     uploaded: usize,
@@ -35,73 +51,113 @@ pub(crate) struct Group {
 }
 
 impl Batch {
-    pub(crate) fn new(first_offset: i64, first_time: i64, deadline: Option<i64>) -> Self {
+    pub(crate) fn new(
+        first_name: Name,
+        first_offset: i64,
+        first_time: i64,
+        deadline: Option<i64>,
+        existing: Existing,
+    ) -> Self {
         Self {
             first_offset,
+            last_offset: first_offset,
             first_time,
             deadline,
+            stored_end: None,
             records: 0,
             bytes: 0,
             bytes_in_memory: 0,
             groups: BTreeMap::new(),
+            first_name,
+            existing,
             spool: Spool::default(),
         }
     }
 
     /// Adds the rows of one record, which its group [accepts](Group::accepts).
     pub(crate) fn add(&mut self, name: Name, offset: i64, rows: &[Row]) {
-        let group = self.groups.entry(name).or_insert_with(|| Group {
-            offsets: Offsets {
-                first: offset,
-                last: offset,
-                count: 0,
-            },
-            objects: rows
-                .iter()
-                .map(|row| (Arc::clone(&row.layout), Rows::default()))
-                .collect(),
-            uploaded: 0,
-            copy: 0,
-        });
+        let group = self
+            .groups
+            .entry(name)
+            .or_insert_with(|| Group::new(offset, rows, self.existing));
         group.offsets.last = offset;
         group.offsets.count += 1;
+        self.last_offset = offset;
         self.records += 1;
         for ((_, kept), row) in group.objects.iter_mut().zip(rows) {
             let before = kept.latest.len();
             frame(&mut kept.latest, &row.bytes);
             self.bytes += row.bytes.len();
             self.bytes_in_memory += kept.latest.len() - before;
+            if let Some(content) = &mut group.content {
+                content.hash(&kept.latest[before..]);
+            }
+        }
+        if let Some(content) = &mut group.content {
+            content.end_record(offset);
         }
     }
 
     pub(crate) async fn spill(&mut self) -> Result<()> {
-        for group in self.groups.values_mut() {
-            for (_, rows) in &mut group.objects {
-                self.spool.spill(rows).await?;
-            }
-        }
+        let objects = self.groups.values_mut().flat_map(|group| &mut group.objects);
+        let rows = objects.map(|(_, rows)| rows).collect();
+        self.spool.spill(rows).await?;
         self.bytes_in_memory = 0;
         Ok(())
     }
 
+    /// Sets `stored_end` if the bucket has an object that begins with this batch's first record.
+    pub(crate) async fn find_stored_end(&mut self, bucket: &Bucket) -> Result<()> {
+        let group = &self.groups[&self.first_name];
+        let first_checksum = group.content.map(|content| content.first_checksum);
+        for copy in 0..NAMES_AT_ONCE {
+            let extension = &group.first_layout().extension;
+            let path = self.first_name.path(self.first_offset, copy, extension)?;
+            match bucket.look_up(&path).await? {
+                Lookup::Found(Some(stamp)) if Some(stamp.content.first_checksum) == first_checksum => {
+                    self.stored_end = Some(stamp.batch_end);
+                    break;
+                }
+                Lookup::Found(_) => {}
+                Lookup::Missing | Lookup::Forbidden => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether some of its groups are stored and others are not.
+    pub(crate) fn is_partly_stored(&self) -> bool {
+        !self.groups.contains_key(&self.first_name)
+    }
+
     /// Stores and removes one group. Can be called again after an error.
-    pub(crate) async fn upload_next(&mut self, bucket: &Bucket, existing: Existing) -> Result<()> {
-        if let Some((name, group)) = self.groups.iter_mut().next() {
-            while let Some((layout, rows)) = group.objects.get(group.uploaded) {
-                let path = name.path(group.offsets.first, group.copy, &layout.extension)?;
-                // The first object claims the name for the others.
-                let existing = if group.uploaded == 0 {
-                    existing
-                } else {
-                    Existing::Replace
-                };
-                let writer = layout.writer(path.as_ref())?;
-                let mut upload = bucket.upload(path, group.offsets, existing);
-                let is_stored = send(rows, &mut self.spool, writer, &mut upload).await;
+    pub(crate) async fn upload_next(&mut self, bucket: &Bucket) -> Result<()> {
+        let name = match self.groups.keys().next() {
+            Some(name) if self.is_partly_stored() => name.clone(),
+            _ => self.first_name.clone(),
+        };
+        let group = self.groups.get_mut(&name).expect("an empty batch is removed");
+        let batch_end = self.last_offset;
+        while let Some((layout, rows)) = group.objects.get(group.uploaded) {
+            // The first object claims the name for the others.
+            let content = group.content.filter(|_| group.uploaded == 0);
+            let object = Object {
+                path: name.path(group.offsets.first, group.copy, &layout.extension)?,
+                offsets: group.offsets,
+                stamp: content.map(|content| Stamp { batch_end, content }),
+            };
+            let mut upload = bucket.upload(&object);
+            let outcome = loop {
+                let writer = layout.writer(object.path.as_ref())?;
+                let outcome = send(rows, &mut self.spool, writer, &mut upload).await;
                 upload.clean_up().await;
-                if is_stored? {
-                    group.uploaded += 1;
-                } else {
+                if !upload.retry_without_tags() {
+                    break outcome?;
+                }
+            };
+            match outcome {
+                Outcome::Stored => group.uploaded += 1,
+                Outcome::NameTaken => {
                     group.copy += 1;
                     if group.copy.is_multiple_of(NAMES_AT_ONCE) {
                         return Err(ConnectorError::retriable(
@@ -111,12 +167,36 @@ impl Batch {
                 }
             }
         }
-        self.groups.pop_first();
+        self.groups.remove(&name);
         Ok(())
     }
 }
 
 impl Group {
+    fn new(first_offset: i64, rows: &[Row], existing: Existing) -> Self {
+        let content = (existing == Existing::Keep).then(|| {
+            let mut content = Content::default();
+            for row in rows {
+                content.hash(row.layout.outline.as_bytes());
+            }
+            content
+        });
+        Self {
+            offsets: Offsets {
+                first: first_offset,
+                last: first_offset,
+                count: 0,
+            },
+            content,
+            objects: rows
+                .iter()
+                .map(|row| (Arc::clone(&row.layout), Rows::default()))
+                .collect(),
+            uploaded: 0,
+            copy: 0,
+        }
+    }
+
     pub(crate) fn first_layout(&self) -> &Layout {
         &self.objects[0].0
     }
@@ -129,13 +209,12 @@ impl Group {
     }
 }
 
-/// Returns `false` if the name is taken.
 async fn send(
     rows: &Rows,
     spool: &mut Spool,
     mut writer: Box<dyn FileWriter>,
     upload: &mut Upload<'_>,
-) -> Result<bool> {
+) -> Result<Outcome> {
     for place in &rows.spilled {
         write(&spool.read(*place).await?, &mut *writer)?;
         upload.write(writer.take()).await?;

@@ -2,28 +2,37 @@
 
 mod aws_credentials;
 mod azure;
+mod canned_acl;
 mod gcs;
 mod s3;
 mod transport;
 mod upload;
 
-pub(crate) use upload::{Existing, Upload};
+pub(crate) use upload::{Object, Offsets, Outcome, Upload};
 
 use std::sync::Once;
 use std::time::Duration;
 
 use object_store::path::Path;
-use object_store::{BackoffConfig, ObjectStore, RetryConfig, TagSet};
+use object_store::{Attribute, BackoffConfig, Error, GetOptions, ObjectStore, RetryConfig, TagSet};
 use reqwest::Url;
 use towpath_connect::config_def::Validator;
-use towpath_connect::{ConfigKey, hosts};
+use towpath_connect::{ConfigKey, ConnectorError, hosts};
+use tracing::warn;
 
 use crate::keys::{Flavour, number, text};
 use crate::settings::{Problem, Values};
-use transport::Transport;
+use crate::stamp::{self, Stamp};
+use transport::{RequestError, Transport};
 
 /// After this time the runtime takes over retrying, and shows the reason in the task's status.
 const QUIET_RETRIES: Duration = Duration::from_secs(5);
+const CLOUD_DOMAINS: [&str; 4] = [
+    ".amazonaws.com",
+    ".amazonaws.com.cn",
+    ".googleapis.com",
+    ".core.windows.net",
+];
 
 pub(crate) struct Bucket {
     name: String,
@@ -31,16 +40,17 @@ pub(crate) struct Bucket {
     part_bytes: usize,
     /// The user's own tags, if objects are tagged.
     tags: Option<TagSet>,
+    ignores_tagging_errors: bool,
     /// For the warning that existing objects cannot be seen.
     unreadable: Once,
 }
 
-/// The records in an object.
-#[derive(Clone, Copy)]
-pub(crate) struct Offsets {
-    pub(crate) first: i64,
-    pub(crate) last: i64,
-    pub(crate) count: i64,
+/// What the bucket has under a name.
+pub(crate) enum Lookup {
+    Missing,
+    /// The sink may not read the object. S3 also answers this for a missing one, unless the sink may list the bucket.
+    Forbidden,
+    Found(Option<Stamp>),
 }
 
 /// What every cloud's client is built from.
@@ -91,10 +101,11 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
         .high()
         .doc("Where objects go. It must exist.");
     let shared = vec![
-        if flavour == Flavour::Azure {
-            bucket.default("default")
-        } else {
-            bucket
+        match flavour {
+            Flavour::Azure => bucket.default("default"),
+            // Its deprecated name may be set instead.
+            Flavour::Aiven => bucket.default(""),
+            Flavour::S3 | Flavour::Gcs => bucket,
         },
         text(endpoint, "", "A server to use instead of the cloud's own."),
         number(
@@ -162,19 +173,91 @@ impl Bucket {
             store,
             part_bytes: values.count(part_size),
             tags: s3::tags(values)?,
+            ignores_tagging_errors: values.word(s3::ON_TAGGING_ERROR) != "fail",
             unreadable: Once::new(),
         })
     }
 
-    pub(crate) fn upload(&self, path: Path, offsets: Offsets, existing: Existing) -> Upload<'_> {
+    pub(crate) fn upload<'a>(&'a self, object: &'a Object) -> Upload<'a> {
         let tags = self.tags.clone().map(|mut tags| {
-            tags.push("startOffset", &offsets.first.to_string());
-            tags.push("endOffset", &offsets.last.to_string());
-            tags.push("recordCount", &offsets.count.to_string());
+            tags.push("startOffset", &object.offsets.first.to_string());
+            tags.push("endOffset", &object.offsets.last.to_string());
+            tags.push("recordCount", &object.offsets.count.to_string());
             tags
         });
-        Upload::new(self, path, tags.unwrap_or_default(), existing)
+        Upload::new(self, object, tags)
     }
+
+    pub(crate) async fn look_up(&self, path: &Path) -> Result<Lookup, ConnectorError> {
+        match self.store.get_opts(path, GetOptions::new().with_head(true)).await {
+            Ok(found) => {
+                let text = found.attributes.get(&Attribute::Metadata(stamp::KEY.into()));
+                Ok(Lookup::Found(text.and_then(|text| Stamp::parse(text))))
+            }
+            Err(Error::NotFound { .. }) => Ok(Lookup::Missing),
+            Err(Error::PermissionDenied { .. }) => {
+                self.unreadable.call_once(|| {
+                    warn!(
+                        "a repeated upload may create a second copy, and a large object may replace an existing one; \
+                         allow the sink to read and list the bucket"
+                    );
+                });
+                Ok(Lookup::Forbidden)
+            }
+            Err(cause) => Err(self.error(&cause)),
+        }
+    }
+
+    fn attempt(&self) -> String {
+        format!("could not upload to \"{}\"", self.name)
+    }
+
+    /// Decides whether the task fails or waits. The library's messages already include their causes.
+    fn error(&self, cause: &Error) -> ConnectorError {
+        let attempt = self.attempt();
+        let permanent = |advice| ConnectorError::external(format!("{attempt}; {advice}"));
+        let error = match (cause, RequestError::find(cause)) {
+            (_, Some(RequestError::Certificate(_))) => {
+                permanent("check the server's certificate, or add its authority to `ssl.truststore.location`")
+            }
+            (_, Some(RequestError::ClockSkew(_))) => {
+                ConnectorError::retriable(format!("{attempt}; correct the worker's clock"))
+            }
+            (_, Some(RequestError::Tagging(_))) => ConnectorError::retriable(format!(
+                "{attempt}; check that the store accepts the object's tags"
+            )),
+            (Error::PermissionDenied { .. } | Error::Unauthenticated { .. }, None) => {
+                permanent("check the credentials and their permissions")
+            }
+            (Error::NotFound { .. }, None) => {
+                permanent("create the bucket or container, or correct its name")
+            }
+            (_, None) => ConnectorError::retriable(&attempt),
+        };
+        error.with_source(cause.to_string())
+    }
+}
+
+/// Whether objects go to a server other than the cloud's own.
+pub(crate) fn is_third_party(values: &Values<'_>) -> bool {
+    let [_, key, ..] = key_names(values.flavour);
+    let url = values.optional(key).and_then(|text| server(key, text).ok());
+    url.is_some_and(|url| {
+        let host = url.host_str().unwrap_or_default();
+        !CLOUD_DOMAINS.iter().any(|domain| host.ends_with(domain))
+    })
+}
+
+/// The keys that the rest of this configuration leaves without effect.
+pub(crate) fn unused_keys(values: &Values<'_>) -> Vec<String> {
+    let own = match values.flavour {
+        Flavour::S3 | Flavour::Aiven => {
+            [s3::unused_keys(values), aws_credentials::unused_keys(values)].concat()
+        }
+        Flavour::Gcs => gcs::unused_keys(values),
+        Flavour::Azure => azure::unused_keys(values),
+    };
+    [own, transport::unused_keys(values)].concat()
 }
 
 /// A name that becomes part of a URL, and must not change where that leads.

@@ -3,7 +3,6 @@
 use async_trait::async_trait;
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask};
-use tracing::warn;
 
 use crate::keys::Flavour;
 use crate::settings::{Settings, Values};
@@ -26,17 +25,7 @@ impl StorageSinkConnector {
 #[async_trait]
 impl SinkConnector for StorageSinkConnector {
     async fn start(&mut self, _context: ConnectorContext, config: &ConfigMap) -> Result<()> {
-        let values = Values::parse(self.flavour, config)?;
-        Settings::parse(&values)?;
-        for key in self.flavour.keys().keys() {
-            if config.contains_key(&key.name) && !values.was_read(&key.name) {
-                warn!(
-                    key = key.name,
-                    description = key.documentation,
-                    "this setting has no effect in this configuration"
-                );
-            }
-        }
+        Settings::parse(&Values::parse(self.flavour, config)?)?;
         self.config = config.clone();
         Ok(())
     }

@@ -6,6 +6,7 @@ mod encoder;
 mod envelope;
 mod lines;
 mod parquet;
+mod plain_json;
 
 pub(crate) use encoder::{Layout, Row};
 pub(crate) use lines::Compression;
@@ -65,6 +66,8 @@ struct Headers {
     encoder: Encoder,
     entry: SchemaRef,
     list: SchemaRef,
+    /// The struct around the list, which only JSON has.
+    envelope: Option<SchemaRef>,
     to_text: SimpleHeaderConverter,
 }
 
@@ -170,7 +173,8 @@ impl Parts {
         if let Some(keys) = &mut self.keys {
             let row = keys.encode(record.key_schema.as_ref(), &record.key);
             rows.push(row.map_err(|cause| {
-                ConnectorError::data("the key does not fit `keys.format.class`").with_source(cause)
+                ConnectorError::new(cause.kind(), "the key does not fit `keys.format.class`")
+                    .with_source(cause)
             })?);
         }
         if let Some(headers) = &mut self.headers {
@@ -186,9 +190,14 @@ impl Headers {
             .field("key", Schema::required(Type::String))
             .field("value", Schema::optional(Type::String))
             .build()?;
+        let list = SchemaBuilder::array(Arc::clone(&entry)).build()?;
+        let envelope = SchemaBuilder::new_struct()
+            .field("headers", Arc::clone(&list))
+            .build()?;
         Ok(Self {
+            envelope: encoder.is_json().then_some(envelope),
             encoder,
-            list: SchemaBuilder::array(Arc::clone(&entry)).build()?,
+            list,
             entry,
             to_text: SimpleHeaderConverter::new(&ConfigMap::new())?,
         })
@@ -211,7 +220,14 @@ impl Headers {
                 vec![Value::string(&*header.key), value],
             )?));
         }
-        self.encoder.encode(Some(&self.list), &Value::Array(entries))
+        let list = Value::Array(entries);
+        match &self.envelope {
+            Some(schema) => {
+                let envelope = Struct::of(Arc::clone(schema), vec![list])?;
+                self.encoder.encode(Some(schema), &Value::Struct(envelope))
+            }
+            None => self.encoder.encode(Some(&self.list), &list),
+        }
     }
 }
 

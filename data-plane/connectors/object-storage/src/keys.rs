@@ -1,9 +1,9 @@
 //! The four classes and their keys. A key that has an effect is defined in the module that reads it.
 
-use towpath_connect::config_def::Validator;
+use towpath_connect::config_def::{UnsupportedKey, Validator};
 use towpath_connect::{ConfigDef, ConfigKey};
 
-use crate::{bucket, format, naming, rotation};
+use crate::{bucket, format, naming, rotation, warnings};
 
 /// Whose keys and defaults apply: those of one of Confluent's three sinks, or of Aiven's sink for S3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,40 +25,48 @@ const INERT_IN_CONFLUENT: &[Inert] = &[
     ),
     ("schema.generator.class hive.integration", "it is obsolete"),
     (
-        "schemas.cache.config schemas.cache.size shutdown.timeout.ms max.write.duration.ms",
+        "schemas.cache.config schemas.cache.size shutdown.timeout.ms max.write.duration.ms max.files.scan.limit",
         "it tunes the Java connector",
     ),
     ("retry.backoff.ms", RETRIES),
 ];
+/// Aiven's deprecated keys, and the current ones, which take precedence.
+const AIVEN_ALIASES: &[(&str, &str)] = &[
+    ("aws_access_key_id", "aws.access.key.id"),
+    ("aws_secret_access_key", "aws.secret.access.key"),
+    ("aws_s3_bucket", "aws.s3.bucket.name"),
+    ("aws_s3_region", "aws.s3.region"),
+    ("aws_s3_endpoint", "aws.s3.endpoint"),
+    ("aws_s3_prefix", "aws.s3.prefix"),
+    ("output_compression", "file.compression.type"),
+    ("output_fields", "format.output.fields"),
+];
 
 impl Flavour {
     pub(crate) fn keys(self) -> ConfigDef {
-        let shared = if self == Self::Aiven {
-            &[]
-        } else {
-            INERT_IN_CONFLUENT
-        };
-        let inert = shared.iter().chain(self.inert()).flat_map(|(names, reason)| {
-            names
-                .split(' ')
-                .map(move |name| text(name, "", &format!("Has no effect: {reason}.")).low())
-        });
-        // Some of these hold credentials.
-        let refused = self
-            .refused()
-            .iter()
-            .map(|(name, advice)| secret(name, &format!("Not supported: {advice}.")).low());
-        [
-            bucket::keys(self),
-            format::keys(self),
-            naming::keys(self),
-            rotation::keys(self),
-        ]
-        .into_iter()
-        .flatten()
-        .chain(inert)
-        .chain(refused)
-        .fold(ConfigDef::new(), ConfigDef::define)
+        let parts = [bucket::keys, format::keys, naming::keys, rotation::keys];
+        let mut keys: Vec<ConfigKey> = parts.iter().flat_map(|keys| keys(self)).collect();
+        for (alias, name) in self.aliases() {
+            let key = keys.iter().find(|key| key.name == *name);
+            let mut key = key.expect("an alias stands for a defined key").clone();
+            (key.name, key.display_name) = ((*alias).to_owned(), (*alias).to_owned());
+            keys.push(key.low().doc(format!("The deprecated name of `{name}`.")));
+        }
+        for (name, advice) in self.refused() {
+            keys.push(secret(name, &format!("Not supported: {advice}.")).low());
+        }
+        let mut unsupported = self.credentials_providers();
+        for (names, reason) in self.pick(INERT_IN_CONFLUENT, &[]).iter().chain(self.inert()) {
+            for name in names.split(' ') {
+                keys.push(text(name, "", &format!("Has no effect: {reason}.")).low());
+                unsupported.push(UnsupportedKey::ignored(name, *reason));
+            }
+        }
+        let definition = keys.into_iter().fold(ConfigDef::new(), ConfigDef::define);
+        unsupported
+            .into_iter()
+            .fold(definition, ConfigDef::unsupported)
+            .warn_with(warnings::check(self))
     }
 
     fn inert(self) -> &'static [Inert] {
@@ -69,37 +77,68 @@ impl Flavour {
                     "buffers always grow on demand",
                 ),
                 ("s3.http.send.expect.continue", "a request is sent in one step"),
+            ],
+            Self::Gcs => &[("gcs.parts.prefix", "parts are not stored as objects")],
+            Self::Azure => &[
+                ("azblob.retry.type azblob.retry.max.backoff.ms", RETRIES),
                 (
-                    "s3.object.behavior.on.tagging.error",
-                    "tags are part of the upload",
+                    "azblob.write.timeout.ms",
+                    "`azblob.connection.timeout.ms` limits each request",
+                ),
+                (
+                    "azblob.retry.secondary.host",
+                    "all requests go to the primary host",
+                ),
+                ("connect.azblob.useragent", "the user agent cannot be changed"),
+            ],
+            Self::Aiven => &[
+                ("kafka.retry.backoff.ms aws.s3.backoff.max.delay.ms", RETRIES),
+                (
+                    "aws.s3.fetch.page.size aws.s3.fetch.buffer.size file.prefix.template",
+                    "it belongs to Aiven's source connector",
                 ),
             ],
-            Self::Gcs => &[],
-            Self::Azure => &[("azblob.retry.type azblob.retry.max.backoff.ms", RETRIES)],
-            Self::Aiven => &[("kafka.retry.backoff.ms aws.s3.backoff.max.delay.ms", RETRIES)],
         }
+    }
+
+    /// Ignoring a provider class would write with the worker's own identity.
+    fn credentials_providers(self) -> Vec<UnsupportedKey> {
+        let provider = |prefix: &str, defaults: &[&str], keys: &str| {
+            let advice = format!("set {keys} instead, or use the Java connector on `plugin.path`");
+            vec![
+                UnsupportedKey::blocking(format!("{prefix}.class"), advice).unless(defaults),
+                UnsupportedKey::ignored(format!("{prefix}.*"), "provider classes are not run"),
+            ]
+        };
+        match self {
+            Self::Gcs => provider(
+                "gcs.credentials.provider",
+                &["io.confluent.connect.gcs.auth.DefaultSinkCredentialsProvider"],
+                "`gcs.credentials.json` or `gcs.credentials.path`",
+            ),
+            Self::Azure => provider(
+                "credentials.provider",
+                &[],
+                "`azblob.account.key` or `azblob.sas.token`",
+            ),
+            Self::S3 | Self::Aiven => Vec::new(),
+        }
+    }
+
+    /// Deprecated keys, each with the key that it stands for.
+    pub(crate) fn aliases(self) -> &'static [(&'static str, &'static str)] {
+        self.pick(&[], AIVEN_ALIASES)
     }
 
     /// Keys that must not be set, each with what to do instead.
     pub(crate) fn refused(self) -> &'static [(&'static str, &'static str)] {
-        match self {
-            Self::S3 => &[("s3.acl.canned", "remove it and grant access with a bucket policy")],
-            Self::Gcs | Self::Azure => &[],
-            Self::Aiven => &[
-                (
-                    "aws.sts.config.endpoint",
-                    "remove it to use the region's endpoint",
-                ),
-                ("aws_access_key_id", "use `aws.access.key.id`"),
-                ("aws_secret_access_key", "use `aws.secret.access.key`"),
-                ("aws_s3_bucket", "use `aws.s3.bucket.name`"),
-                ("aws_s3_region", "use `aws.s3.region`"),
-                ("aws_s3_endpoint", "use `aws.s3.endpoint`"),
-                ("aws_s3_prefix", "use `aws.s3.prefix`"),
-                ("output_compression", "use `file.compression.type`"),
-                ("output_fields", "use `format.output.fields`"),
-            ],
-        }
+        self.pick(
+            &[],
+            &[(
+                "aws.sts.config.endpoint",
+                "remove it to use the region's endpoint",
+            )],
+        )
     }
 
     /// Chooses between Confluent's and Aiven's name or default for the same thing.

@@ -11,7 +11,9 @@ mod projection;
 mod rotation;
 mod settings;
 mod spool;
+mod stamp;
 mod task;
+mod warnings;
 mod zone;
 
 use towpath_connect::{Plugin, PluginFactory};

@@ -11,7 +11,7 @@ pub(crate) use timestamps::Timestamps;
 use std::borrow::Cow;
 
 use object_store::path::Path;
-use towpath_connect::{ConfigKey, ConnectorError, Result, SinkRecord, Value};
+use towpath_connect::{ConfigKey, ConnectRecord, ConnectorError, Result, Schema, SinkRecord, Type, Value};
 
 use crate::keys::Flavour;
 use crate::settings::{Problem, Values};
@@ -20,16 +20,21 @@ use template::Template;
 
 /// The stores allow 1,024 bytes; the rest is for the offset and the extension.
 const MAX_NAME_BYTES: usize = 960;
-/// MinIO's limit, and that of most file systems.
+/// The limit of MinIO and of other servers that keep objects as files. The clouds have none.
 const MAX_SEGMENT_BYTES: usize = 255;
 
-pub(crate) enum Naming {
+pub(crate) struct Naming {
+    scheme: Scheme,
+    max_segment_bytes: usize,
+}
+
+enum Scheme {
     Confluent(Partitioner),
     Aiven(Template),
 }
 
 /// The text around an object's first offset.
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
     before: String,
     digits: usize,
@@ -42,27 +47,56 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
 
 impl Naming {
     pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
-        if values.flavour == Flavour::Aiven {
-            Template::read(values).map(Self::Aiven)
+        let scheme = if values.flavour == Flavour::Aiven {
+            Scheme::Aiven(Template::read(values)?)
         } else {
-            Partitioner::read(values).map(Self::Confluent)
-        }
+            Scheme::Confluent(Partitioner::read(values)?)
+        };
+        let max_segment_bytes = if crate::bucket::is_third_party(values) {
+            MAX_SEGMENT_BYTES
+        } else {
+            MAX_NAME_BYTES
+        };
+        Ok(Self {
+            scheme,
+            max_segment_bytes,
+        })
     }
 
     /// Those of a time-based partitioner.
     pub(crate) fn timestamps(&self) -> Option<&Timestamps> {
-        match self {
-            Self::Confluent(partitioner) => partitioner.timestamps(),
-            Self::Aiven(_) => None,
+        match &self.scheme {
+            Scheme::Confluent(partitioner) => partitioner.timestamps(),
+            Scheme::Aiven(_) => None,
         }
     }
 
     /// The name of the record's object, and the record's time for rotation.
     pub(crate) fn place(&mut self, record: &SinkRecord, now: i64) -> Result<(Name, i64)> {
-        match self {
-            Self::Confluent(partitioner) => partitioner.place(record, now),
-            Self::Aiven(template) => Ok((template.name(record, now)?, now)),
+        match &mut self.scheme {
+            Scheme::Confluent(partitioner) => partitioner.place(record, now),
+            Scheme::Aiven(template) => Ok((template.name(record, now)?, now)),
         }
+    }
+
+    /// Finds a name that the store would refuse while it is still the problem of a single record.
+    pub(crate) fn check(&self, name: &Name) -> Result<()> {
+        let path = name.path(0, 0, "")?;
+        let too_long = |what: &str, limit: usize| {
+            Err(ConnectorError::data(format!(
+                "{what} of the record's object is over {limit} bytes long; partition by shorter values"
+            )))
+        };
+        if path.as_ref().len() > MAX_NAME_BYTES {
+            return too_long("the name", MAX_NAME_BYTES);
+        }
+        if path
+            .parts()
+            .any(|part| part.as_ref().len() > self.max_segment_bytes)
+        {
+            return too_long("a directory or the file name", self.max_segment_bytes);
+        }
+        Ok(())
     }
 }
 
@@ -80,20 +114,6 @@ impl Name {
         };
         Path::parse(format!("{before}{offset:0digits$}{copy}{after}{extension}"))
             .map_err(|_| ConnectorError::data(format!("the name of the record's object {NOT_IN_NAMES}")))
-    }
-
-    /// Finds a name that the store would refuse while it is still the problem of a single record.
-    pub(crate) fn check(&self) -> Result<()> {
-        let path = self.path(0, 0, "")?;
-        if path.as_ref().len() > MAX_NAME_BYTES
-            || path.parts().any(|part| part.as_ref().len() > MAX_SEGMENT_BYTES)
-        {
-            return Err(ConnectorError::data(format!(
-                "the name of the record's object is over {MAX_NAME_BYTES} bytes long, or {MAX_SEGMENT_BYTES} between two \
-                 slashes; partition by shorter values"
-            )));
-        }
-        Ok(())
     }
 }
 
@@ -132,4 +152,58 @@ fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
         _ => None,
     };
     child(value, name).or_else(|| name.split('.').try_fold(value, child))
+}
+
+/// The error for a field that cannot be used. If the schema rules it out, the configuration is wrong, not the record.
+fn field_error(
+    record: &ConnectRecord,
+    name: &str,
+    message: String,
+    is_usable: fn(&Schema) -> bool,
+) -> ConnectorError {
+    fn child<'a>(schema: &'a Schema, name: &str) -> Option<&'a Schema> {
+        match schema.kind() {
+            Type::Struct => Some(&schema.field(name)?.schema),
+            Type::Map => Some(schema.value_schema()?),
+            _ => None,
+        }
+    }
+    let Some(schema) = record.value_schema.as_deref() else {
+        return ConnectorError::data(message);
+    };
+    let declared = [child(schema, name), name.split('.').try_fold(schema, child)];
+    if declared.into_iter().flatten().any(is_usable) {
+        ConnectorError::data(message)
+    } else if schema.kind().is_primitive() {
+        ConnectorError::config(format!(
+            "{message}, but the value has no fields; use a `value.converter` that parses it, such as `JsonConverter`"
+        ))
+    } else {
+        ConnectorError::config(format!("{message}, but the value's schema has no such field"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_connect::ConfigMap;
+
+    use super::*;
+
+    #[test]
+    fn only_a_third_party_server_limits_the_length_of_a_directory() {
+        let name = |length| Name {
+            before: format!("{}/t", "x".repeat(length)),
+            ..Name::default()
+        };
+        for (endpoint, is_accepted) in [
+            ("", true),
+            ("s3.eu-west-1.amazonaws.com", true),
+            ("minio.invalid", false),
+        ] {
+            let config = ConfigMap::from_iter([("aws.s3.endpoint", endpoint)]);
+            let naming = Naming::read(&Values::parse(Flavour::Aiven, &config).unwrap()).unwrap();
+            assert_eq!(naming.check(&name(300)).is_ok(), is_accepted, "{endpoint}");
+            assert!(naming.check(&name(1024)).is_err());
+        }
+    }
 }

@@ -5,6 +5,13 @@ use std::sync::Arc;
 
 use towpath_connect::{Field, SchemaRef, Struct, Type, Value};
 
+/// The parameters that mark an enum. Each symbol has a parameter whose name begins with the marker.
+const ENUM_MARKERS: [&str; 3] = [
+    "io.confluent.connect.avro.Enum",
+    "io.confluent.connect.protobuf.Enum",
+    "org.apache.kafka.connect.data.Enum",
+];
+
 /// `None` if the value needs an object of its own. `wanted` is how its version must compare to the target's.
 pub(crate) fn to_version(value: &Value, from: &SchemaRef, to: &SchemaRef, wanted: Ordering) -> Option<Value> {
     (from.version()?.cmp(&to.version()?) == wanted).then(|| project(value, from, to))?
@@ -14,8 +21,7 @@ fn project(value: &Value, from: &SchemaRef, to: &SchemaRef) -> Option<Value> {
     if value.is_null() {
         return to.is_optional().then_some(Value::Null);
     }
-    // A struct's parameters hold documentation. Those of other types, such as a scale, say what the value means.
-    if from.name() != to.name() || (to.kind() != Type::Struct && from.parameters() != to.parameters()) {
+    if from.name() != to.name() || !keeps_meaning(value, from, to) {
         return None;
     }
     let item = |item| project(item, from.value_schema()?, to.value_schema()?);
@@ -47,6 +53,25 @@ fn project(value: &Value, from: &SchemaRef, to: &SchemaRef) -> Option<Value> {
         (Value::Int32(number), Type::Float64) => Value::Float64((*number).into()),
         _ => return None,
     })
+}
+
+/// A struct's parameters hold documentation. Those of other types, such as a scale, say what the value means.
+fn keeps_meaning(value: &Value, from: &SchemaRef, to: &SchemaRef) -> bool {
+    if to.kind() == Type::Struct || from.parameters() == to.parameters() {
+        return true;
+    }
+    let is_in_both = |marker: &&str| from.parameter(marker).is_some() && to.parameter(marker).is_some();
+    let Some(marker) = ENUM_MARKERS.into_iter().find(is_in_both) else {
+        return false;
+    };
+    match value.as_str() {
+        Some(symbol) => to.parameter(&format!("{marker}.{symbol}")).is_some(),
+        // A symbol's number has its meaning only if no symbol was renumbered.
+        None => from
+            .parameters()
+            .iter()
+            .all(|(key, number)| to.parameter(key) == Some(&**number)),
+    }
 }
 
 fn absent(schema: &SchemaRef) -> Option<Value> {

@@ -5,7 +5,7 @@ use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
-use crate::batch::Batch;
+use crate::batch::{Batch, Existing};
 use crate::keys::{Flavour, flag, number};
 use crate::naming::{Name, Timestamps};
 use crate::settings::{Problem, Values};
@@ -20,8 +20,8 @@ pub(crate) struct Rotation {
     on_directory_change: bool,
     schedule: Option<(i64, Zone)>,
     pub(crate) on_commit: bool,
-    /// A batch that the clock closed can be shorter the second time, so it must not replace the first.
-    pub(crate) keeps_existing: bool,
+    /// A stale task's batch that the clock closed can be shorter than the stored one, so it must not replace it.
+    pub(crate) existing: Existing,
 }
 
 pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
@@ -92,6 +92,8 @@ impl Rotation {
         };
         let uses_wall_clock = interval_ms.is_some() && matches!(timestamps, Some(Timestamps::WallClock));
         let on_commit = values.flavour == Flavour::Aiven;
+        let keeps_existing =
+            (schedule.is_some() || uses_wall_clock || on_commit) && values.flag("enable.conditional.writes");
         Ok(Self {
             max_records: limit(values.flavour.pick("flush.size", "file.max.records")),
             max_bytes: limit("rotate.size.bytes"),
@@ -101,9 +103,16 @@ impl Rotation {
             on_directory_change: interval_ms.is_some() && values.flag("rotate.file.on.partition.change"),
             schedule,
             on_commit,
-            keeps_existing: (schedule.is_some() || uses_wall_clock || on_commit)
-                && values.flag("enable.conditional.writes"),
+            existing: if keeps_existing {
+                Existing::Keep
+            } else {
+                Existing::Replace
+            },
         })
+    }
+
+    pub(crate) fn depends_on_clock(&self) -> bool {
+        self.schedule.is_some() || self.uses_wall_clock || self.on_commit
     }
 
     /// When to close a batch that begins now, even if no more records come.
@@ -120,15 +129,20 @@ impl Rotation {
             .map(|wait| now.saturating_add(wait))
     }
 
-    /// Whether a record with this name and time has to begin a new batch.
-    pub(crate) fn ends_before(&self, batch: &Batch, name: &Name, time: i64) -> bool {
+    /// Whether a record with this name, time and offset has to begin a new batch.
+    pub(crate) fn ends_before(&self, batch: &Batch, name: &Name, time: i64, offset: i64) -> bool {
         let takes_no_new_name = self.on_directory_change || batch.groups.len() >= self.max_groups;
-        self.interval_ms
-            .is_some_and(|span| time.saturating_sub(batch.first_time) >= span)
+        let interval_ms = self
+            .interval_ms
+            .filter(|_| !self.uses_wall_clock || batch.stored_end.is_none());
+        interval_ms.is_some_and(|span| time.saturating_sub(batch.first_time) >= span)
+            || batch.stored_end.is_some_and(|end| offset > end)
             || (takes_no_new_name && !batch.groups.contains_key(name))
     }
 
     pub(crate) fn is_full(&self, batch: &Batch) -> bool {
-        batch.records >= self.max_records || batch.bytes >= self.max_bytes
+        batch.records >= self.max_records
+            || batch.bytes >= self.max_bytes
+            || batch.stored_end.is_some_and(|end| batch.last_offset >= end)
     }
 }

@@ -43,6 +43,14 @@ impl Problem {
         }
     }
 
+    /// For a value that only the Java connector may support.
+    pub(crate) fn unknown_value(key: &str, known: &str) -> Self {
+        Self::new(
+            key,
+            format!("must be {known}; other values need the Java connector on `plugin.path`"),
+        )
+    }
+
     pub(crate) fn unknown_class(key: &str, known: &str) -> Self {
         Self::new(
             key,
@@ -92,10 +100,16 @@ impl Settings {
 
 impl<'a> Values<'a> {
     pub(crate) fn parse(flavour: Flavour, given: &'a ConfigMap) -> Result<Self> {
+        let mut resolved = given.clone();
+        for (alias, name) in flavour.aliases() {
+            if let (Some(value), None) = (given.get(alias), given.get(name)) {
+                resolved.insert(*name, value);
+            }
+        }
         Ok(Self {
             flavour,
             given,
-            parsed: flavour.keys().parse(given)?,
+            parsed: flavour.keys().parse(&resolved)?,
             read: RefCell::default(),
         })
     }

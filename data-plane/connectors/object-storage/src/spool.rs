@@ -1,16 +1,21 @@
 //! Keeps encoded rows until their upload: in memory at first, and in a temporary file when the task holds too many.
 
-use std::io::{self, SeekFrom};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 
-use tokio::fs::File;
-use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use towpath_connect::{ConnectorError, Result};
+
+/// `EMFILE`, on Linux and macOS.
+const TOO_MANY_OPEN_FILES: i32 = 24;
 
 /// One file for all objects of a batch, so that their number is not limited by file descriptors. It has no name, and
 /// disappears even when the process is killed.
 #[derive(Default)]
 pub(crate) struct Spool {
-    file: Option<File>,
+    file: Option<Arc<File>>,
+    length: u64,
 }
 
 /// The rows of one object, in chunks. A chunk is a sequence of [`frame`]s.
@@ -22,35 +27,40 @@ pub(crate) struct Rows {
 }
 
 impl Spool {
-    pub(crate) async fn spill(&mut self, rows: &mut Rows) -> Result<()> {
-        if rows.latest.is_empty() {
-            return Ok(());
+    /// Moves the latest chunks of these objects to the file in one write, since there can be thousands of small ones.
+    pub(crate) async fn spill(&mut self, mut objects: Vec<&mut Rows>) -> Result<()> {
+        objects.retain(|rows| !rows.latest.is_empty());
+        let chunks: Vec<&[u8]> = objects.iter().map(|rows| &rows.latest[..]).collect();
+        let (bytes, position) = (chunks.concat(), self.length);
+        self.with_file(move |file| file.write_all_at(&bytes, position))
+            .await?;
+        for rows in objects {
+            let length = std::mem::take(&mut rows.latest).len();
+            rows.spilled.push((self.length, length));
+            self.length += length as u64;
         }
-        let file = self.file()?;
-        let position = file.seek(SeekFrom::End(0)).await.map_err(unusable)?;
-        file.write_all(&rows.latest).await.map_err(unusable)?;
-        file.flush().await.map_err(unusable)?;
-        rows.spilled
-            .push((position, std::mem::take(&mut rows.latest).len()));
         Ok(())
     }
 
     pub(crate) async fn read(&mut self, (position, length): (u64, usize)) -> Result<Vec<u8>> {
-        let file = self.file()?;
-        let mut chunk = vec![0; length];
-        file.seek(SeekFrom::Start(position)).await.map_err(unusable)?;
-        file.read_exact(&mut chunk).await.map_err(unusable)?;
-        Ok(chunk)
+        self.with_file(move |file| {
+            let mut chunk = vec![0; length];
+            file.read_exact_at(&mut chunk, position).map(|()| chunk)
+        })
+        .await
     }
 
-    fn file(&mut self) -> Result<&mut File> {
-        let mut file = match self.file.take() {
-            Some(file) => file,
-            None => File::from_std(tempfile::tempfile().map_err(unusable)?),
+    async fn with_file<T: Send + 'static>(
+        &mut self,
+        operation: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let file = match &self.file {
+            Some(file) => Arc::clone(file),
+            None => Arc::new(tempfile::tempfile().map_err(unusable)?),
         };
-        // Tokio would keep 2 MB for each file, and a task can have hundreds.
-        file.set_max_buf_size(64 << 10);
-        Ok(self.file.insert(file))
+        self.file = Some(Arc::clone(&file));
+        let outcome = tokio::task::spawn_blocking(move || operation(&file)).await;
+        outcome.map_err(io::Error::other).flatten().map_err(unusable)
     }
 }
 
@@ -71,9 +81,13 @@ pub(crate) fn next_frame<'a>(chunk: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 fn unusable(cause: io::Error) -> ConnectorError {
     let folder = std::env::temp_dir();
+    let advice = if cause.raw_os_error() == Some(TOO_MANY_OPEN_FILES) {
+        "raise the worker's hard limit of open files (`ulimit -Hn`)"
+    } else {
+        "set the worker's `TMPDIR` to a writable folder with more room, or lower `rotate.size.bytes`"
+    };
     ConnectorError::external(format!(
-        "could not keep records in `{}` until their upload; set the worker's `TMPDIR` to a writable folder with more \
-         room, or lower `rotate.size.bytes`",
+        "could not keep records in `{}` until their upload; {advice}",
         folder.display()
     ))
     .with_source(cause)

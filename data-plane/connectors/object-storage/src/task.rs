@@ -1,6 +1,6 @@
 //! The task: adds records to batches, uploads the closed ones, and commits up to the first batch that is not stored.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +11,7 @@ use towpath_connect::{
     TopicPartitionOffsets,
 };
 
-use crate::batch::{Batch, Group};
-use crate::bucket::Existing;
+use crate::batch::{Batch, Existing, Group};
 use crate::format::Tombstones;
 use crate::keys::Flavour;
 use crate::settings::{Settings, Values};
@@ -26,6 +25,10 @@ const UPLOAD_DELAY: Duration = Duration::from_millis(1);
 const COMMIT_PAUSE: Duration = Duration::from_secs(1);
 /// One call starts no upload after this long, so that the runtime can commit, rebalance and stop in between.
 const TURN: Duration = Duration::from_secs(1);
+/// A commit may be the task's last, so it continues a partly stored batch for this long. Rebalances wait meanwhile.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long batches wait for the remaining records of their stored counterparts, which may no longer be in the topic.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct StorageSinkTask {
     flavour: Flavour,
@@ -37,6 +40,14 @@ struct Running {
     settings: Settings,
     open: BTreeMap<TopicPartition, Batch>,
     closed: VecDeque<(TopicPartition, Batch)>,
+    /// Partitions that have begun a batch which is not in the bucket. The others may be repeating stored records.
+    caught_up: BTreeSet<TopicPartition>,
+    /// The partition whose new batch must be looked up in the bucket before it takes another record.
+    unchecked: Option<TopicPartition>,
+    /// Delivered records that wait for a failed lookup. At most those of one `put`.
+    waiting: VecDeque<SinkRecord>,
+    /// When a repeated batch last took a record, or the store last kept the task from reading.
+    replay_progress_at: Instant,
     commit_at: Option<Instant>,
     assigned: Vec<TopicPartition>,
     is_paused: bool,
@@ -72,6 +83,10 @@ impl SinkTask for StorageSinkTask {
             settings: Settings::parse(&Values::parse(self.flavour, config)?)?,
             open: BTreeMap::new(),
             closed: VecDeque::new(),
+            caught_up: BTreeSet::new(),
+            unchecked: None,
+            waiting: VecDeque::new(),
+            replay_progress_at: Instant::now(),
             commit_at: None,
             assigned: Vec::new(),
             is_paused: false,
@@ -90,21 +105,14 @@ impl SinkTask for StorageSinkTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let task = self.running();
         task.failure.take().map_or(Ok(()), Err)?;
+        // The steps before `take` may return a retriable error, which makes all these records come again.
+        task.take_waiting().await?;
         let now = zone::now();
         task.close_batches(|batch| batch.deadline.is_some_and(|deadline| deadline <= now));
-        // Before any record is taken, because a retriable error makes them all come again.
-        task.upload().await?;
+        task.upload(TURN).await?;
         task.spill().await?;
         task.apply_backpressure();
-        let now = zone::now();
-        for record in records {
-            if let Err(error) = task.add(record, now)
-                && let Err(error) = task.context.report(&record.reference(), error)
-            {
-                task.upload_before_failing().await;
-                return Err(error);
-            }
-        }
+        task.take(records).await?;
         if !task.closed.is_empty() {
             task.context.timeout(UPLOAD_DELAY);
         }
@@ -116,11 +124,8 @@ impl SinkTask for StorageSinkTask {
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
         let task = self.running();
-        if task.settings.rotation.on_commit {
-            task.close_batches(|_| true);
-        }
         if !task.has_upload_failed {
-            task.failure = task.upload().await.err();
+            task.failure = task.upload_for_commit().await.err();
         }
         let mut done = delivered.clone();
         for (partition, first) in task.last_commit.clone().unwrap_or_else(|| task.first_unstored()) {
@@ -137,6 +142,10 @@ impl SinkTask for StorageSinkTask {
         task.open.retain(|partition, _| !partitions.contains(partition));
         task.closed
             .retain(|(partition, _)| !partitions.contains(partition));
+        task.caught_up.retain(|partition| !partitions.contains(partition));
+        task.unchecked.take_if(|partition| partitions.contains(partition));
+        task.waiting
+            .retain(|record| !partitions.contains(&partition_of(record)));
     }
 
     async fn stop(&mut self) {
@@ -145,6 +154,63 @@ impl SinkTask for StorageSinkTask {
 }
 
 impl Running {
+    /// Takes all records: those after a failed lookup wait for the next `put`, which reports the failure.
+    async fn take(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let now = zone::now();
+        for (index, record) in records.iter().enumerate() {
+            if self.unchecked.is_some() && self.check_new_batch().await.is_err() {
+                self.waiting.extend(records[index..].iter().cloned());
+                break;
+            }
+            if let Err(error) = self.add_or_report(record, now) {
+                self.upload_before_failing().await;
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    async fn take_waiting(&mut self) -> Result<()> {
+        let now = zone::now();
+        loop {
+            self.check_new_batch().await?;
+            let Some(record) = self.waiting.pop_front() else {
+                return Ok(());
+            };
+            if let Err(error) = self.add_or_report(&record, now) {
+                // Its offset was delivered, and must not be committed.
+                self.waiting.push_front(record);
+                self.upload_before_failing().await;
+                return Err(error);
+            }
+        }
+    }
+
+    fn add_or_report(&mut self, record: &SinkRecord, now: i64) -> Result<()> {
+        self.add(record, now)
+            .or_else(|error| self.context.report_or_fail(&record.reference(), error))
+    }
+
+    /// Finds out whether the newest batch repeats a stored one, and so has to end where that one does.
+    async fn check_new_batch(&mut self) -> Result<()> {
+        let Some(partition) = self.unchecked.clone() else {
+            return Ok(());
+        };
+        if let Some(batch) = self.open.get_mut(&partition) {
+            let found = batch.find_stored_end(&self.settings.bucket).await;
+            self.has_upload_failed |= found.is_err();
+            self.replay_progress_at = Instant::now();
+            found?;
+            if batch.stored_end.is_none() {
+                self.caught_up.insert(partition);
+            } else if self.settings.rotation.is_full(batch) {
+                self.closed.extend(self.open.remove_entry(&partition));
+            }
+        }
+        self.unchecked = None;
+        Ok(())
+    }
+
     /// A record that is refused changes no batch.
     fn add(&mut self, record: &SinkRecord, now: i64) -> Result<()> {
         if record.record.value.is_null() && !self.takes_tombstone(record)? {
@@ -156,16 +222,13 @@ impl Running {
             rotation,
             ..
         } = &mut self.settings;
-        let partition = TopicPartition {
-            topic: Arc::clone(record.original_topic()),
-            partition: record.original_partition(),
-        };
+        let partition = partition_of(record);
         let offset = record.original_offset();
         let (name, time) = naming.place(record, now)?;
         let batch = self
             .open
             .get(&partition)
-            .filter(|batch| !rotation.ends_before(batch, &name, time));
+            .filter(|batch| !rotation.ends_before(batch, &name, time, offset));
         let group = batch.and_then(|batch| batch.groups.get(&name));
         let mut rows = encoders.encode(record, group.map(Group::first_layout))?;
         let is_schema_change = group.is_some_and(|group| !group.accepts(&rows));
@@ -174,16 +237,27 @@ impl Running {
             rows = encoders.encode(record, None)?;
         }
         if group.is_none() {
-            name.check()?;
+            naming.check(&name)?;
         }
         if batch.is_none() || is_schema_change {
             self.closed.extend(self.open.remove_entry(&partition));
         }
-        let batch = self
-            .open
-            .entry(partition.clone())
-            .or_insert_with(|| Batch::new(offset, time, rotation.deadline(now)));
+        let batch = self.open.entry(partition.clone()).or_insert_with(|| {
+            if rotation.existing == Existing::Keep && !self.caught_up.contains(&partition) {
+                self.unchecked = Some(partition.clone());
+            }
+            Batch::new(
+                name.clone(),
+                offset,
+                time,
+                rotation.deadline(now),
+                rotation.existing,
+            )
+        });
         batch.add(name, offset, &rows);
+        if batch.stored_end.is_some() {
+            self.replay_progress_at = Instant::now();
+        }
         if rotation.is_full(batch) {
             self.closed.extend(self.open.remove_entry(&partition));
         }
@@ -193,7 +267,8 @@ impl Running {
     fn takes_tombstone(&self, record: &SinkRecord) -> Result<bool> {
         match self.settings.encoders.tombstones {
             Tombstones::Write => Ok(true),
-            Tombstones::Fail => Err(ConnectorError::data(
+            // The user asked for a failure, so `errors.tolerance` does not apply.
+            Tombstones::Fail => Err(ConnectorError::config(
                 "the value is null; set `behavior.on.null.values` to `ignore` or `write`",
             )),
             Tombstones::Report if self.context.keeps_reports() => {
@@ -206,23 +281,43 @@ impl Running {
         }
     }
 
+    /// Closes the batches that the clock ends. A repeated batch waits for its remaining records instead.
     fn close_batches(&mut self, is_due: impl Fn(&Batch) -> bool) {
-        self.closed
-            .extend(self.open.extract_if(.., |_, batch| is_due(batch)));
+        if self.is_paused || self.has_upload_failed {
+            self.replay_progress_at = Instant::now();
+        }
+        let is_replay_over = self.replay_progress_at.elapsed() >= REPLAY_TIMEOUT;
+        let due = self.open.extract_if(.., |_, batch| {
+            is_due(batch) && (batch.stored_end.is_none() || is_replay_over)
+        });
+        self.closed.extend(due);
     }
 
-    async fn upload(&mut self) -> Result<()> {
+    async fn upload_for_commit(&mut self) -> Result<()> {
+        if self.settings.rotation.on_commit {
+            self.check_new_batch().await?;
+            self.close_batches(|_| true);
+        }
+        // Without a clock, the next task simply replaces the objects of a partly stored batch.
+        let depends_on_clock = self.settings.rotation.depends_on_clock();
+        self.upload(if depends_on_clock { FINISH_TIMEOUT } else { TURN })
+            .await
+    }
+
+    /// Begins no batch after [`TURN`], and continues none after `finish_timeout`.
+    async fn upload(&mut self, finish_timeout: Duration) -> Result<()> {
         let Settings { bucket, rotation, .. } = &self.settings;
-        let existing = if rotation.keeps_existing {
-            Existing::Keep
-        } else {
-            Existing::Replace
-        };
         let began = Instant::now();
-        while began.elapsed() < TURN
-            && let Some((_, batch)) = self.closed.front_mut()
+        self.has_upload_failed = false;
+        while let Some((_, batch)) = self.closed.front_mut()
+            && began.elapsed()
+                < if batch.is_partly_stored() {
+                    finish_timeout
+                } else {
+                    TURN
+                }
         {
-            let uploaded = batch.upload_next(bucket, existing).await;
+            let uploaded = batch.upload_next(bucket).await;
             self.has_upload_failed = uploaded.is_err();
             uploaded?;
             if !batch.groups.is_empty() {
@@ -239,12 +334,12 @@ impl Running {
     /// Stores the complete batches before a bad record. What cannot be stored now is read again after a restart.
     async fn upload_before_failing(&mut self) {
         self.last_commit = Some(self.first_unstored());
-        if self.settings.rotation.keeps_existing {
-            // Every restart would add another copy.
+        if self.settings.rotation.existing == Existing::Keep {
+            // Every restart would add another copy if the sink may not read the bucket.
             self.open.clear();
             self.closed.clear();
         }
-        while !self.closed.is_empty() && self.upload().await.is_ok() {}
+        while !self.closed.is_empty() && self.upload(TURN).await.is_ok() {}
     }
 
     fn first_unstored(&self) -> TopicPartitionOffsets {
@@ -252,6 +347,11 @@ impl Running {
         let closed = self.closed.iter().map(|(partition, batch)| (partition, batch));
         for (partition, batch) in closed.chain(&self.open) {
             offsets.entry(partition.clone()).or_insert(batch.first_offset);
+        }
+        for record in &self.waiting {
+            offsets
+                .entry(partition_of(record))
+                .or_insert(record.original_offset());
         }
         offsets
     }
@@ -279,5 +379,12 @@ impl Running {
             largest.expect("some batch holds these bytes").spill().await?;
         }
         Ok(())
+    }
+}
+
+fn partition_of(record: &SinkRecord) -> TopicPartition {
+    TopicPartition {
+        topic: Arc::clone(record.original_topic()),
+        partition: record.original_partition(),
     }
 }

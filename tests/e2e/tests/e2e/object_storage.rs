@@ -42,6 +42,7 @@ async fn forward(relay: Arc<Mutex<Relay>>, request: Request) -> (StatusCode, Hea
     let Ok(body) = to_bytes(body, usize::MAX).await else {
         return (StatusCode::BAD_REQUEST, HeaderMap::new(), Bytes::new());
     };
+    let is_lookup = request.method == Method::HEAD;
     let onward = reqwest::Client::new()
         .request(request.method, &url)
         .headers(request.headers)
@@ -49,7 +50,9 @@ async fn forward(relay: Arc<Mutex<Relay>>, request: Request) -> (StatusCode, Hea
     let answer = onward.send().await.unwrap();
     let (is_withheld, is_slow) = {
         let mut relay = relay.lock().unwrap();
-        relay.stored.insert(url);
+        if !is_lookup {
+            relay.stored.insert(url);
+        }
         (relay.stored.len() >= relay.limit, relay.stored.len() == 1)
     };
     // Makes the sink fall behind once, so that it pauses and resumes its partitions.
@@ -100,7 +103,7 @@ async fn fill(cluster: &Cluster, topic: &str, start: usize, count: usize) -> Vec
     (start..).step_by(step).take(count).collect()
 }
 
-async fn copy_and_kill(store: Store, count: usize) {
+async fn copy_and_kill(store: Store, count: usize, schedule_ms: Option<u32>) {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let directory = Directory::new(store).await.unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
@@ -135,6 +138,9 @@ async fn copy_and_kill(store: Store, count: usize) {
         "timestamp.extractor": "RecordField", "timestamp.field": "at",
     });
     merge(&mut sink, more);
+    if let Some(period) = schedule_ms {
+        sink["rotate.schedule.interval.ms"] = json!(period.to_string());
+    }
     cluster.rest.create(&directory.name, sink).await;
     let peak_mb = |cluster: &Cluster| cluster.workers[0].usage().unwrap().peak_resident_bytes / 1_000_000;
     let mut peaks = Vec::new();
@@ -178,7 +184,12 @@ async fn stored_times(directory: &Directory) -> Vec<usize> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn s3_has_each_record_once_after_five_kills() {
-    copy_and_kill(Store::S3, setting("TOWPATH_STORE_RECORDS", 20_000)).await;
+    copy_and_kill(Store::S3, setting("TOWPATH_STORE_RECORDS", 20_000), None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_doubles_no_record_after_five_kills() {
+    copy_and_kill(Store::S3, 2000, Some(10)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,11 +202,12 @@ async fn google_has_each_record_once_after_five_kills() {
             Store::GcsOnMinio
         },
         2000,
+        None,
     )
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn azure_has_each_record_once_after_five_kills() {
-    copy_and_kill(Store::Azure, 2000).await;
+    copy_and_kill(Store::Azure, 2000, None).await;
 }

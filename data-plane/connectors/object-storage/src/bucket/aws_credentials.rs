@@ -1,5 +1,7 @@
 //! Finds AWS credentials where the configuration says, assumes a role with them if asked to, and renews them.
 
+mod instance;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,25 +9,33 @@ use async_trait::async_trait;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use reqsign_aws_v4 as aws;
+use reqsign_core::time::Timestamp;
 use reqsign_core::{
-    CommandExecute, CommandOutput, Context, Error, FileRead, OsEnv, ProvideCredentialDyn, Signer,
-    SigningCredential,
+    CommandExecute, CommandOutput, Context, Error, FileRead, OsEnv, ProvideCredential,
+    ProvideCredentialChain, ProvideCredentialDyn, Signer, SigningCredential,
 };
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::error::Chain;
+use tracing::warn;
 
 use super::transport::Transport;
 use crate::keys::{Flavour, number, secret, text};
 use crate::settings::{Problem, Values};
+use instance::InstanceRole;
 
 const ID: &str = "aws.access.key.id";
 const SECRET: &str = "aws.secret.access.key";
 const ASSUME_ROLE: &str = "AwsAssumeRoleCredentialsProvider";
 /// Credentials in a file have no expiry date, but the file may be replaced.
 const MAX_AGE: Duration = Duration::from_secs(300);
+/// Temporary credentials are renewed this long before they expire, so that a short outage of their source goes unnoticed.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
+/// The time between renewals while they fail, or return credentials that are about to expire.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(15);
+const STS_REGION: &str = "s3.credentials.provider.sts.region";
 
 type Provider = Arc<dyn ProvideCredentialDyn<Credential = aws::Credential>>;
 
@@ -33,7 +43,22 @@ type Provider = Arc<dyn ProvideCredentialDyn<Credential = aws::Credential>>;
 pub(super) struct Credentials {
     provider: Provider,
     context: Context,
-    latest: Mutex<Option<(Instant, aws::Credential)>>,
+    latest: Mutex<Option<Cached>>,
+}
+
+#[derive(Debug)]
+struct Cached {
+    credential: aws::Credential,
+    /// Until then it is used without asking its source, unless it expires.
+    fresh_until: Instant,
+}
+
+/// The Java SDK's order: environment, web identity, profile, container, instance.
+#[derive(Debug)]
+struct DefaultChain {
+    configured: aws::DefaultCredentialProvider,
+    /// A chain logs the error of a machine that is no instance, and finds nothing.
+    instance: ProvideCredentialChain<aws::Credential>,
 }
 
 /// The files and `credential_process` programs that the worker's own AWS profile names.
@@ -53,7 +78,7 @@ fn role_key(flavour: Flavour, name: &str) -> String {
 
 pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     let role = |name| role_key(flavour, name);
-    vec![
+    let mut keys = vec![
         text(ID, "", "An access key; by default, the worker's credentials."),
         secret(SECRET, "The secret of that key."),
         text(
@@ -75,7 +100,35 @@ pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             "The session's length in seconds.",
         )
         .valid(Validator::Between(900, 43_200)),
-    ]
+    ];
+    if flavour == Flavour::S3 {
+        keys.push(text(
+            STS_REGION,
+            "",
+            "The region in which the role is assumed; by default, the bucket's.",
+        ));
+    }
+    keys
+}
+
+pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
+    let role = |name| role_key(values.flavour, name);
+    let mut unused = Vec::new();
+    if values.optional(&role("arn")).is_none() {
+        unused.extend(["session.name", "external.id", "session.duration"].map(role));
+        unused.push(STS_REGION.to_owned());
+    }
+    if !is_default_class(values.class(class_key(values.flavour))) {
+        unused.extend([ID, SECRET].map(str::to_owned));
+    }
+    unused
+}
+
+fn is_default_class(class: &str) -> bool {
+    matches!(
+        class,
+        "" | "DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider" | ASSUME_ROLE
+    )
 }
 
 pub(super) fn context(transport: Transport) -> Context {
@@ -91,6 +144,10 @@ impl Credentials {
         let role = |name| role_key(values.flavour, name);
         let mut provider = source(values)?;
         if let Some(arn) = values.optional(&role("arn")) {
+            let region = match values.optional(STS_REGION) {
+                Some(_) => super::label(values, STS_REGION)?,
+                None => region,
+            };
             let signer = Signer::new(context.clone(), provider, aws::RequestSigner::new("sts", region));
             let seconds = values.long(&role("session.duration"));
             let mut assumed = aws::AssumeRoleCredentialProvider::new(arn.to_owned(), signer)
@@ -115,6 +172,28 @@ impl Credentials {
         })
     }
 
+    /// Keeps the old credentials for as long as they are valid if there are no new ones.
+    async fn renew(&self, old: Option<aws::Credential>) -> Result<Cached, String> {
+        let (credential, lifetime) = match self.find().await {
+            Ok(found) if found.expires_in.is_none() => (found, MAX_AGE),
+            Ok(found) => (found, RENEWAL_PAUSE),
+            Err(error) => {
+                let Some(old) = old.filter(|old| old.is_valid_at(Timestamp::now())) else {
+                    return Err(error);
+                };
+                warn!(
+                    error,
+                    "the AWS credentials were not renewed; using the previous ones"
+                );
+                (old, RENEWAL_PAUSE)
+            }
+        };
+        Ok(Cached {
+            credential,
+            fresh_until: Instant::now() + lifetime,
+        })
+    }
+
     async fn find(&self) -> Result<aws::Credential, String> {
         match self.provider.provide_credential_dyn(&self.context).await {
             Ok(Some(found)) if found.access_key_id.contains(char::is_control) => {
@@ -129,19 +208,55 @@ impl Credentials {
     }
 }
 
+impl Cached {
+    fn needs_renewal(&self) -> bool {
+        let now = Timestamp::now();
+        let is_fresh = Instant::now() < self.fresh_until;
+        match self.credential.expires_in {
+            Some(end) => end <= now || (!is_fresh && end <= now + RENEWAL_MARGIN),
+            None => !is_fresh,
+        }
+    }
+}
+
+impl DefaultChain {
+    fn new() -> Self {
+        let others = aws::DefaultCredentialProvider::builder()
+            .no_env()
+            .no_web_identity()
+            .no_imds();
+        Self {
+            configured: others
+                .build()
+                .push_front(aws::AssumeRoleWithWebIdentityCredentialProvider::new())
+                .push_front(aws::EnvCredentialProvider::new()),
+            instance: ProvideCredentialChain::new().push(InstanceRole),
+        }
+    }
+}
+
+impl ProvideCredential for DefaultChain {
+    type Credential = aws::Credential;
+
+    async fn provide_credential(&self, context: &Context) -> reqsign_core::Result<Option<aws::Credential>> {
+        match self.configured.provide_credential(context).await? {
+            None => self.instance.provide_credential(context).await,
+            found => Ok(found),
+        }
+    }
+}
+
 fn source(values: &Values<'_>) -> Result<Provider, Problem> {
     let key = class_key(values.flavour);
     Ok(match values.class(key) {
-        "" | "DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider" | ASSUME_ROLE => {
-            match (values.optional(ID), values.optional(SECRET)) {
-                (Some(id), Some(secret)) => Arc::new(aws::StaticCredentialProvider::new(id, secret)),
-                (None, None) => Arc::new(aws::DefaultCredentialProvider::new()),
-                _ => return Err(Problem::new(ID, format!("and `{SECRET}` must be set together"))),
-            }
-        }
+        class if is_default_class(class) => match (values.optional(ID), values.optional(SECRET)) {
+            (Some(id), Some(secret)) => Arc::new(aws::StaticCredentialProvider::new(id, secret)),
+            (None, None) => Arc::new(DefaultChain::new()),
+            _ => return Err(Problem::new(ID, format!("and `{SECRET}` must be set together"))),
+        },
         "EnvironmentVariableCredentialsProvider" => Arc::new(aws::EnvCredentialProvider::new()),
         "ProfileCredentialsProvider" => Arc::new(aws::ProfileCredentialProvider::new()),
-        "InstanceProfileCredentialsProvider" => Arc::new(aws::IMDSv2CredentialProvider::new()),
+        "InstanceProfileCredentialsProvider" => Arc::new(InstanceRole),
         "ContainerCredentialsProvider" => Arc::new(aws::ECSCredentialProvider::new()),
         "WebIdentityTokenCredentialsProvider" | "WebIdentityTokenFileCredentialsProvider" => {
             Arc::new(aws::AssumeRoleWithWebIdentityCredentialProvider::new())
@@ -166,10 +281,13 @@ impl CredentialProvider for Credentials {
             source: reason.into(),
         };
         let current = match latest.take() {
-            Some((since, found)) if since.elapsed() < MAX_AGE && found.is_valid() => (since, found),
-            _ => (Instant::now(), self.find().await.map_err(unavailable)?),
+            Some(cached) if !cached.needs_renewal() => cached,
+            old => self
+                .renew(old.map(|old| old.credential))
+                .await
+                .map_err(unavailable)?,
         };
-        let (_, found) = latest.insert(current).clone();
+        let found = latest.insert(current).credential.clone();
         Ok(Arc::new(AwsCredential {
             key_id: found.access_key_id,
             secret_key: found.secret_access_key,

@@ -20,6 +20,10 @@ pub(super) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
+pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
+    Vec::from_iter(values.optional(KEY).map(|_| SAS.to_owned()))
+}
+
 pub(super) fn store(
     values: &Values<'_>,
     connection: Connection<'_>,

@@ -18,6 +18,10 @@ pub(super) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
+pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
+    Vec::from_iter(values.optional(JSON).map(|_| PATH.to_owned()))
+}
+
 pub(super) fn store(
     values: &Values<'_>,
     connection: Connection<'_>,

@@ -7,12 +7,15 @@ use object_store::{ObjectStore, TagSet};
 use towpath_connect::ConfigKey;
 
 use super::aws_credentials::{self, Credentials};
+use super::canned_acl::{self, CannedAcl};
 use super::{Connection, allowed, label};
-use crate::keys::{Flavour, flag, list, secret, text};
+use crate::keys::{Flavour, choice, flag, list, secret, text};
 use crate::settings::{Problem, Values};
 
 const PATH_STYLE: &str = "s3.path.style.access.enabled";
 const TAGS: &str = "s3.object.tagging.key.value.pairs";
+pub(super) const ON_TAGGING_ERROR: &str = "s3.object.behavior.on.tagging.error";
+const ACL: &str = "s3.acl.canned";
 const CUSTOMER_KEY: &str = "s3.sse.customer.key";
 const KMS_KEY: &str = "s3.sse.kms.key.id";
 const ALGORITHMS: &str = "`AES256`, `aws:kms` or `aws:kms:dsse`";
@@ -40,7 +43,33 @@ pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
         text(KMS_KEY, "", "The key for `aws:kms` and `aws:kms:dsse`."),
         flag("s3.object.tagging", "false", "Tag objects with their offsets."),
         list(TAGS, "", "More tags for `s3.object.tagging`, as `key:value`."),
+        choice(
+            ON_TAGGING_ERROR,
+            &["ignore", "fail"],
+            "With `ignore`, an object whose tags the store refuses is stored without them.",
+        ),
+        text(
+            ACL,
+            "",
+            "A canned ACL for each object, such as `bucket-owner-full-control`.",
+        ),
     ]
+}
+
+pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
+    let mut unused = Vec::new();
+    if !values.flag("s3.object.tagging") {
+        unused.extend([TAGS, ON_TAGGING_ERROR]);
+    }
+    if values
+        .optional(values.flavour.pick("store.url", "aws.s3.endpoint"))
+        .is_some()
+    {
+        unused.push("s3.wan.mode");
+    } else if values.flag("s3.wan.mode") {
+        unused.push(PATH_STYLE);
+    }
+    unused.into_iter().map(str::to_owned).collect()
 }
 
 pub(super) fn store(
@@ -48,20 +77,25 @@ pub(super) fn store(
     connection: Connection<'_>,
 ) -> Result<Box<dyn ObjectStore>, Problem> {
     let region = label(values, values.flavour.pick("s3.region", "aws.s3.region"))?;
-    let credentials = Credentials::read(
-        values,
-        region,
-        aws_credentials::context(connection.transport.clone()),
-    )?;
+    let context = aws_credentials::context(connection.transport.clone());
+    let credentials = Arc::new(Credentials::read(values, region, context)?);
     let mut builder = AmazonS3Builder::new()
         .with_region(region)
         .with_bucket_name(connection.bucket)
         // In this mode the library takes the URL as it is.
         .with_virtual_hosted_style_request(true)
         .with_endpoint(allowed(values, &bucket_url(values, &connection, region))?)
-        .with_credentials(Arc::new(credentials))
-        .with_http_connector(connection.transport)
+        .with_credentials(credentials.clone())
         .with_retry(connection.retry);
+    builder = match acl(values)? {
+        Some(name) => builder.with_http_connector(CannedAcl {
+            name,
+            region: region.to_owned(),
+            credentials,
+            transport: connection.transport,
+        }),
+        None => builder.with_http_connector(connection.transport),
+    };
     if values.flag("s3.send.digest") {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
@@ -73,6 +107,16 @@ pub(super) fn store(
             None => Problem::new(KMS_KEY, "must be a key's ID or ARN"),
         })?;
     Ok(Box::new(store))
+}
+
+fn acl(values: &Values<'_>) -> Result<Option<&'static str>, Problem> {
+    let known = |given: &str| {
+        let name = canned_acl::NAMES
+            .into_iter()
+            .find(|name| name.eq_ignore_ascii_case(given));
+        name.ok_or_else(|| Problem::new(ACL, format!("must be one of {}", canned_acl::NAMES.join(", "))))
+    };
+    values.optional(ACL).map(known).transpose()
 }
 
 fn bucket_url(values: &Values<'_>, connection: &Connection<'_>, region: &str) -> String {

@@ -1,6 +1,7 @@
 //! Sends the HTTP requests of `object_store` and `reqsign`. It follows no redirects, so that records and credentials go
 //! only where the configuration says.
 
+use std::error::Error;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,7 +11,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use reqwest::redirect::Policy;
-use reqwest::{Body, Client, Proxy, Url};
+use reqwest::{Body, Client, Proxy, StatusCode, Url};
 use towpath_connect::ConfigKey;
 use towpath_connect::error::Chain;
 use towpath_key_stores::{trusted_authorities, with_tls};
@@ -26,6 +27,49 @@ const MAX_ERROR_CHARS: usize = 1000;
 
 #[derive(Clone, Debug)]
 pub(super) struct Transport(Client);
+
+/// The failed requests that the library would not tell apart from others.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("{0}")]
+    Certificate(String),
+    /// A 403 that ends when the clock is corrected.
+    #[error("{0}")]
+    ClockSkew(String),
+    /// A request with tags was invalid or is not implemented.
+    #[error("{0}")]
+    Tagging(String),
+}
+
+impl RequestError {
+    pub(super) fn find(error: &object_store::Error) -> Option<&Self> {
+        find_cause(error)
+    }
+
+    fn from_answer(answer: &http::Response<Bytes>, has_tags: bool) -> Option<Self> {
+        let text = String::from_utf8_lossy(answer.body());
+        let message = || format!("{}: {}", answer.status(), summary(answer.body()));
+        // Azure has no error code for this.
+        let is_skewed =
+            text.contains("<Code>RequestTimeTooSkewed<") || text.contains("Request date header too old");
+        match answer.status() {
+            StatusCode::FORBIDDEN if is_skewed => Some(Self::ClockSkew(message())),
+            StatusCode::BAD_REQUEST | StatusCode::NOT_IMPLEMENTED if has_tags => {
+                Some(Self::Tagging(message()))
+            }
+            _ => None,
+        }
+    }
+}
+
+fn find_cause<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
+    // `io::Error::source` skips the error that it wraps.
+    let next = |error: &&'a (dyn Error + 'static)| match error.downcast_ref::<std::io::Error>() {
+        Some(wrapper) => wrapper.get_ref().map(|inner| inner as &(dyn Error + 'static)),
+        None => (*error).source(),
+    };
+    std::iter::successors(Some(error), next).find_map(|error| error.downcast_ref())
+}
 
 fn key(flavour: Flavour, name: &str) -> String {
     let prefix = match flavour {
@@ -54,6 +98,23 @@ pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
         ),
         secret("ssl.truststore.password", "The password of that file."),
     ]
+}
+
+pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
+    let key = |name| key(values.flavour, name);
+    let needs = [
+        (key("proxy.user"), key("proxy.url")),
+        (key("proxy.password"), key("proxy.url")),
+        (key("proxy.password"), key("proxy.user")),
+        (
+            "ssl.truststore.password".to_owned(),
+            "ssl.truststore.location".to_owned(),
+        ),
+    ];
+    let unmet = needs
+        .into_iter()
+        .filter(|(_, needed)| values.optional(needed).is_none());
+    unmet.map(|(key, _)| key).collect()
 }
 
 impl Transport {
@@ -108,9 +169,18 @@ impl HttpConnector for Transport {
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let has_tags = request.headers().contains_key("x-amz-tagging");
+        // The library does not retry errors of this kind.
+        let classified = |error: RequestError| HttpError::new(HttpErrorKind::Unknown, error);
         match self.send(request.map(Body::wrap), None).await {
             Ok(answer) if answer.status().is_success() => Ok(answer.map(Into::into)),
-            Ok(answer) => Ok(answer.map(|body| summary(&body).into())),
+            Ok(answer) => match RequestError::from_answer(&answer, has_tags) {
+                Some(error) => Err(classified(error)),
+                None => Ok(answer.map(|body| summary(&body).into())),
+            },
+            Err(cause) if matches!(find_cause(&cause), Some(rustls::Error::InvalidCertificate(_))) => {
+                Err(classified(RequestError::Certificate(described(cause))))
+            }
             Err(cause) => {
                 let kind = if cause.is_connect() {
                     HttpErrorKind::Connect

@@ -1,41 +1,62 @@
-//! One attempt to store an object: a single request if it is small, and otherwise parts of equal size, one at a time.
+//! Stores one object: in a single request if it is small, and otherwise in parts of equal size, one at a time.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStoreExt, PutMode, PutOptions, PutPayloadMut, TagSet};
+use object_store::{
+    Attribute, Attributes, Error, MultipartUpload, PutMode, PutMultipartOptions, PutOptions, PutPayloadMut,
+    TagSet,
+};
 use towpath_connect::{ConnectorError, Result};
 use tracing::{debug, warn};
 
-use super::Bucket;
+use super::transport::RequestError;
+use super::{Bucket, Lookup};
+use crate::stamp::{self, Stamp};
 
 /// Short, because the store has probably just failed.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What to do if an object already has the name.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Existing {
-    Replace,
-    Keep,
+pub(crate) struct Object {
+    pub(crate) path: Path,
+    pub(crate) offsets: Offsets,
+    /// An object with a stamp never replaces an existing one.
+    pub(crate) stamp: Option<Stamp>,
+}
+
+/// The records in an object.
+#[derive(Clone, Copy)]
+pub(crate) struct Offsets {
+    pub(crate) first: i64,
+    pub(crate) last: i64,
+    pub(crate) count: i64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Outcome {
+    /// By this upload, or by an earlier one of the same content.
+    Stored,
+    NameTaken,
 }
 
 pub(crate) struct Upload<'a> {
     bucket: &'a Bucket,
-    path: Path,
-    tags: TagSet,
-    existing: Existing,
+    object: &'a Object,
+    tags: Option<TagSet>,
+    /// The store's answer to a request with tags, if the tags may be why it failed.
+    tagging_error: Option<String>,
     part: PutPayloadMut,
     multipart: Option<Box<dyn MultipartUpload>>,
 }
 
 impl<'a> Upload<'a> {
-    pub(super) fn new(bucket: &'a Bucket, path: Path, tags: TagSet, existing: Existing) -> Self {
+    pub(super) fn new(bucket: &'a Bucket, object: &'a Object, tags: Option<TagSet>) -> Self {
         Self {
             bucket,
-            path,
+            object,
             tags,
-            existing,
+            tagging_error: None,
             part: PutPayloadMut::new(),
             multipart: None,
         }
@@ -45,114 +66,141 @@ impl<'a> Upload<'a> {
         let mut bytes = Bytes::from(bytes);
         while !bytes.is_empty() {
             match self.bucket.part_bytes - self.part.content_length() {
-                0 => self.send_part().await.map_err(|cause| self.failure(&cause))?,
+                0 => self.send_part().await?,
                 room => self.part.push(bytes.split_to(room.min(bytes.len()))),
             }
         }
         Ok(())
     }
 
-    /// Makes the object visible. Returns `false` if an existing one was kept instead.
-    pub(crate) async fn finish(&mut self) -> Result<bool> {
-        let is_stored = if self.multipart.is_some() {
-            self.complete().await
+    /// Makes the object visible.
+    pub(crate) async fn finish(&mut self) -> Result<Outcome> {
+        let outcome = if self.multipart.is_some() {
+            self.complete().await?
         } else {
-            self.put().await
+            self.put().await?
         };
-        let is_stored = is_stored.map_err(|cause| self.failure(&cause))?;
-        debug!(object = %self.path, is_stored, "upload ended");
-        Ok(is_stored)
+        debug!(object = %self.object.path, ?outcome, "upload ended");
+        if let Some(error) = &self.tagging_error {
+            warn!(object = %self.object.path, error, "the store refused the tags; the object has none");
+        }
+        Ok(outcome)
     }
 
     /// Removes the parts of an upload that was not completed.
-    pub(crate) async fn clean_up(self) {
-        if let Some(mut multipart) = self.multipart
+    pub(crate) async fn clean_up(&mut self) {
+        self.part = PutPayloadMut::new();
+        if let Some(mut multipart) = self.multipart.take()
             && !matches!(
                 tokio::time::timeout(ABORT_TIMEOUT, multipart.abort()).await,
                 Ok(Ok(()))
             )
         {
-            warn!(object = %self.path, "the parts of an unfinished upload may remain in the bucket");
+            warn!(object = %self.object.path, "the parts of an unfinished upload may remain in the bucket");
         }
     }
 
-    async fn put(&mut self) -> Result<bool, Error> {
-        let mode = match self.existing {
-            Existing::Replace => PutMode::Overwrite,
-            Existing::Keep => PutMode::Create,
-        };
+    /// Drops the tags if they may have caused the failure and are optional. The caller must then write the object again.
+    pub(crate) fn retry_without_tags(&mut self) -> bool {
+        self.bucket.ignores_tagging_errors && self.tagging_error.is_some() && self.tags.take().is_some()
+    }
+
+    async fn put(&mut self) -> Result<Outcome> {
         let options = PutOptions {
-            mode,
-            ..self.tags.clone().into()
+            mode: self.object.stamp.map_or(PutMode::Overwrite, |_| PutMode::Create),
+            tags: self.tags.clone().unwrap_or_default(),
+            attributes: self.attributes(),
+            ..PutOptions::default()
         };
+        let payload = std::mem::take(&mut self.part).freeze();
         match self
             .bucket
             .store
-            .put_opts(&self.path, std::mem::take(&mut self.part).freeze(), options)
+            .put_opts(&self.object.path, payload, options)
             .await
         {
-            Err(Error::AlreadyExists { .. } | Error::Precondition { .. })
-                if self.existing == Existing::Keep =>
+            Ok(_) => Ok(Outcome::Stored),
+            Err(cause @ (Error::AlreadyExists { .. } | Error::Precondition { .. }))
+                if self.object.stamp.is_some() =>
             {
-                Ok(false)
+                match self.bucket.look_up(&self.object.path).await? {
+                    Lookup::Found(stamp) => Ok(self.compare(stamp)),
+                    Lookup::Forbidden => Ok(Outcome::NameTaken),
+                    // The conflict is with a request in flight, which may be an earlier attempt of this upload.
+                    Lookup::Missing => Err(self.bucket.error(&cause)),
+                }
             }
-            other => other.map(|_| true),
+            Err(cause) => Err(self.creation_failed(&cause)),
         }
     }
 
-    async fn send_part(&mut self) -> Result<(), Error> {
+    async fn send_part(&mut self) -> Result<()> {
         let multipart = match self.multipart.take() {
             Some(multipart) => multipart,
             None => {
-                self.bucket
+                let options = PutMultipartOptions {
+                    tags: self.tags.clone().unwrap_or_default(),
+                    attributes: self.attributes(),
+                    ..PutMultipartOptions::default()
+                };
+                let created = self
+                    .bucket
                     .store
-                    .put_multipart_opts(&self.path, self.tags.clone().into())
-                    .await?
+                    .put_multipart_opts(&self.object.path, options)
+                    .await;
+                created.map_err(|cause| self.creation_failed(&cause))?
             }
         };
-        self.multipart
-            .insert(multipart)
-            .put_part(std::mem::take(&mut self.part).freeze())
-            .await
+        let payload = std::mem::take(&mut self.part).freeze();
+        let sent = self.multipart.insert(multipart).put_part(payload).await;
+        sent.map_err(|cause| self.part_error(&cause))
     }
 
-    async fn complete(&mut self) -> Result<bool, Error> {
+    async fn complete(&mut self) -> Result<Outcome> {
         self.send_part().await?;
         // The library cannot make this request conditional, so look at the last moment.
-        if self.existing == Existing::Keep {
-            match self.bucket.store.head(&self.path).await {
-                Err(Error::NotFound { .. }) => {}
-                // S3 answers 403 for a missing object unless the caller may list the bucket.
-                Err(Error::PermissionDenied { .. }) => self.bucket.unreadable.call_once(|| {
-                    warn!(
-                        "large objects may replace existing ones; allow the sink to read and list the bucket"
-                    );
-                }),
-                other => return other.map(|_| false),
-            }
+        if self.object.stamp.is_some()
+            && let Lookup::Found(stamp) = self.bucket.look_up(&self.object.path).await?
+        {
+            return Ok(self.compare(stamp));
         }
-        self.multipart
-            .as_mut()
-            .expect("a part was sent")
-            .complete()
-            .await?;
+        let completed = self.multipart.as_mut().expect("a part was sent").complete().await;
+        completed.map_err(|cause| self.part_error(&cause))?;
         self.multipart = None;
-        Ok(true)
+        Ok(Outcome::Stored)
     }
 
-    /// The library's messages already include their causes.
-    fn failure(&self, cause: &Error) -> ConnectorError {
-        let attempt = format!("could not upload to \"{}\"", self.bucket.name);
-        let error = match cause {
-            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
-                ConnectorError::external(format!("{attempt}; check the credentials and their permissions"))
+    fn attributes(&self) -> Attributes {
+        let stamp = self.object.stamp.iter();
+        stamp
+            .map(|stamp| (Attribute::Metadata(stamp::KEY.into()), stamp.to_string()))
+            .collect()
+    }
+
+    fn compare(&self, existing: Option<Stamp>) -> Outcome {
+        match (existing, self.object.stamp) {
+            (Some(existing), Some(own)) if existing.content == own.content => Outcome::Stored,
+            _ => Outcome::NameTaken,
+        }
+    }
+
+    /// For the requests that carry the tags.
+    fn creation_failed(&mut self, cause: &Error) -> ConnectorError {
+        let may_be_tags = matches!(cause, Error::PermissionDenied { .. })
+            || matches!(RequestError::find(cause), Some(RequestError::Tagging(_)));
+        if self.tags.is_some() && may_be_tags {
+            self.tagging_error = Some(cause.to_string());
+        }
+        self.bucket.error(cause)
+    }
+
+    fn part_error(&self, cause: &Error) -> ConnectorError {
+        match cause {
+            // The multipart upload is missing, not the bucket, so starting over helps.
+            Error::NotFound { .. } => {
+                ConnectorError::retriable(self.bucket.attempt()).with_source(cause.to_string())
             }
-            // Later on, it is the upload that is missing, and starting over helps.
-            Error::NotFound { .. } if self.multipart.is_none() => ConnectorError::external(format!(
-                "{attempt}; create the bucket or container, or correct its name"
-            )),
-            _ => ConnectorError::retriable(attempt),
-        };
-        error.with_source(cause.to_string())
+            _ => self.bucket.error(cause),
+        }
     }
 }

@@ -28,11 +28,10 @@ struct Writer {
 }
 
 impl Codec {
-    pub(super) fn named(name: &str) -> Self {
-        [Self::Deflate, Self::Snappy]
+    pub(super) fn named(name: &str) -> Option<Self> {
+        [Self::Null, Self::Deflate, Self::Snappy]
             .into_iter()
             .find(|codec| codec.name() == name)
-            .unwrap_or(Self::Null)
     }
 
     fn name(self) -> &'static str {

@@ -10,7 +10,7 @@ use towpath_connect::{ConfigKey, ConfigMap, ConnectorError, Result, Schema, Sche
 
 use super::lines::{self, Compression, Lines};
 use super::parquet::{self, Table};
-use super::{FileWriter, avro};
+use super::{FileWriter, avro, plain_json};
 use crate::keys::{choice, flag, number, text};
 use crate::naming::usable;
 use crate::settings::{Problem, Values};
@@ -18,10 +18,11 @@ use crate::settings::{Problem, Values};
 pub(super) const CLASSES: &str = "`JsonFormat`, `AvroFormat`, `ParquetFormat` or `ByteArrayFormat`";
 /// How many layouts are remembered. Forgetting one only costs the time to make it again.
 const MAX_LAYOUTS: usize = 64;
-const AVRO_KEYS: [(&str, &str); 3] = [
+const AVRO_KEYS: [(&str, &str); 4] = [
     ("enhanced.avro.schema.support", "true"),
     ("connect.meta.data", "true"),
     ("allow.optional.map.keys", "false"),
+    ("scrub.invalid.names", "false"),
 ];
 
 pub(crate) struct Row {
@@ -32,6 +33,8 @@ pub(crate) struct Row {
 /// A format with a schema. Rows can share an object if their layouts are equal.
 pub(crate) struct Layout {
     pub(crate) extension: String,
+    /// What tells equal rows of different layouts apart: the names and types of fields. Stored checksums depend on it.
+    pub(crate) outline: String,
     pub(super) schema: Option<SchemaRef>,
     pub(super) file: File,
 }
@@ -75,10 +78,10 @@ pub(super) fn keys() -> Vec<ConfigKey> {
             "\n",
             "What follows each value in `ByteArrayFormat`.",
         ),
-        choice(
+        text(
             "avro.codec",
-            &["null", "deflate", "snappy"],
-            "The compression of `AvroFormat`.",
+            "null",
+            "The compression of `AvroFormat`: `null`, `deflate` or `snappy`.",
         ),
         choice(
             "parquet.codec",
@@ -96,16 +99,19 @@ impl Encoder {
     /// `part` is `keys`, `headers`, or none for values.
     pub(super) fn read(values: &Values<'_>, part: Option<&'static str>) -> Result<Self, Problem> {
         let key = part.map_or("format.class".to_owned(), |part| format!("{part}.format.class"));
-        let terminated = |end: &str| Lines::new(["", end, end], Compression::read(values));
-        let compressed = |extension: &str| format!("{extension}{}", Compression::read(values).extension());
+        let terminated = |end: &str, extension: &str| {
+            let compression = Compression::read(values)?;
+            Ok((
+                Lines::new(["", end, end], compression),
+                format!("{extension}{}", compression.extension()),
+            ))
+        };
         let (format, extension) = match values.class(&key) {
             "JsonFormat" => {
                 let converter =
                     lines::json_converter(values.optional("json.decimal.format").unwrap_or("BASE64"));
-                (
-                    Format::Json(terminated("\n"), Box::new(converter)),
-                    compressed(".json"),
-                )
+                let (lines, extension) = terminated("\n", ".json")?;
+                (Format::Json(lines, Box::new(converter)), extension)
             }
             "ByteArrayFormat" if part == Some("headers") => {
                 return Err(Problem::new(
@@ -118,21 +124,17 @@ impl Encoder {
                     "format.bytearray.extension",
                     values.text("format.bytearray.extension"),
                 )?;
-                (
-                    Format::Bytes(terminated(
-                        values.untrimmed("format.bytearray.separator").unwrap_or("\n"),
-                    )),
-                    compressed(&extension),
-                )
+                let separator = values.untrimmed("format.bytearray.separator").unwrap_or("\n");
+                let (lines, extension) = terminated(separator, &extension)?;
+                (Format::Bytes(lines), extension)
             }
             "AvroFormat" => {
                 let mut mapping =
                     ConfigMap::from_iter(AVRO_KEYS.map(|(key, _)| (key, values.flag(key).to_string())));
                 mapping.insert("ignore.default.for.nullables", "true");
-                (
-                    Format::Avro(mapping, avro::Codec::named(&values.word("avro.codec"))),
-                    ".avro".to_owned(),
-                )
+                let codec = avro::Codec::named(&values.word("avro.codec"))
+                    .ok_or_else(|| Problem::unknown_value("avro.codec", "`null`, `deflate` or `snappy`"))?;
+                (Format::Avro(mapping, codec), ".avro".to_owned())
             }
             "ParquetFormat" => {
                 let (codec, extension) = parquet::codec(&values.word("parquet.codec"));
@@ -159,13 +161,23 @@ impl Encoder {
         })
     }
 
+    pub(super) fn is_json(&self) -> bool {
+        matches!(self.format, Format::Json(..))
+    }
+
     pub(super) fn encode(&mut self, schema: Option<&SchemaRef>, value: &Value) -> Result<Row> {
-        let layout = self.layout(schema)?;
+        let layout = self.layout(schema).map_err(|cause| {
+            // A record without a key has no key schema either. Any other failure hits all records of the schema.
+            if schema.is_none() && value.is_null() {
+                return cause;
+            }
+            ConnectorError::config("the format cannot hold records of this schema").with_source(cause)
+        })?;
         let mut row = Vec::new();
         let bytes = match (&layout.file, &mut self.format) {
             (File::Avro(container, _), _) => container.value(value, &mut row).map(|()| row.into()),
             (File::Parquet(table), _) => table.shred(value, &mut row).map(|()| row.into()),
-            (File::Lines(_), Format::Json(_, converter)) => lines::json(converter, schema, value),
+            (File::Lines(_), Format::Json(_, converter)) => plain_json::encode(converter, schema, value),
             (File::Lines(_), _) => raw(value),
         }?;
         Ok(Row { layout, bytes })
@@ -184,7 +196,12 @@ impl Encoder {
             Format::Avro(mapping, codec) => File::Avro(Container::new(schema, mapping)?, *codec),
             Format::Parquet(column, options) => File::Parquet(Table::new(schema, *column, *options)?),
         };
+        let mut outline = String::new();
+        if let (Some(schema), File::Avro(..) | File::Parquet(_)) = (schema, &file) {
+            append_outline(schema, &mut outline);
+        }
         let layout = Arc::new(Layout {
+            outline,
             extension: self.extension.clone(),
             schema: schema.cloned(),
             file,
@@ -211,12 +228,24 @@ impl PartialEq for Layout {
     }
 }
 
+fn append_outline(schema: &Schema, out: &mut String) {
+    out.extend([schema.kind().name(), " ", schema.name().unwrap_or_default(), "("]);
+    for field in schema.fields() {
+        out.extend([&*field.name, ":"]);
+        append_outline(&field.schema, out);
+    }
+    for part in [schema.key_schema(), schema.value_schema()].into_iter().flatten() {
+        append_outline(part, out);
+    }
+    out.push(')');
+}
+
 pub(super) fn raw(value: &Value) -> Result<Bytes> {
     match value {
         Value::Null => Ok(Bytes::new()),
         Value::Bytes(bytes) => Ok(bytes.clone()),
         Value::String(text) => Ok(text.as_bytes().clone()),
-        _ => Err(ConnectorError::data(
+        _ => Err(ConnectorError::config(
             "this format takes only bytes and text; use `ByteArrayConverter`, or another format",
         )),
     }

@@ -10,8 +10,8 @@ use towpath_builtins::converters::JsonConverter;
 use towpath_connect::{ConfigKey, Result, SinkRecord, Value};
 
 use super::encoder::{File, Layout, Row, raw};
-use super::lines::{Compression, Lines, json, json_converter};
-use crate::keys::{choice, flag, list};
+use super::lines::{Compression, Lines, joined, json, json_converter};
+use crate::keys::{choice, flag, list, text};
 use crate::settings::{Problem, Values};
 
 #[derive(Clone, Copy)]
@@ -48,7 +48,11 @@ pub(super) struct Envelope {
 
 pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
-        choice("format.output.type", &["csv", "json", "jsonl"], "The format."),
+        text(
+            "format.output.type",
+            "csv",
+            "The format: `csv`, `json` or `jsonl`.",
+        ),
         list("format.output.fields", "value", "The parts of a record to write."),
         choice(
             "format.output.fields.value.encoding",
@@ -81,6 +85,12 @@ impl Envelope {
         let style = match format.as_str() {
             "csv" if values.word("format.output.fields.value.encoding") == "none" => Style::CsvWithPlainValue,
             "csv" => Style::Csv,
+            other if !["json", "jsonl"].contains(&other) => {
+                return Err(Problem::unknown_value(
+                    "format.output.type",
+                    "`csv`, `json` or `jsonl`",
+                ));
+            }
             _ if values.flag("format.output.envelope") => Style::JsonObject,
             _ if fields.len() == 1 => Style::BareJson,
             _ => {
@@ -97,8 +107,9 @@ impl Envelope {
         };
         let layout = Layout {
             extension: String::new(),
+            outline: format,
             schema: None,
-            file: File::Lines(Lines::new(punctuation, Compression::read(values))),
+            file: File::Lines(Lines::new(punctuation, Compression::read(values)?)),
         };
         Ok(Self {
             fields,
@@ -177,10 +188,4 @@ fn json_cell(field: Field, sink_record: &SinkRecord, converter: &mut JsonConvert
 
 fn member(name: &'static str, json: &[u8]) -> Bytes {
     [b"\"", name.as_bytes(), b"\":", json].concat().into()
-}
-
-fn joined(start: &str, cells: &[Bytes], end: &str) -> Bytes {
-    [start.as_bytes(), &cells.join(&b','), end.as_bytes()]
-        .concat()
-        .into()
 }

@@ -9,8 +9,8 @@ use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigKey, ConfigMap, Converter, ConverterRole, Result, SchemaRef, Value};
 
 use super::{FileWriter, unwritable};
-use crate::keys::{Flavour, choice, number};
-use crate::settings::Values;
+use crate::keys::{Flavour, number, text};
+use crate::settings::{Problem, Values};
 
 /// Compressors are slow with small writes.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -55,10 +55,10 @@ fn key(flavour: Flavour, name: &str) -> String {
 
 pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     vec![
-        choice(
+        text(
             &key(flavour, "type"),
-            flavour.pick(&["none", "gzip", "zstd"], &["gzip", "none", "zstd"]),
-            "The compression of formats other than Avro and Parquet.",
+            flavour.pick("none", "gzip"),
+            "The compression of formats other than Avro and Parquet: `none`, `gzip` or `zstd`.",
         ),
         number(
             &key(flavour, "level"),
@@ -71,15 +71,17 @@ pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
 }
 
 impl Compression {
-    pub(crate) fn read(values: &Values<'_>) -> Self {
-        match values.word(&key(values.flavour, "type")).as_str() {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+        let type_key = key(values.flavour, "type");
+        Ok(match values.word(&type_key).as_str() {
             "gzip" => {
                 let level = u32::try_from(values.long(&key(values.flavour, "level")));
                 Self::Gzip(level.map(flate2::Compression::new).unwrap_or_default())
             }
             "zstd" => Self::Zstd,
-            _ => Self::None,
-        }
+            "none" => Self::None,
+            _ => return Err(Problem::unknown_value(&type_key, "`none`, `gzip` or `zstd`")),
+        })
     }
 
     pub(crate) fn extension(self) -> &'static str {
@@ -180,4 +182,11 @@ pub(super) fn json(
         return Ok(Bytes::from_static(b"null"));
     }
     Ok(converter.from_connect("", schema, value)?.unwrap_or_default())
+}
+
+/// The cells with commas between them.
+pub(super) fn joined(start: &str, cells: &[Bytes], end: &str) -> Bytes {
+    [start.as_bytes(), &cells.join(&b','), end.as_bytes()]
+        .concat()
+        .into()
 }

@@ -1,7 +1,8 @@
 //! Gathers rows into the row groups of a Parquet file.
 //!
-//! A row is a sequence of cells, each a frame with its column (two bytes), its repetition and definition levels (one byte
-//! each), and its value unless that is null. Numbers are little-endian.
+//! A row is a sequence of cells. A cell has its column (two bytes), its repetition and definition levels, and a count of
+//! nulls (one byte each). If the count is 0, a frame with the value follows; otherwise the cell stands for a null in that
+//! many consecutive columns. Numbers are little-endian.
 
 mod scalar;
 mod table;
@@ -35,9 +36,52 @@ pub(crate) struct Options {
 
 struct Writer {
     file: SerializedFileWriter<Vec<u8>>,
-    /// The cells of the current row group, without their column number.
-    columns: Vec<Vec<u8>>,
+    columns: Vec<Column>,
+    /// The memory that `columns` takes.
     bytes: usize,
+}
+
+/// One column of the current row group.
+#[derive(Clone, Default)]
+struct Column {
+    runs: Vec<Run>,
+    /// A frame for each cell that is not null.
+    values: Vec<u8>,
+}
+
+/// Consecutive cells with the same levels, so that an empty column takes almost no memory.
+#[derive(Clone, Copy)]
+struct Run {
+    repetition: u8,
+    definition: u8,
+    length: u16,
+}
+
+impl Column {
+    /// Returns the number of bytes that the column has grown by.
+    fn push(&mut self, repetition: u8, definition: u8, value: Option<&[u8]>) -> usize {
+        let before = self.bytes();
+        match self.runs.last_mut() {
+            Some(run)
+                if (run.repetition, run.definition) == (repetition, definition) && run.length < u16::MAX =>
+            {
+                run.length += 1;
+            }
+            _ => self.runs.push(Run {
+                repetition,
+                definition,
+                length: 1,
+            }),
+        }
+        if let Some(value) = value {
+            frame(&mut self.values, value);
+        }
+        self.bytes() - before
+    }
+
+    fn bytes(&self) -> usize {
+        size_of_val(&self.runs[..]) + self.values.len()
+    }
 }
 
 /// The codec, and what stands for it in the names of objects.
@@ -56,7 +100,7 @@ pub(super) fn writer(table: &Table) -> Result<Box<dyn FileWriter>> {
     let file = SerializedFileWriter::new(Vec::new(), Arc::clone(&table.message), Arc::new(properties))
         .map_err(unwritable)?;
     Ok(Box::new(Writer {
-        columns: vec![Vec::new(); file.schema_descr().num_columns()],
+        columns: vec![Column::default(); file.schema_descr().num_columns()],
         file,
         bytes: 0,
     }))
@@ -97,9 +141,13 @@ impl FileWriter for Writer {
         if self.bytes >= ROW_GROUP_BYTES {
             self.end_row_group().map_err(unwritable)?;
         }
-        self.bytes += row.len();
-        while let Some((column, cell)) = next_frame(&mut row).and_then(<[u8]>::split_first_chunk) {
-            frame(&mut self.columns[usize::from(u16::from_le_bytes(*column))], cell);
+        while let Some((&[low, high, repetition, definition, nulls], rest)) = row.split_first_chunk() {
+            row = rest;
+            let value = if nulls == 0 { next_frame(&mut row) } else { None };
+            let first = usize::from(u16::from_le_bytes([low, high]));
+            for column in &mut self.columns[first..first + usize::from(nulls.max(1))] {
+                self.bytes += column.push(repetition, definition, value);
+            }
         }
         Ok(())
     }
@@ -116,12 +164,22 @@ impl FileWriter for Writer {
 
 fn write<T: DataType>(
     out: &mut ColumnWriterImpl<'_, T>,
-    mut cells: &[u8],
+    cells: &Column,
     decode: impl Fn(&[u8]) -> T::T,
 ) -> Result<(), ParquetError> {
     let present = out.get_descriptor().max_def_level();
     let (mut values, mut definitions, mut repetitions) = (Vec::new(), Vec::new(), Vec::new());
-    while let Some([repetition, definition, value @ ..]) = next_frame(&mut cells) {
+    let mut frames = &cells.values[..];
+    let levels = cells
+        .runs
+        .iter()
+        .flat_map(|run| std::iter::repeat_n(run, run.length.into()));
+    for Run {
+        repetition,
+        definition,
+        ..
+    } in levels
+    {
         // Each write has to begin with a new row.
         if *repetition == 0 && definitions.len() >= CELLS_AT_ONCE {
             out.write_batch(&values, Some(&definitions), Some(&repetitions))?;
@@ -132,7 +190,9 @@ fn write<T: DataType>(
         repetitions.push(i16::from(*repetition));
         definitions.push(i16::from(*definition));
         if i16::from(*definition) == present {
-            values.push(decode(value));
+            values.push(decode(
+                next_frame(&mut frames).expect("a cell that is not null has a value"),
+            ));
         }
     }
     out.write_batch(&values, Some(&definitions), Some(&repetitions))
@@ -141,4 +201,53 @@ fn write<T: DataType>(
 
 fn sized<const N: usize>(value: &[u8]) -> [u8; N] {
     value.try_into().expect("a value was checked against its column")
+}
+
+#[cfg(test)]
+mod tests {
+    use parquet::file::reader::{FileReader, SerializedFileReader};
+    use parquet::record::Field;
+    use towpath_connect::{Schema, SchemaBuilder, Struct, Type, Value};
+
+    use super::*;
+
+    #[test]
+    fn nulls_take_little_room_in_rows_and_row_groups() {
+        // More columns than one run of nulls can stand for.
+        let (columns, rows) = (300, 8000);
+        let field = |schema: SchemaBuilder, n| schema.field(format!("c{n}"), Schema::optional(Type::Int32));
+        let schema = (0..columns)
+            .fold(SchemaBuilder::new_struct(), field)
+            .build()
+            .unwrap();
+        let options = Options {
+            codec: Compression::UNCOMPRESSED,
+            precision: 38,
+        };
+        let table = Table::new(Some(&schema), None, options).unwrap();
+        let mut writer = writer(&table).unwrap();
+        for n in 0..rows {
+            let mut values = vec![Value::Null; columns];
+            values[n % columns] = Value::Int32(7);
+            let (value, mut row) = (Struct::of(Arc::clone(&schema), values).unwrap(), Vec::new());
+            table.shred(&Value::Struct(value), &mut row).unwrap();
+            assert!(row.len() < 40, "{} bytes", row.len());
+            writer.push(&row).unwrap();
+        }
+
+        let file = SerializedFileReader::new(bytes::Bytes::from(writer.finish().unwrap())).unwrap();
+        assert_eq!(file.num_row_groups(), 1);
+        assert_eq!(
+            usize::try_from(file.metadata().file_metadata().num_rows()),
+            Ok(rows)
+        );
+        for (n, row) in file.get_row_iter(None).unwrap().take(2 * columns).enumerate() {
+            let row = row.unwrap();
+            let filled = row.get_column_iter().filter(|(_, field)| **field != Field::Null);
+            assert_eq!(
+                Vec::from_iter(filled),
+                [(&format!("c{}", n % columns), &Field::Int(7))]
+            );
+        }
+    }
 }

@@ -2,11 +2,11 @@
 
 use towpath_connect::config_def::Validator;
 use towpath_connect::data::java_text;
-use towpath_connect::data::logical::MILLIS_PER_DAY;
-use towpath_connect::{ConfigKey, ConnectorError, Result, SinkRecord, Value};
+use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
+use towpath_connect::{ConfigKey, ConnectRecord, Result, SinkRecord, Type, Value};
 
 use super::path_format::PathFormat;
-use super::{Name, Timestamps, escaped, field, usable};
+use super::{Name, Timestamps, escaped, field, field_error, usable};
 use crate::keys::{choice, list, number, text};
 use crate::settings::{Problem, Values};
 use crate::zone::Zone;
@@ -133,7 +133,7 @@ impl Partitioner {
             _ if record.value.is_null() => self.tombstones.clone(),
             By::Partition => format!("partition={partition}"),
             By::Fields(names) => {
-                let directories = names.iter().map(|name| field_directory(&record.value, name));
+                let directories = names.iter().map(|name| field_directory(record, name));
                 directories.collect::<Result<Vec<_>>>()?.join(slash)
             }
             By::Time(periods) => periods.directory(time)?.to_owned(),
@@ -194,7 +194,7 @@ impl By {
             _ => return Err(Problem::unknown_class("partitioner.class", CLASSES)),
         };
         let format = PathFormat::parse(&pattern).map_err(|rest| Problem::new("path.format", rest))?;
-        match format.format(0).unwrap_or_default().as_str() {
+        match format.format(0, Zone::UTC).unwrap_or_default().as_str() {
             "" => return Err(missing("path.format")),
             example => usable("path.format", &format!("topic{slash}{example}{slash}object"))?,
         };
@@ -220,20 +220,26 @@ impl Periods {
         let local = self.zone.local(time);
         let start = local.saturating_sub(local.rem_euclid(self.duration_ms));
         if self.last.0 != Some(start) {
-            self.last = (Some(start), self.format.format(start)?);
+            self.last = (Some(start), self.format.format(start, self.zone)?);
         }
         Ok(&self.last.1)
     }
 }
 
-fn field_directory(value: &Value, name: &str) -> Result<String> {
+fn field_directory(record: &ConnectRecord, name: &str) -> Result<String> {
     let is_plain = |value: &&Value| {
         matches!(value, Value::Null | Value::String(_) | Value::Boolean(_)) || value.as_integer().is_some()
     };
-    let value = field(value, name).filter(is_plain).ok_or_else(|| {
-        ConnectorError::data(format!(
+    let value = field(&record.value, name).filter(is_plain).ok_or_else(|| {
+        let message = format!(
             "field \"{name}\" of `partition.field.name` must be present, as text, an integer, a boolean or null"
-        ))
+        );
+        field_error(record, name, message, |schema| {
+            matches!(
+                schema.kind(),
+                Type::String | Type::Boolean | Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64
+            ) && !matches!(schema.name(), Some(logical::DATE | logical::TIME | logical::TIMESTAMP))
+        })
     })?;
     Ok(format!("{name}={}", escaped(&java_text::to_string(value))))
 }

@@ -1,19 +1,27 @@
 //! Date patterns as Joda-Time reads them. They differ from `SimpleDateFormat`'s: `Y` is the calendar year, and weeks are ISO's.
 
-use chrono::DateTime;
+use chrono::{DateTime, Datelike, FixedOffset, Timelike};
 use towpath_connect::{ConnectorError, Result};
 
+use crate::zone::Zone;
+
 pub(super) struct PathFormat {
-    strftime: String,
+    parts: Vec<Part>,
     /// Whether the text depends on the language.
     pub(super) has_words: bool,
+}
+
+enum Part {
+    Strftime(String),
+    /// A number that strftime lacks, and its least number of digits.
+    Number(fn(&DateTime<FixedOffset>) -> u32, usize),
 }
 
 impl PathFormat {
     /// An error continues a sentence that begins with the key.
     pub(super) fn parse(pattern: &str) -> Result<Self, String> {
         let mut format = Self {
-            strftime: String::new(),
+            parts: Vec::new(),
             has_words: false,
         };
         let mut is_quoted = false;
@@ -21,27 +29,56 @@ impl PathFormat {
         while let Some(c) = rest.next() {
             match c {
                 '\'' if rest.next_if_eq(&c).is_none() => is_quoted = !is_quoted,
-                '%' => format.strftime.push_str("%%"),
-                _ if is_quoted || !c.is_ascii_alphabetic() => format.strftime.push(c),
+                '%' => format.push_strftime("%%"),
+                _ if is_quoted || !c.is_ascii_alphabetic() => format.push_strftime(&c.to_string()),
                 _ => {
                     let count = 1 + std::iter::from_fn(|| rest.next_if_eq(&c)).count();
-                    let specifier = specifier(c, count).ok_or_else(|| {
-                        format!("has `{}`, which is not supported; put plain text in single quotes, as in `'year'=YYYY`", c.to_string().repeat(count))
-                    })?;
-                    format.has_words |= matches!((c, count), ('M', 3..) | ('E' | 'a', _));
-                    format.strftime.push_str(specifier);
+                    format.push_field(c, count)?;
                 }
             }
         }
         Ok(format)
     }
 
-    /// `local` is a wall clock's reading, in milliseconds since 1970.
-    pub(super) fn format(&self, local: i64) -> Result<String> {
-        let time = DateTime::from_timestamp_millis(local).ok_or_else(|| {
-            ConnectorError::data("the record's time is out of range; it must be in milliseconds since 1970")
-        })?;
-        Ok(time.naive_utc().format(&self.strftime).to_string())
+    fn push_field(&mut self, letter: char, count: usize) -> Result<(), String> {
+        match letter {
+            'D' => self.parts.push(Part::Number(Datelike::ordinal, count)),
+            'k' => self
+                .parts
+                .push(Part::Number(|time| (time.hour() + 23) % 24 + 1, count)),
+            'K' => self.parts.push(Part::Number(|time| time.hour() % 12, count)),
+            _ => self.push_strftime(specifier(letter, count).ok_or_else(|| {
+                format!(
+                    "has `{}`, which is not supported; put plain text in single quotes, as in `'year'=YYYY`",
+                    letter.to_string().repeat(count)
+                )
+            })?),
+        }
+        self.has_words |= matches!((letter, count), ('M', 3..) | ('E' | 'a', _));
+        Ok(())
+    }
+
+    fn push_strftime(&mut self, text: &str) {
+        match self.parts.last_mut() {
+            Some(Part::Strftime(last)) => last.push_str(text),
+            _ => self.parts.push(Part::Strftime(text.to_owned())),
+        }
+    }
+
+    /// `local` is the reading of a wall clock in `zone`, in milliseconds since 1970.
+    pub(super) fn format(&self, local: i64, zone: Zone) -> Result<String> {
+        let time = DateTime::from_timestamp_millis(local)
+            .and_then(|time| zone.at_local(time.naive_utc()))
+            .ok_or_else(|| {
+                ConnectorError::data(
+                    "the record's time is out of range; it must be in milliseconds since 1970",
+                )
+            })?;
+        let text = |part: &Part| match part {
+            Part::Strftime(pattern) => time.format(pattern).to_string(),
+            Part::Number(number, digits) => format!("{:0digits$}", number(&time)),
+        };
+        Ok(self.parts.iter().map(text).collect())
     }
 }
 
@@ -51,7 +88,6 @@ fn specifier(letter: char, count: usize) -> Option<&'static str> {
         'x' => &["%G", "%g", "%G", "%G"],
         'M' => &["%-m", "%m", "%b", "%B"],
         'w' => &["%-V", "%V"],
-        'D' if count != 2 => &["%-j", "", "%j"],
         'd' => &["%-d", "%d"],
         'e' => &["%u", "0%u"],
         'E' => &["%a", "%a", "%a", "%A"],
@@ -60,6 +96,8 @@ fn specifier(letter: char, count: usize) -> Option<&'static str> {
         'h' => &["%-I", "%I"],
         'm' => &["%-M", "%M"],
         's' => &["%-S", "%S"],
+        'S' if count == 3 => return Some("%3f"),
+        'Z' => &["%z", "%:z"],
         _ => &[],
     };
     by_count.get(count - 1).copied()
@@ -70,7 +108,22 @@ mod tests {
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
-    use super::PathFormat;
+    use super::{PathFormat, Zone};
+
+    #[test]
+    fn fields_have_the_text_that_joda_time_documents() {
+        let format = PathFormat::parse("DD/DDD/kk/K/SSS/Z/ZZ").unwrap();
+        let paris = Zone::Named(chrono_tz::Europe::Paris);
+        // 2024-01-05T00:00:00.007 and 2024-07-01T13:00.
+        assert_eq!(
+            format.format(1_704_412_800_007, paris).unwrap(),
+            "05/005/24/0/007/+0100/+01:00"
+        );
+        assert_eq!(
+            format.format(1_719_838_800_000, paris).unwrap(),
+            "183/183/13/1/000/+0200/+02:00"
+        );
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
@@ -78,13 +131,13 @@ mod tests {
         #[test]
         fn quoted_text_stays_as_it_is(text in "[a-zA-Z%][a-zA-Z%'/é-]{0,12}") {
             let format = PathFormat::parse(&format!("'{}'YYYY", text.replace('\'', "''"))).unwrap();
-            prop_assert_eq!(format.format(0).unwrap(), text + "1970");
+            prop_assert_eq!(format.format(0, Zone::UTC).unwrap(), text + "1970");
         }
 
         #[test]
-        fn an_accepted_pattern_formats_any_date(pattern in "[YxMwDdeEaHhmsZ%'/]{0,8}", time in -(1_i64 << 50)..1 << 50) {
+        fn an_accepted_pattern_formats_any_date(pattern in "[YxMwDdeEaHhkKmsSZ%'/]{0,8}", time in -(1_i64 << 50)..1 << 50) {
             if let Ok(format) = PathFormat::parse(&pattern) {
-                prop_assert!(format.format(time).is_ok());
+                prop_assert!(format.format(time, Zone::UTC).is_ok());
             }
         }
     }

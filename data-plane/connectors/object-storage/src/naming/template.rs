@@ -18,13 +18,21 @@ pub(crate) struct Template {
 enum Piece {
     Text(String),
     Topic,
-    Partition { digits: usize },
-    Offset { digits: usize },
+    Partition {
+        digits: usize,
+    },
+    Offset {
+        digits: usize,
+    },
     Time(PathFormat),
+    /// The wall clock's date, whatever the source and zone of `{{timestamp}}` are.
+    UtcDate(PathFormat),
 }
 
 const VARIABLES: &str = "must have `{{topic}}`, `{{partition}}` and one `{{start_offset}}`, and may have \
-                         `{{timestamp:unit=…}}`; other variables need the Java connector on `plugin.path`";
+                         `{{timestamp:unit=…}}` and `{{utc_date}}`; other variables need the Java connector on `plugin.path`";
+const PREFIX_VARIABLES: &str = "may have `{{topic}}`, `{{partition}}`, `{{timestamp:unit=…}}` and `{{utc_date}}`; other \
+                                variables need the Java connector on `plugin.path`";
 
 pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
@@ -48,12 +56,22 @@ pub(super) fn keys() -> Vec<ConfigKey> {
             &["wallclock", "event"],
             "The time of `{{timestamp}}`.",
         ),
+        text(
+            "timestamp.timezone",
+            "",
+            "The zone of `{{timestamp}}` in `aws.s3.prefix`.",
+        ),
+        text(
+            "timestamp.source",
+            "",
+            "The time of `{{timestamp}}` in `aws.s3.prefix`: `wallclock` or `event`.",
+        ),
     ]
 }
 
 impl Template {
     pub(super) fn read(values: &Values<'_>) -> Result<Self, Problem> {
-        let extension = Compression::read(values).extension();
+        let extension = Compression::read(values)?.extension();
         let (key, template) = if let Some(prefix) = values.optional("aws.s3.prefix") {
             (
                 "aws.s3.prefix",
@@ -73,13 +91,26 @@ impl Template {
                     .map_or(default, str::to_owned),
             )
         };
+        let has_prefix = key == "aws.s3.prefix";
+        let variables = if has_prefix { PREFIX_VARIABLES } else { VARIABLES };
+        let pieces = parse(&usable(key, &template)?).ok_or_else(|| Problem::new(key, variables))?;
+        let has_time = pieces.iter().any(|piece| matches!(piece, Piece::Time(_)));
+        // The prefix has keys of its own, which take precedence.
+        let [source, zone] = ["timestamp.source", "timestamp.timezone"].map(|own| {
+            if has_prefix && has_time && values.optional(own).is_some() {
+                own.to_owned()
+            } else {
+                format!("file.name.{own}")
+            }
+        });
         Ok(Self {
-            pieces: parse(&usable(key, &template)?).ok_or_else(|| Problem::new(key, VARIABLES))?,
-            timestamps: match values.word("file.name.timestamp.source").as_str() {
+            pieces,
+            timestamps: match values.word(&source).as_str() {
                 "event" => Timestamps::Record,
-                _ => Timestamps::WallClock,
+                "wallclock" => Timestamps::WallClock,
+                _ => return Err(Problem::unknown_value(&source, "`wallclock` or `event`")),
             },
-            zone: Zone::read(values, "file.name.timestamp.timezone")?,
+            zone: Zone::read(values, &zone)?,
         })
     }
 
@@ -93,9 +124,10 @@ impl Template {
                     name.after += &format!("{:0digits$}", record.original_partition());
                 }
                 Piece::Time(format) => {
-                    name.after +=
-                        &format.format(self.zone.local(self.timestamps.of(&record.record, now)?))?;
+                    let time = self.timestamps.of(&record.record, now)?;
+                    name.after += &format.format(self.zone.local(time), self.zone)?;
                 }
+                Piece::UtcDate(format) => name.after += &format.format(now, Zone::UTC)?,
                 Piece::Offset { digits } => {
                     (name.before, name.digits) = (std::mem::take(&mut name.after), *digits);
                 }
@@ -116,6 +148,7 @@ fn parse(mut template: &str) -> Option<Vec<Piece>> {
             "partition:padding=true" => Piece::Partition { digits: 10 },
             "start_offset" => Piece::Offset { digits: 0 },
             "start_offset:padding=true" => Piece::Offset { digits: 20 },
+            "utc_date" => Piece::UtcDate(PathFormat::parse("yyyy-MM-dd").ok()?),
             other => Piece::Time(PathFormat::parse(other.strip_prefix("timestamp:unit=")?).ok()?),
         });
         template = rest;

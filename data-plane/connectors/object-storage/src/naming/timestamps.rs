@@ -1,9 +1,10 @@
 //! Where a record's time comes from.
 
-use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, Utc};
-use towpath_connect::{ConnectRecord, ConnectorError, Result, Value};
+use chrono::{DateTime, NaiveDate, NaiveTime, Utc};
+use towpath_connect::{ConnectRecord, ConnectorError, Result, Type, Value};
 
 use crate::settings::{Problem, Values};
+use crate::zone::{number_below, parse_offset};
 
 pub(crate) enum Timestamps {
     WallClock,
@@ -29,11 +30,16 @@ impl Timestamps {
     pub(super) fn of(&self, record: &ConnectRecord, now: i64) -> Result<i64> {
         match self {
             Self::WallClock => Ok(now),
-            Self::Field(name) if !record.value.is_null() => super::field(&record.value, name).and_then(time).ok_or_else(|| {
-                ConnectorError::data(format!(
-                    "field \"{name}\" of `timestamp.field` must be a timestamp, milliseconds since 1970, or ISO 8601 text"
-                ))
-            }),
+            Self::Field(name) if !record.value.is_null() => {
+                super::field(&record.value, name).and_then(time).ok_or_else(|| {
+                    let message = format!(
+                        "field \"{name}\" of `timestamp.field` must be a timestamp, milliseconds since 1970, or ISO 8601 text"
+                    );
+                    super::field_error(record, name, message, |schema| {
+                        schema.kind().is_primitive() && schema.kind() != Type::Boolean
+                    })
+                })
+            }
             Self::Record | Self::Field(_) => record.timestamp.ok_or_else(|| {
                 ConnectorError::data("the record has no timestamp; partition by a field or by the wall clock")
             }),
@@ -45,19 +51,127 @@ fn time(value: &Value) -> Option<i64> {
     match value {
         Value::Instant(time) => Some(*time),
         Value::String(text) => text.parse().ok().or_else(|| iso_8601(text)),
+        Value::Float64(millis) => whole(*millis),
+        Value::Float32(millis) => whole((*millis).into()),
+        Value::Decimal(millis) => millis.truncated().try_into().ok(),
         _ => value.as_integer(),
     }
 }
 
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "the fraction is dropped, as in Java"
+)]
+fn whole(number: f64) -> Option<i64> {
+    number.is_finite().then_some(number as i64)
+}
+
 /// Text without a zone is in UTC.
 fn iso_8601(text: &str) -> Option<i64> {
-    let utc = text
+    let complete = text
         .parse::<DateTime<Utc>>()
-        .map(|time| time.naive_utc())
-        .or_else(|_| text.parse())
-        .or_else(|_| DateTime::parse_from_str(text, "%FT%T%.f%#z").map(|time| time.naive_utc()))
-        .or_else(|_| DateTime::parse_from_str(text, "%FT%R%#z").map(|time| time.naive_utc()))
-        .or_else(|_| NaiveDateTime::parse_from_str(text, "%FT%R"))
-        .or_else(|_| text.parse().map(|date: NaiveDate| date.and_time(NaiveTime::MIN)));
-    Some(utc.ok()?.and_utc().timestamp_millis())
+        .or_else(|_| text.parse().map(|time: chrono::NaiveDateTime| time.and_utc()));
+    if let Ok(time) = complete {
+        return Some(time.timestamp_millis());
+    }
+    let (date, time) = text.split_once(['T', 't']).unwrap_or((text, ""));
+    let (clock, offset) = time.split_at(time.find(['Z', 'z', '+', '-']).unwrap_or(time.len()));
+    let offset_seconds = match offset {
+        "" => 0,
+        offset => parse_offset(offset)?.local_minus_utc(),
+    };
+    let midnight = parse_date(date)?.and_time(NaiveTime::MIN).and_utc();
+    Some(midnight.timestamp_millis() + millis_of_day(clock.trim_end())? - i64::from(offset_seconds) * 1000)
+}
+
+/// A calendar, ordinal or week date. Without a day, it is the first of the month or week.
+fn parse_date(text: &str) -> Option<NaiveDate> {
+    let (text, format) = match text.split('-').collect::<Vec<_>>()[..] {
+        [_, week] if week.starts_with('W') => (format!("{text}-1"), "%G-W%V-%u"),
+        [_, week, _] if week.starts_with('W') => (text.to_owned(), "%G-W%V-%u"),
+        [_, day] if day.len() == 3 => (text.to_owned(), "%Y-%j"),
+        [_, _] => (format!("{text}-01"), "%F"),
+        _ => (text.to_owned(), "%F"),
+    };
+    NaiveDate::parse_from_str(&text, format).ok()
+}
+
+/// Reads hours, then optional minutes and seconds. The last of them may have a fraction.
+fn millis_of_day(text: &str) -> Option<i64> {
+    if text.is_empty() {
+        return Some(0);
+    }
+    let (clock, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
+    let mut units = [(24, 3_600_000), (60, 60_000), (60, 1000)].into_iter();
+    let (mut millis, mut last_unit) = (0, 0);
+    for digits in clock.split(':') {
+        let (limit, unit) = units.next()?;
+        millis += i64::from(number_below(digits, limit)?) * unit;
+        last_unit = unit;
+    }
+    if fraction.is_empty() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let billionths: i64 = format!("{fraction:0<9.9}").parse().ok()?;
+    Some(millis + billionths * last_unit / 1_000_000_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    /// 2024-01-05T10:00:00Z, a Friday.
+    const TEN: i64 = 1_704_448_800_000;
+    const HOUR: i64 = 3_600_000;
+
+    #[test]
+    fn reduced_iso_forms_and_fractions_are_read() {
+        for (value, expected) in [
+            (Value::Float64(1_704_448_800_123.456), TEN + 123),
+            (Value::Decimal("1704448800123.9".parse().unwrap()), TEN + 123),
+            ("2024-01-05T10".into(), TEN),
+            ("2024-01-05T10.5".into(), TEN + HOUR / 2),
+            ("2024-01-05T12+02".into(), TEN),
+            ("2024-01-05T08:30-0130".into(), TEN),
+            ("2024-01-05T10:00:00,25Z".into(), TEN + 250),
+            ("2024-005T10".into(), TEN),
+            ("2024-W01-5T10".into(), TEN),
+            ("2024-01".into(), TEN - 106 * HOUR),
+        ] {
+            assert_eq!(time(&value), Some(expected), "{value:?}");
+        }
+        for text in [
+            "",
+            "soon",
+            "2024-13",
+            "2024-01-05T25",
+            "2024-01-05T10:00:00:00",
+            "2024-01-05T10,",
+        ] {
+            assert_eq!(time(&text.into()), None, "{text}");
+        }
+        assert_eq!(time(&Value::Float64(f64::NAN)), None);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_time_is_read_back_in_every_form(millis in 0..4_000_000_000_000_i64, hours in -12..=12) {
+            let zone = chrono::FixedOffset::east_opt(hours * 3600).unwrap();
+            let local = DateTime::from_timestamp_millis(millis).unwrap().with_timezone(&zone);
+            for (format, unit) in [("%FT%T,%3f%z", 1), ("%Y-%jT%R%:z", 60_000), ("%G-W%V-%uT%H%:::z", HOUR)] {
+                prop_assert_eq!(iso_8601(&local.format(format).to_string()), Some(millis - millis % unit));
+            }
+        }
+
+        #[test]
+        fn an_accepted_time_is_near_its_date(rest in "[0-9:.,Zé+-]{0,12}") {
+            let time = iso_8601(&format!("2024-01-05T{rest}"));
+            prop_assert!(time.is_none_or(|time| (time - TEN).abs() < 48 * HOUR));
+        }
+    }
 }

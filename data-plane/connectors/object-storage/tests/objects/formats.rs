@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 use towpath_connect::data::logical;
-use towpath_connect::{Schema, Struct, Type, Value};
+use towpath_connect::{Decimal, Schema, Struct, Type, Value};
 
 use crate::harness::{Sink, record, records, schemaless};
 
@@ -46,7 +46,7 @@ async fn nested_values_survive_every_format_and_a_bad_record_is_left_out_alone()
         ("ParquetFormat parquet.codec=zstd", "zstd.parquet"),
     ] {
         let sink = Sink::s3(&format!(
-            "flush.size=5999 errors.tolerance=all format.class={keys}"
+            "flush.size=5999 errors.tolerance=all errors.log.enable=true format.class={keys}"
         ))
         .await;
         assert_eq!(sink.deliver(&records).await, [1], "{keys}");
@@ -153,4 +153,119 @@ async fn aivens_class_writes_the_chosen_fields_under_its_template() {
         sink.deliver(&records).await;
         assert_eq!(sink.rows(None).await, json!({"1970/t-0000000000-0.gz": [text]}));
     }
+}
+
+#[tokio::test]
+async fn json_has_headers_in_an_object_and_other_values_as_jackson_writes_them() {
+    let mut records = schemaless(&json!([0]));
+    let by_number = [(Value::Int32(1), Value::Decimal(Decimal::new(1234, 2)))];
+    let members = [
+        ("at".into(), Value::Array(vec![Value::Instant(1500), Value::Null])),
+        ("\"".into(), Value::Map(by_number.into_iter().collect())),
+    ];
+    records[0].record.value = Value::Map(members.into_iter().collect());
+    records[0].record.headers.add("trace", None, "abc".into());
+    let sink = Sink::s3("store.kafka.headers=true headers.format.class=JsonFormat").await;
+    sink.deliver(&records).await;
+    let expected = json!({
+        "t/partition=0/t+0+0000000000.json": [{"at": [1500, null], "\"": {"1": 12.34}}],
+        "t/partition=0/t+0+0000000000.headers.json": [{"headers": [{"key": "trace", "value": "abc"}]}],
+    });
+    assert_eq!(sink.rows(None).await, expected);
+}
+
+#[tokio::test]
+async fn versions_of_an_enum_share_an_object_if_it_has_the_symbol() {
+    let marker = "io.confluent.connect.avro.Enum";
+    let schema = |version: i32, symbols: [&str; 2]| {
+        let symbols = symbols.map(|symbol| (format!("{marker}.{symbol}"), symbol));
+        let parameters = Json::from_iter([(marker.to_owned(), "Status")].into_iter().chain(symbols));
+        let field = json!({"field": "status", "type": "string", "name": "Status", "parameters": parameters});
+        json!({"type": "struct", "version": version, "fields": [field]})
+    };
+    let (old, new) = (schema(1, ["NEW", "LOST"]), schema(2, ["SENT", "NEW"]));
+    let rows = [
+        (&new, "SENT"),
+        (&old, "NEW"),
+        (&old, "LOST"),
+        (&old, "NEW"),
+        (&old, "NEW"),
+    ];
+    let records = rows
+        .iter()
+        .zip(0..)
+        .map(|((schema, status), n)| record(schema, &json!({"status": status}), n));
+    let sink = Sink::s3("flush.size=3 format.class=AvroFormat schema.compatibility=BACKWARD").await;
+    sink.deliver(&Vec::from_iter(records)).await;
+    let expected = json!({
+        "t/partition=0/t+0+0000000000.avro": ["SENT", "NEW"],
+        "t/partition=0/t+0+0000000002.avro": ["LOST", "NEW", "NEW"],
+    });
+    assert_eq!(sink.rows(Some("status")).await, expected);
+}
+
+#[tokio::test]
+async fn parquet_holds_decimals_whose_scale_exceeds_the_usual_precision() {
+    let field = |name: &str, scale: &str| json!({"field": name, "type": "bytes", "name": logical::DECIMAL, "parameters": {"scale": scale}});
+    let schema = json!({"type": "struct", "fields": [field("wide", "38"), field("oracle", "127")]});
+    let mut record = record(&schema, &json!({"wide": "AA==", "oracle": "AA=="}), 0);
+    let Value::Struct(value) = &mut record.record.value else {
+        panic!("the record has a schema");
+    };
+    let wide = format!("{:0<40}", "1.5");
+    value.put("wide", Value::Decimal(wide.parse().unwrap())).unwrap();
+    // Over 127 digits, and readable as text in the object.
+    let digits = "x".repeat(54);
+    value
+        .put(
+            "oracle",
+            Value::Decimal(Decimal::from_bytes(digits.as_bytes(), 127)),
+        )
+        .unwrap();
+    let sink = Sink::s3("format.class=ParquetFormat").await;
+    sink.deliver(&[record]).await;
+    let expected = json!([{"wide": wide, "oracle": format!("b'{digits}'")}]);
+    assert_eq!(
+        sink.rows(None).await["t/partition=0/t+0+0000000000.snappy.parquet"],
+        expected
+    );
+}
+
+#[tokio::test]
+async fn avro_holds_a_namespace_with_a_hyphen_and_fixed_decimals_of_different_shapes() {
+    let field = |name: &str, scale: &str, size: &str| {
+        let parameters =
+            json!({"scale": scale, "connect.fixed.size": size, "connect.decimal.precision": "9"});
+        json!({"field": name, "type": "bytes", "name": logical::DECIMAL, "parameters": parameters})
+    };
+    let fields = [
+        field("a", "2", "4"),
+        field("b", "3", "4"),
+        field("c", "2", "8"),
+        field("d", "2", "4"),
+    ];
+    let row = json!({"a": "BNI=", "b": "BNI=", "c": "BNI=", "d": "BNI="});
+    let sink = Sink::s3("format.class=AvroFormat").await;
+    sink.deliver(&[record(
+        &json!({"type": "struct", "name": "db-1.t.Value", "fields": fields}),
+        &row,
+        0,
+    )])
+    .await;
+    let expected = json!([{"a": "12.34", "b": "1.234", "c": "12.34", "d": "12.34"}]);
+    assert_eq!(
+        sink.rows(None).await["t/partition=0/t+0+0000000000.avro"],
+        expected
+    );
+}
+
+#[tokio::test]
+async fn avro_scrubs_field_names_on_request() {
+    let schema = json!({"type": "struct", "fields": [{"field": "a-b", "type": "int32"}]});
+    let sink = Sink::s3("format.class=AvroFormat scrub.invalid.names=true").await;
+    sink.deliver(&[record(&schema, &json!({"a-b": 1}), 0)]).await;
+    assert_eq!(
+        sink.rows(None).await["t/partition=0/t+0+0000000000.avro"],
+        json!([{"a_b": 1}])
+    );
 }

@@ -3,12 +3,14 @@
 use serde_json::{Value as Json, json};
 use towpath_builtins::converters::JsonConverter;
 use towpath_connect::{
-    ConfigMap, ConnectRecord, Converter, ConverterRole, Plugin, PluginSet, SinkRecord, TimestampType,
+    ConfigMap, ConnectRecord, Converter, ConverterRole, Plugin, PluginSet, SinkRecord, TimestampType, Value,
 };
 use towpath_testkit::conformance::SinkRun;
 use towpath_testkit::objects::{Directory, Store};
 
 pub(crate) const STORES: [Store; 3] = [Store::S3, Store::GcsOnMinio, Store::Azure];
+pub(crate) const SMALL_PARTS: &str = "s3.part.size=5242880 gcs.part.size=5242880 azblob.block.size=5242880";
+pub(crate) const FIRST: &str = "t/partition=0/t+0+0000000000";
 
 pub(crate) struct Sink {
     pub(crate) directory: Directory,
@@ -108,4 +110,19 @@ pub(crate) fn records(schema: &Json, payloads: &Json) -> Vec<SinkRecord> {
 
 pub(crate) fn schemaless(payloads: &Json) -> Vec<SinkRecord> {
     records(&Json::Null, payloads)
+}
+
+/// 100 kB each.
+pub(crate) fn large_records(count: i64) -> Vec<SinkRecord> {
+    let schema = json!({"type": "struct", "fields": [{"field": "n", "type": "int64"}, {"field": "text", "type": "string"}]});
+    let large = |n| {
+        let mut record = record(&schema, &json!({"n": n, "text": ""}), n);
+        if let Value::Struct(value) = &mut record.record.value {
+            value
+                .put("text", Value::string(format!("{n:04}").repeat(25_000)))
+                .unwrap();
+        }
+        record
+    };
+    (0..count).map(large).collect()
 }

@@ -9,4 +9,10 @@ mod harness;
 #[cfg(test)]
 mod names;
 #[cfg(test)]
+mod relay;
+#[cfg(test)]
+mod repeats;
+#[cfg(test)]
+mod tolerance;
+#[cfg(test)]
 mod uploads;

@@ -11,8 +11,8 @@ async fn a_field_stays_one_directory_and_an_unusable_one_is_reported() {
         {"n": 0, "to": {"city": "/../é% ?#"}}, {"n": 1, "to": null}, {"n": 2}, {"n": 3, "to": {"city": "x".repeat(300)}},
         null, {"n": 5, "to": {"city": null}},
     ]);
-    let keys =
-        "flush.size=3 partitioner.class=FieldPartitioner partition.field.name=to.city errors.tolerance=all";
+    let keys = "flush.size=3 partitioner.class=FieldPartitioner partition.field.name=to.city errors.tolerance=all \
+                errors.log.enable=true behavior.on.null.values=ignore";
     for store in STORES {
         let sink = Sink::new(store, keys).await;
         assert_eq!(sink.deliver(&schemaless(&values)).await, [2, 3, 4]);
@@ -51,17 +51,18 @@ async fn record_time_chooses_the_local_period_and_closes_objects() {
 
 #[tokio::test]
 async fn a_schedule_uploads_an_idle_partition_and_a_stale_task_cannot_shorten_the_object() {
-    let records = schemaless(&json!([0, 1]));
+    let records = schemaless(&json!([0, 1, 2]));
     for store in [STORES[0], STORES[2]] {
         let sink = Sink::new(
             store,
             "flush.size=9 rotate.schedule.interval.ms=50 timezone=+02:00",
         )
         .await;
+        let mut stale = sink.start().await;
+        stale.put(&records[..2]).await.unwrap();
         sink.deliver(&records).await;
-        sink.deliver(&records[..1]).await;
-        let expected =
-            json!({"t/partition=0/t+0+0000000000.json": [0, 1], "t/partition=0/t+0+0000000000_1.json": [0]});
+        stale.flush().await.unwrap();
+        let expected = json!({"t/partition=0/t+0+0000000000.json": [0, 1, 2], "t/partition=0/t+0+0000000000_1.json": [0, 1]});
         assert_eq!(sink.rows(None).await, expected);
     }
 }
@@ -80,4 +81,27 @@ async fn topics_that_a_transform_merges_do_not_overwrite_each_other() {
     let expected =
         json!({"all/partition=0/a+0+0000000000.json": ["a"], "all/partition=0/b+0+0000000000.json": ["b"]});
     assert_eq!(sink.rows(None).await, expected);
+}
+
+#[tokio::test]
+async fn aivens_prefix_has_its_own_zone_and_takes_the_deprecated_keys() {
+    let mut sink = Sink::aiven("unused", "timestamp.timezone=UTC+9 timestamp.source=EVENT").await;
+    sink.config.remove("aws.s3.bucket.name");
+    let prefix = format!(
+        "{}/{{{{timestamp:unit=HH}}}}/{{{{utc_date}}}}/",
+        sink.directory.name
+    );
+    let sink = sink.with(&format!(
+        "aws_s3_bucket=private aws_s3_prefix={prefix} output_compression=none"
+    ));
+    let mut records = schemaless(&json!(["a"]));
+    records[0].record.timestamp = Some(2 * 3_600_000);
+    sink.deliver(&records).await;
+
+    let objects = sink.directory.read(None).await.unwrap();
+    let parts: Vec<&str> = objects.keys().flat_map(|name| name.split('/')).collect();
+    let ["11", today, "t-0-00000000000000000000"] = parts[..] else {
+        panic!("{parts:?}");
+    };
+    assert!(today.parse::<chrono::NaiveDate>().unwrap() > "2024-01-01".parse().unwrap());
 }

@@ -2,32 +2,15 @@
 
 use std::sync::{Arc, Mutex};
 
-use axum::http::{StatusCode, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use serde_json::{Value as Json, json};
 use tokio::task::JoinSet;
+use towpath_connect::ErrorKind;
 use towpath_connect::error::Chain;
-use towpath_connect::{ErrorKind, SinkRecord, Value};
 use towpath_testkit::objects::Store;
 
-use crate::harness::{Sink, record, schemaless};
-
-const SMALL_PARTS: &str = "s3.part.size=5242880 gcs.part.size=5242880 azblob.block.size=5242880";
-const FIRST: &str = "t/partition=0/t+0+0000000000";
-
-/// 100 kB each.
-fn large_records(count: i64) -> Vec<SinkRecord> {
-    let schema = json!({"type": "struct", "fields": [{"field": "n", "type": "int64"}, {"field": "text", "type": "string"}]});
-    let large = |n| {
-        let mut record = record(&schema, &json!({"n": n, "text": ""}), n);
-        if let Value::Struct(value) = &mut record.record.value {
-            value
-                .put("text", Value::string(format!("{n:04}").repeat(25_000)))
-                .unwrap();
-        }
-        record
-    };
-    (0..count).map(large).collect()
-}
+use crate::harness::{FIRST, SMALL_PARTS, Sink, large_records, schemaless};
+use crate::relay::{Action, Relay};
 
 #[tokio::test]
 async fn a_large_object_goes_in_parts_and_is_the_same_however_its_records_arrive() {
@@ -67,8 +50,10 @@ async fn an_upload_in_parts_keeps_an_existing_object_too() {
     let sink = Sink::s3(SMALL_PARTS)
         .await
         .with("format.class=AvroFormat flush.size=99 rotate.schedule.interval.ms=50 timezone=UTC");
+    let mut stale = sink.start().await;
+    stale.put(&large_records(55)).await.unwrap();
     sink.deliver(&large_records(56)).await;
-    sink.deliver(&large_records(55)).await;
+    stale.flush().await.unwrap();
     let rows = sink.rows(Some("n")).await;
     assert_eq!(rows[format!("{FIRST}.avro")], Json::from_iter(0..56));
     assert_eq!(rows[format!("{FIRST}_1.avro")], Json::from_iter(0..55));
@@ -149,5 +134,97 @@ async fn an_outage_is_waited_out_and_a_redirect_is_not_followed() {
         uris.iter()
             .all(|uri| uri.host().is_some() && uri.path().starts_with("/private/")),
         "{uris:?}"
+    );
+}
+
+#[tokio::test]
+async fn an_object_whose_tags_are_refused_is_stored_without_them() {
+    for (status, count, behavior) in [(403, 1, "ignore"), (501, 55, "ignore"), (403, 1, "fail")] {
+        let keys = format!(
+            "flush.size={count} s3.object.tagging=true s3.object.behavior.on.tagging.error={behavior}"
+        );
+        let mut sink = Sink::s3(SMALL_PARTS).await.with(&keys);
+        let relay = Relay::before(&mut sink).await;
+        relay.follow(move |request| match request.headers.get("x-amz-tagging") {
+            Some(_) => Action::Refuse(status, "Refused"),
+            None => Action::Forward,
+        });
+        let mut run = sink.start().await;
+        run.put(&large_records(count)).await.unwrap();
+        assert_eq!(run.flush().await.is_ok(), behavior == "ignore");
+        let expected = match behavior {
+            "ignore" => json!({format!("{FIRST}.json"): Json::from_iter(0..count)}),
+            _ => json!({}),
+        };
+        assert_eq!(sink.rows(Some("n")).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_canned_acl_is_signed_and_sent_only_when_an_object_is_created() {
+    let mut sink = Sink::s3(SMALL_PARTS)
+        .await
+        .with("s3.acl.canned=bucket-owner-full-control");
+    let relay = Relay::before(&mut sink).await;
+    for (count, method) in [(1, Method::PUT), (55, Method::POST)] {
+        sink = sink.with(&format!("flush.size={count}"));
+        sink.deliver(&large_records(count)).await;
+        let requests = relay.take_requests();
+        let (first, others) = requests.split_first().unwrap();
+        assert_eq!(first.method, method);
+        assert_eq!(first.headers["x-amz-acl"], "bucket-owner-full-control");
+        assert!(
+            first.headers["authorization"]
+                .to_str()
+                .unwrap()
+                .contains("x-amz-acl")
+        );
+        assert!(
+            others
+                .iter()
+                .all(|request| !request.headers.contains_key("x-amz-acl"))
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_skewed_clock_makes_the_task_wait() {
+    let mut sink = Sink::s3("").await;
+    let relay = Relay::before(&mut sink).await;
+    relay.follow(|_| Action::Refuse(403, "RequestTimeTooSkewed"));
+    let mut run = sink.start().await;
+    run.put(&schemaless(&json!([0]))).await.unwrap();
+    let error = run.task.put(&[]).await.unwrap_err();
+    assert!(
+        error.kind() == ErrorKind::Retriable && error.message().contains("clock"),
+        "{error:?}"
+    );
+    relay.follow(|_| Action::Forward);
+    run.flush().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_refused_certificate_fails_the_task() {
+    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
+    let tls = rustls::ServerConfig::builder()
+        .with_no_client_auth()
+        .with_single_cert(vec![identity.cert.der().clone()], key.into());
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls.unwrap()));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let sink = Sink::s3(&format!("store.url=https://{}", listener.local_addr().unwrap())).await;
+    let mut serving = JoinSet::new();
+    serving.spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            acceptor.accept(stream).await.unwrap_err();
+        }
+    });
+
+    let mut run = sink.start().await;
+    run.put(&schemaless(&json!([0]))).await.unwrap();
+    let error = run.task.put(&[]).await.unwrap_err();
+    assert!(
+        error.kind() == ErrorKind::External && error.message().contains("certificate"),
+        "{error:?}"
     );
 }

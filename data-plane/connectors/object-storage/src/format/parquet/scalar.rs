@@ -6,11 +6,20 @@ use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Result, Schema, Type, Value};
 
 const PRECISION: &str = "connect.decimal.precision";
+/// The precision that Confluent's sink assumes.
+const WIDE_PRECISION: i32 = 64;
 
 #[derive(Clone, Copy)]
 pub(super) enum Scalar {
     Plain(Type),
-    Decimal { scale: i32, precision: i32 },
+    Decimal {
+        scale: i32,
+        precision: i32,
+    },
+    /// The unscaled bytes of a decimal whose scale no reader's decimal type has room for.
+    Unscaled {
+        scale: i32,
+    },
     Date,
     Time,
     Timestamp,
@@ -21,10 +30,19 @@ impl Scalar {
         Ok(match schema.name() {
             Some(logical::DECIMAL) => {
                 let scale = logical::decimal_scale(schema)?;
-                let precision = schema.parameter(PRECISION).and_then(|text| text.parse().ok());
-                Self::Decimal {
-                    scale,
-                    precision: precision.unwrap_or(default_precision).max(scale),
+                let declared = schema
+                    .parameter(PRECISION)
+                    .and_then(|text| text.parse::<i32>().ok());
+                let precision = match declared.filter(|digits| *digits > 0) {
+                    Some(digits) => Some(digits.max(scale)).filter(|_| scale <= digits.max(WIDE_PRECISION)),
+                    // An assumed precision must leave digits before the point.
+                    None => [default_precision, WIDE_PRECISION]
+                        .into_iter()
+                        .find(|digits| *digits > scale),
+                };
+                match precision {
+                    Some(precision) if scale >= 0 => Self::Decimal { scale, precision },
+                    _ => Self::Unscaled { scale },
                 }
             }
             Some(logical::DATE) => Self::Date,
@@ -43,7 +61,7 @@ impl Scalar {
             Self::Plain(Type::Float32) => of(Physical::FLOAT, None),
             Self::Plain(Type::Float64) => of(Physical::DOUBLE, None),
             Self::Plain(Type::String) => of(Physical::BYTE_ARRAY, Some(LogicalType::String)),
-            Self::Plain(_) => of(Physical::BYTE_ARRAY, None),
+            Self::Plain(_) | Self::Unscaled { .. } => of(Physical::BYTE_ARRAY, None),
             Self::Decimal { scale, precision } => {
                 of(Physical::BYTE_ARRAY, Some(LogicalType::decimal(scale, precision)))
                     .with_scale(scale)
@@ -79,6 +97,14 @@ impl Scalar {
                     return Err(ConnectorError::data(format!(
                         "the decimal must have scale {scale} and at most {precision} digits (set by its schema, or else \
                          by `parquet.decimal.precision`)"
+                    )));
+                }
+                out.extend_from_slice(&n.unscaled_bytes());
+            }
+            (Self::Unscaled { scale }, Value::Decimal(n)) => {
+                if n.scale() != scale {
+                    return Err(ConnectorError::data(format!(
+                        "the decimal must have scale {scale}"
                     )));
                 }
                 out.extend_from_slice(&n.unscaled_bytes());

@@ -42,7 +42,9 @@ struct Levels {
 
 struct Cells<'a> {
     row: &'a mut Vec<u8>,
-    cell: Vec<u8>,
+    value: Vec<u8>,
+    /// The position of the last cell in `row` and the column after it, if that cell is a run of nulls.
+    nulls: Option<(usize, u16)>,
 }
 
 impl Table {
@@ -77,7 +79,8 @@ impl Table {
             Levels::default(),
             &mut Cells {
                 row,
-                cell: Vec::new(),
+                value: Vec::new(),
+                nulls: None,
             },
         )
     }
@@ -150,7 +153,8 @@ impl Node {
             .filter(|_| value.is_null() && !self.is_optional)
             .unwrap_or(value);
         if value.is_null() && self.is_optional {
-            return self.absent(levels, out);
+            out.push_nulls(self.columns.clone(), levels);
+            return Ok(());
         }
         let levels = Levels {
             definition: levels.definition + u8::from(self.is_optional),
@@ -196,7 +200,8 @@ impl Node {
         out: &mut Cells<'_>,
     ) -> Result<()> {
         if entries.len() == 0 {
-            return self.absent(levels, out);
+            out.push_nulls(self.columns.clone(), levels);
+            return Ok(());
         }
         levels.definition += 1;
         levels.lists += 1;
@@ -205,12 +210,6 @@ impl Node {
             levels.repetition = levels.lists;
         }
         Ok(())
-    }
-
-    fn absent(&self, levels: Levels, out: &mut Cells<'_>) -> Result<()> {
-        self.columns
-            .clone()
-            .try_for_each(|column| out.push(column, levels, |_| Ok(())))
     }
 }
 
@@ -221,13 +220,38 @@ impl Cells<'_> {
         levels: Levels,
         value: impl FnOnce(&mut Vec<u8>) -> Result<()>,
     ) -> Result<()> {
-        let [low, high] = column.to_le_bytes();
-        self.cell.clear();
-        self.cell
-            .extend_from_slice(&[low, high, levels.repetition, levels.definition]);
-        value(&mut self.cell)?;
-        frame(self.row, &self.cell);
+        self.value.clear();
+        value(&mut self.value)?;
+        self.push_header(column, levels, 0);
+        frame(self.row, &self.value);
+        self.nulls = None;
         Ok(())
+    }
+
+    fn push_nulls(&mut self, columns: Range<u16>, levels: Levels) {
+        for column in columns {
+            let run = self.nulls.filter(|(_, next)| *next == column);
+            let position = match run.map(|(position, _)| (position, &mut self.row[position..])) {
+                Some((position, [_, _, repetition, definition, count]))
+                    if (*repetition, *definition) == (levels.repetition, levels.definition)
+                        && *count < u8::MAX =>
+                {
+                    *count += 1;
+                    position
+                }
+                _ => self.push_header(column, levels, 1),
+            };
+            self.nulls = Some((position, column + 1));
+        }
+    }
+
+    /// Returns the cell's position in the row.
+    fn push_header(&mut self, column: u16, levels: Levels, nulls: u8) -> usize {
+        let position = self.row.len();
+        let [low, high] = column.to_le_bytes();
+        self.row
+            .extend_from_slice(&[low, high, levels.repetition, levels.definition, nulls]);
+        position
     }
 }
 

@@ -1,0 +1,72 @@
+//! Adds `x-amz-acl` to the requests that create an object. The library can only add a header to all requests, and S3
+//! does not take this one on the parts of an upload.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use http::{HeaderValue, Method};
+use object_store::aws::AwsAuthorizer;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::{ClientOptions, CredentialProvider};
+
+use super::aws_credentials::Credentials;
+use super::transport::Transport;
+
+pub(super) const NAMES: [&str; 8] = [
+    "private",
+    "public-read",
+    "public-read-write",
+    "authenticated-read",
+    "aws-exec-read",
+    "bucket-owner-read",
+    "bucket-owner-full-control",
+    "log-delivery-write",
+];
+
+#[derive(Clone, Debug)]
+pub(super) struct CannedAcl {
+    /// One of [`NAMES`].
+    pub(super) name: &'static str,
+    pub(super) region: String,
+    pub(super) credentials: Arc<Credentials>,
+    pub(super) transport: Transport,
+}
+
+impl CannedAcl {
+    /// The signature must cover the new header, so the request is signed again.
+    async fn add_to(&self, request: &mut HttpRequest) -> object_store::Result<()> {
+        let headers = request.headers_mut();
+        let digest = headers.get("x-amz-content-sha256").and_then(decode_hex);
+        headers.insert("x-amz-acl", HeaderValue::from_static(self.name));
+        let credential = self.credentials.get_credential().await?;
+        AwsAuthorizer::new(&credential, "s3", &self.region).try_authorize(request, digest.as_deref())
+    }
+}
+
+impl HttpConnector for CannedAcl {
+    fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for CannedAcl {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let creates_object = match request.uri().query() {
+            None => request.method() == Method::PUT,
+            Some(query) => request.method() == Method::POST && query.trim_end_matches('=') == "uploads",
+        };
+        if creates_object {
+            let added = self.add_to(&mut request).await;
+            added.map_err(|cause| HttpError::new(HttpErrorKind::Request, cause))?;
+        }
+        self.transport.call(request).await
+    }
+}
+
+fn decode_hex(text: &HeaderValue) -> Option<Vec<u8>> {
+    let byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
+    text.as_bytes().chunks(2).map(byte).collect()
+}
