@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use crate::cache::Cache;
 use crate::client::{Client, Request, Trouble};
+use crate::rules::{Mode, RuleSet};
 use crate::schema::{Reference, SchemaText, SchemaType};
 use crate::subject::side;
 
@@ -26,6 +27,8 @@ pub(crate) struct Api {
     client: Client,
     /// By subject and version, which never change. A std mutex: never held across an await.
     referenced: Mutex<Cache<(String, i32), Arc<SchemaText>>>,
+    /// Keyed and locked like `referenced`.
+    rules: Mutex<Cache<(String, i32), RuleSet>>,
 }
 
 /// What the registry says of a schema. Which fields there are depends on the question and on the registry.
@@ -40,22 +43,6 @@ pub(crate) struct Described {
     schema_type: Option<String>,
     references: Option<Vec<Reference>>,
     pub(crate) rule_set: Option<RuleSet>,
-}
-
-/// Rules that a data contract has values go through.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct RuleSet {
-    domain_rules: Option<Vec<Rule>>,
-    encoding_rules: Option<Vec<Rule>>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Rule {
-    name: Option<String>,
-    mode: Option<String>,
-    disabled: Option<bool>,
 }
 
 /// The body of a registration or lookup.
@@ -82,6 +69,7 @@ impl Api {
         Self {
             client,
             referenced: Mutex::new(Cache::new(REMEMBERED_REFERENCES)),
+            rules: Mutex::new(Cache::new(REMEMBERED_REFERENCES)),
         }
     }
 
@@ -181,6 +169,24 @@ impl Api {
         self.client
             .ask(Request::get(&["subjects", subject, "metadata"], &query))
             .await
+    }
+
+    /// The rules of one version of a subject. A version that was deleted permanently has none.
+    pub(crate) async fn rules(&self, subject: &str, version: i32) -> Result<RuleSet, Trouble> {
+        let key = (subject.to_owned(), version);
+        let cache = || self.rules.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(rules) = cache().get(&key) {
+            return Ok(rules.clone());
+        }
+        let path = ["subjects", subject, "versions", &version.to_string()];
+        let request = Request::get(&path, &[("deleted", "true")]);
+        let rules = match self.client.ask::<Described>(request).await {
+            Ok(described) => described.rule_set.unwrap_or_default(),
+            Err(trouble) if trouble.is_missing() => RuleSet::default(),
+            Err(trouble) => return Err(trouble),
+        };
+        cache().insert(key, rules.clone());
+        Ok(rules)
     }
 
     /// The subjects that are associated with a topic.
@@ -311,24 +317,9 @@ impl Described {
         Some(guid.into_bytes())
     }
 
-    /// Values must not go past the rules of their schema: one of them may encrypt.
-    pub(crate) fn refuse_rules(&self, mode: &str) -> Result<(), Trouble> {
-        let Some(rules) = &self.rule_set else {
-            return Ok(());
-        };
-        let all = [&rules.domain_rules, &rules.encoding_rules];
-        let mut all = all.into_iter().flatten().flatten();
-        let applies = |rule: &&Rule| {
-            let of = rule.mode.as_deref().unwrap_or("WRITEREAD");
-            rule.disabled != Some(true) && (of == mode || of == "WRITEREAD")
-        };
-        match all.find(applies) {
-            None => Ok(()),
-            Some(rule) => Err(Trouble::Unfit(format!(
-                "the schema has the rule \"{}\", and rules of data contracts are not supported; disable it, or use a \
-                 schema without rules",
-                rule.name.as_deref().unwrap_or_default()
-            ))),
-        }
+    /// # Errors
+    /// When the schema has a rule for this mode.
+    pub(crate) fn refuse_rules(&self, mode: Mode) -> Result<(), Trouble> {
+        self.rule_set.as_ref().map_or(Ok(()), |rules| rules.refuse(mode))
     }
 }

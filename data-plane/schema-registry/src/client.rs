@@ -3,6 +3,7 @@
 
 mod authorization;
 mod build;
+mod redirect;
 mod trouble;
 
 pub(crate) use trouble::Trouble;
@@ -139,20 +140,7 @@ impl Client {
 
     async fn ask_at<T: DeserializeOwned>(&self, index: usize, request: &Request<'_>) -> Result<T, Trouble> {
         let base = &self.connection.urls[index];
-        let mut builder = self
-            .http
-            .request(request.method.clone(), address(base, request)?)
-            .header(ACCEPT, MEDIA_TYPE)
-            .timeout(self.read_timeout());
-        if let Some(authorization) = self.authorization.of(index, &self.http).await? {
-            builder = builder.header(AUTHORIZATION, authorization);
-        }
-        if !request.body.is_empty() {
-            builder = builder
-                .header(CONTENT_TYPE, MEDIA_TYPE)
-                .body(request.body.to_owned());
-        }
-        let response = builder.send().await.map_err(|error| Trouble::of(base, error))?;
+        let response = self.send(index, request).await?;
         let status = response.status();
         let body = read(base, response).await?;
         if status == StatusCode::UNAUTHORIZED {
@@ -166,6 +154,39 @@ impl Client {
                 "gave an answer that is none of a schema registry ({cause}); check the path in `schema.registry.url`"
             ))
         })
+    }
+
+    /// Sends a request to the URL of this index, and repeats it wherever a redirect points.
+    async fn send(&self, index: usize, request: &Request<'_>) -> Result<Response, Trouble> {
+        let base = &self.connection.urls[index];
+        let authorization = self.authorization.of(index, &self.http).await?;
+        let has_secrets = authorization.is_some() || !self.connection.headers.is_empty();
+        let mut url = address(base, request)?;
+        for _ in 0..=redirect::MAX_REDIRECTS {
+            let mut builder = self
+                .http
+                .request(request.method.clone(), url)
+                .header(ACCEPT, MEDIA_TYPE)
+                .timeout(self.read_timeout());
+            if let Some(authorization) = &authorization {
+                builder = builder.header(AUTHORIZATION, authorization);
+            }
+            if !request.body.is_empty() {
+                builder = builder
+                    .header(CONTENT_TYPE, MEDIA_TYPE)
+                    .body(request.body.to_owned());
+            }
+            let response = builder.send().await.map_err(|error| Trouble::of(base, error))?;
+            let Some(target) = redirect::target(&response) else {
+                return Ok(response);
+            };
+            redirect::check(response.url(), &target, has_secrets)?;
+            url = target;
+        }
+        Err(Trouble::Unusable(format!(
+            "at {base} redirects more than {} times; check `schema.registry.url`",
+            redirect::MAX_REDIRECTS
+        )))
     }
 
     /// 0 is Java's "no limit".

@@ -2,11 +2,12 @@
 //! headers.
 
 use bytes::Bytes;
+use towpath_connect::error::Chain;
 use towpath_connect::{
     Blocks, ConnectorError, Converter, ErrorKind, Lookup, RawHeader, Result, SchemaAndValue, SchemaRef, Value,
 };
 
-use crate::registry_serde::RegistrySerde;
+use crate::registry_serde::{Payload, RegistrySerde};
 
 /// Where a value is written to.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ pub trait PayloadConverter: Send + std::fmt::Debug {
     /// Writes a value; `false` when it is a null for Kafka.
     ///
     /// # Errors
-    /// `Data` when the value has no such form, `Retriable` when the registry has to be asked.
+    /// `Data` when the value has no such form, `Config` when no value of its schema has, `Retriable` when the registry has to be asked.
     fn write(&mut self, to: Outgoing<'_>, schema: Option<&SchemaRef>, value: &Value) -> Result<bool>;
 
     /// The value of a whole message.
@@ -103,10 +104,34 @@ impl<C: PayloadConverter> Converter for RegistryConverter<C> {
     }
 }
 
-/// An error of the registry or of a text, after `attempt`, which is what Kafka Connect says, where it is about the record.
+/// Prefixes a `Data` error with `attempt`, which is Kafka Connect's whole message. The reason becomes part of the message,
+/// so that dead letters with different causes have different messages.
 pub fn refused(error: ConnectorError, attempt: impl Fn() -> String) -> ConnectorError {
     match error.kind() {
-        ErrorKind::Data => ConnectorError::data(attempt()).with_source(error),
+        ErrorKind::Data => ConnectorError::data(format!("{} {}", attempt().trim_end(), Chain(&error))),
         ErrorKind::Retriable | ErrorKind::Config | ErrorKind::External | ErrorKind::Bug => error,
     }
+}
+
+/// An error that follows from the schema of the records, whatever their values. It has the kind `Config`, because
+/// `errors.tolerance` would otherwise skip all of them.
+#[cold]
+pub fn unwritable_schema(topic: &str, cause: ConnectorError) -> ConnectorError {
+    ConnectorError::config(format!(
+        "cannot write any record with this schema to topic \"{topic}\""
+    ))
+    .with_source(cause)
+}
+
+/// An error that follows from the schema of a message, whatever its payload. It has the kind `Config` if the schema is
+/// registered under the topic's subject. A message with the id of any other schema is just a bad record.
+#[cold]
+pub fn unreadable_schema(topic: &str, payload: &Payload, cause: ConnectorError) -> ConnectorError {
+    let kind = match payload.schema.version {
+        Some(_) => ErrorKind::Config,
+        None => ErrorKind::Data,
+    };
+    let id = payload.schema.id;
+    let message = format!("cannot read any message with schema id {id} from topic \"{topic}\"");
+    ConnectorError::new(kind, message).with_source(cause)
 }

@@ -1,10 +1,14 @@
 //! The configuration keys of the registry's side, with the types and defaults that Confluent's serializers have.
 
-use towpath_connect::config_def::{ConfigValue, Validator, invalid};
-use towpath_connect::{ConfigDef, ConfigKey};
+mod warnings;
 
-/// The TLS keys are those of Kafka clients under this prefix.
-pub(crate) const TLS_PREFIX: &str = "schema.registry.";
+use towpath_connect::config_def::{ConfigValue, Validator, invalid};
+use towpath_connect::{ConfigDef, ConfigKey, ConfigMap};
+
+/// TLS keys have this prefix, and the other keys of the HTTP client may have it.
+pub(crate) const CLIENT_PREFIX: &str = "schema.registry.";
+/// The one key whose prefixed form takes precedence, as in Confluent's client.
+const USER_INFO: &str = "basic.auth.user.info";
 
 const SUBJECTS: &str = "io.confluent.kafka.serializers.subject.AssociatedNameStrategy";
 const ID_WRITER: &str = "io.confluent.kafka.serializers.schema.id.PrefixSchemaIdSerializer";
@@ -15,16 +19,51 @@ pub(crate) const NO_CONTEXT: &str = "io.confluent.kafka.serializers.context.Null
 pub fn config_keys(def: ConfigDef) -> ConfigDef {
     let parts = [
         connection(),
-        retries(),
-        basic_login(),
-        bearer_login(),
+        client_keys(),
+        prefixed(),
         writing(),
         naming(),
         rules(),
         tls(),
     ];
     let def = def.pass_through("request.header.");
-    parts.into_iter().flatten().fold(def, ConfigDef::define)
+    warnings::declare(parts.into_iter().flatten().fold(def, ConfigDef::define))
+}
+
+/// Adds only the keys for timeouts, the proxy and TLS, for a converter that has its own names for the others.
+pub fn transport_keys(def: ConfigDef) -> ConfigDef {
+    let keys = [proxy(), timeouts(), tls()].into_iter().flatten();
+    warnings::declare_tls(keys.fold(def, ConfigDef::define))
+}
+
+/// The keys that are accepted with and without [`CLIENT_PREFIX`].
+fn client_keys() -> Vec<ConfigKey> {
+    let parts = [proxy(), timeouts(), retries(), basic_login(), bearer_login()];
+    parts.into_iter().flatten().collect()
+}
+
+fn prefixed() -> Vec<ConfigKey> {
+    let with_prefix = |mut key: ConfigKey| {
+        let doc = format!("Another name for `{}`.", key.name);
+        key.name.insert_str(0, CLIENT_PREFIX);
+        key.display_name.clone_from(&key.name);
+        key.low().doc(doc)
+    };
+    client_keys().into_iter().map(with_prefix).collect()
+}
+
+/// The configuration with the value of each prefixed client key under its plain name.
+pub(crate) fn without_prefixes(config: &ConfigMap) -> ConfigMap {
+    let filled = |key: &str| config.get(key).filter(|value| !value.trim().is_empty());
+    let mut plain = config.clone();
+    for key in client_keys() {
+        if let Some(value) = filled(&format!("{CLIENT_PREFIX}{}", key.name))
+            && (key.name == USER_INFO || filled(&key.name).is_none())
+        {
+            plain.insert(key.name, value);
+        }
+    }
+    plain
 }
 
 fn boolean(key: &str, default: bool, doc: &str) -> ConfigKey {
@@ -57,6 +96,11 @@ fn connection() -> Vec<ConfigKey> {
             false,
             "Begin with any of the addresses instead of the first.",
         ),
+    ]
+}
+
+fn proxy() -> Vec<ConfigKey> {
+    vec![
         ConfigKey::string("proxy.host")
             .default("")
             .low()
@@ -65,10 +109,15 @@ fn connection() -> Vec<ConfigKey> {
     ]
 }
 
-fn retries() -> Vec<ConfigKey> {
+fn timeouts() -> Vec<ConfigKey> {
     vec![
         int("http.connect.timeout.ms", 60_000, "How long connecting may take.").valid(Validator::AtLeast(0)),
         int("http.read.timeout.ms", 60_000, "How long an answer may take.").valid(Validator::AtLeast(0)),
+    ]
+}
+
+fn retries() -> Vec<ConfigKey> {
+    vec![
         int(
             "max.retries",
             3,
@@ -87,21 +136,17 @@ fn retries() -> Vec<ConfigKey> {
 }
 
 fn basic_login() -> Vec<ConfigKey> {
-    let user_info = |key| {
-        ConfigKey::password(key)
-            .default("")
-            .doc("`user:password`, for `basic.auth.credentials.source=USER_INFO`.")
-    };
     vec![
         ConfigKey::string("basic.auth.credentials.source").default("URL").doc(
             "Where the user and password come from: URL (`http://user:password@host`), USER_INFO or SASL_INHERIT.",
         ),
-        user_info("schema.registry.basic.auth.user.info"),
-        user_info("basic.auth.user.info"),
+        ConfigKey::password(USER_INFO)
+            .default("")
+            .doc("`user:password`, for `basic.auth.credentials.source=USER_INFO`."),
         ConfigKey::password("sasl.jaas.config")
             .default_null()
             .low()
-            .doc("The login whose `username` and `password` SASL_INHERIT takes."),
+            .doc("The Kafka login that SASL_INHERIT and SASL_OAUTHBEARER_INHERIT take their credentials from."),
     ]
 }
 
@@ -109,7 +154,7 @@ fn bearer_login() -> Vec<ConfigKey> {
     vec![
         ConfigKey::string("bearer.auth.credentials.source")
             .default("STATIC_TOKEN")
-            .doc("Where the token comes from: STATIC_TOKEN or OAUTHBEARER."),
+            .doc("Where the token comes from: STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT."),
         ConfigKey::password("bearer.auth.token")
             .default("")
             .doc("The token of STATIC_TOKEN."),
@@ -117,6 +162,11 @@ fn bearer_login() -> Vec<ConfigKey> {
             "bearer.auth.issuer.endpoint.url",
             "Where OAUTHBEARER gets its tokens.",
         ),
+        optional(
+            "sasl.oauthbearer.token.endpoint.url",
+            "Where SASL_OAUTHBEARER_INHERIT gets its tokens.",
+        )
+        .low(),
         optional("bearer.auth.client.id", "The client's name there."),
         ConfigKey::password("bearer.auth.client.secret")
             .default_null()
@@ -256,7 +306,7 @@ fn rules() -> Vec<ConfigKey> {
 }
 
 /// TLS keys that Java has and that mean nothing here, with their defaults.
-pub(crate) const TLS_WITHOUT_EFFECT: [(&str, Option<&str>); 9] = [
+const TLS_WITHOUT_EFFECT: [(&str, Option<&str>); 9] = [
     ("ssl.protocol", Some("TLSv1.3")),
     ("ssl.provider", None),
     ("ssl.cipher.suites", None),
@@ -269,7 +319,7 @@ pub(crate) const TLS_WITHOUT_EFFECT: [(&str, Option<&str>); 9] = [
 ];
 
 fn tls() -> Vec<ConfigKey> {
-    let key = |name: &str| format!("{TLS_PREFIX}{name}");
+    let key = |name: &str| format!("{CLIENT_PREFIX}{name}");
     let path = |name: &str, doc: &str| optional(&key(name), doc);
     let secret = |name: &str, doc: &str| ConfigKey::password(key(name)).default_null().doc(doc);
     let kind = |name: &str| {

@@ -7,8 +7,10 @@ mod client;
 mod converter;
 mod keys;
 mod recent;
+pub mod recursion;
 mod registry;
 mod registry_serde;
+mod rules;
 mod schema;
 mod settings;
 mod subject;
@@ -16,7 +18,9 @@ mod subject;
 pub mod testing;
 mod wire;
 
-pub use converter::{Outgoing, PayloadConverter, RegistryConverter, refused};
-pub use keys::config_keys;
+pub use converter::{
+    Outgoing, PayloadConverter, RegistryConverter, refused, unreadable_schema, unwritable_schema,
+};
+pub use keys::{config_keys, transport_keys};
 pub use registry_serde::{Format, Payload, RegistrySerde};
 pub use schema::{KnownSchema, Reference, SchemaText, SchemaType};

@@ -11,6 +11,7 @@ use crate::api::{Api, Described};
 use crate::cache::Cache;
 use crate::client::Trouble;
 use crate::registry_serde::Format;
+use crate::rules::Mode;
 use crate::schema::{KnownSchema, SchemaText, SchemaType};
 use crate::settings::{Settings, WriteWith};
 use crate::subject::{Strategy, side};
@@ -105,7 +106,7 @@ impl Registry {
             .await
             .map_err(|trouble| Failure {
                 attempt: None,
-                trouble,
+                trouble: trouble.into_blocking(),
             })?;
         let doing = match &self.settings.write_with {
             WriteWith::Registered => format!("Error registering {language} schema"),
@@ -119,7 +120,11 @@ impl Registry {
         };
         let schema = self.chosen(&subject, schema).await.map_err(|trouble| Failure {
             attempt: Some(format!("{doing} under subject \"{subject}\"")),
-            trouble,
+            // After an incompatible change, records with the earlier schemas can still be written.
+            trouble: match trouble.is_incompatible() {
+                true => trouble,
+                false => trouble.into_blocking(),
+            },
         })?;
         Ok(Answer {
             schema,
@@ -171,7 +176,7 @@ impl Registry {
                 (described, text, None)
             }
         };
-        described.refuse_rules("WRITE")?;
+        described.refuse_rules(Mode::Write)?;
         let known = self.known(&described, text).await?;
         if self.settings.id_in_header && known.guid.is_none() {
             return Err(Trouble::Unusable(format!(
@@ -220,7 +225,7 @@ impl Registry {
             SchemaId::Id(id) => self.api.by_id_of_message(id, subject.as_deref()).await?,
             SchemaId::Guid(guid) => self.api.by_guid(guid).await?,
         };
-        described.refuse_rules("READ")?;
+        described.refuse_rules(Mode::Read)?;
         let text = described.text()?;
         if let SchemaId::Id(id) = id {
             described.id = Some(id);
@@ -230,17 +235,47 @@ impl Registry {
             let name = (self.format.record_name)(&known);
             subject = self.subject_if_any(topic, name.as_deref()).await?;
         }
-        let mut reader = None;
         if let Some(subject) = &subject {
             self.find_version(&mut described, subject, &text).await?;
-            reader = self.reader(subject).await?;
         }
-        let schema = self.known(&described, text).await?;
+        // A schema of the topic's own subject stands for its messages in general, any other for a stray one.
+        let schema = match self.known(&described, text).await {
+            Err(trouble) if described.version.is_some() => Err(trouble.into_blocking()),
+            outcome => outcome,
+        }?;
+        let mut reader = None;
+        if let Some(subject) = &subject {
+            reader = self.reader(subject).await.map_err(Trouble::into_blocking)?;
+            if let Some(wanted) = reader.as_ref().and_then(|reader| reader.version) {
+                let checked = self.refuse_migrations(subject, schema.version, wanted).await;
+                checked.map_err(Trouble::into_blocking)?;
+            }
+        }
         Ok(Answer {
             holds_for: reader.as_ref().and(self.settings.latest_for),
             reader: reader.filter(|reader| reader.schema != schema.schema),
             schema,
         })
+    }
+
+    /// Checks every version that a message passes on its way to `wanted`. A rule belongs to the later of the two versions
+    /// that it converts between. A message without a version in this subject may be as old as the first.
+    async fn refuse_migrations(
+        &self,
+        subject: &str,
+        written: Option<i32>,
+        wanted: i32,
+    ) -> Result<(), Trouble> {
+        let written = written.unwrap_or(1);
+        let mode = if written < wanted {
+            Mode::Upgrade
+        } else {
+            Mode::Downgrade
+        };
+        for earlier in written.min(wanted)..written.max(wanted) {
+            self.api.rules(subject, earlier + 1).await?.refuse(mode)?;
+        }
+        Ok(())
     }
 
     /// The version under this subject. A message may have been written under another one, say for a topic of another
@@ -273,7 +308,7 @@ impl Registry {
             Some(WriteWith::LatestWith(metadata)) => self.api.latest_with(subject, metadata).await?,
             _ => return Ok(None),
         };
-        described.refuse_rules("READ")?;
+        described.refuse_rules(Mode::Read)?;
         let text = described.text()?;
         self.known(&described, text).await.map(Some)
     }

@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::recent::{Kept, Key, Recent};
 use crate::registry::{Answer, Failure, Question, Registry};
 use crate::schema::{KnownSchema, SchemaText, SchemaType};
-use crate::settings::{self, IdFrom};
+use crate::settings::{self, IdFrom, WriteWith};
 use crate::subject::side;
 use crate::wire::{self, Prefix};
 
@@ -103,6 +103,14 @@ impl RegistrySerde {
         self
     }
 
+    /// Whether records are written with a schema that the configuration names, and have to be compatible with it.
+    pub fn checks_compatibility(&self) -> bool {
+        matches!(
+            self.registry.settings().write_with,
+            WriteWith::Fixed { strict: true, .. } | WriteWith::Latest { strict: true }
+        )
+    }
+
     /// The schema to write with: `schema` itself, registered or looked up, or another one that the configuration names
     /// (`use.latest.version`, `use.schema.id` and others); the payload has to be written by the one that comes back.
     ///
@@ -160,7 +168,7 @@ impl RegistrySerde {
     pub fn reader_schema(&mut self, topic: &str, headers: &[RawHeader], bytes: &Bytes) -> Result<Payload> {
         let prefix = self
             .prefix(headers, bytes)
-            .map_err(|problem| ConnectorError::data("Error deserializing schema ID").with_source(problem))?;
+            .map_err(|problem| ConnectorError::data(format!("Error deserializing schema ID: {problem}")))?;
         let key = Key::Id(prefix.id);
         let answer = match self.recent.find(topic, key) {
             Some(answer) => answer.clone(),

@@ -1,5 +1,4 @@
-//! What a configuration says, read once into types that cannot be wrong. Keys that have no effect here are named in the
-//! log.
+//! What a configuration says, read once into types that cannot be wrong.
 
 mod login;
 
@@ -7,13 +6,12 @@ use std::time::Duration;
 
 use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, ConverterRole, ParsedConfig, Password, Result};
 use towpath_key_stores::{client_identity, trusted_authorities};
-use tracing::warn;
 use url::Url;
 use uuid::Uuid;
 
 pub(crate) use login::{Login, OAuth};
 
-use crate::keys::{NO_CONTEXT, TLS_PREFIX, TLS_WITHOUT_EFFECT, config_keys};
+use crate::keys::{CLIENT_PREFIX, NO_CONTEXT, config_keys, without_prefixes};
 use crate::subject::{Strategy, side};
 use crate::wire::SchemaId;
 
@@ -96,8 +94,8 @@ pub(crate) struct Settings {
 /// # Errors
 /// `Config` when a key cannot be followed.
 pub(crate) fn read(config: &ConfigMap, role: ConverterRole) -> Result<(Connection, Settings)> {
+    let config = &without_prefixes(config);
     let parsed = config_keys(ConfigDef::new()).parse(config)?;
-    name_keys_without_effect(config, &parsed);
     for (key, supported) in [
         ("rule.executors", parsed.list("rule.executors").is_empty()),
         (
@@ -247,20 +245,22 @@ fn connection(config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
     let port = parsed.long("proxy.port");
     let headers = config.with_prefix("request.header.");
     let headers = headers.iter().filter_map(|(name, value)| Some((name, value?)));
+    let login = Login::read(config, parsed, users)?;
+    let pool = filled(parsed, "bearer.auth.identity.pool.id").or(login.identity_pool());
     let of_bearers = [
-        ("target-sr-cluster", "bearer.auth.logical.cluster"),
-        ("Confluent-Identity-Pool-Id", "bearer.auth.identity.pool.id"),
+        ("target-sr-cluster", filled(parsed, "bearer.auth.logical.cluster")),
+        ("Confluent-Identity-Pool-Id", pool),
     ];
     let of_bearers = of_bearers
         .into_iter()
-        .filter_map(|(name, key)| Some((name, filled(parsed, key)?)));
+        .filter_map(|(name, value)| Some((name, value?)));
     Ok(Connection {
         urls,
-        login: Login::read(config, parsed, users)?,
         headers: of_bearers
             .chain(headers)
             .map(|(name, value)| (name.to_owned(), Password::new(value)))
             .collect(),
+        login,
         begins_anywhere: parsed.boolean("schema.registry.url.randomize"),
         proxy: (!host.is_empty() && port > 0).then(|| format!("http://{host}:{port}")),
         tls: tls(config)?,
@@ -273,9 +273,9 @@ fn connection(config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
 }
 
 fn tls(config: &ConfigMap) -> Result<Tls> {
-    let keys = config.with_prefix(TLS_PREFIX);
+    let keys = config.with_prefix(CLIENT_PREFIX);
     let get = |name: &str| keys.get(name).map(str::trim).filter(|text| !text.is_empty());
-    let refused = |(name, problem)| ConnectorError::config(format!("`{TLS_PREFIX}{name}` {problem}"));
+    let refused = |(name, problem)| ConnectorError::config(format!("`{CLIENT_PREFIX}{name}` {problem}"));
     let algorithm = keys
         .get("ssl.endpoint.identification.algorithm")
         .unwrap_or("https");
@@ -284,43 +284,6 @@ fn tls(config: &ConfigMap) -> Result<Tls> {
         identity: client_identity(get).map_err(refused)?.map(Password::new),
         check_host_name: !matches!(algorithm.trim(), "" | "none"),
     })
-}
-
-/// Keys that users would expect to do something.
-fn name_keys_without_effect(config: &ConfigMap, parsed: &ParsedConfig) {
-    let mut found = Vec::new();
-    for (name, default) in TLS_WITHOUT_EFFECT {
-        let key = format!("{TLS_PREFIX}{name}");
-        if config
-            .get(&key)
-            .is_some_and(|value| Some(value.trim()) != default)
-        {
-            found.push((key, "TLS settings of this kind are fixed here"));
-        }
-    }
-    if !parsed.list("rule.actions").is_empty() {
-        found.push(("rule.actions".to_owned(), "data contract rules are not supported"));
-    }
-    if parsed.boolean("auto.register.schemas") {
-        let needless = [
-            ("use.schema.id", parsed.long("use.schema.id") >= 0),
-            ("use.schema.guid", filled(parsed, "use.schema.guid").is_some()),
-        ];
-        for (key, is_set) in needless {
-            // The reader of configured ids uses these too.
-            let reads = ["key", "value"].iter().any(|side| {
-                parsed
-                    .string(&format!("{side}.schema.id.deserializer"))
-                    .ends_with("ConfigSchemaIdDeserializer")
-            });
-            if is_set && !reads {
-                found.push((key.to_owned(), "set `auto.register.schemas=false` too"));
-            }
-        }
-    }
-    for (key, reason) in found {
-        warn!(key, reason, "a setting of the schema registry has no effect");
-    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,24 @@ use towpath_connect::{
 use crate::registry_serde::{Format, RegistrySerde};
 use crate::schema::SchemaText;
 
+/// The keys that all of Confluent's converters have, and some of their forms with a prefix.
+pub const CONFLUENT_KEYS: &str = "schema.registry.url schema.registry.url.randomize max.schemas.per.subject
+    normalize.schemas auto.register.schemas propagate.schema.tags use.schema.id use.schema.guid id.compatibility.strict
+    use.latest.version use.latest.with.metadata latest.compatibility.strict latest.cache.size latest.cache.ttl.sec
+    schema.format schema.reflection execution.environment rule.executors rule.actions rule.service.loader.enable
+    rule.metrics.enable validation.rules.execution validation.rules.executor.class validation.rules.fail.fast
+    context.name.strategy key.subject.name.strategy key.schema.id.serializer key.schema.id.deserializer
+    value.subject.name.strategy value.schema.id.serializer value.schema.id.deserializer basic.auth.credentials.source
+    basic.auth.user.info http.connect.timeout.ms http.read.timeout.ms max.retries retries.wait.ms retries.max.wait.ms
+    proxy.host proxy.port missing.cache.size missing.id.cache.ttl.sec missing.version.cache.ttl.sec
+    missing.schema.cache.ttl.sec url.randomize use.apache.http.client bearer.auth.credentials.source bearer.auth.token
+    bearer.auth.issuer.endpoint.url bearer.auth.client.id bearer.auth.client.secret bearer.auth.scope
+    bearer.auth.scope.claim.name bearer.auth.sub.claim.name bearer.auth.logical.cluster bearer.auth.identity.pool.id
+    bearer.auth.cache.expiry.buffer.seconds bearer.auth.custom.provider.class bearer.auth.uami.endpoint.url
+    generalized.sum.type.support ignore.default.for.nullables schemas.cache.config
+    schema.registry.basic.auth.credentials.source schema.registry.basic.auth.user.info schema.registry.proxy.host
+    schema.registry.bearer.auth.token schema.registry.bearer.auth.scope.claim.name schema.registry.ssl.protocol";
+
 /// A name that no earlier run gave to the same server.
 pub fn new_topic(what: &str) -> String {
     format!("{what}-{:08x}", rand::random::<u32>())

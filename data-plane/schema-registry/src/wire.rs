@@ -39,7 +39,12 @@ impl Prefix {
                 let (guid, rest) = rest.split_first_chunk().ok_or(CUT)?;
                 (SchemaId::Guid(*guid), rest)
             }
-            _ => return Err("Unknown magic byte!"),
+            b' '..=b'~' => {
+                return Err(
+                    "Unknown magic byte! The message begins like JSON or other text, not with a schema id",
+                );
+            }
+            _ => return Err("Unknown magic byte! The message does not begin with a schema id"),
         };
         let message_indexes = match schema_type {
             SchemaType::Protobuf => read_indexes(&mut rest)?,

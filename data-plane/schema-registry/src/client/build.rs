@@ -15,7 +15,7 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
     let mut builder = reqwest::Client::builder()
         .user_agent(concat!("towpath/", env!("CARGO_PKG_VERSION")))
         .default_headers(headers(connection)?)
-        // A registry does not send its clients elsewhere, and credentials must not go there.
+        // The client follows redirects itself: reqwest would turn a POST into a GET and forward custom headers.
         .redirect(reqwest::redirect::Policy::none())
         // The environment's proxies are for the user's other programs.
         .no_proxy();

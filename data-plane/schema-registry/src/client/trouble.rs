@@ -38,6 +38,9 @@ pub(crate) enum Trouble {
     /// It answered, and the answer cannot be used for this record.
     #[error("{0}")]
     Unfit(String),
+    /// It answered, and the answer stops every record with this schema until the subject or the configuration changes.
+    #[error("{0}")]
+    Blocking(String),
 }
 
 /// As Confluent's registry words a refusal.
@@ -137,12 +140,25 @@ impl Trouble {
         matches!(self, Self::Refused { status, .. } if *status == StatusCode::UNAUTHORIZED)
     }
 
+    /// Whether the registry rejected a schema as incompatible with the earlier versions of its subject.
+    pub(crate) fn is_incompatible(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if *status == StatusCode::CONFLICT)
+    }
+
+    /// The same error where it would hit every record, so that `errors.tolerance` must not skip it.
+    pub(crate) fn into_blocking(self) -> Self {
+        match self.kind() {
+            ErrorKind::Data => Self::Blocking(self.to_string()),
+            ErrorKind::Retriable | ErrorKind::Config | ErrorKind::External | ErrorKind::Bug => self,
+        }
+    }
+
     /// The kind of a record's error for it.
     pub(crate) fn kind(&self) -> ErrorKind {
         match self {
             Self::Away { .. } => ErrorKind::Retriable,
             Self::Refused { is_of_schema, .. } if *is_of_schema => ErrorKind::Data,
-            Self::Refused { .. } | Self::Unusable(_) => ErrorKind::Config,
+            Self::Refused { .. } | Self::Unusable(_) | Self::Blocking(_) => ErrorKind::Config,
             Self::Unfit(_) => ErrorKind::Data,
         }
     }

@@ -8,8 +8,11 @@ use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Password, Result}
 use towpath_key_stores::Login as Jaas;
 use url::Url;
 
+use super::filled;
+
 const BASIC: &str = "basic.auth.credentials.source";
 const BEARER: &str = "bearer.auth.credentials.source";
+const JAAS: &str = "sasl.jaas.config";
 
 /// What requests carry in `Authorization`.
 #[derive(Clone, Debug)]
@@ -31,6 +34,8 @@ pub(crate) struct OAuth {
     pub(crate) scope: Option<String>,
     /// A token is replaced this long before its end.
     pub(crate) replaced_before: Duration,
+    /// The identity pool of an inherited Kafka login.
+    identity_pool: Option<String>,
 }
 
 impl Login {
@@ -58,10 +63,21 @@ impl Login {
                     "`bearer.auth.token` must be set, as `{BEARER}` is STATIC_TOKEN"
                 ))),
             },
-            (None, Some("OAUTHBEARER")) => OAuth::read(parsed).map(Self::OAuth),
+            (None, Some("OAUTHBEARER")) => OAuth::read(parsed, None).map(Self::OAuth),
+            (None, Some("SASL_OAUTHBEARER_INHERIT")) => {
+                let kafka = kafka_login(parsed, &format!("`{BEARER}` is SASL_OAUTHBEARER_INHERIT"))?;
+                OAuth::read(parsed, Some(&kafka)).map(Self::OAuth)
+            }
             (None, Some(_)) => Err(ConnectorError::config(format!(
-                "`{BEARER}` must be STATIC_TOKEN or OAUTHBEARER; others are not supported"
+                "`{BEARER}` must be STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT; others are not supported"
             ))),
+        }
+    }
+
+    pub(super) fn identity_pool(&self) -> Option<&str> {
+        match self {
+            Self::OAuth(oauth) => oauth.identity_pool.as_deref(),
+            Self::Urls(_) | Self::Fixed(_) => None,
         }
     }
 }
@@ -76,8 +92,7 @@ fn basic(user_info: &str) -> Password {
 }
 
 fn user_info(parsed: &ParsedConfig) -> Result<Login> {
-    secret(parsed, "schema.registry.basic.auth.user.info")
-        .or_else(|| secret(parsed, "basic.auth.user.info"))
+    secret(parsed, "basic.auth.user.info")
         .map(|user_info| Login::Fixed(basic(user_info)))
         .ok_or_else(|| {
             ConnectorError::config(format!(
@@ -86,47 +101,60 @@ fn user_info(parsed: &ParsedConfig) -> Result<Login> {
         })
 }
 
-fn inherited(parsed: &ParsedConfig) -> Result<Login> {
-    const KEY: &str = "sasl.jaas.config";
-    let text = secret(parsed, KEY).ok_or_else(|| {
+/// `reason` says which setting needs it.
+fn kafka_login(parsed: &ParsedConfig, reason: &str) -> Result<Jaas> {
+    let text = secret(parsed, JAAS).ok_or_else(|| {
         ConnectorError::config(format!(
-            "`{KEY}` must be set for this converter too, as `{BASIC}` is SASL_INHERIT"
+            "`{JAAS}` must be set for this converter too, as {reason}"
         ))
     })?;
-    let login = Jaas::parse(text).map_err(|problem| ConnectorError::config(format!("`{KEY}` {problem}")))?;
+    Jaas::parse(text).map_err(|problem| ConnectorError::config(format!("`{JAAS}` {problem}")))
+}
+
+fn inherited(parsed: &ParsedConfig) -> Result<Login> {
+    let login = kafka_login(parsed, &format!("`{BASIC}` is SASL_INHERIT"))?;
     match (login.option("username"), login.option("password")) {
         (Some(user), Some(password)) => Ok(Login::Fixed(basic(&format!("{user}:{password}")))),
         _ => Err(ConnectorError::config(format!(
-            "`{KEY}` must have the options `username` and `password`, as `{BASIC}` is SASL_INHERIT"
+            "`{JAAS}` must have the options `username` and `password`, as `{BASIC}` is SASL_INHERIT"
         ))),
     }
 }
 
 impl OAuth {
-    fn read(parsed: &ParsedConfig) -> Result<Self> {
-        let needed = |key: &'static str, value: Option<&str>| {
-            value
-                .filter(|value| !value.is_empty())
-                .map(str::to_owned)
-                .ok_or_else(|| {
-                    ConnectorError::config(format!("`{key}` must be set, as `{BEARER}` is OAUTHBEARER"))
-                })
-        };
+    /// `kafka` is an inherited login. The `bearer.auth.*` keys take precedence over it.
+    fn read(parsed: &ParsedConfig, kafka: Option<&Jaas>) -> Result<Self> {
         const ENDPOINT: &str = "bearer.auth.issuer.endpoint.url";
+        const KAFKA_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
         const CLIENT: &str = "bearer.auth.client.id";
         const SECRET: &str = "bearer.auth.client.secret";
-        let endpoint = needed(ENDPOINT, parsed.optional_string(ENDPOINT))?;
-        let client = needed(CLIENT, parsed.optional_string(CLIENT))?;
-        let secret = needed(SECRET, secret(parsed, SECRET))?;
+        let missing = |key: &str, inherited: &str| {
+            ConnectorError::config(match kafka {
+                None => format!("`{key}` must be set, as `{BEARER}` is OAUTHBEARER"),
+                Some(_) => {
+                    format!("`{key}` or `{inherited}` must be set, as `{BEARER}` is SASL_OAUTHBEARER_INHERIT")
+                }
+            })
+        };
+        let option = |name| kafka.and_then(|login| login.option(name));
+        let endpoint = filled(parsed, ENDPOINT).or(kafka.and(filled(parsed, KAFKA_ENDPOINT)));
+        let endpoint = endpoint.ok_or_else(|| missing(ENDPOINT, KAFKA_ENDPOINT))?;
+        let client = filled(parsed, CLIENT).or(option("clientId"));
+        let client = client.ok_or_else(|| missing(CLIENT, "clientId"))?;
+        let secret = secret(parsed, SECRET).or(option("clientSecret"));
+        let secret = secret.ok_or_else(|| missing(SECRET, "clientSecret"))?;
+        let scope = parsed.optional_string("bearer.auth.scope").or(option("scope"));
         Ok(Self {
-            endpoint: Url::parse(&endpoint).map_err(|cause| {
-                ConnectorError::config(format!("`{ENDPOINT}` is no URL")).with_source(cause)
+            endpoint: Url::parse(endpoint).map_err(|cause| {
+                ConnectorError::config(format!("the token endpoint (`{ENDPOINT}`) is not a URL"))
+                    .with_source(cause)
             })?,
             client: basic(&format!("{client}:{secret}")),
-            scope: parsed.optional_string("bearer.auth.scope").map(str::to_owned),
+            scope: scope.map(str::to_owned),
             replaced_before: Duration::from_secs(
                 u64::try_from(parsed.long("bearer.auth.cache.expiry.buffer.seconds")).unwrap_or_default(),
             ),
+            identity_pool: option("extension_identityPoolId").map(str::to_owned),
         })
     }
 }

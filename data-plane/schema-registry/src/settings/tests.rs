@@ -138,3 +138,79 @@ fn the_schema_to_write_with_is_chosen_in_confluents_order() {
         }
     );
 }
+
+#[test]
+fn client_keys_may_have_the_prefix_of_the_registry() {
+    let login = [
+        ("schema.registry.basic.auth.credentials.source", "USER_INFO"),
+        ("schema.registry.basic.auth.user.info", "alice:secret"),
+    ];
+    assert_eq!(authorization(&login).as_deref(), Some("Basic YWxpY2U6c2VjcmV0"));
+    let token = [
+        ("schema.registry.bearer.auth.credentials.source", "STATIC_TOKEN"),
+        ("schema.registry.bearer.auth.token", "abc"),
+    ];
+    assert_eq!(authorization(&token).as_deref(), Some("Bearer abc"));
+    let (connection, _) = read_value(&[
+        ("schema.registry.proxy.host", "proxy"),
+        ("schema.registry.proxy.port", "3128"),
+        ("schema.registry.max.retries", "9"),
+        ("max.retries", "1"),
+    ])
+    .unwrap();
+    assert_eq!(connection.proxy.as_deref(), Some("http://proxy:3128"));
+    assert_eq!(connection.max_retries, 1);
+}
+
+#[test]
+fn the_oauth_login_of_kafka_can_be_inherited() {
+    let jaas = r#"OAuthBearerLoginModule required clientId="alice" clientSecret="secret" extension_identityPoolId="p1";"#;
+    let entries = [
+        ("bearer.auth.credentials.source", "SASL_OAUTHBEARER_INHERIT"),
+        ("sasl.jaas.config", jaas),
+        ("sasl.oauthbearer.token.endpoint.url", "https://login/token"),
+    ];
+    assert_eq!(
+        authorization(&entries).as_deref(),
+        Some("https://login/token Basic YWxpY2U6c2VjcmV0")
+    );
+    let headers = read_value(&entries).unwrap().0.headers;
+    let headers: Vec<_> = headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.expose()))
+        .collect();
+    assert_eq!(headers, [("Confluent-Identity-Pool-Id", "p1")]);
+    assert!(error(&entries[..2]).contains("sasl.oauthbearer.token.endpoint.url"));
+}
+
+#[test]
+fn settings_without_effect_get_a_warning() {
+    let warned = |entries: &[(&str, &str)]| {
+        let warnings = config_keys(ConfigDef::new())
+            .warnings(&config(entries))
+            .into_iter();
+        warnings.map(|warning| warning.key).collect::<Vec<_>>()
+    };
+    let latest = ("use.latest.version", "true");
+    let user = ("basic.auth.user.info", "alice:secret");
+    for entry in [
+        latest,
+        user,
+        ("schema.registry.bearer.auth.token", "abc"),
+        ("use.schema.id", "7"),
+        ("schema.registry.missing.id.cache.ttl.sec", "60"),
+        ("schema.registry.ssl.cipher.suites", "TLS_AES_128_GCM_SHA256"),
+        ("schemas.enable", "false"),
+    ] {
+        assert_eq!(warned(&[entry]), [entry.0]);
+    }
+    let effective = [
+        latest,
+        ("auto.register.schemas", "false"),
+        user,
+        ("schema.registry.basic.auth.credentials.source", "USER_INFO"),
+        ("schema.registry.ssl.protocol", "TLSv1.3"),
+        ("schemas.enable", "true"),
+    ];
+    assert_eq!(warned(&effective), [""; 0]);
+}

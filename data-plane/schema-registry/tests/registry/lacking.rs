@@ -9,7 +9,7 @@ use towpath_connect::ErrorKind;
 use crate::harness::{reader, record, serde, told, writer};
 use crate::mock::Mock;
 
-const STRATEGY: (&str, &str) = (
+pub(crate) const STRATEGY: (&str, &str) = (
     "value.subject.name.strategy",
     "io.confluent.kafka.serializers.subject.TopicNameStrategy",
 );
@@ -90,7 +90,7 @@ async fn a_topic_has_the_subject_that_the_registry_associates_with_it() {
         ]
     );
     let (kind, message) = told(writer(&mut serde, "two", &schema).await);
-    assert_eq!(kind, ErrorKind::Data);
+    assert_eq!(kind, ErrorKind::Config);
     assert!(
         message.ends_with("Multiple associated subjects found for topic two"),
         "{message}"
@@ -237,7 +237,7 @@ async fn values_do_not_go_past_the_rules_of_their_schema() {
             .map(|payload| payload.bytes),
     );
     for (kind, message) in [written, read] {
-        assert_eq!(kind, ErrorKind::Data);
+        assert_eq!(kind, ErrorKind::Config);
         assert!(message.contains("the rule \"hide\""), "{message}");
     }
 }

@@ -6,7 +6,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// Gets `METHOD /path?query`; gives a status and a body.
+/// Gets `METHOD /path?query`; gives a status and a body. The body of a redirect is also its location.
 type Answer = fn(&str) -> (u16, &'static str);
 
 /// It ends when it is dropped.
@@ -30,8 +30,12 @@ impl Mock {
                 let (status, body) = answer(line);
                 kept.lock().unwrap().push(request.clone());
                 let length = body.len();
+                let location = match status {
+                    300..400 if !body.is_empty() => format!("location: {body}\r\n"),
+                    _ => String::new(),
+                };
                 let response = format!(
-                    "HTTP/1.1 {status} x\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}"
+                    "HTTP/1.1 {status} x\r\n{location}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
                 );
                 // A client that has gone away is part of some tests.
                 stream.write_all(response.as_bytes()).await.ok();

@@ -143,7 +143,7 @@ async fn the_latest_schema_is_written_with_if_it_can_read_the_records_own() {
     let latest = ("use.latest.version", "true");
     let mut strict = serde(url, &[off, latest]);
     let (kind, message) = told(writer(&mut strict, &topic, &short).await);
-    assert_eq!(kind, ErrorKind::Data);
+    assert_eq!(kind, ErrorKind::Config);
     assert!(
         message.contains("latest.compatibility.strict=false") && message.ends_with("it has a field more"),
         "{message}"
@@ -160,7 +160,7 @@ async fn the_latest_schema_is_written_with_if_it_can_read_the_records_own() {
     let mut unknown = serde(url, &[off]);
     let never = record("Never", &[]);
     let (kind, message) = told(writer(&mut unknown, &topic, &never).await);
-    assert_eq!(kind, ErrorKind::Data);
+    assert_eq!(kind, ErrorKind::Config);
     assert!(message.ends_with("error code: 40403"), "{message}");
 }
 

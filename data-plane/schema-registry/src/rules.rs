@@ -1,0 +1,65 @@
+//! The rules of data contracts. They cannot be run here, and a value must not bypass them: a rule may encrypt or rename a
+//! field.
+
+use serde::Deserialize;
+
+use crate::client::Trouble;
+
+/// The rules of one schema version.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct RuleSet {
+    domain_rules: Option<Vec<Rule>>,
+    encoding_rules: Option<Vec<Rule>>,
+    migration_rules: Option<Vec<Rule>>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct Rule {
+    name: Option<String>,
+    mode: Option<String>,
+    disabled: Option<bool>,
+}
+
+/// What is done with a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Write,
+    Read,
+    /// It is read as a later version than it was written with.
+    Upgrade,
+    Downgrade,
+}
+
+impl RuleSet {
+    /// # Errors
+    /// When an enabled rule applies in this mode.
+    pub(crate) fn refuse(&self, mode: Mode) -> Result<(), Trouble> {
+        let of_values = [&self.domain_rules, &self.encoding_rules];
+        let of_versions = [&self.migration_rules, &None];
+        let (lists, only, both) = match mode {
+            Mode::Write => (of_values, "WRITE", "WRITEREAD"),
+            Mode::Read => (of_values, "READ", "WRITEREAD"),
+            Mode::Upgrade => (of_versions, "UPGRADE", "UPDOWN"),
+            Mode::Downgrade => (of_versions, "DOWNGRADE", "UPDOWN"),
+        };
+        let applies = |rule: &&Rule| {
+            rule.disabled != Some(true) && [only, both].contains(&rule.mode.as_deref().unwrap_or(both))
+        };
+        let Some(rule) = lists.into_iter().flatten().flatten().find(applies) else {
+            return Ok(());
+        };
+        let name = rule.name.as_deref().unwrap_or_default();
+        Err(Trouble::Blocking(match mode {
+            Mode::Write | Mode::Read => format!(
+                "the schema has the rule \"{name}\", and rules of data contracts are not supported; disable it, or use a \
+                 schema without rules"
+            ),
+            Mode::Upgrade | Mode::Downgrade => format!(
+                "the subject has the migration rule \"{name}\", and rules are not supported; remove `use.latest.*` to read \
+                 messages as they were written"
+            ),
+        }))
+    }
+}

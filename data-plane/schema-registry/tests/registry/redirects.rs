@@ -1,0 +1,57 @@
+//! A registry behind a redirect.
+
+use std::sync::OnceLock;
+
+use towpath_connect::ErrorKind;
+
+use crate::harness::{record, serde, told, writer};
+use crate::lacking::STRATEGY;
+use crate::mock::Mock;
+
+const LOGIN: [(&str, &str); 3] = [
+    STRATEGY,
+    ("basic.auth.credentials.source", "USER_INFO"),
+    ("basic.auth.user.info", "alice:secret"),
+];
+
+#[tokio::test]
+async fn a_redirected_request_keeps_its_method_body_and_login() {
+    let mock = Mock::start(|line| match line {
+        "POST /moved" => (200, r#"{"id":7}"#),
+        _ => (301, "/moved"),
+    })
+    .await;
+    let known = writer(&mut serde(&mock.url, &LOGIN), "t", &record("A", &[])).await;
+    assert_eq!(known.unwrap().id, 7);
+    let repeated = &mock.asked()[1];
+    assert!(
+        repeated.contains("authorization: Basic YWxpY2U6c2VjcmV0"),
+        "{repeated}"
+    );
+    assert!(repeated.contains(r#"{"schema":"#), "{repeated}");
+}
+
+#[tokio::test]
+async fn another_server_is_followed_to_only_without_a_login() {
+    static TARGET: OnceLock<String> = OnceLock::new();
+    let target = Mock::start(|_| (200, r#"{"id":7}"#)).await;
+    TARGET.set(target.url.clone()).unwrap();
+    let mock = Mock::start(|_| (301, TARGET.get().unwrap())).await;
+    let schema = record("A", &[]);
+
+    let (kind, message) = told(writer(&mut serde(&mock.url, &LOGIN), "t", &schema).await);
+    assert_eq!(kind, ErrorKind::Config);
+    assert!(message.contains(&target.url), "{message}");
+    assert!(target.asked().is_empty());
+
+    let known = writer(&mut serde(&mock.url, &[STRATEGY]), "t", &schema).await;
+    assert_eq!(known.unwrap().id, 7);
+}
+
+#[tokio::test]
+async fn a_redirect_loop_fails_the_task() {
+    let mock = Mock::start(|_| (302, "/again")).await;
+    let (kind, message) = told(writer(&mut serde(&mock.url, &[STRATEGY]), "t", &record("A", &[])).await);
+    assert_eq!(kind, ErrorKind::Config);
+    assert!(message.contains("redirects more than"), "{message}");
+}
