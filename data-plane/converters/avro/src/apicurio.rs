@@ -1,7 +1,7 @@
 //! The keys of Apicurio's AvroConverter. It writes the same messages and its registry has Confluent's API too, so that a
 //! configuration of the one becomes one of the other.
 
-use towpath_connect::config_def::Validator;
+use towpath_connect::config_def::{ConfigWarning, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectorError, ParsedConfig, Result};
 
 const URL: &str = "apicurio.registry.url";
@@ -88,7 +88,22 @@ pub(crate) fn config_def() -> ConfigDef {
                 .doc("Here for configurations that set it to this value; others are not supported."),
         )
     });
-    crate::settings::define(def)
+    crate::settings::define(towpath_schema_registry::transport_keys(def)).warn_with(latest_while_registering)
+}
+
+fn latest_while_registering(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let is_true = |key| {
+        config
+            .get(key)
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    };
+    let warning = || {
+        ConfigWarning::new(
+            FIND_LATEST,
+            format!("this key has no effect while `{AUTO_REGISTER}` is true"),
+        )
+    };
+    Vec::from_iter((is_true(FIND_LATEST) && is_true(AUTO_REGISTER)).then(warning))
 }
 
 /// The same configuration with Confluent's keys. Other keys, such as `schema.registry.ssl.truststore.location`, stay.

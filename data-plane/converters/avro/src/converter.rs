@@ -9,6 +9,7 @@ use towpath_connect::{
 };
 use towpath_schema_registry::{
     Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaText, SchemaType, refused,
+    unreadable_schema, unwritable_schema,
 };
 
 use crate::fault::{Fault, FaultKind};
@@ -18,7 +19,9 @@ use crate::settings::{self, Dialect, Settings};
 use crate::written::{Written, WrittenSchemas};
 
 pub(crate) fn config_def() -> ConfigDef {
-    settings::define(towpath_schema_registry::config_keys(ConfigDef::new()))
+    settings::define_serde(settings::define(towpath_schema_registry::config_keys(
+        ConfigDef::new(),
+    )))
 }
 
 /// Converts values to and from Avro.
@@ -69,24 +72,24 @@ impl PayloadConverter for AvroConverter {
             };
         }
         let failed = || format!("Failed to serialize Avro data from topic {}:", to.topic);
+        let unwritable = |error| unwritable_schema(to.topic, error);
         let written = match schema {
-            Some(schema) => self.written.get(schema, &self.settings)?,
+            Some(schema) => self.written.get(schema, &self.settings).map_err(unwritable)?,
             None => &mut self.schemaless,
         };
         let known = self
             .registry
             .writer_schema(to.topic, written.record_name.as_deref(), &written.text)
             .map_err(|error| refused(error, failed))?;
-        let writer = written.writer(&known, &self.settings)?;
+        let writer = written.writer(&known, &self.settings).map_err(unwritable)?;
         self.registry.begin(&known, None, to.headers, to.bytes);
         writer
             .write(value, to.bytes)
             .map_err(|fault| match fault.kind() {
                 FaultKind::Conversion => fault.into_error(),
                 FaultKind::Encoding => {
-                    let cause = ConnectorError::data("Error serializing Avro message")
-                        .with_source(fault.into_error());
-                    ConnectorError::data(failed()).with_source(cause)
+                    ConnectorError::data(format!("{} Error serializing Avro message", failed()))
+                        .with_source(fault.into_error())
                 }
             })?;
         Ok(true)
@@ -99,7 +102,10 @@ impl PayloadConverter for AvroConverter {
             .reader_schema(topic, headers, bytes)
             .map_err(|error| refused(error, failed))?;
         let wanted = payload.reader.as_ref().unwrap_or(&payload.schema);
-        let reader = self.readers.get(&payload.schema, wanted, &self.settings)?;
+        let reader = self
+            .readers
+            .get(&payload.schema, wanted, &self.settings)
+            .map_err(|error| unreadable_schema(topic, &payload, error))?;
         let value = reader
             .read(&payload.bytes)
             .map_err(|fault| unreadable(fault, &payload.schema, failed))?;
@@ -136,9 +142,12 @@ fn unreadable(fault: Fault, written: &KnownSchema, attempt: impl Fn() -> String)
     match fault.kind() {
         FaultKind::Conversion => fault.into_error(),
         FaultKind::Encoding => {
-            let cause = format!("Error deserializing Avro message for id {}", written.id);
-            ConnectorError::data(attempt())
-                .with_source(ConnectorError::data(cause).with_source(fault.into_error()))
+            let message = format!(
+                "{} Error deserializing Avro message for id {}",
+                attempt(),
+                written.id
+            );
+            ConnectorError::data(message).with_source(fault.into_error())
         }
     }
 }

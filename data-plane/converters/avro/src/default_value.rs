@@ -6,7 +6,7 @@ use towpath_connect::{ConnectorError, Decimal, Map, Result, Schema, SchemaRef, S
 use crate::connect_names;
 use crate::names;
 use crate::schema::Json;
-use crate::settings::Settings;
+use crate::settings::{Dialect, Settings};
 
 /// The default of a Connect schema as JSON, for the property `connect.default`.
 ///
@@ -81,7 +81,10 @@ pub(crate) fn to_json(schema: &Schema, value: &Value, settings: &Settings) -> Re
 /// # Errors
 /// As [`to_json`].
 pub(crate) fn of_field(schema: &Schema, value: &Value, settings: &Settings) -> Result<Option<Json>> {
-    if is_avro_default(schema, value, settings) {
+    // Avro's Java parser reads "NaN" and "Infinity" for a plain float or double, but not within a union.
+    let is_plain_float = matches!(value, Value::Float32(_) | Value::Float64(_)) && !schema.is_optional();
+    if (is_plain_float && settings.dialect == Dialect::Confluent) || is_avro_default(schema, value, settings)
+    {
         return to_json(schema, value, settings).map(Some);
     }
     tracing::warn!(schema = %schema, "a default is left out of the Avro schema, which cannot have it");

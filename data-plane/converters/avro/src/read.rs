@@ -15,6 +15,7 @@ pub(crate) use compile::{can_read, compile};
 use crate::anything::{self, blocks};
 use crate::fault::Fault;
 use crate::input::Input;
+use crate::settings::Settings;
 use skip::Skip;
 
 type Read<T> = Result<T, Fault>;
@@ -27,6 +28,7 @@ pub(crate) struct Reader {
     step: Step,
     /// Bytes alone have no length before them: a message is as long as it is.
     bare: bool,
+    refuses_trailing_data: bool,
 }
 
 /// How a value is read, and what becomes of it.
@@ -109,13 +111,23 @@ struct Member {
 }
 
 impl Reader {
-    /// The value of a whole message. Bytes that are left over are ignored, as Kafka Connect does.
+    /// The value of a whole message. By default, bytes that are left over are ignored, as Kafka Connect does.
     ///
     /// # Errors
     /// When the bytes are no value of the schema.
     pub(crate) fn read(&self, bytes: &Bytes) -> Read<Value> {
         match &self.step {
-            step if !self.bare => step.read(&mut Input::new(bytes)),
+            step if !self.bare => {
+                let mut input = Input::new(bytes);
+                let value = step.read(&mut input);
+                if self.refuses_trailing_data && value.is_ok() && input.left() > 0 {
+                    return Err(Fault::encoding(format!(
+                        "{} bytes follow the value, and `avro.fail.on.trailing.data` is true",
+                        input.left()
+                    )));
+                }
+                value
+            }
             Step::Bytes => Ok(Value::Bytes(bytes.clone())),
             Step::Decimal { scale, .. } => decimal(bytes, *scale),
             _ => Err(Fault::encoding("bytes alone can only be read as bytes")),
@@ -266,10 +278,11 @@ impl Member {
 }
 
 /// The reader of values without a schema.
-fn schemaless() -> Reader {
+fn schemaless(settings: &Settings) -> Reader {
     Reader {
         schema: None,
         step: Step::Anything,
         bare: false,
+        refuses_trailing_data: settings.refuses_trailing_data,
     }
 }

@@ -1,5 +1,6 @@
 //! The configuration of the converter beyond what is about the registry.
 
+use towpath_connect::config_def::UnsupportedKey;
 use towpath_connect::{ConfigDef, ConfigKey, ParsedConfig};
 
 const ENHANCED: &str = "enhanced.avro.schema.support";
@@ -11,6 +12,15 @@ const FLATTEN_SINGLETONS: &str = "flatten.singleton.unions";
 const GENERALIZED: &str = "generalized.sum.type.support";
 const IGNORE_DEFAULT: &str = "ignore.default.for.nullables";
 const CACHE_SIZE: &str = "schemas.cache.config";
+const TRAILING_DATA: &str = "avro.fail.on.trailing.data";
+
+/// Keys of Confluent's serializers that concern Java classes, which converters do not use.
+const OF_JAVA_CLASSES: [&str; 4] = [
+    "avro.reflection.allow.null",
+    "avro.use.logical.type.converters",
+    "avro.remove.java.properties",
+    "specific.avro.*",
+];
 
 /// How schemas and values are mapped.
 #[derive(Clone, Debug)]
@@ -26,6 +36,7 @@ pub(crate) struct Settings {
     /// Enums and unions in the form that the other converters with a registry have too.
     pub(crate) generalized: bool,
     pub(crate) ignore_default_for_null: bool,
+    pub(crate) refuses_trailing_data: bool,
     /// How many schemas are remembered in each direction.
     pub(crate) cache_size: usize,
     pub(crate) dialect: Dialect,
@@ -105,6 +116,21 @@ pub(crate) fn define(def: ConfigDef) -> ConfigDef {
     )
 }
 
+/// Adds the keys of Confluent's serializer and deserializer.
+pub(crate) fn define_serde(def: ConfigDef) -> ConfigDef {
+    let ignored = |key| UnsupportedKey::ignored(key, "it applies to Java classes only").unless(&["false"]);
+    let def = OF_JAVA_CLASSES
+        .map(ignored)
+        .into_iter()
+        .fold(def, ConfigDef::unsupported);
+    def.define(
+        ConfigKey::boolean(TRAILING_DATA)
+            .default("false")
+            .low()
+            .doc("Whether a message with bytes after its value is a bad record."),
+    )
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {
@@ -116,6 +142,7 @@ impl Default for Settings {
             flatten_singletons: true,
             generalized: false,
             ignore_default_for_null: false,
+            refuses_trailing_data: false,
             cache_size: 1000,
             dialect: Dialect::Confluent,
         }
@@ -133,6 +160,7 @@ impl Settings {
             flatten_singletons: config.boolean(FLATTEN_SINGLETONS),
             generalized: config.boolean(GENERALIZED),
             ignore_default_for_null: config.boolean(IGNORE_DEFAULT),
+            refuses_trailing_data: config.boolean(TRAILING_DATA),
             cache_size: config.count(CACHE_SIZE).max(1),
             dialect,
         }

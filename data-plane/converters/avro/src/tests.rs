@@ -3,7 +3,9 @@
 mod golden;
 mod names;
 mod random;
+mod recursive;
 mod refused;
+mod registered;
 
 use std::sync::Arc;
 
@@ -23,7 +25,7 @@ fn settings(text: &str) -> Settings {
         .split(',')
         .filter_map(|entry| entry.split_once('='))
         .collect();
-    let def = settings::define(towpath_connect::ConfigDef::new());
+    let def = settings::define_serde(settings::define(towpath_connect::ConfigDef::new()));
     Settings::new(&def.parse(&config).unwrap(), Dialect::Confluent)
 }
 
@@ -77,4 +79,45 @@ fn the_short_name_is_confluents() {
             .unwrap();
         assert_eq!(plugin.class, "io.confluent.connect.avro.AvroConverter");
     }
+}
+
+#[test]
+fn the_keys_of_confluents_converter_are_known() {
+    let keys = "enhanced.avro.schema.support scrub.invalid.names connect.meta.data allow.optional.map.keys
+        flatten.singleton.unions discard.type.doc.default avro.reflection.allow.null avro.use.logical.type.converters
+        avro.remove.java.properties specific.avro.reader specific.avro.key.type specific.avro.value.type
+        avro.fail.on.trailing.data";
+    for keys in [keys, towpath_schema_registry::testing::CONFLUENT_KEYS] {
+        towpath_testkit::conformance::original_keys(&crate::plugins()[0], keys).unwrap();
+    }
+}
+
+#[test]
+fn bytes_after_the_value_are_refused_on_request() {
+    let read = |config| read_by(&avro("\"int\""), &from_hex("0e00"), &settings(config));
+    assert_eq!(read("").unwrap().value, Value::Int32(7));
+    let error = read("avro.fail.on.trailing.data=true").unwrap_err();
+    assert!(error.message().starts_with("1 bytes follow the value"), "{error}");
+}
+
+#[test]
+fn a_value_of_a_union_is_written_into_the_branch_that_it_was_read_from() {
+    let settings = settings("enhanced.avro.schema.support=true");
+    let union = avro(
+        r#"["string","bytes",{"type":"enum","name":"a.E","symbols":["A","B"]},{"type":"fixed","name":"a.F","size":1}]"#,
+    );
+    for bytes in ["000242", "020207", "0402", "0607"] {
+        let read = read_by(&union, &from_hex(bytes), &settings).unwrap();
+        let again = written(read.schema.as_ref(), &read.value, &settings).unwrap();
+        assert_eq!(hex(&again), bytes);
+    }
+}
+
+#[test]
+fn a_default_that_is_not_a_number_stays_in_the_field() {
+    let builder = towpath_connect::SchemaBuilder::new(towpath_connect::Type::Float64);
+    let ratio = builder.default_value(Value::Float64(f64::NAN)).build().unwrap();
+    let avro = from_connect::avro_schema(&refused::record("R", &[("ratio", ratio)]), &settings("")).unwrap();
+    let text = schema::to_text(&avro);
+    assert!(text.contains(r#"},"default":"NaN"}"#), "{text}");
 }

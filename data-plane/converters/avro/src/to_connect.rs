@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Type};
+use towpath_schema_registry::recursion::{self, MAX_RECURSION};
 
 use crate::connect_names::{
     DEFAULT_PRECISION, DEFAULT_RECORD, KEY, MAP_ENTRY, MAP_ENTRY_TYPE, UNION, VALUE, parameter, property,
@@ -21,24 +22,32 @@ const MAX_TYPES: usize = 100_000;
 /// The schema of values that are written with `avro`. `version` is the registry's.
 ///
 /// # Errors
-/// `Data` when Connect has no such schema: one that refers to itself, or a null that is no member of a union.
+/// `Data` when Connect has no such schema: one that is too big, or a null that is no member of a union.
 pub(crate) fn connect_schema(
     avro: &AvroSchema,
     version: Option<i32>,
     settings: &Settings,
 ) -> Result<SchemaRef> {
-    let mut builder = Builder {
-        avro,
-        settings,
-        open: Vec::new(),
-        count: 0,
-        unions: 0,
-    };
     let place = Place {
         version,
         ..Place::default()
     };
-    builder.schema(&avro.root, &place)
+    let mut max_recursion = MAX_RECURSION;
+    loop {
+        let mut builder = Builder {
+            avro,
+            settings,
+            open: Vec::new(),
+            count: 0,
+            unions: 0,
+            max_recursion,
+            is_recursive: false,
+        };
+        match builder.schema(&avro.root, &place) {
+            Err(_) if builder.is_too_big() && builder.is_recursive && max_recursion > 0 => max_recursion /= 2,
+            outcome => return outcome,
+        }
+    }
 }
 
 /// What a union becomes in Connect.
@@ -132,12 +141,19 @@ struct Builder<'a> {
     open: Vec<Option<usize>>,
     count: usize,
     unions: usize,
+    /// How often a type is expanded within itself.
+    max_recursion: usize,
+    is_recursive: bool,
 }
 
 impl<'a> Builder<'a> {
+    fn is_too_big(&self) -> bool {
+        self.open.len() > MAX_DEPTH || self.count > MAX_TYPES
+    }
+
     fn schema(&mut self, node: &'a Node, place: &Place<'a>) -> Result<SchemaRef> {
         self.count += 1;
-        if self.open.len() > MAX_DEPTH || self.count > MAX_TYPES {
+        if self.is_too_big() {
             return Err(ConnectorError::data(format!(
                 "the Avro schema is too big: nested deeper than {MAX_DEPTH} levels, or more than {MAX_TYPES} types"
             )));
@@ -159,14 +175,12 @@ impl<'a> Builder<'a> {
             Kind::Named(index) => Some(*index),
             Kind::Primitive(_) | Kind::Array(_) | Kind::Map(_) => None,
         };
-        if let Some(index) = within
-            && self.open.contains(&within)
-        {
-            return Err(ConnectorError::data(format!(
-                "the Avro type {} refers to itself, which schemas cannot do here; \
-                 `org.apache.kafka.connect.converters.ByteArrayConverter` passes such values on as they are",
-                self.avro.types[index].name
-            )));
+        if within.is_some() {
+            let recursions = self.open.iter().filter(|open| **open == within).count();
+            self.is_recursive |= recursions > 0;
+            if recursions > self.max_recursion {
+                return recursion::placeholder(place.optional);
+            }
         }
         self.open.push(within);
         let begun = self.begin(node)?;

@@ -1,6 +1,7 @@
 //! Writes Connect values as Avro, straight into the bytes of the record. What there is to do is worked out once a schema.
 
 mod compile;
+mod matching;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use towpath_connect::data::logical;
 use towpath_connect::{Decimal, Schema, SchemaRef, Struct, Value};
+use towpath_schema_registry::recursion;
 
 pub(crate) use compile::{Fit, compile};
 
@@ -37,6 +39,11 @@ enum Step {
     Float64,
     /// As a double.
     Float32Wide,
+    /// Any integer type, if the value stays exact.
+    IntegerAsFloat,
+    IntegerAsDouble,
+    /// The end of an expanded recursive type, which takes no value.
+    Placeholder,
     Boolean,
     String,
     Bytes,
@@ -189,6 +196,12 @@ impl Step {
                 check_scale(number, *scale)?;
                 fixed_decimal(number, *size, out)?;
             }
+            (Self::IntegerAsFloat | Self::IntegerAsDouble, value)
+                if let Some(number) = value.as_integer() =>
+            {
+                return self.write_promoted(number, out);
+            }
+            (Self::Placeholder, _) => return Err(Fault::conversion(recursion::TOO_DEEP)),
             (Self::Fixed(size), Value::Bytes(bytes)) if bytes.len() == *size => out.extend_from_slice(bytes),
             (Self::Fixed(size), Value::Bytes(bytes)) => {
                 return Err(Fault::encoding(format!(
@@ -206,6 +219,30 @@ impl Step {
                 }
             },
             (step, value) => return Err(step.refuse(value)),
+        }
+        Ok(())
+    }
+
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "a number that would be rounded is refused first"
+    )]
+    fn write_promoted(&self, number: i64, out: &mut Vec<u8>) -> Written {
+        let is_float = matches!(self, Self::IntegerAsFloat);
+        let digits = if is_float {
+            f32::MANTISSA_DIGITS
+        } else {
+            f64::MANTISSA_DIGITS
+        };
+        let magnitude = number.unsigned_abs();
+        if magnitude.leading_zeros() + magnitude.trailing_zeros() + digits < u64::BITS {
+            return Err(Fault::encoding(
+                "the integer has more digits than the floating-point type of the registered schema can hold",
+            ));
+        }
+        match is_float {
+            true => out.extend_from_slice(&(number as f32).to_le_bytes()),
+            false => out.extend_from_slice(&(number as f64).to_le_bytes()),
         }
         Ok(())
     }
@@ -234,11 +271,11 @@ impl Step {
             Self::Int8 => "INT8",
             Self::Int16 => "INT16",
             Self::Int32 | Self::Date | Self::Time => "INT32",
-            Self::Int64 | Self::Timestamp => "INT64",
+            Self::Int64 | Self::Timestamp | Self::IntegerAsFloat | Self::IntegerAsDouble => "INT64",
             Self::Float32 | Self::Float32Wide => "FLOAT32",
             Self::Float64 => "FLOAT64",
             Self::Boolean => "BOOLEAN",
-            Self::String | Self::Enum(_) => "STRING",
+            Self::String | Self::Enum(_) | Self::Placeholder => "STRING",
             Self::Bytes | Self::Fixed(_) | Self::Decimal(_) | Self::FixedDecimal { .. } => "BYTES",
             Self::Array(_) => "ARRAY",
             Self::Map(_) | Self::Entries(_) => "MAP",

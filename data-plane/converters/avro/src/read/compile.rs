@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Result, Schema, SchemaRef, Type, Value};
+use towpath_schema_registry::recursion;
 
 use super::{Elements, Member, Part, Reader, Record, Skip, Step, schemaless};
 use crate::anything;
@@ -35,7 +36,7 @@ pub(crate) fn compile(
     settings: &Settings,
 ) -> Result<Reader> {
     if anything::is(reader) {
-        return Ok(schemaless());
+        return Ok(schemaless(settings));
     }
     let version = version.filter(|_| settings.dialect == Dialect::Confluent);
     let schema = to_connect::connect_schema(reader, version, settings)?;
@@ -50,6 +51,7 @@ pub(crate) fn compile(
     Ok(Reader {
         schema: Some(schema),
         step,
+        refuses_trailing_data: settings.refuses_trailing_data,
         bare: settings.dialect == Dialect::Confluent && writer.root.is(Primitive::Bytes),
     })
 }
@@ -186,6 +188,9 @@ impl Compiler<'_> {
             (Kind::Named(writer), Kind::Named(reader)) => {
                 let (writer, reader) = (&self.writer.types[*writer], &self.reader.types[*reader]);
                 match (&writer.shape, &reader.shape) {
+                    (Shape::Record(_), Shape::Record(_)) if schema.kind() != Type::Struct => {
+                        Ok(Step::Impossible(recursion::TOO_DEEP.into()))
+                    }
                     (Shape::Record(old), Shape::Record(new)) => self.record(old, new, schema, depth),
                     (Shape::Enum { symbols: old, .. }, Shape::Enum { symbols, default }) => {
                         self.enumeration(old, symbols, default.as_ref())

@@ -12,14 +12,14 @@ use crate::read;
 use crate::settings::{Dialect, Settings};
 use crate::write::{self, Fit};
 
-fn record(name: &str, fields: &[(&str, SchemaRef)]) -> SchemaRef {
+pub(super) fn record(name: &str, fields: &[(&str, SchemaRef)]) -> SchemaRef {
     let builder = SchemaBuilder::new_struct().name(name);
     let add =
         |builder: SchemaBuilder, (name, schema): &(&str, SchemaRef)| builder.field(*name, Arc::clone(schema));
     fields.iter().fold(builder, add).build().unwrap()
 }
 
-fn value(schema: &SchemaRef, values: Vec<Value>) -> Value {
+pub(super) fn value(schema: &SchemaRef, values: Vec<Value>) -> Value {
     Value::Struct(Struct::of(Arc::clone(schema), values).unwrap())
 }
 
@@ -43,16 +43,6 @@ fn two_structs_of_one_name_are_refused_if_they_differ() {
         message(&error)
     );
     assert!(message(&error).contains("field `two`"), "{}", message(&error));
-}
-
-#[test]
-fn a_schema_that_refers_to_itself_is_refused() {
-    let list = r#"{"type":"record","name":"a.List","fields":[{"name":"next","type":["null","a.List"]}]}"#;
-    assert!(
-        refusal(list, "00").contains("a.List refers to itself"),
-        "{}",
-        refusal(list, "00")
-    );
 }
 
 #[test]
@@ -164,13 +154,7 @@ fn a_null_at_the_top_of_a_union_is_read_as_null() {
 
 #[test]
 fn another_schema_may_be_written_if_it_has_defaults_for_what_is_missing() {
-    let schema = record(
-        "a.R",
-        &[
-            ("gone", Schema::required(Type::String)),
-            ("n", Schema::required(Type::Int32)),
-        ],
-    );
+    let schema = record("a.R", &[("n", Schema::required(Type::Int32))]);
     let latest = avro(
         r#"{"type":"record","name":"R","namespace":"a","fields":[{"name":"added","type":"string","default":"x"},
             {"name":"n","type":"long"},{"name":"later","type":["null","int"],"default":null},
@@ -180,15 +164,14 @@ fn another_schema_may_be_written_if_it_has_defaults_for_what_is_missing() {
     let writer = write::compile(&schema, &latest, Fit::Other, &settings).unwrap();
     let mut out = Vec::new();
     writer
-        .write(
-            &value(&schema, vec![Value::from("bye"), Value::Int32(5)]),
-            &mut out,
-        )
+        .write(&value(&schema, vec![Value::Int32(5)]), &mut out)
         .map_err(Fault::into_error)
         .unwrap();
     assert_eq!(hex(&out), "02780a0002");
 
-    let strict = avro(r#"{"type":"record","name":"a.R","fields":[{"name":"must","type":"string"}]}"#);
+    let strict = avro(
+        r#"{"type":"record","name":"a.R","fields":[{"name":"n","type":"int"},{"name":"must","type":"string"}]}"#,
+    );
     let error = write::compile(&schema, &strict, Fit::Other, &settings).unwrap_err();
     assert!(
         message(&error).contains("`must` without a default"),

@@ -5,8 +5,9 @@ use std::collections::HashMap;
 
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Result, Schema, SchemaRef, Type};
+use towpath_schema_registry::recursion;
 
-use super::{Choice, Field, Record, Step, Symbols, Union, Writer};
+use super::{Choice, Field, Record, Step, Symbols, Union, Writer, matching};
 use crate::connect_names::{self, DEFAULT_RECORD, property};
 use crate::default_value;
 use crate::fault::Fault;
@@ -21,7 +22,7 @@ use crate::to_connect;
 pub(crate) enum Fit {
     /// The Avro schema was made of the Connect schema.
     Own,
-    /// The Avro schema may lack fields, have more if these have defaults, and have wider types.
+    /// The Avro schema may lack fields or have more with defaults, but not both, and may have wider types.
     Other,
 }
 
@@ -60,6 +61,8 @@ struct Compiler<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Likeness {
     None,
+    /// The type takes some values only, or has another name. A union's last choice.
+    Convertible,
     /// The values fit into the type, which is another one.
     Wider,
     Same,
@@ -98,7 +101,9 @@ impl Compiler<'_> {
                 .iter()
                 .position(|node| self.likeness(connect, node) == wanted)
         };
-        let index = find(Likeness::Same).or_else(|| find(Likeness::Wider));
+        let index = [Likeness::Same, Likeness::Wider, Likeness::Convertible]
+            .into_iter()
+            .find_map(find);
         let index = index.ok_or_else(|| {
             let names: Vec<_> = types.iter().map(|node| self.avro.type_name(node)).collect();
             ConnectorError::data(format!(
@@ -112,7 +117,7 @@ impl Compiler<'_> {
     fn single(&self, connect: &SchemaRef, node: &Node) -> Result<Step> {
         let fits = match self.likeness(connect, node) {
             Likeness::None => false,
-            Likeness::Wider => self.fit == Fit::Other,
+            Likeness::Convertible | Likeness::Wider => self.fit == Fit::Other,
             Likeness::Same => true,
         };
         if !fits {
@@ -128,6 +133,12 @@ impl Compiler<'_> {
             (Some(logical::DATE), _) => Step::Date,
             (Some(logical::TIME), _) => Step::Time,
             (Some(logical::TIMESTAMP), _) => Step::Timestamp,
+            (_, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64) if node.is(Primitive::Float) => {
+                Step::IntegerAsFloat
+            }
+            (_, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64) if node.is(Primitive::Double) => {
+                Step::IntegerAsDouble
+            }
             (_, Type::Int8) => Step::Int8,
             (_, Type::Int16) => Step::Int16,
             (_, Type::Int32) => Step::Int32,
@@ -136,6 +147,7 @@ impl Compiler<'_> {
             (_, Type::Float32) => Step::Float32,
             (_, Type::Float64) => Step::Float64,
             (_, Type::Boolean) => Step::Boolean,
+            (_, Type::String) if recursion::is_placeholder(connect) => Step::Placeholder,
             (_, Type::String) => self.text(node),
             (_, Type::Bytes) => self.fixed_size(node).map_or(Step::Bytes, Step::Fixed),
             (_, Type::Array | Type::Map) => return self.collection(connect, node),
@@ -221,17 +233,16 @@ impl Compiler<'_> {
         let Some(Shape::Record(wanted)) = self.shape(node) else {
             return Err(self.mismatch(connect, node));
         };
-        let name = |name| names::of_field(name, self.settings.scrub_names);
-        let own = connect.fields().iter().map(|field| (name(&field.name), field));
-        let own: HashMap<_, _> = own.collect();
-        if self.fit == Fit::Own && own.len() != wanted.len() {
-            return Err(self.mismatch(connect, node));
-        }
+        let sources = match self.fit {
+            Fit::Own => self
+                .own_sources(connect, wanted)
+                .ok_or_else(|| self.mismatch(connect, node))?,
+            Fit::Other => matching::sources(connect.fields(), wanted, self.settings)?,
+        };
         let mut fields = Vec::with_capacity(wanted.len());
-        for field in wanted {
-            fields.push(match own.get(field.name.as_ref()) {
+        for (field, source) in wanted.iter().zip(sources) {
+            fields.push(match source {
                 Some(own) => self.field(own, &field.node)?,
-                None if self.fit == Fit::Own => return Err(self.mismatch(connect, node)),
                 None => Field::Constant(self.constant(field)?),
             });
         }
@@ -239,6 +250,26 @@ impl Compiler<'_> {
             schema: SchemaRef::clone(connect),
             fields,
         })))
+    }
+
+    /// `None` unless the record has exactly the fields of the struct, in any order.
+    fn own_sources<'f>(
+        &self,
+        connect: &'f Schema,
+        wanted: &[schema::Field],
+    ) -> Option<Vec<Option<&'f towpath_connect::Field>>> {
+        let name = |name| names::of_field(name, self.settings.scrub_names);
+        let own: HashMap<_, _> = connect
+            .fields()
+            .iter()
+            .map(|field| (name(&field.name), field))
+            .collect();
+        let sources = wanted
+            .iter()
+            .map(|field| own.get(field.name.as_ref()).copied().map(Some));
+        sources
+            .collect::<Option<_>>()
+            .filter(|_| own.len() == wanted.len())
     }
 
     fn field(&self, own: &towpath_connect::Field, node: &Node) -> Result<Field> {
@@ -286,7 +317,7 @@ impl Compiler<'_> {
 
     fn likeness(&self, connect: &Schema, node: &Node) -> Likeness {
         let same = match &node.kind {
-            Kind::Primitive(primitive) => return primitive_likeness(connect, *primitive),
+            Kind::Primitive(primitive) => return self.primitive_likeness(connect, *primitive),
             Kind::Named(index) => return self.named_likeness(connect, *index),
             Kind::Union(_) => false,
             Kind::Array(_) if connect.kind() == Type::Array => true,
@@ -301,8 +332,44 @@ impl Compiler<'_> {
         if same { Likeness::Same } else { Likeness::None }
     }
 
+    fn primitive_likeness(&self, connect: &Schema, primitive: Primitive) -> Likeness {
+        let is_time = matches!(
+            connect.name(),
+            Some(logical::DATE | logical::TIME | logical::TIMESTAMP)
+        );
+        match (connect.kind(), primitive) {
+            // A union may have both, and then the value belongs to the named type.
+            (Type::String, Primitive::String)
+                if connect_names::enum_parameter(connect, self.settings).is_some() =>
+            {
+                Likeness::Wider
+            }
+            (Type::Bytes, Primitive::Bytes) if connect_names::fixed_size(connect).is_some() => {
+                Likeness::Wider
+            }
+            (Type::Int8 | Type::Int16 | Type::Int32, Primitive::Int)
+            | (Type::Int64, Primitive::Long)
+            | (Type::Float32, Primitive::Float)
+            | (Type::Float64, Primitive::Double)
+            | (Type::Boolean, Primitive::Boolean)
+            | (Type::String, Primitive::String)
+            | (Type::Bytes, Primitive::Bytes) => Likeness::Same,
+            (Type::Int8 | Type::Int16 | Type::Int32, Primitive::Long)
+            | (Type::Float32, Primitive::Double) => Likeness::Wider,
+            (Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64, Primitive::Float | Primitive::Double)
+                if !is_time =>
+            {
+                Likeness::Convertible
+            }
+            _ => Likeness::None,
+        }
+    }
+
     fn named_likeness(&self, connect: &Schema, index: usize) -> Likeness {
         let named = &self.avro.types[index];
+        if recursion::is_placeholder(connect) && matches!(named.shape, Shape::Record(_)) {
+            return Likeness::Same;
+        }
         let own_name = match connect_names::enum_parameter(connect, self.settings) {
             Some(parameter) => connect.parameter(parameter).map(Into::into),
             None => connect
@@ -323,7 +390,7 @@ impl Compiler<'_> {
         };
         match (fits, same_name) {
             (true, true) => Likeness::Same,
-            (true, false) => Likeness::Wider,
+            (true, false) => Likeness::Convertible,
             (false, _) => Likeness::None,
         }
     }
@@ -334,22 +401,6 @@ fn finer_unit<'n>(connect: &Schema, node: &'n Node) -> Option<&'n str> {
     let is_time = matches!(connect.name(), Some(logical::TIME | logical::TIMESTAMP));
     node.text_property(property::LOGICAL_TYPE)
         .filter(|unit| is_time && (unit.ends_with("-micros") || unit.ends_with("-nanos")))
-}
-
-fn primitive_likeness(connect: &Schema, primitive: Primitive) -> Likeness {
-    match (connect.kind(), primitive) {
-        (Type::Int8 | Type::Int16 | Type::Int32, Primitive::Int)
-        | (Type::Int64, Primitive::Long)
-        | (Type::Float32, Primitive::Float)
-        | (Type::Float64, Primitive::Double)
-        | (Type::Boolean, Primitive::Boolean)
-        | (Type::String, Primitive::String)
-        | (Type::Bytes, Primitive::Bytes) => Likeness::Same,
-        (Type::Int8 | Type::Int16 | Type::Int32, Primitive::Long) | (Type::Float32, Primitive::Double) => {
-            Likeness::Wider
-        }
-        _ => Likeness::None,
-    }
 }
 
 fn place(index: usize) -> i64 {

@@ -168,14 +168,63 @@ async fn apicurio_s_latest_schema_is_not_for_reading() {
 }
 
 #[tokio::test]
-async fn what_is_no_message_of_a_registry_is_refused_in_kafka_connects_words() {
+async fn text_an_unknown_id_and_a_truncated_message_are_bad_records_with_different_messages() {
     let services = registry().await;
-    let config = [("schema.registry.url", services.schema_registry_url())];
-    let mut converter = converter(CONFLUENT, &config);
-    let error = read(&mut *converter, "t", &Bytes::from_static(b"{\"a\":1}"))
+    let url = services.schema_registry_url();
+    let id = register(
+        url,
+        &new_topic("text"),
+        SchemaText::new(SchemaType::Avro, "\"string\""),
+    )
+    .await;
+    let framed = |id: i32| [&[0], &id.to_be_bytes()[..], b"\x20a"].concat();
+    let mut converter = converter(CONFLUENT, &[("schema.registry.url", url), ("max.retries", "0")]);
+    for (bytes, reason, detail) in [
+        (b"{\"a\":1}".to_vec(), "Unknown magic byte!", "JSON or other text"),
+        (
+            framed(987_654),
+            "Error retrieving Avro value schema for id 987654",
+            "error code: 404",
+        ),
+        (
+            framed(id.unwrap()),
+            "Error deserializing Avro message for id",
+            "ends too early",
+        ),
+    ] {
+        let error = read(&mut *converter, "t", &Bytes::from(bytes)).await.unwrap_err();
+        let (message, chain) = (error.message(), Chain(&error).to_string());
+        assert_eq!(error.kind(), ErrorKind::Data, "{chain}");
+        assert!(
+            message.starts_with("Failed to deserialize data for topic t to Avro: "),
+            "{chain}"
+        );
+        assert!(message.contains(reason) && chain.contains(detail), "{chain}");
+    }
+}
+
+#[tokio::test]
+async fn a_schema_that_no_record_can_pass_breaks_the_pipeline() {
+    let services = registry().await;
+    let url = services.schema_registry_url();
+    let mut converter = converter(CONFLUENT, &[("schema.registry.url", url)]);
+    let (schema, value) = order(Some("a-b"));
+    let error = write(&mut *converter, "t", Some(&schema), &value)
         .await
         .unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Data);
-    assert_eq!(error.message(), "Failed to deserialize data for topic t to Avro:");
-    assert!(Chain(&error).to_string().ends_with("Unknown magic byte!"));
+    assert_eq!(error.kind(), ErrorKind::Config);
+    assert!(Chain(&error).to_string().contains("scrub.invalid.names"));
+
+    let topic = new_topic("null-field");
+    let text = r#"{"type":"record","name":"R","fields":[{"name":"nothing","type":"null"}]}"#;
+    let id = register(url, &topic, SchemaText::new(SchemaType::Avro, text))
+        .await
+        .unwrap();
+    let bytes = Bytes::from([&[0], &id.to_be_bytes()[..]].concat());
+    for (topic, kind) in [(topic, ErrorKind::Config), (new_topic("stray"), ErrorKind::Data)] {
+        assert_eq!(
+            read(&mut *converter, &topic, &bytes).await.unwrap_err().kind(),
+            kind
+        );
+    }
 }

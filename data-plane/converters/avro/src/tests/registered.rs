@@ -1,0 +1,77 @@
+//! Writing with a registered schema that is not the record's own, as `use.latest.version` does.
+
+use towpath_connect::data::logical;
+use towpath_connect::{Schema, SchemaRef, Type, Value};
+
+use super::refused::{record, value};
+use super::{avro, hex, message};
+use crate::settings::Settings;
+use crate::write::{self, Fit};
+
+fn write(schema: &SchemaRef, value: &Value, registered: &str) -> Result<String, String> {
+    let writer = write::compile(schema, &avro(registered), Fit::Other, &Settings::default());
+    let mut out = Vec::new();
+    let written = writer.map_err(|error| message(&error))?.write(value, &mut out);
+    written.map_err(|fault| message(&fault.into_error()))?;
+    Ok(hex(&out))
+}
+
+/// Writes a struct whose fields have these names and the values 1, 2 and so on.
+fn write_fields(names: &[&str]) -> Result<String, String> {
+    let fields: Vec<_> = names
+        .iter()
+        .map(|name| (*name, Schema::required(Type::Int32)))
+        .collect();
+    let schema = record("R", &fields);
+    let values = (1..).map(Value::Int32).take(names.len()).collect();
+    let registered = r#"{"type":"record","name":"R","fields":[{"name":"name","type":"int","default":0},
+        {"name":"town","aliases":["city"],"type":"int","default":0}]}"#;
+    write(&schema, &value(&schema, values), registered)
+}
+
+#[test]
+fn fields_match_by_name_then_by_alias_then_in_another_case() {
+    for (names, bytes) in [
+        (&["NAME", "city"][..], "0204"),
+        (&["CITY", "name"], "0402"),
+        (&["NAME", "city", "town", "name"], "0806"),
+        (&["town"], "0002"),
+    ] {
+        assert_eq!(write_fields(names).unwrap(), bytes, "{names:?}");
+    }
+}
+
+#[test]
+fn a_field_is_not_dropped_while_another_gets_its_default() {
+    let error = write_fields(&["name", "place"]).unwrap_err();
+    assert!(error.contains("`place`") && error.contains("`town`"), "{error}");
+}
+
+#[test]
+fn an_integer_is_promoted_to_a_floating_point_type_if_it_stays_exact() {
+    let long = |number, registered| write(&Schema::required(Type::Int64), &Value::Int64(number), registered);
+    assert_eq!(long(-3, r#""double""#).unwrap(), hex(&(-3.0_f64).to_le_bytes()));
+    assert_eq!(long(0, r#"["null","float"]"#).unwrap(), "0200000000");
+    assert_eq!(
+        long((1 << 24) - 1, r#""float""#).unwrap(),
+        hex(&16_777_215_f32.to_le_bytes())
+    );
+    assert!(
+        long((1 << 24) + 1, r#""float""#)
+            .unwrap_err()
+            .contains("more digits")
+    );
+    assert!(
+        long((1 << 53) + 1, r#""double""#)
+            .unwrap_err()
+            .contains("more digits")
+    );
+
+    let int = Schema::required(Type::Int32);
+    assert_eq!(
+        write(&int, &Value::Int32(1), r#"["double","long"]"#).unwrap(),
+        "0202"
+    );
+    let timestamp = logical::timestamp().build().unwrap();
+    assert!(write(&timestamp, &Value::Instant(1), r#""double""#).is_err());
+}

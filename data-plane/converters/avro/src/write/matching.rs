@@ -1,0 +1,59 @@
+//! Which field of a struct fills which field of a registered record.
+
+use std::collections::HashMap;
+
+use towpath_connect::{ConnectorError, Field, Result};
+
+use crate::names;
+use crate::schema;
+use crate::settings::Settings;
+
+/// The source of each registered field; `None` where its default is written. Fields match by name, then by alias, then by
+/// name or alias in another case.
+///
+/// # Errors
+/// `Data` when a field of the struct would be dropped while another one gets its default. The two are probably the same
+/// field under different names.
+pub(super) fn sources<'f>(
+    own: &'f [Field],
+    registered: &[schema::Field],
+    settings: &Settings,
+) -> Result<Vec<Option<&'f Field>>> {
+    let mut sources = vec![None; registered.len()];
+    let mut unplaced: Vec<&Field> = own.iter().collect();
+    for (with_aliases, ignores_case) in [(false, false), (true, false), (true, true)] {
+        let key = |name: &str| {
+            if ignores_case {
+                name.to_lowercase()
+            } else {
+                name.to_owned()
+            }
+        };
+        let mut places = HashMap::new();
+        for (place, field) in registered
+            .iter()
+            .enumerate()
+            .filter(|(place, _)| sources[*place].is_none())
+        {
+            let aliases = field.aliases.iter().map(String::as_str).filter(|_| with_aliases);
+            for name in std::iter::once(&*field.name).chain(aliases) {
+                places.entry(key(name)).or_insert(place);
+            }
+        }
+        unplaced.retain(|field| {
+            match places.get(&key(&names::of_field(&field.name, settings.scrub_names))) {
+                Some(&place) if sources[place].is_none() => sources[place] = Some(*field),
+                _ => return true,
+            }
+            false
+        });
+    }
+    match (unplaced.first(), sources.iter().position(Option::is_none)) {
+        (Some(dropped), Some(place)) => Err(ConnectorError::data(format!(
+            "the registered schema has no field for `{}`, and the records have none for its field `{}`; add an alias to \
+             the schema, or rename or exclude `{0}` with the ReplaceField transform",
+            dropped.name, registered[place].name
+        ))),
+        _ => Ok(sources),
+    }
+}
