@@ -6,11 +6,12 @@ use towpath_connect::{
 };
 use towpath_schema_registry::{
     Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaType, refused,
+    unreadable_schema, unwritable_schema,
 };
 
 use crate::compatible::can_read;
 use crate::files::Files;
-use crate::readers::Readers;
+use crate::readers::{PlanError, Readers};
 use crate::settings::Settings;
 use crate::written::WrittenSchemas;
 
@@ -50,12 +51,13 @@ impl PayloadConverter for ProtobufConverter {
             if value.is_null() {
                 return Ok(false);
             }
-            return Err(ConnectorError::data(
+            return Err(ConnectorError::config(
                 "a value without a schema cannot be written as Protobuf: use a source or converter that gives schemas, \
                  or JsonConverter",
             ));
         };
-        let written = self.written.get(schema, &self.settings)?;
+        let unwritable = |error| unwritable_schema(to.topic, error);
+        let written = self.written.get(schema, &self.settings).map_err(unwritable)?;
         if value.is_null() {
             return Ok(false);
         }
@@ -67,7 +69,7 @@ impl PayloadConverter for ProtobufConverter {
                     format!("Failed to serialize Protobuf data from topic {}:", to.topic)
                 })
             })?;
-        let path = written.path_in(&known)?;
+        let path = written.path_in(&known).map_err(unwritable)?;
         self.registry.begin(&known, Some(path), to.headers, to.bytes);
         written
             .write(value, to.bytes, &self.settings)
@@ -82,13 +84,20 @@ impl PayloadConverter for ProtobufConverter {
             .reader_schema(topic, headers, bytes)
             .map_err(|error| refused(error, failed))?;
         let unreadable = |error: ConnectorError| {
-            let cause = format!(
-                "Error deserializing Protobuf message for id {}",
-                payload.schema.id
-            );
-            ConnectorError::data(failed()).with_source(ConnectorError::data(cause).with_source(error))
+            let id = payload.schema.id;
+            ConnectorError::data(format!(
+                "{} Error deserializing Protobuf message for id {id}",
+                failed()
+            ))
+            .with_source(error)
         };
-        let plan = self.readers.get(&payload, &self.settings).map_err(unreadable)?;
+        let plan = self
+            .readers
+            .get(&payload, &self.settings)
+            .map_err(|error| match error {
+                PlanError::Indexes(error) => unreadable(error),
+                PlanError::Schema(error) => unreadable_schema(topic, &payload, error),
+            })?;
         let value = plan
             .read(&payload.bytes)
             .map_err(|fault| unreadable(fault.into_error(&plan.name)))?;
@@ -122,7 +131,7 @@ pub fn payload_reader(config: &ConfigMap) -> Result<impl FnMut(&Payload) -> Resu
     let settings = Settings::parse(config, ConverterRole::Value)?;
     let mut readers = Readers::new(settings.cache_size);
     Ok(move |payload: &Payload| {
-        let plan = readers.get(payload, &settings)?;
+        let plan = readers.get(payload, &settings).map_err(PlanError::into_cause)?;
         Ok(SchemaAndValue {
             value: plan
                 .read(&payload.bytes)

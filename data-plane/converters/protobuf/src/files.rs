@@ -3,6 +3,8 @@
 //! Files were checked by whoever registered them. Here they only have to be understood, so imports that are missing and
 //! options that nobody knows are no errors.
 
+mod packages;
+
 use std::collections::{HashMap, HashSet};
 
 use prost::Message;
@@ -215,10 +217,12 @@ fn parse(name: &str, text: &str) -> Result<(FileDescriptorProto, bool)> {
             "the Protobuf schema {name} has braces that are nested more than {MAX_NESTING} deep"
         )));
     }
-    let file = File::from_source(name, text).map_err(|cause| {
-        ConnectorError::data(format!("the Protobuf schema {name} cannot be read")).with_source(cause)
-    })?;
-    let mut descriptor = file.file_descriptor_proto().clone();
+    let mut descriptor = match File::from_source(name, text) {
+        Ok(file) => file.file_descriptor_proto().clone(),
+        Err(cause) => packages::parse_leniently(name, text).ok_or_else(|| {
+            ConnectorError::data(format!("the Protobuf schema {name} cannot be read")).with_source(cause)
+        })?,
+    };
     descriptor.source_code_info = None;
     Ok((descriptor, true))
 }

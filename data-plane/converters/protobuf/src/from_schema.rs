@@ -245,19 +245,12 @@ impl Builder<'_> {
         in_oneof: bool,
         params: &mut Vec<(&'static str, String)>,
     ) -> Result<FieldKind> {
-        let known = match schema.name() {
-            Some(logical::DECIMAL) => {
+        if let Some(known) = Known::from_schema(schema) {
+            if known == Known::Decimal {
                 for (key, param) in [(CONNECT_PRECISION, PRECISION), (logical::SCALE, logical::SCALE)] {
                     params.extend(schema.parameter(key).map(|text| (param, text.to_owned())));
                 }
-                Some(Known::Decimal)
             }
-            Some(logical::DATE) => Some(Known::Date),
-            Some(logical::TIME) => Some(Known::TimeOfDay),
-            Some(logical::TIMESTAMP) => Some(Known::Timestamp),
-            _ => None,
-        };
-        if let Some(known) = known {
             return Ok(FieldKind::Known(known));
         }
         let scalar = match schema.kind() {

@@ -15,6 +15,12 @@ pub(crate) fn is_identifier(name: &str) -> bool {
     !name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit()) && name.bytes().all(is_plain)
 }
 
+/// Whether Confluent's parser accepts this between the dots of a package. Unlike protoc, it allows hyphens and a leading
+/// digit, which Debezium takes over from topic prefixes and table names.
+pub(crate) fn is_package_part(part: &str) -> bool {
+    !part.is_empty() && part.bytes().all(|byte| is_plain(byte) || byte == b'-')
+}
+
 /// A name that Protobuf takes, made from any other as `scrub.invalid.names` promises: what URLs cannot hold becomes its
 /// hexadecimal code.
 pub(crate) fn scrub(name: &str) -> String {

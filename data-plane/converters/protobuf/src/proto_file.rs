@@ -4,6 +4,9 @@
 mod check;
 mod print;
 
+use towpath_connect::Schema;
+use towpath_connect::data::logical;
+
 use crate::scalar::Scalar;
 
 /// A file with one message at its root.
@@ -85,6 +88,36 @@ impl Known {
         [Self::Decimal, Self::Date, Self::TimeOfDay, Self::Timestamp]
             .into_iter()
             .find(|known| known.name() == name)
+    }
+
+    /// The message for a logical type.
+    pub(crate) fn from_schema(schema: &Schema) -> Option<Self> {
+        Some(match schema.name()? {
+            logical::DECIMAL => Self::Decimal,
+            logical::DATE => Self::Date,
+            logical::TIME => Self::TimeOfDay,
+            logical::TIMESTAMP => Self::Timestamp,
+            _ => return None,
+        })
+    }
+
+    /// A file with only this message, for a value that is a whole key or value.
+    pub(crate) fn definition(self) -> String {
+        let fields: &[&str] = match self {
+            Self::Decimal => &["bytes value", "uint32 precision", "int32 scale"],
+            Self::Date => &["int32 year", "int32 month", "int32 day"],
+            Self::TimeOfDay => &["int32 hours", "int32 minutes", "int32 seconds", "int32 nanos"],
+            Self::Timestamp => &["int64 seconds", "int32 nanos"],
+        };
+        let fields = fields
+            .iter()
+            .zip(1..)
+            .map(|(field, number)| format!("  {field} = {number};\n"));
+        let (package, name) = self.name().rsplit_once('.').unwrap_or_default();
+        format!(
+            "syntax = \"proto3\";\npackage {package};\n\nmessage {name} {{\n{}}}\n",
+            fields.collect::<String>()
+        )
     }
 
     /// The file that defines it.

@@ -30,6 +30,28 @@ struct Entry {
     plan: Arc<Plan>,
 }
 
+/// Why there is no plan for a message.
+#[derive(Debug)]
+pub(crate) enum PlanError {
+    /// This message names a type that its schema does not have.
+    Indexes(ConnectorError),
+    /// No message of this type can be read.
+    Schema(ConnectorError),
+}
+
+impl PlanError {
+    pub(crate) fn into_cause(self) -> ConnectorError {
+        let (Self::Indexes(cause) | Self::Schema(cause)) = self;
+        cause
+    }
+}
+
+impl From<ConnectorError> for PlanError {
+    fn from(error: ConnectorError) -> Self {
+        Self::Schema(error)
+    }
+}
+
 impl Readers {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
@@ -39,9 +61,7 @@ impl Readers {
         }
     }
 
-    /// # Errors
-    /// `Data` when the schema cannot be understood.
-    pub(crate) fn get(&mut self, payload: &Payload, settings: &Settings) -> Result<Arc<Plan>> {
+    pub(crate) fn get(&mut self, payload: &Payload, settings: &Settings) -> Result<Arc<Plan>, PlanError> {
         if let Some(last) = &self.last
             && last.is_for(payload)
         {
@@ -84,16 +104,16 @@ impl Entry {
     }
 }
 
-fn make(payload: &Payload, settings: &Settings) -> Result<Plan> {
+fn make(payload: &Payload, settings: &Settings) -> Result<Plan, PlanError> {
     let written = Files::of(&payload.schema)?;
     let name = written.message_at(&payload.message_indexes).ok_or_else(|| {
-        ConnectorError::data(format!(
+        PlanError::Indexes(ConnectorError::data(format!(
             "Invalid message indexes: {:?}: schema {} has no such message",
             payload.message_indexes, payload.schema.id
-        ))
+        )))
     })?;
     let Some(wanted) = &payload.reader else {
-        return plan(&written, &name, payload.schema.version, settings);
+        return Ok(plan(&written, &name, payload.schema.version, settings)?);
     };
     let files = Files::of(wanted)?;
     let name = if files.symbols().contains_key(&name) {
@@ -101,7 +121,7 @@ fn make(payload: &Payload, settings: &Settings) -> Result<Plan> {
     } else {
         files.message_at(&[0]).unwrap_or(name)
     };
-    plan(&files, &name, wanted.version, settings)
+    Ok(plan(&files, &name, wanted.version, settings)?)
 }
 
 impl Plan {

@@ -1,6 +1,6 @@
 //! The keys of the converter.
 
-use towpath_connect::config_def::Validator;
+use towpath_connect::config_def::{UnsupportedKey, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConverterRole, ParsedConfig, Result};
 
 use crate::parameters::{CONNECT_ENUM, ENUM};
@@ -77,7 +77,18 @@ impl Settings {
 
 /// The keys of the converter, those of the registry's side included.
 pub(crate) fn config_def() -> ConfigDef {
+    const NO_REFERENCES: &str =
+        "imported files are all well-known ones, and are never registered as subjects";
+    const OF_JAVA_CLASSES: &str = "it applies to Java classes only";
     own_keys(towpath_schema_registry::config_keys(ConfigDef::new()))
+        .unsupported(UnsupportedKey::ignored("skip.known.types", NO_REFERENCES).unless(&["true"]))
+        .unsupported(UnsupportedKey::ignored(
+            "reference.subject.name.strategy",
+            NO_REFERENCES,
+        ))
+        .unsupported(UnsupportedKey::ignored("reference.lookup.only", NO_REFERENCES).unless(&["false"]))
+        .unsupported(UnsupportedKey::ignored("specific.protobuf.*", OF_JAVA_CLASSES))
+        .unsupported(UnsupportedKey::ignored("derive.type", OF_JAVA_CLASSES).unless(&["false"]))
 }
 
 fn own_keys(def: ConfigDef) -> ConfigDef {

@@ -1,6 +1,8 @@
 //! What Confluent's Java converter wrote and read for schemas and values of ours.
 
 mod property;
+mod registered;
+mod unusual;
 
 use std::sync::Arc;
 
@@ -220,5 +222,16 @@ fn values_have_the_numbers_of_the_schema_that_they_are_registered_with() {
         b"\x0a\x01b\x1a\x01a\x22\x06\x0a\x01y\x12\x01x"
     );
     let error = write("string a = 2; In in = 3;").unwrap_err();
-    assert!(error.contains("lacks \"a\" or \"b\""), "{error}");
+    assert!(error.contains("has no field \"b\""), "{error}");
+}
+
+#[test]
+fn the_keys_of_confluents_converter_are_known() {
+    let keys = "enhanced.protobuf.schema.support scrub.invalid.names int.for.enums optional.for.nullables
+        optional.for.proto2 wrapper.for.nullables wrapper.for.raw.primitives generate.struct.for.nulls
+        generate.index.for.unions flatten.unions reference.lookup.only skip.known.types reference.subject.name.strategy
+        specific.protobuf.key.type specific.protobuf.value.type derive.type";
+    for keys in [keys, towpath_schema_registry::testing::CONFLUENT_KEYS] {
+        towpath_testkit::conformance::original_keys(&crate::plugins()[0], keys).unwrap();
+    }
 }

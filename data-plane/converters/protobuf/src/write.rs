@@ -35,7 +35,11 @@ impl Writer<'_> {
         }
         for field in &plan.fields {
             let value = match field.source {
-                Source::Field(index) => get(value, index, ignore_defaults),
+                Source::Field(index) if field.rivals.is_empty() => get(value, index, ignore_defaults),
+                Source::Field(index) => match in_oneof(field, value, index, ignore_defaults)? {
+                    Some(value) => value,
+                    None => continue,
+                },
                 Source::Member(union, member) => match unions[union] {
                     Some((chosen, value)) if chosen == member => value,
                     _ => continue,
@@ -145,7 +149,7 @@ impl Writer<'_> {
     }
 
     /// The fields of the message that stands for a logical type.
-    fn known(&mut self, known: Known, value: &Value) -> Result<()> {
+    pub(crate) fn known(&mut self, known: Known, value: &Value) -> Result<()> {
         let out = &mut *self.out;
         match (known, value) {
             (Known::Decimal, Value::Decimal(number)) => {
@@ -227,6 +231,27 @@ fn get(value: &Struct, index: usize, ignore_defaults: bool) -> &Value {
         &value.values()[index]
     } else {
         value.get_at(index)
+    }
+}
+
+/// The value of a field that shares a registered `oneof` with other fields of the struct. Readers keep only the last one,
+/// so a zero gives way to any other value.
+fn in_oneof<'v>(
+    field: &FieldWriter,
+    value: &'v Struct,
+    index: usize,
+    ignore_defaults: bool,
+) -> Result<Option<&'v Value>> {
+    let is_set = |index| {
+        let value = get(value, index, ignore_defaults);
+        !value.is_null() && !is_zero(value)
+    };
+    match (is_set(index), field.rivals.iter().copied().any(is_set)) {
+        (true, true) => {
+            Err(Fault::new("another field of its registered oneof has a value too").within(&field.name))
+        }
+        (false, true) => Ok(None),
+        (_, false) => Ok(Some(get(value, index, ignore_defaults))),
     }
 }
 

@@ -1,11 +1,11 @@
 //! How the values of one Connect schema are written: worked out once from the schema and its `.proto` file.
 
+mod registered;
+
 use std::collections::HashMap;
 
-use prost_types::FieldDescriptorProto;
 use towpath_connect::{ConnectorError, Result, Schema, SchemaRef, Type};
 
-use crate::files::{Symbol, Symbols, resolve};
 use crate::from_schema::{is_union, symbols};
 use crate::proto_file::{FieldDef, FieldKind, Known, Label, MessageDef, ProtoFile};
 use crate::scalar::Scalar;
@@ -30,6 +30,8 @@ pub(crate) struct FieldWriter {
     pub(crate) repeated: bool,
     /// Whether zero and empty are left out.
     pub(crate) omits_zero: bool,
+    /// The other fields of the struct that are in the same `oneof` of a registered message.
+    pub(crate) rivals: Vec<usize>,
     pub(crate) kind: ValueWriter,
 }
 
@@ -60,52 +62,6 @@ pub(crate) struct EnumWriter {
     pub(crate) numbers: HashMap<String, i32>,
     /// What stands for an absent value.
     pub(crate) first: i32,
-}
-
-impl MessageWriter {
-    /// The same for the message `name` of a registered file: readers go by its numbers, and its author need not have given
-    /// them in the order of the struct.
-    ///
-    /// # Errors
-    /// `Data` when a field that the file does not have would be taken for another one.
-    pub(crate) fn renumbered(mut self, symbols: &Symbols<'_>, name: &str) -> Result<Self> {
-        let Some(Symbol::Message(message, _)) = symbols.get(name) else {
-            return Ok(self);
-        };
-        for field in &mut self.fields {
-            if let Some(known) = message.field.iter().find(|known| known.name() == field.name) {
-                field.number = u32::try_from(known.number()).unwrap_or(field.number);
-                field.kind.renumber(symbols, name, known)?;
-            }
-        }
-        self.fields.sort_by_key(|field| field.number);
-        let mut pairs = self.fields.iter().zip(self.fields.iter().skip(1));
-        match pairs.find(|(one, other)| one.number == other.number) {
-            None => Ok(self),
-            Some((one, other)) => Err(ConnectorError::data(format!(
-                "message {name} of the registered schema lacks \"{}\" or \"{}\", which would both be written as its field \
-                 {}: add it there, or leave it out of the records",
-                one.name, other.name, one.number
-            ))),
-        }
-    }
-}
-
-impl ValueWriter {
-    fn renumber(&mut self, symbols: &Symbols<'_>, scope: &str, known: &FieldDescriptorProto) -> Result<()> {
-        let Some((name, Symbol::Message(message, _))) = resolve(symbols, scope, known.type_name()) else {
-            return Ok(());
-        };
-        match self {
-            Self::Message(writer) => *writer = writer.clone().renumbered(symbols, name)?,
-            Self::Entry(parts) => {
-                let value = message.field.iter().find(|field| field.name() == "value");
-                return value.map_or(Ok(()), |value| parts[1].kind.renumber(symbols, name, value));
-            }
-            Self::Scalar(_) | Self::Wrapper(_) | Self::Known(_) | Self::Enum(_) => {}
-        }
-        Ok(())
-    }
 }
 
 /// How structs of `schema` are written.
@@ -173,6 +129,7 @@ impl<'f> Scope<'f> {
             source,
             repeated: is_list,
             omits_zero: def.label == Label::Plain,
+            rivals: Vec::new(),
             kind: self.value(def, element)?,
             name,
         })

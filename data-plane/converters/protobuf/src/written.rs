@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Result, SchemaRef, Type, Value};
 use towpath_schema_registry::{KnownSchema, SchemaText, SchemaType};
 
 use crate::fault;
 use crate::files::Files;
 use crate::from_schema::proto_file;
+use crate::proto_file::Known;
 use crate::scalar::{Scalar, WRAPPERS};
 use crate::settings::Settings;
 use crate::write::Writer;
@@ -50,6 +50,7 @@ struct Fitted {
 enum Root {
     Struct(MessageWriter),
     Wrapper(Scalar),
+    Known(Known),
 }
 
 impl Written {
@@ -67,6 +68,16 @@ impl Written {
                 message,
                 path: vec![0],
                 root: Root::Struct(message_writer(schema, &file, settings)?),
+                fitted: None,
+            });
+        }
+        // Confluent's converter writes the same payload, but under the id of `DoubleValue`, which no reader can decode.
+        if let Some(known) = Known::from_schema(schema) {
+            return Ok(Self {
+                text: Arc::new(SchemaText::new(SchemaType::Protobuf, known.definition())),
+                message: known.name().to_owned(),
+                path: vec![0],
+                root: Root::Known(known),
                 fitted: None,
             });
         }
@@ -103,7 +114,16 @@ impl Written {
         if known.schema.text != self.text.text {
             let files = Files::of(known)?;
             // A file without the message: readers look at its first one, as with the Java converter.
-            fitted.path = files.path_of(&self.message).unwrap_or_else(|| vec![0]);
+            fitted.path = match (files.path_of(&self.message), &self.root) {
+                (Some(path), _) => path,
+                (None, Root::Struct(_) | Root::Wrapper(_)) => vec![0],
+                (None, Root::Known(_)) => {
+                    return Err(ConnectorError::data(format!(
+                        "the registered schema has no message {}; wrap the value in a struct with the HoistField transform",
+                        self.message
+                    )));
+                }
+            };
             if let (Root::Struct(writer), Some(name)) = (&self.root, files.message_at(&fitted.path)) {
                 fitted.writer = Some(writer.clone().renumbered(&files.symbols(), &name)?);
             }
@@ -121,20 +141,13 @@ impl Written {
         match &self.root {
             Root::Struct(own) => writer.message(fitted.unwrap_or(own), value),
             Root::Wrapper(scalar) => writer.wrapper(*scalar, value),
+            Root::Known(known) => writer.known(*known, value),
         }
     }
 }
 
 /// What holds a value that is no struct.
 fn scalar(schema: &SchemaRef) -> Result<Scalar> {
-    if let Some(name @ (logical::DECIMAL | logical::DATE | logical::TIME | logical::TIMESTAMP)) =
-        schema.name()
-    {
-        return Err(ConnectorError::data(format!(
-            "Protobuf has no message for a {name} that is not in a struct: put it into one, for example with the \
-             transform HoistField"
-        )));
-    }
     Ok(match schema.kind() {
         Type::Int8 | Type::Int16 | Type::Int32 => Scalar::Int32,
         Type::Int64 => Scalar::Int64,

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use towpath_connect::{ConnectorError, Result};
 
 use super::{FieldKind, MessageDef, ProtoFile};
-use crate::names::is_identifier;
+use crate::names::{is_identifier, is_package_part};
 
 /// The highest number of a field that the wire format has room for.
 const MAX_NUMBER: i32 = (1 << 29) - 1;
@@ -18,8 +18,11 @@ impl ProtoFile {
     /// `Data` naming the first thing that is wrong.
     pub(crate) fn check(&self) -> Result<()> {
         let package = self.package.as_deref();
-        let names = package.into_iter().flat_map(|package| package.split('.'));
-        for name in names.chain([self.root.name.as_str()]) {
+        let parts = package.into_iter().flat_map(|package| package.split('.'));
+        for name in parts
+            .filter(|part| !is_package_part(part))
+            .chain([self.root.name.as_str()])
+        {
             identifier(package.unwrap_or(name), name)?;
         }
         let root = match package {
@@ -53,8 +56,10 @@ fn message(def: &MessageDef, full_name: &str) -> Result<()> {
             let name = format!("{full_name}.{}", nested.name);
             return Err(invalid(&name, "Enums must contain at least one value."));
         }
-        // The names of values are those of the message, not of the enum.
-        nested.values.iter().try_for_each(|(name, _)| symbol(name))?;
+        // Unlike protoc, Google's Java library lets two enums of a message share a symbol.
+        for (name, _) in &nested.values {
+            identifier(&format!("{full_name}.{name}"), name)?;
+        }
     }
     for field in &def.fields {
         symbol(&field.name)?;

@@ -59,7 +59,7 @@ fn read(
     };
     let plan = readers
         .get(&payload, &settings())
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| error.into_cause().to_string())?;
     let value = plan
         .read(bytes)
         .map_err(|fault| fault.into_error(&plan.name).to_string())?;

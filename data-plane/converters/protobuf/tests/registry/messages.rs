@@ -179,9 +179,42 @@ async fn what_is_no_protobuf_is_refused_in_kafka_connects_words() {
     let error = read(&mut *converter, "t", &message.into()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Data);
     let text = format!(
-        "Failed to deserialize data for topic t to Protobuf:: Error deserializing Protobuf message for id {id}: field \
+        "Failed to deserialize data for topic t to Protobuf: Error deserializing Protobuf message for id {id}: field \
          \"b.text\" of message A: the bytes end in the middle of a value; the message was cut off or is no Protobuf of \
          this schema"
     );
     assert_eq!(Chain(&error).to_string(), text);
+}
+
+#[tokio::test]
+async fn a_timestamp_as_the_whole_value_is_registered_and_read() {
+    let services = registry().await;
+    let topic = new_topic("timestamps");
+    let mut converter = converter(&[("schema.registry.url", services.schema_registry_url())]);
+    let schema = towpath_connect::data::logical::timestamp().build().unwrap();
+    let bytes = write(&mut *converter, &topic, Some(&schema), &Value::Instant(5000)).await;
+    let read = read(&mut *converter, &topic, &bytes.unwrap().unwrap())
+        .await
+        .unwrap();
+    assert_eq!(java_text::to_string(&read.value), "Struct{seconds=5,nanos=0}");
+}
+
+#[tokio::test]
+async fn a_schema_that_no_record_can_pass_breaks_the_pipeline_and_a_wrong_index_does_not() {
+    let services = registry().await;
+    let topic = new_topic("kinds");
+    let mut converter = converter(&[("schema.registry.url", services.schema_registry_url())]);
+    let (schema, value) = order(Some("a-b"));
+    for schema in [Some(&schema), None] {
+        let error = write(&mut *converter, &topic, schema, &value).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config);
+    }
+    let (schema, value) = order(None);
+    let bytes = write(&mut *converter, &topic, Some(&schema), &value)
+        .await
+        .unwrap()
+        .unwrap();
+    let wrong = [&bytes[..5], b"\x02\x12"].concat();
+    let error = read(&mut *converter, &topic, &wrong.into()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Data);
 }
