@@ -1,59 +1,229 @@
-//! Whether what is written with one schema can be read with another, for `latest.compatibility.strict`. Only what would
-//! surely be read wrongly counts: another type, or a field that the reader needs and the writer does not have.
+//! Whether the records of a Connect schema satisfy a registered JSON Schema, for `latest.compatibility.strict` and
+//! `id.compatibility.strict`. The two schemas are compared once. Records are validated one by one only where the answer
+//! depends on their values.
 
-use towpath_connect::{ConfigMap, Result, Schema, Type};
-use towpath_schema_registry::{KnownSchema, SchemaText};
+use serde_json::Value as Json;
+use towpath_connect::data::logical;
+use towpath_connect::{ConnectorError, Result, Schema, Type};
+use towpath_json::DecimalFormat;
 
 use crate::names;
-use crate::schema::document::Documents;
-use crate::schema::read::read;
+use crate::schema::document::{Documents, Place};
 use crate::settings::Settings;
+use crate::variant;
 
-/// # Errors
-/// Why not.
-pub(crate) fn can_read(reader: &KnownSchema, writer: &SchemaText) -> std::result::Result<(), String> {
-    let schemas = || -> Result<_> {
-        let settings = Settings::without_registry(&ConfigMap::new())?;
-        let references = reader
-            .referenced
-            .iter()
-            .map(|(name, schema)| (name.as_str(), schema.text.as_ref()));
-        let reader = Documents::parse(&reader.schema.text, references)?;
-        let writer = Documents::parse(&writer.text, std::iter::empty())?;
-        Ok((read(&reader, None, &settings)?, read(&writer, None, &settings)?))
-    };
-    // Schemas that have no Connect form say nothing against each other.
-    let Ok((reader, writer)) = schemas() else {
-        return Ok(());
-    };
-    difference(&reader, &writer).map_or(Ok(()), Err)
+/// Bounds the comparison, and with it the stack, where references form a cycle or multiply.
+const MAX_DEPTH: usize = 100;
+const MAX_STEPS: usize = 100_000;
+
+/// Keywords that the comparison covers, or that constrain nothing. Any other one needs validation.
+const COVERED: [&str; 18] = [
+    "type",
+    "properties",
+    "required",
+    "additionalProperties",
+    "items",
+    "oneOf",
+    "anyOf",
+    "$ref",
+    "$schema",
+    "$id",
+    "id",
+    "$defs",
+    "definitions",
+    "$comment",
+    "title",
+    "description",
+    "default",
+    "examples",
+];
+
+/// Which values satisfy a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fit {
+    /// It depends on the value, or cannot be told from the schemas.
+    Sometimes,
+    Always,
 }
 
-fn difference(reader: &Schema, writer: &Schema) -> Option<String> {
-    let is_number = |kind| matches!(kind, Type::Float32 | Type::Float64);
-    let is_integer = |kind| matches!(kind, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64);
-    let (read, written) = (reader.kind(), writer.kind());
-    let same_type = read == written
-        || is_number(read) && (is_number(written) || is_integer(written))
-        || is_integer(read) && is_integer(written)
-        || matches!(
-            (read, written),
-            (Type::String | Type::Bytes, Type::String | Type::Bytes)
-        );
-    if names::is_union(reader) || names::is_union(writer) {
-        return None;
-    }
-    if !same_type {
-        return Some(format!("it has {read} where the records have {written}"));
-    }
-    if let (Some(reader), Some(writer)) = (reader.value_schema(), writer.value_schema())
-        && let Some(difference) = difference(reader, writer)
-    {
-        return Some(difference);
-    }
-    reader.fields().iter().find_map(|field| {
-        let written = writer.field(&field.name)?;
-        let difference = difference(&field.schema, &written.schema)?;
-        Some(format!("field `{}`: {difference}", field.name))
+/// The reason why no value does.
+type Outcome = std::result::Result<Fit, String>;
+
+/// # Errors
+/// `Data` naming the field when no record can satisfy the schema.
+pub(crate) fn fit(own: &Schema, registered: &Documents, settings: &Settings) -> Result<Fit> {
+    let mut comparison = Comparison {
+        registered,
+        settings,
+        depth: 0,
+        steps: 0,
+    };
+    comparison.nullable(own, &registered.root()).map_err(|reason| {
+        ConnectorError::data(format!(
+            "Incompatible schema of type 'JSON'. Set latest.compatibility.strict=false (id.compatibility.strict for \
+             `use.schema.id`) to disable this check. The records do not satisfy the registered schema: {reason}"
+        ))
     })
+}
+
+struct Comparison<'d> {
+    registered: &'d Documents,
+    settings: &'d Settings,
+    depth: usize,
+    steps: usize,
+}
+
+impl<'d> Comparison<'d> {
+    fn nullable(&mut self, own: &Schema, place: &Place<'d>) -> Outcome {
+        let fit = self.value(Some(own), place)?;
+        let has_default = own.default_value().is_some() && !self.settings.ignore_default_for_nullables;
+        if !own.is_optional() || has_default {
+            return Ok(fit);
+        }
+        Ok(fit.min(self.value(None, place).unwrap_or(Fit::Sometimes)))
+    }
+
+    /// For the values of `own` other than null. `None` stands for null.
+    fn value(&mut self, own: Option<&Schema>, place: &Place<'d>) -> Outcome {
+        self.steps += 1;
+        let has_any_type = own.is_some_and(|own| names::is_union(own) || variant::is_variant(own));
+        let keywords = match place.json {
+            Json::Bool(true) => return Ok(Fit::Always),
+            Json::Bool(false) => return Err("it allows no such member".to_owned()),
+            Json::Object(keywords) if !has_any_type && self.depth < MAX_DEPTH && self.steps < MAX_STEPS => {
+                keywords
+            }
+            _ => return Ok(Fit::Sometimes),
+        };
+        let is_covered = |name: &String| COVERED.contains(&name.as_str()) || name.starts_with("connect.");
+        let fit = if keywords.keys().all(is_covered) {
+            Fit::Always
+        } else {
+            Fit::Sometimes
+        };
+        self.depth += 1;
+        let outcome = self.keywords(own, place);
+        self.depth -= 1;
+        Ok(fit.min(outcome?))
+    }
+
+    fn keywords(&mut self, own: Option<&Schema>, place: &Place<'d>) -> Outcome {
+        self.check_type(own, place.json)?;
+        let mut fit = Fit::Always;
+        if let Some(reference) = place.json.get("$ref").and_then(Json::as_str) {
+            let registered = self.registered;
+            fit = match registered.resolve(place, reference) {
+                Ok(referred) => self.value(own, &referred)?,
+                Err(error) => return Err(error.to_string()),
+            };
+        }
+        for keyword in ["oneOf", "anyOf"] {
+            if let Some(choices) = place.json.get(keyword).and_then(Json::as_array) {
+                fit = fit.min(self.choice(own, place, choices)?);
+            }
+        }
+        Ok(fit.min(match own {
+            Some(own) if own.kind() == Type::Struct => self.structure(own, place)?,
+            Some(own) if matches!(own.kind(), Type::Array | Type::Map) => self.collection(own, place)?,
+            _ => Fit::Always,
+        }))
+    }
+
+    fn check_type(&self, own: Option<&Schema>, json: &Json) -> std::result::Result<(), String> {
+        let Some(allowed) = json.get("type") else {
+            return Ok(());
+        };
+        let written = own.map_or("null", |own| self.json_type(own));
+        let takes = |name: &Json| name == written || (name == "number" && written == "integer");
+        // Confluent's converter before version 8.1 registered Base64 decimals as numbers.
+        let is_bytes = own.is_some_and(|own| own.kind() == Type::Bytes) && json[names::TYPE] == "bytes";
+        if is_bytes || takes(allowed) || allowed.as_array().is_some_and(|names| names.iter().any(takes)) {
+            return Ok(());
+        }
+        Err(format!(
+            "it has the type {allowed} where the records have \"{written}\""
+        ))
+    }
+
+    fn json_type(&self, own: &Schema) -> &'static str {
+        let is_numeric = self.settings.decimal_format == DecimalFormat::Numeric;
+        match own.kind() {
+            Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => "integer",
+            Type::Float32 | Type::Float64 => "number",
+            Type::Bytes if is_numeric && own.name() == Some(logical::DECIMAL) => "number",
+            Type::Boolean => "boolean",
+            Type::String | Type::Bytes => "string",
+            Type::Map if names::is_object_map(own) => "object",
+            Type::Struct => "object",
+            Type::Array | Type::Map => "array",
+        }
+    }
+
+    fn choice(&mut self, own: Option<&Schema>, place: &Place<'d>, choices: &'d [Json]) -> Outcome {
+        let mut fits = Vec::new();
+        let mut reason = None;
+        for choice in choices {
+            match self.value(own, &place.part(choice)) {
+                Ok(fit) => fits.push(fit),
+                Err(found) if choice["type"] != "null" => reason = reason.or(Some(found)),
+                Err(_) => {}
+            }
+        }
+        match fits.as_slice() {
+            [] => Err(reason.unwrap_or_else(|| "it allows only null".to_owned())),
+            [only] => Ok(*only),
+            _ => Ok(Fit::Sometimes),
+        }
+    }
+
+    fn structure(&mut self, own: &Schema, place: &Place<'d>) -> Outcome {
+        let json = place.json;
+        // The names of some members are then known only from the record.
+        if own.fields().iter().any(variant::is_additional) || json.get("patternProperties").is_some() {
+            return Ok(Fit::Sometimes);
+        }
+        let mut required = json["required"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Json::as_str);
+        if let Some(name) = required.find(|name| own.field(name).is_none()) {
+            return Err(format!(
+                "it requires the member `{name}`, which the records do not have"
+            ));
+        }
+        let mut fit = Fit::Always;
+        for field in own.fields() {
+            let property = json["properties"].get(&*field.name);
+            if let Some(property) = property.or(json.get("additionalProperties")) {
+                let outcome = self.nullable(&field.schema, &place.part(property));
+                fit = fit.min(outcome.map_err(|reason| format!("field `{}`: {reason}", field.name))?);
+            }
+        }
+        Ok(fit)
+    }
+
+    fn collection(&mut self, own: &Schema, place: &Place<'d>) -> Outcome {
+        let json = place.json;
+        let is_object = names::is_object_map(own);
+        if is_object
+            && ["properties", "required"]
+                .iter()
+                .any(|keyword| json.get(keyword).is_some())
+        {
+            return Ok(Fit::Sometimes);
+        }
+        let elements = json.get(if is_object {
+            "additionalProperties"
+        } else {
+            "items"
+        });
+        match (elements, own.value_schema()) {
+            (None, _) => Ok(Fit::Always),
+            (Some(elements), Some(values)) if is_object || own.kind() == Type::Array => {
+                self.nullable(values, &place.part(elements))
+            }
+            (Some(_), _) => Ok(Fit::Sometimes),
+        }
+    }
 }

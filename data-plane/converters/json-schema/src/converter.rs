@@ -1,6 +1,6 @@
 //! JsonSchemaConverter: values as JSON text, their schemas in a schema registry.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -11,10 +11,11 @@ use towpath_connect::{
 use towpath_json::Text;
 use towpath_schema_registry::{
     Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaText, SchemaType, refused,
+    unreadable_schema, unwritable_schema,
 };
 
 use crate::cache::ByAddress;
-use crate::compatible;
+use crate::compatible::{self, Fit};
 use crate::failure::Failure;
 use crate::schema::document::Documents;
 use crate::schema::{self, title};
@@ -32,7 +33,8 @@ pub(crate) struct JsonSchemaConverter {
     written: ByAddress<Schema, Written>,
     /// Stands for the schema of values that have none; only where the configuration says what to write with.
     schemaless: Option<Arc<SchemaText>>,
-    read: ByAddress<KnownSchema, SchemaRef>,
+    read: ByAddress<KnownSchema, Reader>,
+    /// For writing.
     validators: ByAddress<KnownSchema, Validator>,
 }
 
@@ -41,6 +43,35 @@ pub(crate) struct JsonSchemaConverter {
 struct Written {
     text: Arc<SchemaText>,
     title: Option<String>,
+    /// How its records satisfy the schemas that the configuration names. The mutex only lends mutability through the cache.
+    fits: Mutex<ByAddress<KnownSchema, Fit>>,
+}
+
+/// The schema that a record is written with.
+struct Target {
+    known: Arc<KnownSchema>,
+    /// Set if the record has to be validated.
+    validator: Option<Arc<Validator>>,
+}
+
+impl Written {
+    fn new(schema: &Schema, settings: &Settings) -> Result<Self> {
+        let text = schema::write::write(schema, settings)?;
+        Ok(Self {
+            title: title(&text),
+            text: Arc::new(SchemaText::new(SchemaType::Json, text)),
+            fits: Mutex::new(ByAddress::new(settings.schemas_cache_size)),
+        })
+    }
+
+    fn fit(&self, schema: &Schema, known: &Arc<KnownSchema>, settings: &Settings) -> Result<Fit> {
+        let mut fits = self.fits.lock().unwrap_or_else(PoisonError::into_inner);
+        let fit = fits.get(known, |known| match known.schema.text == self.text.text {
+            true => Ok(Fit::Always),
+            false => compatible::fit(schema, &documents(known)?, settings),
+        });
+        fit.map(|fit| *fit)
+    }
 }
 
 impl JsonSchemaConverter {
@@ -49,11 +80,12 @@ impl JsonSchemaConverter {
     /// # Errors
     /// `Config` when the configuration is wrong.
     pub(crate) fn new(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
-        let settings = Settings::new(&settings::config_def().parse(config)?);
+        let settings = Settings::new(&settings::config_def().parse(config)?, config);
         let format = Format {
             schema_type: SchemaType::Json,
             record_name: |known| title(&known.schema.text),
-            can_read: compatible::can_read,
+            // `target` checks the Connect schema, which says more about the records than its JSON Schema does.
+            can_read: |_, _| Ok(()),
         };
         let anything = || Arc::new(SchemaText::new(SchemaType::Json, "{}"));
         Ok(Self {
@@ -66,37 +98,43 @@ impl JsonSchemaConverter {
         })
     }
 
-    /// The schema to write a record with.
-    fn writer_schema(
-        &mut self,
-        topic: &str,
-        schema: Option<&SchemaRef>,
-    ) -> Result<Arc<KnownSchema>, Failure> {
-        let found = match schema {
+    fn target(&mut self, topic: &str, schema: Option<&SchemaRef>) -> Result<Target> {
+        let settings = &self.settings;
+        let unwritable = |error| unwritable_schema(topic, error);
+        let rejected = |error| not_written(topic, Failure::Text(error));
+        let is_strict = self.registry.checks_compatibility();
+        let (known, fit) = match schema {
             Some(schema) => {
-                let settings = &self.settings;
-                let written = self.written.get(schema, |schema| {
-                    let text = schema::write::write(schema, settings)?;
-                    Ok(Written {
-                        title: title(&text),
-                        text: Arc::new(SchemaText::new(SchemaType::Json, text)),
-                    })
-                })?;
-                self.registry
-                    .writer_schema(topic, written.title.as_deref(), &written.text)
+                let written = self.written.get(schema, |schema| Written::new(schema, settings));
+                let written = written.map_err(unwritable)?;
+                let known = self
+                    .registry
+                    .writer_schema(topic, written.title.as_deref(), &written.text);
+                let known = known.map_err(rejected)?;
+                let fit = match is_strict {
+                    true => written.fit(schema, &known, settings).map_err(unwritable)?,
+                    false => Fit::Always,
+                };
+                (known, fit)
             }
             None => {
                 let text = self.schemaless.as_ref().ok_or_else(no_schema)?;
-                self.registry.writer_schema(topic, None, text)
+                let known = self.registry.writer_schema(topic, None, text).map_err(rejected)?;
+                (known, if is_strict { Fit::Sometimes } else { Fit::Always })
             }
         };
-        found.map_err(Failure::Text)
+        let needs_validation = settings.fail_invalid || fit == Fit::Sometimes;
+        let validator = needs_validation.then(|| self.validators.get(&known, validator));
+        Ok(Target {
+            validator: validator.transpose().map_err(unwritable)?,
+            known,
+        })
     }
 
     /// Appends the JSON of a value to `out`.
     fn write_json(
-        &mut self,
-        known: &Arc<KnownSchema>,
+        &self,
+        validator: Option<&Validator>,
         schema: Option<&SchemaRef>,
         value: &Value,
         out: &mut Vec<u8>,
@@ -109,8 +147,8 @@ impl JsonSchemaConverter {
             None => writer.schemaless(value)?,
         }
         *out = text.take();
-        if self.settings.fail_invalid {
-            check(&mut self.validators, known, out.get(start..).unwrap_or_default())?;
+        if let Some(validator) = validator {
+            validate::check(validator, out.get(start..).unwrap_or_default()).map_err(Failure::Text)?;
         }
         if self.settings.indent {
             let indented = indent(out.get(start..).unwrap_or_default());
@@ -130,11 +168,9 @@ impl PayloadConverter for JsonSchemaConverter {
         if is_tombstone {
             return Ok(false);
         }
-        let known = self
-            .writer_schema(to.topic, schema)
-            .map_err(|failure| not_written(to.topic, failure))?;
+        let Target { known, validator } = self.target(to.topic, schema)?;
         self.registry.begin(&known, None, to.headers, to.bytes);
-        self.write_json(&known, schema, value, to.bytes)
+        self.write_json(validator.as_deref(), schema, value, to.bytes)
             .map_err(|failure| not_written(to.topic, failure))?;
         Ok(true)
     }
@@ -144,13 +180,16 @@ impl PayloadConverter for JsonSchemaConverter {
             .registry
             .reader_schema(topic, headers, bytes)
             .map_err(|error| refused(error, || unreadable(topic)))?;
-        let read = read(&payload, &self.settings, &mut self.read, &mut self.validators);
-        read.map_err(|failure| match failure {
+        let reader = self
+            .read
+            .get(wanted(&payload), |known| Reader::new(known, &self.settings));
+        let reader = reader.map_err(|error| unreadable_schema(topic, &payload, error))?;
+        reader.read(&payload.bytes).map_err(|failure| match failure {
             Failure::Conversion(error) => error,
             Failure::Text(cause) => {
-                let message = format!("Error deserializing JSON message for id {}", payload.schema.id);
-                ConnectorError::data(unreadable(topic))
-                    .with_source(ConnectorError::data(message).with_source(cause))
+                let (attempt, id) = (unreadable(topic), payload.schema.id);
+                ConnectorError::data(format!("{attempt}Error deserializing JSON message for id {id}"))
+                    .with_source(cause)
             }
         })
     }
@@ -168,29 +207,41 @@ impl PayloadConverter for JsonSchemaConverter {
 #[doc(hidden)]
 pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndValue> {
     let settings = Settings::without_registry(config)?;
-    let read = read(payload, &settings, &mut ByAddress::new(1), &mut ByAddress::new(1));
+    let read = Reader::new(wanted(payload), &settings)?.read(&payload.bytes);
     read.map_err(|(Failure::Text(error) | Failure::Conversion(error))| error)
 }
 
-fn read(
-    payload: &Payload,
-    settings: &Settings,
-    schemas: &mut ByAddress<KnownSchema, SchemaRef>,
-    validators: &mut ByAddress<KnownSchema, Validator>,
-) -> Result<SchemaAndValue, Failure> {
-    let known = payload.reader.as_ref().unwrap_or(&payload.schema);
-    let schema = schemas.get(known, |known| {
-        schema::read::read(&documents(known)?, known.version, settings)
-    })?;
-    if settings.fail_invalid {
-        check(validators, known, &payload.bytes)?;
+/// The schema that a message is read as.
+fn wanted(payload: &Payload) -> &Arc<KnownSchema> {
+    payload.reader.as_ref().unwrap_or(&payload.schema)
+}
+
+/// Reads the messages of one registered schema.
+#[derive(Debug)]
+struct Reader {
+    schema: SchemaRef,
+    validator: Option<Validator>,
+}
+
+impl Reader {
+    fn new(known: &KnownSchema, settings: &Settings) -> Result<Self> {
+        Ok(Self {
+            schema: schema::read::read(&documents(known)?, known.version, settings)?,
+            validator: settings.fail_invalid.then(|| validator(known)).transpose()?,
+        })
     }
-    let text = ByteString::try_from(payload.bytes.clone())
-        .map_err(|_| Failure::Text(ConnectorError::data("the text is no UTF-8")))?;
-    Ok(SchemaAndValue {
-        value: read_value(&text, &schema)?,
-        schema: Some(SchemaRef::clone(&schema)),
-    })
+
+    fn read(&self, bytes: &Bytes) -> Result<SchemaAndValue, Failure> {
+        if let Some(validator) = &self.validator {
+            validate::check(validator, bytes).map_err(Failure::Text)?;
+        }
+        let text = ByteString::try_from(bytes.clone())
+            .map_err(|_| Failure::Text(ConnectorError::data("the text is no UTF-8")))?;
+        Ok(SchemaAndValue {
+            value: read_value(&text, &self.schema)?,
+            schema: Some(SchemaRef::clone(&self.schema)),
+        })
+    }
 }
 
 /// A schema from the registry with those that it refers to.
@@ -202,17 +253,12 @@ fn documents(known: &KnownSchema) -> Result<Documents> {
     Documents::parse(&known.schema.text, references)
 }
 
-fn check(
-    validators: &mut ByAddress<KnownSchema, Validator>,
-    known: &Arc<KnownSchema>,
-    payload: &[u8],
-) -> Result<(), Failure> {
-    let validator = validators.get(known, |known| validate::validator(documents(known)?))?;
-    validate::check(&validator, payload).map_err(Failure::Text)
+fn validator(known: &KnownSchema) -> Result<Validator> {
+    validate::validator(documents(known)?)
 }
 
 fn no_schema() -> ConnectorError {
-    ConnectorError::data(
+    ConnectorError::config(
         "a value without a schema has nothing that could be registered as its JSON Schema: use a converter or transform \
          that gives it a schema, or name the one to write with by `use.latest.version=true` and \
          `auto.register.schemas=false`",

@@ -1,6 +1,6 @@
 //! The configuration of JsonSchemaConverter, beside what all converters with a registry have.
 
-use towpath_connect::config_def::Validator;
+use towpath_connect::config_def::{UnsupportedKey, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ParsedConfig, Result};
 use towpath_json::DecimalFormat;
 
@@ -16,11 +16,28 @@ const SCHEMAS_CACHE: &str = "schemas.cache.config";
 const FAIL_INVALID: &str = "json.fail.invalid.schema";
 const INDENT: &str = "json.indent.output";
 
+/// Keys of Confluent's serializers that concern Java classes, which converters do not use, with their defaults.
+const OF_JAVA_CLASSES: [(&str, Option<&str>); 11] = [
+    ("json.fail.unknown.properties", Some("true")),
+    ("json.oneof.for.nullables", Some("true")),
+    ("json.schema.spec.version", Some("draft_7")),
+    ("json.write.dates.iso8601", Some("false")),
+    ("json.envelope.detection", Some("false")),
+    ("json.default.property.inclusion", None),
+    ("json.schema.scan.packages", None),
+    ("json.type.allowed.packages", None),
+    ("json.key.type", None),
+    ("json.value.type", None),
+    ("type.property", None),
+];
+
 /// What the user chose.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) additional_properties: bool,
     pub(crate) optional_for_nonrequired: bool,
+    /// The same for schemas that a converter wrote. They list nothing as required, so it takes an explicit `true`.
+    pub(crate) optional_in_connect_schemas: bool,
     pub(crate) ignore_modern_dialects: bool,
     pub(crate) decimal_format: DecimalFormat,
     pub(crate) flatten_singleton_unions: bool,
@@ -40,10 +57,10 @@ impl Settings {
     /// # Errors
     /// `Config` with everything that is wrong.
     pub(crate) fn without_registry(config: &ConfigMap) -> Result<Self> {
-        Ok(Self::new(&own_keys(ConfigDef::new()).parse(config)?))
+        Ok(Self::new(&own_keys(ConfigDef::new()).parse(config)?, config))
     }
 
-    pub(crate) fn new(parsed: &ParsedConfig) -> Self {
+    pub(crate) fn new(parsed: &ParsedConfig, config: &ConfigMap) -> Self {
         let asks_by_name = parsed.boolean("use.latest.version")
             || parsed.long("use.schema.id") >= 0
             || ["use.schema.guid", "use.latest.with.metadata"]
@@ -52,6 +69,8 @@ impl Settings {
         Self {
             additional_properties: parsed.boolean(ADDITIONAL_PROPERTIES),
             optional_for_nonrequired: parsed.boolean(OPTIONAL_FOR_NONREQUIRED),
+            optional_in_connect_schemas: parsed.boolean(OPTIONAL_FOR_NONREQUIRED)
+                && config.contains_key(OPTIONAL_FOR_NONREQUIRED),
             ignore_modern_dialects: parsed.boolean(IGNORE_MODERN_DIALECTS),
             decimal_format: if parsed.string(DECIMAL_FORMAT).eq_ignore_ascii_case("NUMERIC") {
                 DecimalFormat::Numeric
@@ -72,7 +91,18 @@ impl Settings {
 
 /// Every key of the converter.
 pub(crate) fn config_def() -> ConfigDef {
-    own_keys(towpath_schema_registry::config_keys(ConfigDef::new()))
+    let def = own_keys(towpath_schema_registry::config_keys(ConfigDef::new()));
+    OF_JAVA_CLASSES
+        .into_iter()
+        .fold(def, |def, (key, default)| {
+            def.unsupported(
+                UnsupportedKey::ignored(key, "it applies to Java classes only").unless(default.as_slice()),
+            )
+        })
+        .unsupported(UnsupportedKey::ignored(
+            "json.validate.before.domain.rules",
+            "rules of data contracts are not run",
+        ))
 }
 
 fn own_keys(def: ConfigDef) -> ConfigDef {
@@ -95,7 +125,8 @@ fn of_schemas() -> Vec<ConfigKey> {
             OPTIONAL_FOR_NONREQUIRED,
             true,
             "Whether fields that a schema does not list under `required` become optional when it is read. Otherwise \
-             records that lack one fail in most transforms and sinks.",
+             records that lack one fail in most transforms and sinks. Schemas that a converter wrote are affected only \
+             if this key is set.",
         ),
         boolean(
             IGNORE_MODERN_DIALECTS,

@@ -1,13 +1,19 @@
 //! Against what Confluent's converter made of the same schemas and values, and there and back at random.
 
+mod compatible;
 mod golden;
+mod recursive;
 mod refused;
 mod round_trip;
 
 use bytestring::ByteString;
 use towpath_builtins::converters::JsonConverter;
+use towpath_connect::data::{java_text, logical};
 use towpath_connect::error::Chain;
-use towpath_connect::{ConfigMap, Converter, ConverterRole, SchemaAndValue, SchemaRef, Value};
+use towpath_connect::{
+    ConfigMap, Converter, ConverterRole, Decimal, Schema, SchemaAndValue, SchemaBuilder, SchemaRef, Type,
+    Value,
+};
 use towpath_json::Text;
 
 use crate::failure::Failure;
@@ -50,6 +56,12 @@ fn told(error: &towpath_connect::ConnectorError) -> String {
     Chain(error).to_string()
 }
 
+/// A value that is read with the default settings, as text.
+fn read_text(schema: &str, value: &str) -> Result<String, String> {
+    let schema = read_schema(schema, &settings(&[]))?;
+    read_value(value, &schema).map(|value| java_text::to_string(&value))
+}
+
 #[test]
 fn a_member_that_is_not_required_may_be_missing() {
     let schema = r#"{"properties":{"id":{"type":"integer"},"by":{"type":"string"}},"required":["id"]}"#;
@@ -68,5 +80,76 @@ fn a_member_that_is_not_required_may_be_missing() {
 fn numbers_of_an_enum_are_not_lost() {
     let schema = read_schema(r#"{"properties":{"e":{"enum":[1,2]}}}"#, &settings(&[])).unwrap();
     let value = read_value(r#"{"e": 2 }"#, &schema).unwrap();
-    assert_eq!(towpath_connect::data::java_text::to_string(&value), "Struct{e=2}");
+    assert_eq!(java_text::to_string(&value), "Struct{e=2}");
+}
+
+#[test]
+fn whole_numbers_with_a_point_and_numbers_that_json_lacks_are_read() {
+    let integers = r#"{"type":"array","items":{"type":"integer"}}"#;
+    assert_eq!(read_text(integers, "[2.0, 1e3]").unwrap(), "[2, 1000]");
+    let numbers = r#"{"type":"array","items":{"type":"number"}}"#;
+    assert_eq!(
+        read_text(numbers, r#"["NaN","-Infinity"]"#).unwrap(),
+        "[NaN, -Infinity]"
+    );
+}
+
+#[test]
+fn an_object_with_only_additional_properties_keeps_its_members() {
+    let read = |values: &str| {
+        let schema =
+            format!(r#"{{"properties":{{"tags":{{"type":"object","additionalProperties":{values}}}}}}}"#);
+        read_text(&schema, r#"{"tags":{"a":"x"}}"#).unwrap()
+    };
+    assert_eq!(read(r#"{"type":"string"}"#), "Struct{tags={a=x}}");
+    assert_eq!(read(r#"{"not":{"type":"null"}}"#), "Struct{tags=Struct{}}");
+}
+
+#[test]
+fn fields_of_a_converters_schema_become_optional_only_on_request() {
+    let schema = r#"{"properties":{"id":{"type":"integer","connect.index":0}}}"#;
+    let is_optional = |config| {
+        read_schema(schema, &settings(config)).unwrap().fields()[0]
+            .schema
+            .is_optional()
+    };
+    assert!(!is_optional(&[]));
+    assert!(is_optional(&[("use.optional.for.nonrequired", "true")]));
+}
+
+#[test]
+fn a_numeric_decimal_default_is_registered_without_trailing_zeros_and_keeps_its_scale() {
+    let settings = settings(&[("decimal.format", "NUMERIC")]);
+    for (unscaled, expected) in [(0, "0"), (150, "1.5"), (10_000, "100")] {
+        let default = Value::Decimal(Decimal::new(unscaled, 2));
+        let schema = logical::decimal(2).default_value(default).build().unwrap();
+        let text = crate::schema::write::write(&schema, &settings).unwrap();
+        assert!(text.contains(&format!(r#""default":{expected},"#)), "{text}");
+        let read = read_schema(&text, &settings).unwrap();
+        let Some(Value::Decimal(read)) = read.default_value() else {
+            panic!("{text}")
+        };
+        assert_eq!((read.unscaled(), read.scale()), (&unscaled.into(), 2));
+    }
+}
+
+#[test]
+fn the_default_of_a_map_has_its_value_before_its_key() {
+    let default = Value::Map([(Value::Int32(1), Value::Int32(2))].into_iter().collect());
+    let builder = SchemaBuilder::map(Schema::required(Type::Int32), Schema::required(Type::Int32));
+    let text = crate::schema::write::write(&builder.default_value(default).build().unwrap(), &settings(&[]))
+        .unwrap();
+    assert!(text.contains(r#""default":[{"value":2,"key":1}]"#), "{text}");
+}
+
+#[test]
+fn the_keys_of_confluents_converter_are_known() {
+    let keys = "object.additional.properties use.optional.for.nonrequired ignore.modern.dialects decimal.format
+        flatten.singleton.unions preserve.additional.properties json.fail.unknown.properties json.fail.invalid.schema
+        json.validate.before.domain.rules json.write.dates.iso8601 json.schema.spec.version json.schema.scan.packages
+        json.envelope.detection json.oneof.for.nullables json.default.property.inclusion json.indent.output
+        json.key.type json.value.type type.property json.type.allowed.packages";
+    for keys in [keys, towpath_schema_registry::testing::CONFLUENT_KEYS] {
+        towpath_testkit::conformance::original_keys(&crate::plugins()[0], keys).unwrap();
+    }
 }

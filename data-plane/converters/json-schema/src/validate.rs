@@ -1,4 +1,4 @@
-//! Checks JSON text against its JSON Schema, for `json.fail.invalid.schema`.
+//! Checks JSON text against its JSON Schema, for `json.fail.invalid.schema` and the strict compatibility checks.
 
 use jsonschema::{Draft, Retrieve, Uri, Validator};
 use serde_json::Value as Json;

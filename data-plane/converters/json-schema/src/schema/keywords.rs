@@ -92,6 +92,11 @@ impl<'d> Object<'d> {
         required.is_some_and(|names| names.iter().any(|required| required.as_str() == Some(name)))
     }
 
+    /// Whether neither a name nor a pattern describes any member.
+    pub(super) fn has_no_named_members(&self) -> bool {
+        self.properties().next().is_none() && self.place.json.get("patternProperties").is_none()
+    }
+
     /// Whether there may be members that are no properties.
     pub(super) fn allows_others(&self) -> bool {
         self.place.json.get("additionalProperties") != Some(&Json::Bool(false))

@@ -2,20 +2,24 @@
 
 use bytestring::ByteString;
 use serde_json::Value as Json;
-use towpath_connect::{ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Type};
+use towpath_connect::data::logical;
+use towpath_connect::{ConnectorError, Decimal, Result, Schema, SchemaBuilder, SchemaRef, Type, Value};
+use towpath_schema_registry::recursion::{self, MAX_RECURSION};
 
 use super::document::{Documents, Place};
 use super::keywords::{self, Criterion, Dialect, Loaded, Node, Object};
 use crate::failure::{Failure, FieldPath};
 use crate::names;
 use crate::settings::Settings;
-use crate::value::read::read as read_value;
+use crate::value::read::read_default;
 use crate::variant;
 
 /// How deep schemas may be nested, references included: reading values goes as deep on the stack.
 const MAX_DEPTH: usize = 100;
 /// How many schemas one may consist of. With references a short text can describe any number.
 const MAX_SCHEMAS: usize = 100_000;
+/// How many zeros are appended to a decimal default: the largest scale that PostgreSQL allows.
+const MAX_PADDING: i32 = 1000;
 
 /// The Connect schema of a JSON Schema. `version` is that of the schema in the registry; a version in its text goes first.
 ///
@@ -23,17 +27,30 @@ const MAX_SCHEMAS: usize = 100_000;
 /// `Data` when it has no such form, saying where and why.
 pub(crate) fn read(documents: &Documents, version: Option<i32>, settings: &Settings) -> Result<SchemaRef> {
     let root = documents.root();
-    let mut reader = SchemaReader {
-        documents,
-        settings,
-        dialect: Dialect::of(root.json, settings.ignore_modern_dialects),
-        open: Vec::new(),
-        schemas: 0,
-        unions: 0,
-        path: FieldPath::default(),
-    };
-    let schema = reader.place(&root, Use::with_version(version));
-    schema.map_err(|error| reader.path.locate(error))
+    let mut max_recursion = MAX_RECURSION;
+    loop {
+        let mut reader = SchemaReader {
+            documents,
+            settings,
+            dialect: Dialect::of(root.json, settings.ignore_modern_dialects),
+            open: Vec::new(),
+            schemas: 0,
+            unions: 0,
+            path: FieldPath::default(),
+            max_recursion,
+            is_recursive: false,
+            is_too_big: false,
+        };
+        match reader.place(&root, Use::with_version(version)) {
+            Err(_) if reader.is_too_big && reader.is_recursive && max_recursion > 0 => max_recursion /= 2,
+            Ok(schema) if recursion::is_placeholder(&schema) => {
+                return Err(ConnectorError::data(
+                    "the JSON Schema is only a reference to itself",
+                ));
+            }
+            outcome => return outcome.map_err(|error| reader.path.locate(error)),
+        }
+    }
 }
 
 pub(super) struct SchemaReader<'d> {
@@ -45,6 +62,10 @@ pub(super) struct SchemaReader<'d> {
     schemas: usize,
     unions: usize,
     path: FieldPath,
+    /// How often a schema is expanded within itself.
+    max_recursion: usize,
+    is_recursive: bool,
+    is_too_big: bool,
 }
 
 /// What is known of a schema from outside.
@@ -52,20 +73,22 @@ pub(super) struct SchemaReader<'d> {
 pub(super) struct Use {
     pub(super) version: Option<i32>,
     pub(super) optional: bool,
+    /// It is one of several things that a value may be.
+    in_union: bool,
 }
 
 impl Use {
     fn with_version(version: Option<i32>) -> Self {
         Self {
             version,
-            optional: false,
+            ..Self::default()
         }
     }
 
     pub(super) fn optional(optional: bool) -> Self {
         Self {
-            version: None,
             optional,
+            ..Self::default()
         }
     }
 }
@@ -74,13 +97,14 @@ impl<'d> SchemaReader<'d> {
     /// The schema that stands in a place.
     pub(super) fn place(&mut self, place: &Place<'d>, used: Use) -> Result<SchemaRef> {
         let address = std::ptr::from_ref(place.json).addr();
-        if self.open.contains(&address) {
-            return Err(ConnectorError::data(
-                "the JSON Schema contains itself, directly or through others: such schemas are not supported",
-            ));
+        let recursions = self.open.iter().filter(|open| **open == address).count();
+        self.is_recursive |= recursions > 0;
+        if recursions > self.max_recursion {
+            return recursion::placeholder(used.optional);
         }
         self.schemas += 1;
         if self.open.len() >= MAX_DEPTH || self.schemas > MAX_SCHEMAS {
+            self.is_too_big = true;
             return Err(ConnectorError::data(format!(
                 "the JSON Schema is too big: more than {MAX_DEPTH} levels or {MAX_SCHEMAS} schemas, references included"
             )));
@@ -124,7 +148,10 @@ impl<'d> SchemaReader<'d> {
                     self.place(&values, Use::default())?,
                 )
             }
-            Node::Object(object) => self.structure(object)?,
+            Node::Object(object) => match self.dictionary(object, used)? {
+                Some(map) => map,
+                None => self.structure(object)?,
+            },
             Node::Reference(place) => return self.place(place, used),
             Node::Anything => variant::builder(),
             Node::Null => return Err(unsupported("one of nothing but null")),
@@ -171,7 +198,13 @@ impl<'d> SchemaReader<'d> {
             }
             builder = builder.field(
                 format!("{prefix}{index}"),
-                self.loaded(part, Use::optional(true))?,
+                self.loaded(
+                    part,
+                    Use {
+                        in_union: true,
+                        ..Use::optional(true)
+                    },
+                )?,
             );
             index += 1;
         }
@@ -190,6 +223,28 @@ impl<'d> SchemaReader<'d> {
             return Ok(SchemaBuilder::map(key, self.place(&value, Use::default())?));
         }
         Ok(SchemaBuilder::array(self.place(items, Use::default())?))
+    }
+
+    /// The map for an object that has only `additionalProperties`. As a struct it would lose all its members. In a union it
+    /// stays one, because a map would also claim the values of the union's other objects.
+    fn dictionary(&mut self, object: &Object<'d>, used: Use) -> Result<Option<SchemaBuilder>> {
+        let values = object.additional().filter(|_| object.has_no_named_members());
+        let Some(values) = values.filter(|_| !used.in_union && !self.settings.preserve_additional_properties)
+        else {
+            return Ok(None);
+        };
+        let depth = self.open.len();
+        match self.place(&values, Use::default()) {
+            Ok(values) if variant::is_variant(&values) => Ok(None),
+            Ok(values) => Ok(Some(SchemaBuilder::map(Schema::required(Type::String), values))),
+            Err(error) if self.is_too_big => Err(error),
+            // The members have no Connect type, which does not make the rest of the message unreadable.
+            Err(_) => {
+                self.open.truncate(depth);
+                self.path = FieldPath::default();
+                Ok(None)
+            }
+        }
     }
 
     fn structure(&mut self, object: &Object<'d>) -> Result<SchemaBuilder> {
@@ -216,8 +271,11 @@ impl<'d> SchemaReader<'d> {
 
     pub(super) fn property(&mut self, name: &str, place: &Place<'d>, is_required: bool) -> Result<SchemaRef> {
         // Schemas that a converter of Kafka Connect wrote list nothing as required: what is optional there may be null.
-        let is_ours = place.json.get(names::INDEX).is_some();
-        let optional = self.settings.optional_for_nonrequired && !is_required && !is_ours;
+        let optional = !is_required
+            && match place.json.get(names::INDEX) {
+                Some(_) => self.settings.optional_in_connect_schemas,
+                None => self.settings.optional_for_nonrequired,
+            };
         let schema = self.place(place, Use::optional(optional));
         schema.inspect_err(|_| self.path.push(name))
     }
@@ -252,16 +310,30 @@ fn finish(mut builder: SchemaBuilder, loaded: &Loaded<'_>, used: Use) -> Result<
     let mut builder = SchemaBuilder::like(&schema);
     if let Some(default) = default {
         let text = ByteString::from(default.to_string());
-        let value = read_value(&text, &schema).map_err(|failure| match failure {
+        let value = read_default(&text, &schema).map_err(|failure| match failure {
             Failure::Text(cause) => ConnectorError::data("Invalid default value").with_source(cause),
             Failure::Conversion(error) => error,
         })?;
-        builder = builder.default_value(value);
+        builder = builder.default_value(with_scale(value, &schema));
     }
     if used.optional {
         builder = builder.optional();
     }
     builder.build()
+}
+
+/// A numeric default is registered without trailing zeros, but a Decimal needs the scale of its schema.
+fn with_scale(value: Value, schema: &Schema) -> Value {
+    let (Value::Decimal(number), Ok(scale)) = (&value, logical::decimal_scale(schema)) else {
+        return value;
+    };
+    match scale.saturating_sub(number.scale()) {
+        zeros @ 1..=MAX_PADDING => {
+            let unscaled = (0..zeros).fold(number.unscaled().clone(), |unscaled, _| unscaled * 10);
+            Value::Decimal(Decimal::new(unscaled, scale))
+        }
+        _ => value,
+    }
 }
 
 fn number_type(connect_type: Option<&str>, otherwise: Type) -> Result<Type> {

@@ -1,5 +1,6 @@
 //! Connect schemas as JSON Schema text, member by member in the order in which Confluent's converter writes them.
 
+use serde_json::Value as Json;
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Decimal, Field, Result, Schema, SchemaRef, Type};
 use towpath_json::{DecimalFormat, Text};
@@ -217,10 +218,7 @@ impl SchemaWriter<'_> {
         if let Some(default) = schema.default_value() {
             let mut out = Text::default();
             Writer::new(&mut out, self.settings).value(schema, default)?;
-            object.member(
-                "default",
-                &default_text(schema, &String::from_utf8_lossy(out.as_bytes())),
-            );
+            object.member("default", &default_text(&String::from_utf8_lossy(out.as_bytes())));
         }
         if let Some(index) = index {
             object.member(names::INDEX, &index.to_string());
@@ -287,13 +285,18 @@ fn parameters(schema: &Schema) -> Option<String> {
     Some(object.text())
 }
 
-/// Numbers as they come out of the JSON library that Confluent's converter sends them through: `1.0` as `1`.
-fn default_text(schema: &Schema, text: &str) -> String {
-    if !matches!(schema.kind(), Type::Float32 | Type::Float64) {
+/// A default as it comes out of the JSON library that Confluent's converter sends it through: `1.0` as `1`, and the members
+/// of objects in the order of a Java map.
+fn default_text(text: &str) -> String {
+    match serde_json::from_str::<Json>(text) {
+        Ok(Json::Number(_)) => number_text(text),
         // Without the escapes that only values have.
-        let parsed = serde_json::from_str::<serde_json::Value>(text);
-        return parsed.map_or_else(|_| text.to_owned(), |value| value.to_string());
+        Ok(json) => in_java_order(json).to_string(),
+        Err(_) => text.to_owned(),
     }
+}
+
+fn number_text(text: &str) -> String {
     let short = match text.split_once('.') {
         Some((_, fraction)) if !fraction.contains('E') => text.trim_end_matches('0').trim_end_matches('.'),
         _ => text,
@@ -303,6 +306,24 @@ fn default_text(schema: &Schema, text: &str) -> String {
         .map_or_else(|_| text.to_owned(), |number| number.to_string())
 }
 
+fn in_java_order(json: Json) -> Json {
+    match json {
+        Json::Array(elements) => elements.into_iter().map(in_java_order).collect(),
+        Json::Object(members) => {
+            let room = java_order::grown(members.len());
+            let mut members: Vec<_> = members.into_iter().collect();
+            java_order::sort(&mut members, room, |(name, _)| name);
+            Json::Object(
+                members
+                    .into_iter()
+                    .map(|(name, json)| (name, in_java_order(json)))
+                    .collect(),
+            )
+        }
+        other => other,
+    }
+}
+
 fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    Json::from(text).to_string()
 }

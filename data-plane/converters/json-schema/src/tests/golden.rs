@@ -1,7 +1,6 @@
 //! `testdata/*.jsonl`: what Confluent's converter answered, one case a line.
 
 use serde_json::{Value as Json, json};
-use towpath_connect::Type;
 
 use super::*;
 
@@ -142,7 +141,13 @@ fn foreign_schemas_and_values_are_read_as_confluents_converter_reads_them() {
             }
             (None, error) => (None, None, error.map(str::to_owned)),
         };
-        if here.0 != java.0 || here.1 != java.1 {
+        // We refuse a value of the wrong type, which Confluent's converter replaces with another value.
+        let is_refused = here
+            .2
+            .as_ref()
+            .is_some_and(|error| error.starts_with("the message has "));
+        let is_replaced = || java.1 != text(&case, "payload").map(parsed);
+        if here.0 != java.0 || (here.1 != java.1 && !(is_refused && is_replaced())) {
             differences.push(format!("{number}: {case}\n  here {here:?}"));
         }
     }

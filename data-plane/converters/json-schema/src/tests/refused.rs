@@ -1,7 +1,5 @@
 //! Schemas and values that cannot be converted, and what is said about them.
 
-use towpath_connect::{Schema, Type};
-
 use super::*;
 
 fn refusal(schema: &str) -> String {
@@ -21,9 +19,8 @@ fn schemas_without_a_connect_form_are_refused_with_the_field() {
             "Array schema did not specify the items type: at field `a.b`",
         ),
         (
-            r##"{"properties":{"next":{"$ref":"#"}}}"##,
-            "the JSON Schema contains itself, directly or through others: such schemas are not supported: at field \
-             `next`",
+            r##"{"$ref":"#"}"##,
+            "the JSON Schema is only a reference to itself",
         ),
         (
             r#"{"properties":{"a":{"$ref":"other.json"}}}"#,
@@ -57,7 +54,7 @@ fn a_short_text_cannot_describe_a_schema_without_end() {
 #[test]
 fn a_schema_that_is_nested_too_deep_is_not_written() {
     let deep = (0..150).fold(Schema::required(Type::Int8), |inner, _| {
-        towpath_connect::SchemaBuilder::array(inner).build().unwrap()
+        SchemaBuilder::array(inner).build().unwrap()
     });
     let error = crate::schema::write::write(&deep, &settings(&[])).unwrap_err();
     assert!(
@@ -109,4 +106,41 @@ fn a_short_text_cannot_mean_any_number_of_values() {
         error.ends_with("too many fields of structs have no value in the text"),
         "{error}"
     );
+}
+
+#[test]
+fn a_value_of_another_type_is_refused_instead_of_replaced() {
+    for (kind, value, found) in [
+        (
+            r#""integer""#,
+            r#""12""#,
+            "a JSON STRING where its schema has INT64",
+        ),
+        (
+            r#""integer""#,
+            "1.5",
+            "a number with a fraction where its schema has INT64",
+        ),
+        (
+            r#""number""#,
+            "true",
+            "a JSON BOOLEAN where its schema has FLOAT64",
+        ),
+        (r#""boolean""#, "1", "a JSON NUMBER where its schema has BOOLEAN"),
+        (
+            r#""string""#,
+            r#"{"a":1}"#,
+            "a JSON OBJECT where its schema has STRING",
+        ),
+        (
+            r#""array","items":{}"#,
+            "5",
+            "a JSON NUMBER where its schema has ARRAY",
+        ),
+    ] {
+        let schema = format!(r#"{{"properties":{{"v":{{"type":{kind}}}}}}}"#);
+        let schema = read_schema(&schema, &settings(&[])).unwrap();
+        let error = read_value(&format!(r#"{{"v":{value}}}"#), &schema).unwrap_err();
+        assert_eq!(error, format!("the message has {found}: at field `v`"));
+    }
 }

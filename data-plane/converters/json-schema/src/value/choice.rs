@@ -3,6 +3,7 @@
 
 use towpath_connect::{Field, Schema, Type};
 use towpath_json::{Cursor, Kind, SyntaxError};
+use towpath_schema_registry::recursion;
 
 type Found<T> = Result<T, SyntaxError>;
 
@@ -30,6 +31,8 @@ fn is_of(schema: &Schema, cursor: &Cursor<'_>, kind: Kind) -> Found<bool> {
         Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => kind == Kind::Number && is_integral()?,
         Type::Float32 | Type::Float64 => kind == Kind::Number,
         Type::Boolean => kind == Kind::Boolean,
+        // Such a value is refused, where another branch would drop its members.
+        Type::String if matches!(kind, Kind::Object | Kind::Array) => recursion::is_placeholder(schema),
         Type::String => kind == Kind::String,
         // Only decimals can be told from text and whole numbers.
         Type::Bytes => kind == Kind::Number && !is_integral()?,

@@ -1,12 +1,13 @@
-//! JSON text as values of a Connect schema, in one pass, as leniently as Confluent's converter: a member that no field
-//! asks for is ignored, and one that is missing leaves its field null, also if that is required.
+//! JSON text as values of a Connect schema, in one pass. As with Confluent's converter, a member that no field asks for is
+//! ignored, and one that is missing leaves its field null, also if that is required. A value of the wrong type is refused.
 
 use std::borrow::Cow;
 
 use bytestring::ByteString;
-use towpath_connect::data::validate;
+use towpath_connect::data::{java_text, validate};
 use towpath_connect::{ConnectorError, Field, Map, Schema, SchemaRef, Struct, Type, Value};
 use towpath_json::{Cursor, Kind, ReadError, read_scalar};
+use towpath_schema_registry::recursion;
 
 use super::choice;
 use crate::failure::{Failure, FieldPath};
@@ -20,10 +21,31 @@ type Read<T> = Result<T, ReadError>;
 /// # Errors
 /// When it is no JSON or does not fit the schema.
 pub(crate) fn read(text: &ByteString, schema: &SchemaRef) -> Result<Value, Failure> {
+    read_as(text, schema, WrongType::Refused)
+}
+
+/// The default in a schema. A careless one must not make the schema's messages unreadable.
+///
+/// # Errors
+/// As [`read`].
+pub(crate) fn read_default(text: &ByteString, schema: &SchemaRef) -> Result<Value, Failure> {
+    read_as(text, schema, WrongType::Replaced)
+}
+
+/// What happens to a value that is not of its schema's type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WrongType {
+    Refused,
+    /// By 0, false, null or an empty array, as Confluent's converter does.
+    Replaced,
+}
+
+fn read_as(text: &ByteString, schema: &SchemaRef, wrong_type: WrongType) -> Result<Value, Failure> {
     let mut cursor = Cursor::with_non_finite_numbers(text);
     let mut reader = ValueReader {
         cursor: &mut cursor,
         path: FieldPath::default(),
+        wrong_type,
         unexpected_nulls: 0,
     };
     let value = reader.root(schema);
@@ -37,6 +59,7 @@ pub(crate) fn read(text: &ByteString, schema: &SchemaRef) -> Result<Value, Failu
 struct ValueReader<'c, 'a> {
     cursor: &'c mut Cursor<'a>,
     path: FieldPath,
+    wrong_type: WrongType,
     /// The number of texts that became null, since something else was there.
     unexpected_nulls: usize,
 }
@@ -63,13 +86,19 @@ impl ValueReader<'_, '_> {
             self.cursor.null()?;
             return self.null(schema);
         }
-        // A number of an enum, or of a producer that did not look at its schema: nothing else would be left of it.
-        if schema.kind() == Type::String && matches!(kind, Kind::Number | Kind::Boolean) {
-            let start = self.cursor.position();
-            self.cursor.skip()?;
-            return Ok(Value::string(self.cursor.since(start)));
+        if !is_expected(schema.kind(), kind)
+            && let Some(value) = self.unexpected(schema, kind)?
+        {
+            return Ok(value);
         }
+        let start = self.cursor.position();
         if let Some(value) = read_scalar(self.cursor, schema, kind)? {
+            if value.as_integer().is_some()
+                && self.wrong_type == WrongType::Refused
+                && has_fraction(self.cursor.since(start))
+            {
+                return Err(wrong_type("a number with a fraction", schema));
+            }
             self.unexpected_nulls += usize::from(value.is_null());
             if value.is_null() && schema.kind() == Type::Bytes && kind != Kind::Missing {
                 return Err(data(format!(
@@ -87,6 +116,34 @@ impl ValueReader<'_, '_> {
             _ if variant::is_variant(schema) => variant::read(self.cursor, schema),
             _ => self.structure(schema, kind),
         }
+    }
+
+    /// A value of another JSON type than its schema has. `None`, with the value still unread, if it is to be replaced.
+    #[cold]
+    fn unexpected(&mut self, schema: &Schema, kind: Kind) -> Read<Option<Value>> {
+        if recursion::is_placeholder(schema) {
+            return Err(data(recursion::TOO_DEEP.to_owned()));
+        }
+        // A number of an enum, or of a producer that did not look at its schema: nothing else would be left of it.
+        if schema.kind() == Type::String && matches!(kind, Kind::Number | Kind::Boolean) {
+            let start = self.cursor.position();
+            self.cursor.skip()?;
+            return Ok(Some(Value::string(self.cursor.since(start))));
+        }
+        if self.wrong_type == WrongType::Replaced {
+            return Ok(None);
+        }
+        // JSON has no such numbers, so converters write them as strings.
+        let text = (kind == Kind::String).then(|| self.cursor.text()).transpose()?;
+        let text = text.filter(|text| matches!(&**text, "NaN" | "Infinity" | "-Infinity"));
+        let number = text.and_then(|text| match schema.kind() {
+            Type::Float32 => java_text::parse_float32(&text).map(Value::Float32),
+            Type::Float64 => java_text::parse_float64(&text).map(Value::Float64),
+            _ => None,
+        });
+        number
+            .map(Some)
+            .ok_or_else(|| wrong_type(&format!("a JSON {}", kind.name()), schema))
     }
 
     fn array(&mut self, schema: &Schema, kind: Kind) -> Read<Value> {
@@ -330,6 +387,36 @@ impl<'s> Others<'s> {
             values[field.index] = Value::Map(Map::from_entries(self.members));
         }
     }
+}
+
+/// Bytes, maps and structs do their own checks.
+#[inline]
+fn is_expected(wanted: Type, kind: Kind) -> bool {
+    let expected = match wanted {
+        Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 | Type::Float32 | Type::Float64 => Kind::Number,
+        Type::Boolean => Kind::Boolean,
+        Type::String => Kind::String,
+        Type::Array => Kind::Array,
+        Type::Bytes | Type::Map | Type::Struct => return true,
+    };
+    kind == expected || kind == Kind::Missing
+}
+
+/// `1.0` and `1e3` are integers in JSON Schema.
+fn has_fraction(number: &str) -> bool {
+    number.bytes().any(|byte| matches!(byte, b'.' | b'e' | b'E'))
+        && number
+            .trim()
+            .parse::<f64>()
+            .is_ok_and(|number| number.fract() != 0.0)
+}
+
+#[cold]
+fn wrong_type(found: &str, schema: &Schema) -> ReadError {
+    data(format!(
+        "the message has {found} where its schema has {}",
+        schema.kind()
+    ))
 }
 
 fn untyped() -> ReadError {

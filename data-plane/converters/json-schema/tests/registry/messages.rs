@@ -52,8 +52,12 @@ fn order() -> (SchemaRef, Value) {
 }
 
 fn told(outcome: Result<impl std::fmt::Debug>) -> String {
+    failure(ErrorKind::Data, outcome)
+}
+
+fn failure(kind: ErrorKind, outcome: Result<impl std::fmt::Debug>) -> String {
     let error = outcome.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Data);
+    assert_eq!(error.kind(), kind, "{error}");
     Chain(&error).to_string()
 }
 
@@ -120,7 +124,8 @@ async fn values_without_a_schema_need_one_in_the_registry() {
     let url = services.schema_registry_url();
     let topic = new_topic("schemaless");
     let value = Value::Map(Map::from_entries(vec![("id".into(), Value::Int64(5))]));
-    let error = told(
+    let error = failure(
+        ErrorKind::Config,
         write(
             &mut *converter(&[("schema.registry.url", url)]),
             &topic,
@@ -168,9 +173,12 @@ async fn a_record_is_not_written_with_a_schema_that_says_something_else() {
         ("use.latest.version", "true"),
     ]);
     let (schema, value) = order();
-    let error = told(write(&mut *converter, &topic, Some(&schema), &value).await);
+    let error = failure(
+        ErrorKind::Config,
+        write(&mut *converter, &topic, Some(&schema), &value).await,
+    );
     assert!(
-        error.ends_with("field `id`: it has STRING where the records have INT32"),
+        error.ends_with(r#"field `id`: it has the type "string" where the records have "integer""#),
         "{error}"
     );
 }
@@ -187,7 +195,7 @@ async fn what_is_no_json_is_refused_in_kafka_connects_words() {
     assert_eq!(
         error,
         format!(
-            "Converting byte[] to Kafka Connect data failed due to serialization error of topic t: : Error \
+            "Converting byte[] to Kafka Connect data failed due to serialization error of topic t: Error \
              deserializing JSON message for id {id}: the text is no JSON from byte 5 on: a value is missing"
         )
     );
@@ -198,4 +206,32 @@ async fn what_is_no_json_is_refused_in_kafka_connects_words() {
     );
     let error = told(read(&mut *converter, "t", &Bytes::from_static(b"{}")).await);
     assert!(error.contains("Unknown magic byte!"), "{error}");
+}
+
+#[tokio::test]
+async fn only_the_records_that_break_the_latest_schema_are_refused() {
+    let services = registry().await;
+    let url = services.schema_registry_url();
+    let topic = new_topic("strict");
+    let latest =
+        r#"{"type":"object","properties":{"id":{"type":"integer"},"note":{"type":"string","maxLength":3}}}"#;
+    register(url, &topic, json(latest)).await.unwrap();
+    let config = [
+        ("schema.registry.url", url),
+        ("auto.register.schemas", "false"),
+        ("use.latest.version", "true"),
+        ("latest.compatibility.strict", "false"),
+    ];
+    let (mut strict, mut lenient) = (converter(&config[..3]), converter(&config));
+    let (schema, _) = order();
+    let with_note =
+        |note| Value::Struct(Struct::of(SchemaRef::clone(&schema), vec![Value::Int32(7), note]).unwrap());
+    write(&mut *strict, &topic, Some(&schema), &with_note("abc".into()))
+        .await
+        .unwrap();
+    for value in [Value::Null, "abcd".into()].map(with_note) {
+        let error = told(write(&mut *strict, &topic, Some(&schema), &value).await);
+        assert!(error.contains("`/note` does not fit"), "{error}");
+        write(&mut *lenient, &topic, Some(&schema), &value).await.unwrap();
+    }
 }
