@@ -257,3 +257,11 @@ fn a_provided_value_that_a_plugin_quotes_is_shown_as_its_reference() {
     assert_eq!(kinds(&found), [("db.user", WarningKind::Advisory)]);
     assert_eq!(found[0].message, "`${env:USER}` is ignored");
 }
+
+#[test]
+fn a_renamed_key_of_replace_field_is_named_if_its_successor_overrides_it() {
+    let found = warnings(&json!({
+        "transforms": "r", "transforms.r.type": REPLACE, "transforms.r.blacklist": "a", "transforms.r.exclude": "b",
+    }));
+    assert_eq!(kinds(&found), [("transforms.r.blacklist", WarningKind::Unknown)]);
+}

@@ -69,8 +69,10 @@ impl Scope {
         let plugin = versions::chosen(plugins, newest, asked).unwrap_or(newest);
         let mut keys = [extra, &[PLUGIN_VERSION]].concat();
         if plugin.class.starts_with(REPLACE_FIELD) {
-            // Kafka Connect has renamed these two, and the native transform still honors them.
-            keys.extend(["blacklist", "whitelist"]);
+            // Kafka Connect has renamed these two, and the native transform honors them unless the new key is set too.
+            let renamed = [("blacklist", "exclude"), ("whitelist", "include")].into_iter();
+            let honored = renamed.filter(|(_, new)| !config.contains_key(&format!("{prefix}{new}")));
+            keys.extend(honored.map(|(old, _)| old));
         }
         Some(Self::new(
             prefix,
