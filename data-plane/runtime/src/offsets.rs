@@ -3,6 +3,7 @@
 pub(crate) mod fences;
 pub(crate) mod newest;
 pub(crate) mod reads;
+mod retained;
 pub(crate) mod shared;
 pub mod topic_form;
 pub(crate) mod topics;
@@ -12,6 +13,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use towpath_connect::{OffsetMap, Result};
 use towpath_types::{Epoch, UnitId};
+
+pub use retained::RetainedOffsets;
 
 /// What a task commits: the newest offset of each source partition that moved.
 #[derive(Clone, Debug)]

@@ -11,8 +11,10 @@ use std::time::Duration;
 use futures::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use towpath_runtime::offsets::RetainedOffsets;
 use towpath_runtime::unit::{Environment, UnitSpec, Units};
 use towpath_runtime::worker_config::LeaseLost;
 use towpath_types::{ConnectorKind, Epoch, TaskNumber, UnitId};
@@ -21,6 +23,9 @@ use tracing::{info, warn};
 use crate::metrics::Membership;
 use crate::outbox::Outbox;
 use crate::session::Term;
+
+/// How long a worker that stops waits for the commits of retained offsets.
+const LAST_COMMITS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One unit that is wanted here.
 #[derive(Clone, Debug)]
@@ -58,6 +63,11 @@ pub(crate) struct Reconciler {
     departure: Departure,
     units: Units,
     kinds: HashMap<UnitId, ConnectorKind>,
+    /// Of every unit that this worker holds: one that runs or is stopping, or that has ended and is in `late_commits`. A held
+    /// unit is neither restarted nor released, and is named when the worker registers, so its epoch stays valid.
+    retained: HashMap<UnitId, RetainedOffsets>,
+    /// Commits of the offsets that ended tasks have retained.
+    late_commits: JoinSet<UnitId>,
     /// When units that were asked to stop are ended wherever they are.
     deadlines: HashMap<UnitId, Instant>,
     graceful: Duration,
@@ -88,6 +98,8 @@ impl Reconciler {
             departure,
             units: Units::new(),
             kinds: HashMap::new(),
+            retained: HashMap::new(),
+            late_commits: JoinSet::new(),
             deadlines: HashMap::new(),
             graceful,
             lease_is_lost: false,
@@ -116,6 +128,15 @@ impl Reconciler {
                 self.membership.settled();
             }
             if is_leaving && self.kinds.is_empty() {
+                let committed = async { while self.late_commits.join_next().await.is_some() {} };
+                if tokio::time::timeout(LAST_COMMITS_TIMEOUT, committed)
+                    .await
+                    .is_err()
+                {
+                    warn!(
+                        "stopping with uncommitted source offsets; records since the last commit will be sent again"
+                    );
+                }
                 // The session's good-bye gives back what is left.
                 return;
             }
@@ -139,6 +160,10 @@ impl Reconciler {
                     while let Some(Some(next)) = self.units.next_ended().now_or_never() {
                         self.on_ended(Some(next));
                     }
+                    may_differ = true;
+                }
+                Some(Ok(unit)) = self.late_commits.join_next() => {
+                    self.release(&unit);
                     may_differ = true;
                 }
                 () = sleep_until(next_deadline) => self.end_overdue(),
@@ -172,12 +197,12 @@ impl Reconciler {
             }
         }
         for (unit, desired) in &wanted.units {
-            if self.units.epoch_of(unit).is_none() && !self.is_unfenced(desired.kind, unit) {
+            if !self.retained.contains_key(unit) && !self.is_unfenced(desired.kind, unit) {
                 self.start(desired);
             }
         }
         for (unit, epoch) in &wanted.releases {
-            if self.units.epoch_of(unit).is_none() {
+            if !self.retained.contains_key(unit) {
                 self.outbox.ended(unit, *epoch);
             }
         }
@@ -202,7 +227,7 @@ impl Reconciler {
         let releases = wanted.releases.iter().map(|(unit, epoch)| (unit, *epoch));
         for (unit, epoch) in runs.chain(releases) {
             // Invariant 5: only units that no longer run here.
-            if self.units.epoch_of(unit).is_none() && self.given_back.insert((unit.clone(), epoch)) {
+            if !self.retained.contains_key(unit) && self.given_back.insert((unit.clone(), epoch)) {
                 self.outbox.ended(unit, epoch);
             }
         }
@@ -219,9 +244,10 @@ impl Reconciler {
     fn start(&mut self, desired: &Desired) {
         let unit = desired.spec.unit.clone();
         self.outbox.hold(&unit, desired.spec.epoch);
-        self.kinds.insert(unit, desired.kind);
+        self.kinds.insert(unit.clone(), desired.kind);
         let _runtime = self.runtime.enter();
-        self.units.start(&self.environment, desired.spec.clone());
+        let retained = self.units.start(&self.environment, desired.spec.clone());
+        self.retained.insert(unit, retained);
     }
 
     /// The deadline for a unit that is told to stop now.
@@ -232,7 +258,8 @@ impl Reconciler {
             .get(unit)
             .is_some_and(|kind| self.is_unfenced(*kind, unit));
         match *self.lease.borrow() {
-            // Invariant 5: the leader will soon give it to another worker, and would refuse a last commit.
+            // Invariant 5: the leader will soon give it to another worker, and would refuse a last commit. The task retains
+            // its offsets in case it stays here.
             Some(term) if is_unfenced => graceful.min(term.until + term.grace),
             _ => graceful,
         }
@@ -252,9 +279,26 @@ impl Reconciler {
         let Some((unit, epoch)) = ended else { return };
         self.deadlines.remove(&unit);
         self.kinds.remove(&unit);
-        self.outbox.let_go(&unit);
         let (connector, task) = (unit.connector_name(), unit.task_number().map(TaskNumber::get));
         info!(%unit, epoch = epoch.get(), %connector, task, "unit ended");
+        let Some(retained) = self
+            .retained
+            .get(&unit)
+            .filter(|retained| !retained.is_empty())
+            .cloned()
+        else {
+            return self.release(&unit);
+        };
+        let store = Arc::clone(&self.environment.offsets);
+        self.late_commits.spawn(async move {
+            retained.commit(&*store).await;
+            unit
+        });
+    }
+
+    fn release(&mut self, unit: &UnitId) {
+        self.retained.remove(unit);
+        self.outbox.let_go(unit);
     }
 
     fn end_overdue(&mut self) {

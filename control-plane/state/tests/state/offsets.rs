@@ -321,3 +321,78 @@ fn active_topics_are_collected_reset_and_gone_with_the_connector() {
     assert!(cluster.state.topics("orders").unwrap().is_empty());
     assert_eq!(cluster.unit_state(&instance("orders")), Some(UnitState::Running));
 }
+
+/// w1 loses its lease with offset 9 uncommitted. After `meanwhile` it registers again and commits it under its old epoch.
+/// Returns the offset that is stored then.
+fn after_late_commit(meanwhile: impl FnOnce(&mut Cluster, &UnitId)) -> Option<String> {
+    let mut cluster = Cluster::with_workers(1);
+    cluster.running("orders", 1);
+    let unit = task("orders", 0);
+    let epoch = cluster.epoch(&unit);
+    commit(&mut cluster, &unit, epoch, at(5));
+    meanwhile(&mut cluster, &unit);
+    cluster.reconnect("w1", &[(unit.clone(), epoch)]);
+    commit(&mut cluster, &unit, epoch, at(9));
+    listed(&cluster, "orders").pop().map(|(_, offset)| offset)
+}
+
+fn at(position: u32) -> Vec<OffsetChange> {
+    vec![change("{}", Some(&format!(r#"{{"p":{position}}}"#)))]
+}
+
+#[test]
+fn a_late_commit_counts_if_the_task_ran_nowhere_else() {
+    let committed = Some(r#"{"p":9}"#.to_owned());
+    assert_eq!(after_late_commit(|_, _| {}), committed);
+    assert_eq!(after_late_commit(|cluster, _| cluster.remove("w1")), committed);
+}
+
+#[test]
+fn a_late_commit_does_not_overwrite_the_progress_of_another_worker() {
+    let stored = after_late_commit(|cluster, unit| {
+        cluster.remove("w1");
+        cluster.join("w2");
+        cluster.settle();
+        let epoch = cluster.epoch(unit);
+        commit_from("w2", cluster, (unit, epoch), at(20));
+        cluster.remove("w2");
+    });
+    assert_eq!(stored.as_deref(), Some(r#"{"p":20}"#));
+}
+
+#[test]
+fn a_late_commit_does_not_undo_a_reset_or_an_alteration() {
+    let changed_by = |command: Command| {
+        after_late_commit(|cluster, _| {
+            cluster.target("orders", TargetState::Stopped);
+            let early = cluster.refusal(command.clone());
+            assert!(matches!(early, Refusal::StillStopping { .. }), "{early}");
+            cluster.remove("w1");
+            cluster.must(command);
+            cluster.target("orders", TargetState::Running);
+        })
+    };
+    let reset = Command::ResetOffsets {
+        connector: name("orders"),
+        in_kafka: Vec::new(),
+    };
+    assert_eq!(changed_by(reset), None);
+    let alteration = Command::AlterOffsets {
+        connector: name("orders"),
+        changes: at(1),
+        in_kafka: Vec::new(),
+    };
+    assert_eq!(changed_by(alteration).as_deref(), Some(r#"{"p":1}"#));
+}
+
+#[test]
+fn a_late_commit_does_not_reach_a_recreated_connector() {
+    let stored = after_late_commit(|cluster, _| {
+        cluster.remove("w1");
+        cluster.must(Command::DeleteConnector { name: name("orders") });
+        cluster.join("w2");
+        cluster.running("orders", 1);
+        cluster.remove("w2");
+    });
+    assert_eq!(stored.as_deref(), Some(r#"{"p":5}"#));
+}

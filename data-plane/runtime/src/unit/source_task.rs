@@ -62,6 +62,11 @@ async fn run_once(
     task: Box<dyn SourceTask>,
 ) -> Result<(), Ended> {
     let environment = context.environment.clone();
+    // An earlier attempt of this run may have left offsets, which the task must see when it reads its own.
+    let committed = context.retained.commit(&*environment.offsets);
+    if !context.retained.is_empty() && context.stop.run_until_cancelled(committed).await.is_none() {
+        return Ok(());
+    }
     let start = Arc::new(TaskStart::of(context)?);
     let prepared = begun(Processing::prepare(context, &start), &context.stop).await?;
     let Some(mut processing) = prepared else {
@@ -114,6 +119,20 @@ async fn run_once(
         );
     }
     outcome.map_err(if is_fenced { Ended::Fenced } else { Ended::Failed })
+}
+
+/// A task that is aborted, as at the end of a lease, never reaches or completes its last commit.
+impl Drop for SourceLoop {
+    fn drop(&mut self) {
+        // After a panic the tracker may be inconsistent.
+        if std::thread::panicking() {
+            return;
+        }
+        let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
+        self.sending
+            .settle(|delivery| acknowledged.take(delivery, outcomes));
+        self.committer.retain(&mut acknowledged.tracker);
+    }
 }
 
 impl SourceLoop {

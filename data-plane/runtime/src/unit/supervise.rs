@@ -21,6 +21,7 @@ use super::start_trace::StartTrace;
 use super::{Environment, UnitReport, UnitSpec, connector, sink_task, source_task};
 use crate::diagnostics::{SkipStreak, UnitHistory};
 use crate::errors::{Prospect, trace};
+use crate::offsets::RetainedOffsets;
 use crate::plugin::Constructor;
 use crate::secrets::SecretScope;
 
@@ -36,6 +37,7 @@ pub(super) struct UnitContext {
     said: Arc<Mutex<Option<UnitReport>>>,
     pub(super) start_trace: Option<Arc<StartTrace>>,
     pub(super) secrets: Arc<UnitSecrets>,
+    pub(super) retained: RetainedOffsets,
 }
 
 impl UnitContext {
@@ -118,7 +120,10 @@ impl Units {
 
     /// Starts a unit. The caller has seen an earlier run of it end; if that was aborted, its Kafka clients may still be
     /// ending, which Kafka fences (a static member, a transactional id) or which sends nothing any more.
-    pub fn start(&mut self, environment: &Environment, spec: UnitSpec) {
+    ///
+    /// Once the unit has ended, the result holds the source offsets that it could not commit.
+    pub fn start(&mut self, environment: &Environment, spec: UnitSpec) -> RetainedOffsets {
+        let retained = RetainedOffsets::default();
         let (target, receiver) = watch::channel(spec.target);
         let stop = CancellationToken::new();
         let (unit, epoch) = (spec.unit.clone(), spec.epoch);
@@ -132,6 +137,7 @@ impl Units {
             said: Arc::default(),
             start_trace: start_trace.clone(),
             secrets: Arc::default(),
+            retained: retained.clone(),
         };
         context.history.set_spec(&context.spec);
         // ERROR, so that errors say whom they are about when nothing else is logged.
@@ -161,6 +167,7 @@ impl Units {
                 abort,
             },
         );
+        retained
     }
 
     /// The run of a unit that is here, also one that is stopping.

@@ -9,7 +9,7 @@ use towpath_connect::{ConfigMap, ConnectorError, Result, Topic};
 use towpath_memory_kafka::{MemoryKafka, MemoryOffsetStore};
 use towpath_runtime::clients::NewTopic;
 use towpath_runtime::diagnostics::UnitDiagnostics;
-use towpath_runtime::offsets::{KeptOffsets, OffsetCommit, OffsetStore};
+use towpath_runtime::offsets::{KeptOffsets, OffsetCommit, OffsetStore, RetainedOffsets};
 use towpath_runtime::pipeline::Plugins;
 use towpath_runtime::plugin::{InstalledPlugins, PluginCatalog};
 use towpath_runtime::unit::{
@@ -88,6 +88,8 @@ pub(crate) struct Harness {
     epoch: u64,
     /// What the next start is to fence.
     pub(crate) fence: Option<FenceOrder>,
+    /// Of the last start.
+    pub(crate) retained: RetainedOffsets,
 }
 
 impl Harness {
@@ -136,6 +138,7 @@ impl Harness {
             name,
             epoch: 0,
             fence: None,
+            retained: RetainedOffsets::default(),
         }
     }
 
@@ -191,7 +194,7 @@ impl Harness {
             fence: self.fence,
             trace: None,
         };
-        self.units.start(&self.environment, spec);
+        self.retained = self.units.start(&self.environment, spec);
     }
 
     pub(crate) fn start_source(&mut self, extra: &[(&str, &str)]) {

@@ -90,6 +90,32 @@ async fn the_task_is_told_only_of_offsets_that_are_durable() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_aborted_task_retains_exactly_what_kafka_has_acknowledged() {
+    let mut harness = Harness::new("source-retained");
+    harness.store.is_down.store(true, Ordering::SeqCst);
+    harness.script.with(|s| s.numbers = 50);
+    harness.start_source(&[]);
+    harness
+        .until("all records are there", |h| h.produced().len() == 50)
+        .await;
+    harness.kafka.hold_acks(true);
+    harness.script.with(|s| s.numbers = 80);
+    let polls = harness.script.with(|s| s.polls);
+    harness
+        .until("the others are in flight", |h| {
+            h.script.with(|s| s.polls) > polls + 10
+        })
+        .await;
+    harness.crash().await;
+    assert_eq!(harness.stored(), None);
+
+    harness.store.is_down.store(false, Ordering::SeqCst);
+    harness.retained.commit(&*harness.store).await;
+    assert_eq!(harness.stored(), Some(49));
+    assert!(harness.retained.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_task_that_starts_while_its_offsets_are_out_of_reach_waits_for_them() {
     let mut harness = Harness::new("source-unreadable");
     harness.script.with(|s| s.numbers = 10);

@@ -9,6 +9,7 @@ use tracing::warn;
 use super::super::supervise::UnitContext;
 use super::offsets::SourceOffsets;
 use crate::meter::TaskMeter;
+use crate::offsets::RetainedOffsets;
 use crate::tracker::{Committable, Tracker};
 
 pub(super) struct Committer {
@@ -17,6 +18,9 @@ pub(super) struct Committer {
     timeout: Duration,
     due_at: Instant,
     meter: Arc<TaskMeter>,
+    /// The offsets of the commit in progress. Kept here so that they survive if the task is aborted during the commit.
+    in_flight: Vec<Committable>,
+    retained: RetainedOffsets,
 }
 
 impl Committer {
@@ -28,6 +32,8 @@ impl Committer {
             timeout: settings.offset_flush_timeout,
             due_at: Instant::now() + settings.offset_flush_interval,
             meter: Arc::clone(&context.history.meter),
+            in_flight: Vec::new(),
+            retained: context.retained.clone(),
         }
     }
 
@@ -38,15 +44,16 @@ impl Committer {
     /// Commits what is acknowledged. `Some`: these offsets are durable (none if nothing had moved). `None`: it did not
     /// work; the offsets are tried again next time.
     pub(super) async fn commit(&mut self, tracker: &mut Tracker) -> Option<Vec<Committable>> {
-        let offsets = tracker.take_committable();
-        let committed = if offsets.is_empty() {
+        self.in_flight = tracker.take_committable();
+        let committed = if self.in_flight.is_empty() {
             true
         } else {
             let began = Instant::now();
-            let is_done = self.store(&offsets).await;
+            let is_done = self.store(&self.in_flight).await;
             self.meter.committed(began.elapsed(), is_done);
             is_done
         };
+        let offsets = std::mem::take(&mut self.in_flight);
         // A fixed delay between commits, as in Kafka Connect.
         self.due_at = Instant::now() + self.interval;
         if committed {
@@ -55,6 +62,15 @@ impl Committer {
         }
         tracker.put_back(offsets);
         None
+    }
+
+    /// Keeps what is acknowledged and not committed beyond the end of the task.
+    pub(super) fn retain(&mut self, tracker: &mut Tracker) {
+        tracker.put_back(std::mem::take(&mut self.in_flight));
+        let offsets = tracker.take_committable();
+        if !offsets.is_empty() {
+            self.retained.retain(self.offsets.to_commit(&offsets, Vec::new()));
+        }
     }
 
     async fn store(&self, offsets: &[Committable]) -> bool {

@@ -63,17 +63,25 @@ impl SourceOffsets {
     /// # Errors
     /// As [`OffsetStore::commit`](crate::offsets::OffsetStore::commit).
     pub(super) async fn commit(&self, offsets: &[Committable]) -> Result<()> {
-        let commit = OffsetCommit {
+        let in_kafka = self.write_to_kafka(offsets).await;
+        self.environment
+            .offsets
+            .commit(self.to_commit(offsets, in_kafka))
+            .await
+    }
+
+    /// `in_kafka`: the offsets topics that already have these offsets.
+    pub(super) fn to_commit(&self, offsets: &[Committable], in_kafka: Vec<String>) -> OffsetCommit {
+        OffsetCommit {
             unit: self.spec.unit.clone(),
             epoch: self.spec.epoch,
-            in_kafka: self.write_to_kafka(offsets).await,
+            in_kafka,
             without_transactions: true,
             offsets: offsets
                 .iter()
                 .map(|(partition, offset)| (Arc::clone(partition), Some(offset.clone())))
                 .collect(),
-        };
-        self.environment.offsets.commit(commit).await
+        }
     }
 
     /// The topics that have them now.
