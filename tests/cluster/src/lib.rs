@@ -12,6 +12,7 @@ pub mod journal;
 pub mod network;
 pub mod numbers;
 pub mod oracles;
+pub mod outage;
 pub mod plan;
 pub mod program;
 pub mod run;

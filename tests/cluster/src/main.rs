@@ -103,6 +103,13 @@ fn tell(seed: u64, outcome: &Result<Report, RunError>, took: Duration) -> io::Re
                 report.requests,
                 report.settled_after.as_secs_f64()
             )?;
+            if let Some(stayed) = report.stayed {
+                writeln!(
+                    out,
+                    "  {stayed} source tasks stayed on their workers while the control plane was down, and were checked for \
+                     duplicates"
+                )?;
+            }
             if report.hanging > 0 {
                 writeln!(
                     out,

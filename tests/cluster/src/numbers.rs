@@ -43,6 +43,11 @@ impl Numbers {
         &self.source
     }
 
+    /// How many there are so far.
+    pub fn written(&self) -> u64 {
+        self.written.load(Ordering::Acquire)
+    }
+
     /// Writes no more, and says how many there are.
     ///
     /// # Errors

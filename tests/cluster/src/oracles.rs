@@ -3,3 +3,4 @@
 
 pub mod delivered;
 pub mod overlaps;
+pub mod stayed;

@@ -16,6 +16,7 @@ use crate::journal::Journal;
 use crate::numbers::Numbers;
 use crate::oracles::delivered::{self, Written};
 use crate::oracles::overlaps;
+use crate::outage::Outage;
 use crate::plan::{Delivery, Plan};
 use crate::settled;
 use crate::shell::ShellError;
@@ -51,6 +52,8 @@ pub struct Report {
     pub settled_after: Duration,
     /// Transactions that Kafka left hanging, and that were aborted.
     pub hanging: usize,
+    /// Source tasks that stayed on their workers through the outage of the control plane; `None` in a run without one.
+    pub stayed: Option<usize>,
 }
 
 struct Run<'a> {
@@ -119,6 +122,18 @@ impl Run<'_> {
         self.journal.note("everything runs");
         let stop = CancellationToken::new();
         let mut numbers = self.work.begin(self.plan)?;
+        if self.plan.delivery == Delivery::AtLeastOnce {
+            let outage = Outage {
+                cluster: &self.cluster,
+                api: self.users.api(),
+                watch: &self.watch,
+                work: &self.work,
+                journal: &self.journal,
+            };
+            let found = outage.run(self.plan.seed, &numbers).await?;
+            self.report.stayed = Some(found.stayed);
+            self.report.violations.extend(found.violations);
+        }
         let mut users = self.users.begin(self.plan.seed, &stop);
         faults::carry_out(self.plan, &self.cluster, &self.journal).await?;
         self.journal.note("everything is whole again");

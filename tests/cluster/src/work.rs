@@ -71,6 +71,12 @@ impl Work {
         Ok(Self { inputs, outputs })
     }
 
+    /// The task of each source of numbers, with the name that its lines carry.
+    pub fn source_tasks(&self) -> impl Iterator<Item = (String, &str)> {
+        let topics = self.inputs.keys().enumerate();
+        topics.map(|(index, topic)| (format!("source-{index}-0"), topic.as_str()))
+    }
+
     /// All that transactions of the run are about.
     pub fn partitions(&self, plan: &Plan) -> Vec<(String, u32)> {
         if plan.delivery == Delivery::AtLeastOnce {
