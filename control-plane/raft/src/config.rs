@@ -48,14 +48,24 @@ pub struct Timing {
     pub quorum: Duration,
 }
 
+pub const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(800);
+
+impl Timing {
+    /// Scales all times with the election timeout. A write to disk must take less than a quarter of it.
+    pub fn with_election_timeout(silence: Duration) -> Self {
+        let long_operation = Duration::from_secs(10).max(4 * silence);
+        Self {
+            heartbeat: silence / 4,
+            silence,
+            snapshot_part: long_operation,
+            quorum: long_operation,
+        }
+    }
+}
+
 impl Default for Timing {
     fn default() -> Self {
-        Self {
-            heartbeat: Duration::from_millis(200),
-            silence: Duration::from_millis(800),
-            snapshot_part: Duration::from_secs(10),
-            quorum: Duration::from_secs(10),
-        }
+        Self::with_election_timeout(DEFAULT_ELECTION_TIMEOUT)
     }
 }
 

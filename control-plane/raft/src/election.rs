@@ -31,8 +31,6 @@ use crate::types::{LogId, Member, Raft};
 const CHECK_EVERY: Duration = Duration::from_millis(25);
 /// How long a node may take to answer a pre-vote. Those that are gone are not waited for if a majority has answered.
 const ANSWER: Duration = Duration::from_millis(300);
-/// After a yes to one candidate, a node says no to the others for so long, and does not stand for election itself.
-const PROMISE: Duration = Duration::from_millis(200);
 /// The pause of the first node before its next pre-vote, of the second twice that, and so on: not all at the same time.
 const STAGGER: Duration = Duration::from_millis(40);
 
@@ -63,6 +61,9 @@ pub(crate) struct PreVoteAnswer {
 #[derive(Debug)]
 pub(crate) struct ElectionTimer {
     silence: Duration,
+    /// After a yes to one candidate, a node says no to the others for so long, and does not stand for election itself. It
+    /// covers the time that the candidate needs to write its vote.
+    promise: Duration,
     state: Mutex<State>,
 }
 
@@ -70,6 +71,8 @@ pub(crate) struct ElectionTimer {
 struct State {
     /// When this node started, as long as it has heard from no leader.
     leader_heard_at: Instant,
+    /// When the last message of a leader arrived. Unlike `leader_heard_at`, only another node can set it.
+    reached_at: Option<Instant>,
     promised: Option<(u64, Instant)>,
     /// Not once the node is about to stop.
     may_stand: bool,
@@ -79,8 +82,10 @@ impl ElectionTimer {
     pub(crate) fn new(timing: &Timing) -> Self {
         Self {
             silence: timing.silence,
+            promise: timing.heartbeat,
             state: Mutex::new(State {
                 leader_heard_at: Instant::now(),
+                reached_at: None,
                 promised: None,
                 may_stand: true,
             }),
@@ -88,7 +93,18 @@ impl ElectionTimer {
     }
 
     /// To be called for each message of a leader of this or a later term.
-    pub(crate) fn restart(&self) {
+    pub(crate) fn note_leader_message(&self) {
+        self.restart();
+        self.lock().reached_at = Some(Instant::now());
+    }
+
+    /// Whether a message of a leader has arrived within the election timeout.
+    pub(crate) fn is_reached_by_leader(&self) -> bool {
+        let reached_at = self.lock().reached_at;
+        reached_at.is_some_and(|at| at.elapsed() < self.silence)
+    }
+
+    fn restart(&self) {
         self.lock().leader_heard_at = Instant::now();
     }
 
@@ -103,25 +119,25 @@ impl ElectionTimer {
 
     fn may_stand(&self) -> bool {
         let state = self.lock();
-        state.may_stand && !is_promised_to_another(state.promised, None)
+        state.may_stand && !self.is_promised_to_another(state.promised, None)
     }
 
     fn promise(&self, candidate: u64) -> bool {
         let mut state = self.lock();
-        let is_free = !is_promised_to_another(state.promised, Some(candidate));
+        let is_free = !self.is_promised_to_another(state.promised, Some(candidate));
         if is_free {
             state.promised = Some((candidate, Instant::now()));
         }
         is_free
     }
 
+    fn is_promised_to_another(&self, promised: Option<(u64, Instant)>, candidate: Option<u64>) -> bool {
+        promised.is_some_and(|(to, at)| Some(to) != candidate && at.elapsed() < self.promise)
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn is_promised_to_another(promised: Option<(u64, Instant)>, candidate: Option<u64>) -> bool {
-    promised.is_some_and(|(to, at)| Some(to) != candidate && at.elapsed() < PROMISE)
 }
 
 /// What this node answers to the pre-vote of another.

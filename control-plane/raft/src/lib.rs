@@ -29,6 +29,7 @@ mod origins;
 mod peer_disks;
 mod peers;
 mod proposals;
+mod recovery;
 mod service;
 mod store;
 #[cfg(test)]
@@ -37,7 +38,7 @@ mod summary;
 mod trimming;
 mod types;
 
-pub use config::{LogLimits, RaftConfig, Timing};
+pub use config::{DEFAULT_ELECTION_TIMEOUT, LogLimits, RaftConfig, Timing};
 pub use disk::DiskError;
 pub use machine::LoadError;
 pub use memory::MemoryStore;
@@ -45,6 +46,7 @@ pub use node::RaftStore;
 pub use opening::OpenError;
 pub use peer_disks::IdentityError;
 pub use proposals::{MAX_COMMAND_BYTES, command_bytes};
+pub use recovery::recover_state;
 pub use service::PeerService;
 pub use store::{ClusterStore, GroupMember, Leader, Reads, Role, StoreError, StoreMetrics};
 pub use types::Member;

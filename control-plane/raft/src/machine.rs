@@ -86,6 +86,11 @@ impl Machine {
         self.applied.clone()
     }
 
+    /// Of the first log entry that is not applied yet.
+    pub(crate) fn next_index(&self) -> u64 {
+        self.last_applied.map_or(0, |last| last.index + 1)
+    }
+
     fn meta(&self) -> SnapshotMeta {
         let snapshot_id = self
             .last_applied

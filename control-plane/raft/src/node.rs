@@ -390,6 +390,10 @@ impl ClusterStore for RaftStore {
         self.lead.is_certain()
     }
 
+    fn is_replicating(&self) -> bool {
+        self.metrics.borrow().is_leader() || self.election_timer.is_reached_by_leader()
+    }
+
     fn members(&self) -> Vec<GroupMember> {
         let mut members = members::list(&self.raft);
         for member in &mut members {

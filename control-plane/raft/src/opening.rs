@@ -42,6 +42,10 @@ pub enum OpenError {
         dir.display()
     )]
     NotEmpty { dir: PathBuf },
+    #[error("{} holds no state: set `--data-dir` to the data directory of a node", dir.display())]
+    NoState { dir: PathBuf },
+    #[error("could not apply the log of the control plane")]
+    Replay(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
 pub(crate) async fn open_disk(dir: &Path) -> Result<Disk, DiskError> {

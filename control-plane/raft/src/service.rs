@@ -54,7 +54,7 @@ impl PeerService {
     async fn hear(&self, vote: &Vote, request: &PeerRequest) -> Result<(), Status> {
         let term = vote.leader_id().term;
         if term >= self.raft.metrics().borrow().current_term {
-            self.election_timer.restart();
+            self.election_timer.note_leader_message();
             let adopted = self.peer_disks.adopt(term, request).await;
             adopted.map_err(|error| error.status())?;
         }

@@ -42,6 +42,11 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
         self.metrics().borrow().is_leader()
     }
 
+    /// Whether this node takes part in replication now: it leads, or the leader's messages reach it.
+    fn is_replicating(&self) -> bool {
+        true
+    }
+
     /// The nodes of the group as this node knows them, and how they are reached.
     fn members(&self) -> Vec<GroupMember> {
         Vec::new()

@@ -30,6 +30,9 @@ use self::mark::Mark;
 pub(crate) use self::size::LogSize;
 pub(crate) use self::snapshot::StoredSnapshot;
 
+/// The name that sled gives its data file.
+const DATA_FILE: &str = "db";
+
 /// Pages of up to 512 KiB stay in sled's own log.
 const SEGMENT_BYTES: usize = 2 * 1024 * 1024;
 
@@ -68,6 +71,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    pub(crate) fn exists_in(dir: &Path) -> bool {
+        // A directory that cannot be read is reported by `open`, with the cause.
+        dir.join(DATA_FILE).try_exists().unwrap_or(true)
+    }
+
     pub(crate) fn open(dir: &Path) -> Result<Self, DiskError> {
         let unusable = |source| DiskError::Directory {
             dir: dir.to_owned(),
@@ -87,7 +95,7 @@ impl Disk {
         let db = config
             .open()
             .map_err(|source| DiskError::of_opening(dir, source))?;
-        let file_name = dir.join("db");
+        let file_name = dir.join(DATA_FILE);
         let file = File::open(&file_name).map_err(unusable)?;
         let mark = Mark::open(dir).map_err(unusable)?;
         let closed = CancellationToken::new();

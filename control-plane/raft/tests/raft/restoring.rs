@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use towpath_raft::{ClusterStore as _, OpenError, RaftStore, Reads as _};
+use towpath_raft::{ClusterStore as _, OpenError, RaftStore, Reads as _, recover_state};
 use towpath_state::ClusterState;
 use towpath_types::NodeId;
 
@@ -146,4 +146,45 @@ async fn two_nodes_that_begin_a_group_each_are_not_taken_for_one() {
     assert_eq!((has(1, "new"), has(2, "new")), (leader == 1, leader == 2));
     assert_eq!((has(3, "c0"), has(3, "new")), (leader == 2, true));
     group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_state_is_recovered_from_the_snapshot_and_the_log_after_it() {
+    let dir = TempDir::new().unwrap();
+    let config = config(dir.path());
+    let members = BTreeMap::from([(NodeId(1), config.member.clone())]);
+    RaftStore::restore(&config, &members, saved()).await.unwrap();
+    let store = open(dir.path()).await;
+    // More than one read of the log returns.
+    for number in 0..8 {
+        must_put(&store, &format!("large-{number}"), &"x".repeat(100_000)).await;
+    }
+    let expected = store.read(Clone::clone).await.unwrap();
+    let in_use = recover_state(dir.path()).await.unwrap_err();
+    assert!(matches!(in_use, OpenError::Disk(_)), "{in_use}");
+    store.shutdown().await;
+    drop(store);
+
+    assert!(recover_state(dir.path()).await.unwrap() == expected);
+    let store = open(dir.path()).await;
+    assert!(
+        store.read(Clone::clone).await.unwrap() == expected,
+        "the directory still opens"
+    );
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_without_a_state_is_not_recovered_as_an_empty_cluster() {
+    let dir = TempDir::new().unwrap();
+    let mistyped = dir.path().join("mistyped");
+    let refused = recover_state(&mistyped).await.unwrap_err();
+    assert!(matches!(refused, OpenError::NoState { .. }), "{refused}");
+    assert!(!mistyped.exists());
+
+    let never_joined = RaftStore::open(config(dir.path())).await.unwrap();
+    never_joined.shutdown().await;
+    drop(never_joined);
+    let refused = recover_state(dir.path()).await.unwrap_err();
+    assert!(matches!(refused, OpenError::NoState { .. }), "{refused}");
 }

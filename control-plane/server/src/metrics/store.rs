@@ -160,6 +160,10 @@ impl ClusterStore for Measured {
         self.store.leads_now()
     }
 
+    fn is_replicating(&self) -> bool {
+        self.store.is_replicating()
+    }
+
     fn members(&self) -> Vec<GroupMember> {
         self.store.members()
     }

@@ -1,0 +1,52 @@
+//! Reads the cluster state from the data directory of a stopped node, for a group that has lost its majority.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use openraft::storage::RaftStateMachine as _;
+use towpath_state::ClusterState;
+
+use crate::disk::{Disk, DiskError};
+use crate::machine::{LoadError, Machine};
+use crate::opening::{OpenError, open_disk};
+
+/// The snapshot in `dir` with every later log entry applied.
+///
+/// That includes entries which this node does not know to be committed: the lost leader may have acknowledged them. The others
+/// among them are requests whose outcome the client never learned, so either outcome is valid.
+pub async fn recover_state(dir: &Path) -> Result<ClusterState, OpenError> {
+    let no_state = || OpenError::NoState { dir: dir.to_owned() };
+    // Opening would create a database at a mistyped path.
+    if !Disk::exists_in(dir) {
+        return Err(no_state());
+    }
+    let disk = Arc::new(open_disk(dir).await?);
+    let closed = disk.closed();
+    let replayed = replay(dir, disk).await;
+    closed.cancelled().await;
+    replayed?.ok_or_else(no_state)
+}
+
+/// `None` if there is neither a snapshot nor a log entry.
+async fn replay(dir: &Path, disk: Arc<Disk>) -> Result<Option<ClusterState>, OpenError> {
+    let loading = tokio::task::spawn_blocking({
+        let disk = disk.clone();
+        move || Machine::load(&disk)
+    });
+    let loaded: Result<Machine, LoadError> = loading.await.map_err(|error| DiskError::of_work(dir, error))?;
+    let mut machine = loaded.map_err(OpenError::Load)?;
+    loop {
+        let next = machine.next_index();
+        let entries = disk.run(move |disk| disk.some_entries(next, u64::MAX)).await?;
+        if entries.is_empty() {
+            break;
+        }
+        let applied = machine.apply(entries).await;
+        applied.map_err(|error| OpenError::Replay(Box::new(error)))?;
+    }
+    let mut recovered = None;
+    if machine.next_index() > 0 {
+        machine.applied().look(|state| recovered = Some(state.clone()));
+    }
+    Ok(recovered)
+}
