@@ -29,7 +29,7 @@ pub(crate) use diagnostics::{Diagnostics, RecordError, UnitDiagnostics};
 pub(crate) use error::ApiError;
 pub(crate) use events::{Caller, Event, EventList, EventQuery, KeyChange};
 pub(crate) use history::ConfigRevision;
-pub(crate) use members::{Member, MemberChange};
+pub(crate) use members::{Identity, Member, MemberChange};
 pub(crate) use model::{
     ConfigInfos, ConnectorInfo, ConnectorStatus, Logger, Offset, Offsets, Plugin, ServerInfo, TaskConfig,
     TaskStatus, UnitStatus,
@@ -139,6 +139,8 @@ pub(crate) trait Cluster: records::Records {
     async fn set_draining(&self, name: &str, draining: bool) -> Result<(), ApiError>;
     async fn members(&self) -> Result<Vec<Member>, ApiError>;
     async fn change_members(&self, change: MemberChange) -> Result<(), ApiError>;
+    /// Replaces the parts that `change` has, if any, and returns the cluster's identity.
+    async fn identity(&self, change: Identity) -> Result<Identity, ApiError>;
     /// The state of the cluster, to be read to its end.
     async fn backup(&self) -> Result<Backup, ApiError>;
 }

@@ -28,7 +28,7 @@ pub(crate) use verbs::{
     SetContextArgs, StopArgs, StopCommand, Tasks,
 };
 
-pub(crate) use members::{AddArgs, MembersCommand};
+pub(crate) use members::{AddArgs, IdentityArgs, MembersCommand};
 pub(crate) use migrate::{AcceptedRisks, MigrateCommand, MoveArgs, OffsetsFrom};
 pub(crate) use monitoring::{LogsArgs, SortBy, TopArgs};
 pub(crate) use offsets::{PatchOffsetsArgs, ResetCommand, ResetOffsetsArgs};

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use clap::Parser;
 use serde::Deserialize;
+use towpath_raft::DEFAULT_ELECTION_TIMEOUT;
 use towpath_telemetry::{LogFormat, LogFormatError};
 use towpath_transport::SettingError;
 use towpath_types::{LogLevels, LogLevelsError, NodeId};
 
+use crate::config::default_lease;
 use crate::security::{Security, TlsFlags};
 use crate::{
-    Config, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_LEASE, DEFAULT_PEER_ADDRESS,
-    DEFAULT_REST_ADDRESS, Group, MemberError, Storage, parse_members,
+    Config, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_PEER_ADDRESS, DEFAULT_REST_ADDRESS, Group,
+    MemberError, Storage, parse_members,
 };
 
 const DEFAULT_DATA_DIR: &str = "towpath-data";
@@ -28,6 +30,10 @@ pub(crate) struct Args {
     /// A JSON file with settings, named as the flags: {"rest_address": "0.0.0.0:8083"}
     #[arg(long, env = "TOWPATH_CONFIG")]
     config: Option<PathBuf>,
+    /// Write the state in --data-dir to a backup file for --restore, then exit. The node must be stopped. It needs no other
+    /// node, so it recovers a cluster that has lost its majority
+    #[arg(long, value_name = "FILE")]
+    export_backup: Option<PathBuf>,
     #[command(flatten)]
     settings: Settings,
 }
@@ -66,9 +72,19 @@ struct Settings {
     /// The host by which others reach this node, if it listens on all [default: the host of --peer-address]
     #[arg(long, env = "TOWPATH_ADVERTISED_HOST")]
     advertised_host: Option<String>,
-    /// How long a worker may be silent before its tasks go elsewhere; the same on every node [default: 3000]
+    /// How long a worker may be silent before its tasks go elsewhere; the same on every node [default: 3000, or 3.75 election
+    /// timeouts if that is longer]
     #[arg(long, env = "TOWPATH_LEASE_MS")]
     lease_ms: Option<u64>,
+    /// How long the leader may be silent before another is elected; the same on every node. On slow disks, raise it to eight
+    /// times the slowest fdatasync [default: 800]
+    #[arg(long, env = "TOWPATH_ELECTION_TIMEOUT_MS")]
+    election_timeout_ms: Option<u64>,
+    /// Move the tasks of a disconnected worker at once if its port refuses connections. Turn it off if a firewall between
+    /// nodes and workers may reject connections [default: true]
+    #[arg(long, env = "TOWPATH_PROBE_WORKERS")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    probe_workers: Option<bool>,
     /// How long requests in progress may take after SIGTERM [default: 10000]
     #[arg(long, env = "TOWPATH_DRAIN_DEADLINE_MS")]
     drain_deadline_ms: Option<u64>,
@@ -169,12 +185,14 @@ pub(crate) struct Chosen {
     pub(crate) config: Config,
     pub(crate) log: LogLevels,
     pub(crate) log_format: LogFormat,
+    /// Set if the program is to write a backup to this file instead of running a node.
+    pub(crate) export_backup: Option<PathBuf>,
 }
 
 impl Args {
     pub(crate) fn choose(self) -> Result<Chosen, SettingsError> {
         let file = self.config.map(read).transpose()?.unwrap_or_default();
-        self.settings.or(file).complete()
+        self.settings.or(file).complete(self.export_backup)
     }
 }
 
@@ -199,6 +217,8 @@ impl Settings {
             restore: self.restore.or(other.restore),
             advertised_host: self.advertised_host.or(other.advertised_host),
             lease_ms: self.lease_ms.or(other.lease_ms),
+            election_timeout_ms: self.election_timeout_ms.or(other.election_timeout_ms),
+            probe_workers: self.probe_workers.or(other.probe_workers),
             drain_deadline_ms: self.drain_deadline_ms.or(other.drain_deadline_ms),
             log: self.log.or(other.log),
             log_format: self.log_format.or(other.log_format),
@@ -237,7 +257,7 @@ impl Settings {
         })
     }
 
-    fn complete(self) -> Result<Chosen, SettingsError> {
+    fn complete(self, export_backup: Option<PathBuf>) -> Result<Chosen, SettingsError> {
         let security = self.security()?;
         let members = self.initial_members.as_deref().map(parse_members).transpose()?;
         let group = match (self.restore, members, self.join) {
@@ -257,11 +277,18 @@ impl Settings {
             advertised_host: self.advertised_host,
             group,
         };
+        let election_timeout = self
+            .election_timeout_ms
+            .map_or(DEFAULT_ELECTION_TIMEOUT, Duration::from_millis);
         let config = Config {
             rest_address: or(self.rest_address, DEFAULT_REST_ADDRESS),
             grpc_address: or(self.grpc_address, DEFAULT_GRPC_ADDRESS),
             storage,
-            lease: self.lease_ms.map_or(DEFAULT_LEASE, Duration::from_millis),
+            lease: self
+                .lease_ms
+                .map_or(default_lease(election_timeout), Duration::from_millis),
+            probes_workers: self.probe_workers.unwrap_or(true),
+            election_timeout,
             drain_deadline: self
                 .drain_deadline_ms
                 .map_or(DEFAULT_DRAIN_DEADLINE, Duration::from_millis),
@@ -271,6 +298,7 @@ impl Settings {
         };
         Ok(Chosen {
             config,
+            export_backup,
             log: or(self.log, DEFAULT_LOG).parse()?,
             log_format: self
                 .log_format
@@ -305,7 +333,21 @@ mod tests {
             ),
             ("0.0.0.0:9", "0.0.0.0:2", DEFAULT_LOG)
         );
-        assert_eq!(config.lease, DEFAULT_LEASE);
+        assert_eq!(config.lease, crate::DEFAULT_LEASE);
+    }
+
+    #[test]
+    fn the_default_lease_outlasts_a_slow_election() {
+        let lease_ms = |arguments: &[&str]| {
+            let args = Args::parse_from([&["x"][..], arguments].concat());
+            args.choose().unwrap().config.lease.as_millis()
+        };
+        assert_eq!(lease_ms(&["--election-timeout-ms=4000"]), 15_000);
+        assert_eq!(lease_ms(&["--election-timeout-ms=400"]), 3_000);
+        assert_eq!(
+            lease_ms(&["--election-timeout-ms=4000", "--lease-ms=9000"]),
+            9_000
+        );
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! What a node of the control plane is told at its start. Where the settings come from is the binary's business.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use towpath_raft::{ClusterStore, Member};
+use towpath_raft::{ClusterStore, DEFAULT_ELECTION_TIMEOUT, Member};
 use towpath_transport::{Protection, SettingError};
 use towpath_types::NodeId;
 
@@ -21,6 +22,8 @@ pub const DEFAULT_DRAIN_DEADLINE: Duration = Duration::from_secs(10);
 
 /// A lease shorter than this expires workers that only had to wait for a processor.
 const MIN_LEASE: Duration = Duration::from_millis(200);
+/// From the shortest that a healthy disk can keep up with, to the longest after which anyone still waits for a leader.
+const ELECTION_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(200)..=Duration::from_secs(60);
 /// The part of a lease that is waited on top of it.
 const MARGIN: u32 = 6;
 
@@ -32,6 +35,10 @@ pub struct Config {
     pub storage: Storage,
     /// How long a worker may be silent before its units go elsewhere.
     pub lease: Duration,
+    /// Whether the ports of a disconnected worker are probed, so that the units of a dead process move before its lease ends.
+    pub probes_workers: bool,
+    /// How long the leader may be silent before another one is elected.
+    pub election_timeout: Duration,
     pub drain_deadline: Duration,
     /// Whether `/health` says that this node is starting until [`Running::started`](crate::Running::started) is called, for a
     /// process that has more to do than to start the node.
@@ -114,6 +121,8 @@ fn parse_member(entry: &str) -> Result<(NodeId, Member), MemberError> {
 pub enum ConfigError {
     #[error("the lease of {lease:?} cannot be used: it must be at least {MIN_LEASE:?}, for example 3s")]
     LeaseTooShort { lease: Duration },
+    #[error("the election timeout of {timeout:?} cannot be used: it must be within {ELECTION_TIMEOUTS:?}")]
+    ElectionTimeout { timeout: Duration },
     #[error(transparent)]
     Security(#[from] SettingError),
 }
@@ -126,6 +135,8 @@ impl Config {
             grpc_address: DEFAULT_GRPC_ADDRESS.to_owned(),
             storage: Storage::Memory,
             lease: DEFAULT_LEASE,
+            probes_workers: true,
+            election_timeout: DEFAULT_ELECTION_TIMEOUT,
             drain_deadline: DEFAULT_DRAIN_DEADLINE,
             reports_start: false,
             security: Security::default(),
@@ -142,4 +153,17 @@ pub(crate) fn checked_lease(duration: Duration) -> Result<Lease, ConfigError> {
         duration,
         margin: duration / MARGIN,
     })
+}
+
+pub(crate) fn check_election_timeout(timeout: Duration) -> Result<(), ConfigError> {
+    if ELECTION_TIMEOUTS.contains(&timeout) {
+        Ok(())
+    } else {
+        Err(ConfigError::ElectionTimeout { timeout })
+    }
+}
+
+/// Grows with the election timeout: a lease that ends during an election would stop source tasks whenever a leader fails.
+pub(crate) fn default_lease(election_timeout: Duration) -> Duration {
+    DEFAULT_LEASE.max(election_timeout.saturating_mul(15) / 4)
 }

@@ -16,8 +16,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
-use towpath_raft::{ClusterStore, OpenError, Role, StoreMetrics};
+use towpath_raft::{ClusterStore, OpenError, Role, StoreMetrics, Timing};
 use towpath_transport::Protection;
 use towpath_wire::v1::cluster_server::ClusterServer;
 use towpath_wire::v1::connectors_server::ConnectorsServer;
@@ -31,15 +32,18 @@ use towpath_wire::v1::worker_sessions_server::{WorkerSessions, WorkerSessionsSer
 use towpath_wire::v1::workers_server::WorkersServer;
 
 use crate::app::App;
-use crate::config::{Config, ConfigError, checked_lease};
+use crate::config::{Config, ConfigError, check_election_timeout, checked_lease};
 use crate::forward::{self, Forward};
 use crate::grpc::{self, MAX_MESSAGE_BYTES};
 use crate::guard::{Guard, Port};
 use crate::metrics::{Measured, Metrics};
 use crate::rest;
 use crate::scheduler::Scheduler;
-use crate::sessions::{Sessions, TcpPorts};
-use crate::storage::{self, Opened, RestoreError};
+use crate::sessions::{NoProbe, Sessions, TcpPorts, WorkerPorts};
+use crate::storage::{self, RestoreError};
+
+/// How often the status of the gRPC health service is refreshed.
+const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -104,20 +108,23 @@ impl ControlPlane {
     pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Running, StartError> {
         // Before anything is opened.
         checked_lease(config.lease)?;
+        check_election_timeout(config.election_timeout)?;
         let security = &config.security;
         let guard = Guard::new(security).map_err(ConfigError::Security)?;
         let rest_listeners = listen_for_rest(&config).await?;
         let grpc_listener = listen("gRPC", &config.grpc_address).await?;
         let (rest_address, grpc_address) = (address_of(&rest_listeners[0].0)?, address_of(&grpc_listener)?);
-        let Opened {
-            cluster,
-            peers,
-            joining,
-        } = storage::open(&config.storage, grpc_address, security.dialer()).await?;
-        let measured = Measured::new(cluster);
+        let timing = Timing::with_election_timeout(config.election_timeout);
+        let opened = storage::open(&config.storage, grpc_address, security.dialer(), timing).await?;
+        let measured = Measured::new(opened.cluster);
         let store: Arc<dyn ClusterStore> = Arc::clone(&measured) as _;
         let stop = CancellationToken::new();
-        let scheduler = Scheduler::new(Arc::clone(&store), config.lease, Arc::new(TcpPorts), stop.clone())?;
+        let scheduler = Scheduler::new(
+            Arc::clone(&store),
+            config.lease,
+            worker_ports(&config),
+            stop.clone(),
+        )?;
         let is_started = Arc::new(AtomicBool::new(!config.reports_start));
         let app = App::new(
             Arc::clone(&store),
@@ -136,6 +143,7 @@ impl ControlPlane {
         let rest = || rest::router(Arc::clone(&app), forward.clone(), guard.audit());
         let (services, health) = grpc_services(face, sessions)?;
         report_serving(&health).await;
+        parts.spawn(ran(report_replication(health, Arc::clone(&store), stop.clone())));
         let grpc = metrics.of_grpc(forward::routes(services, rest(), forward.clone()));
         let mut serve = |port, routes, (listener, protection)| {
             warn_if_exposed(&listener, &protection, &config);
@@ -147,12 +155,12 @@ impl ControlPlane {
             serve(Port::Rest, metrics.of_rest(rest()), listener);
         }
         serve(Port::Grpc, grpc, (grpc_listener, security.protection()));
-        if let Some(peers) = peers {
+        if let Some(peers) = opened.peers {
             let routes = tonic::service::Routes::new(peers.service).into_axum_router();
             serve(Port::Peer, routes, (peers.listener, security.protection()));
         }
         parts.spawn(ran(metrics.export(stop.clone())));
-        if let Some(joining) = joining {
+        if let Some(joining) = opened.joining {
             parts.spawn(joining.run(stop.clone()));
         }
 
@@ -325,4 +333,29 @@ async fn report_serving(health: &HealthReporter) {
     health.set_serving::<RecordsServer<grpc::Face>>().await;
     health.set_serving::<WorkersServer<grpc::Face>>().await;
     health.set_serving::<WorkerSessionsServer<Sessions>>().await;
+}
+
+/// The overall gRPC health status, like `GET /health`, is good only while the node takes part in replication.
+async fn report_replication(health: HealthReporter, store: Arc<dyn ClusterStore>, stop: CancellationToken) {
+    let mut reported = ServingStatus::Serving;
+    while !stop.is_cancelled() {
+        let status = if store.is_replicating() {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
+        };
+        if std::mem::replace(&mut reported, status) != status {
+            health.set_service_status("", status).await;
+        }
+        stop.run_until_cancelled(tokio::time::sleep(HEALTH_INTERVAL))
+            .await;
+    }
+}
+
+fn worker_ports(config: &Config) -> Arc<dyn WorkerPorts> {
+    if config.probes_workers {
+        Arc::new(TcpPorts)
+    } else {
+        Arc::new(NoProbe)
+    }
 }

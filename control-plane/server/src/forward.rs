@@ -125,7 +125,7 @@ impl Forward {
                 Answering::There(channel) => match send(channel, request(head, path, body)?).await {
                     Sent::Answered(response) => response,
                     Sent::Not if self.turn(deadline).await => continue,
-                    Sent::Not => return Err(leader::elsewhere(&*self.store)),
+                    Sent::Not => return Err(leader::unreachable(&*self.store)),
                     Sent::Lost if may_be_repeated(&head.method) && self.turn(deadline).await => continue,
                     Sent::Lost => return Err(ApiError::LeaderLost),
                 },
@@ -181,7 +181,7 @@ impl Forward {
                 return Ok(Answering::There(channel));
             }
             if Instant::now() >= deadline {
-                return Err(leader::elsewhere(&*self.store));
+                return Err(leader::unreachable(&*self.store));
             }
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() { return Ok(Answering::Here) },

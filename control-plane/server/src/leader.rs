@@ -19,6 +19,13 @@ pub(crate) fn elsewhere(store: &dyn ClusterStore) -> ApiError {
     }
 }
 
+/// The answer of a node that has tried in vain to forward a request.
+pub(crate) fn unreachable(store: &dyn ClusterStore) -> ApiError {
+    ApiError::LeaderUnreachable {
+        leader: address(store),
+    }
+}
+
 /// Where the leader is asked, if this node knows one.
 pub(crate) fn address(store: &dyn ClusterStore) -> Option<String> {
     let metrics = store.metrics();

@@ -1,6 +1,7 @@
 //! The whole program: settings, log, runtime, then the control plane until a signal.
 
 use std::error::Error;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::args::{Args, Chosen};
+use crate::storage::export_backup;
 use crate::{Chain, ControlPlane, StartError, Storage};
 
 /// `EX_USAGE` of sysexits.h.
@@ -48,6 +50,15 @@ pub fn run() -> ExitCode {
         }
     };
     init_log(filter, chosen.log_format);
+    if let (Some(file), Storage::Disk { data_dir, .. }) = (&chosen.export_backup, &chosen.config.storage) {
+        return match export(data_dir, file) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                tracing::error!(error = %Chain(&*error), "no backup was written");
+                ExitCode::FAILURE
+            }
+        };
+    }
     let traces = match Traces::start(&program(&chosen.config.storage)) {
         Ok(traces) => traces,
         Err(error) => {
@@ -110,6 +121,13 @@ fn program(storage: &Storage) -> Program {
         version: env!("CARGO_PKG_VERSION"),
         instance,
     }
+}
+
+fn export(data_dir: &Path, file: &Path) -> Result<(), Box<dyn Error>> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    Ok(runtime.block_on(export_backup(data_dir, file))?)
 }
 
 fn run_until_signal(chosen: Chosen) -> Result<(), Box<dyn Error>> {

@@ -157,16 +157,17 @@ impl Reconciler {
     }
 
     fn plan(&mut self) -> Vec<Command> {
-        let live = self.directory.live_workers();
         let planned = self.planned.take();
-        let (layout, commands) = self.store.read_local(|state| {
+        let (basis, commands) = self.store.read_local(|state| {
+            let live = self.directory.plannable_workers(state);
             let layout = state.layout_revision();
             let is_same = planned
                 .as_ref()
                 .is_some_and(|(before, workers)| *before == layout && *workers == live);
-            (layout, if is_same { Vec::new() } else { plan(state, &live) })
+            let commands = if is_same { Vec::new() } else { plan(state, &live) };
+            ((layout, live), commands)
         });
-        self.planned = Some((layout, live));
+        self.planned = Some(basis);
         commands
     }
 }

@@ -178,6 +178,9 @@ impl Face {
             let answer = answer.unwrap_or(Err(ApiError::TimedOut.into()));
             answer.unwrap_or_else(|error| error.logged(request_id))
         };
+        if operation == Operation::Health {
+            app.check_replication().await?;
+        }
         if operation.is_local() {
             return Ok(here().await);
         }

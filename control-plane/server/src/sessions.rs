@@ -1,6 +1,7 @@
 //! Workers and their sessions: who is connected, who has gone silent, what each worker is told and what it reports.
 //! Which worker runs what is decided elsewhere, by the planner; [`crate::reconcile`] drives it.
 
+mod admission;
 mod assignments;
 mod directory;
 mod live;
@@ -28,7 +29,7 @@ use towpath_wire::v1::worker_sessions_server::WorkerSessions;
 pub(crate) use directory::{Directory, Lease};
 pub(crate) use live::LiveSession;
 pub(crate) use messages::{kafka_offsets_of, offset_change, offsets_of};
-pub(crate) use ports::TcpPorts;
+pub(crate) use ports::{NoProbe, TcpPorts};
 pub use ports::{WorkerPort, WorkerPorts};
 pub(crate) use questions::AskError;
 pub(crate) use registration::OfferedPlugin;

@@ -1,6 +1,7 @@
 //! Opens the store of the cluster state, in memory or on disk, unless the process has opened it, and finds the group that
 //! the node belongs to.
 
+mod exporting;
 mod joining;
 mod restoring;
 
@@ -9,11 +10,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use towpath_raft::{ClusterStore, Member, MemoryStore, OpenError, PeerService, RaftConfig, RaftStore};
+use towpath_raft::{
+    ClusterStore, Member, MemoryStore, OpenError, PeerService, RaftConfig, RaftStore, Timing,
+};
 use towpath_transport::Dialer;
 use towpath_types::NodeId;
 use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
+pub(crate) use exporting::export_backup;
 pub(crate) use joining::Joining;
 pub use restoring::RestoreError;
 
@@ -46,6 +50,7 @@ pub(crate) async fn open(
     storage: &Storage,
     grpc_address: SocketAddr,
     dialer: Dialer,
+    timing: Timing,
 ) -> Result<Opened, StartError> {
     let alone = |cluster| Opened {
         cluster,
@@ -71,7 +76,7 @@ pub(crate) async fn open(
         let config = RaftConfig::new(node, member.clone(), data_dir);
         restoring::restore(backup, &config, &members.unwrap_or_else(alone)).await?;
     }
-    let opened = open_disk(data_dir, (node, member), group, dialer).await;
+    let opened = open_disk(data_dir, (node, member), group, dialer, timing).await;
     let (store, joining) = opened.map_err(|source| StartError::Store {
         data_dir: data_dir.clone(),
         source: Box::new(source),
@@ -106,9 +111,11 @@ async fn open_disk(
     (node, member): (NodeId, Member),
     group: &Group,
     dialer: Dialer,
+    timing: Timing,
 ) -> Result<(RaftStore, Option<Joining>), OpenError> {
     let config = |member| RaftConfig {
         dialer: dialer.clone(),
+        timing: timing.clone(),
         ..RaftConfig::new(node, member, data_dir)
     };
     match group {

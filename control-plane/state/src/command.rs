@@ -9,7 +9,7 @@ use towpath_types::{
     TargetState, TaskNumber, UnitId, UnitState, WorkerId,
 };
 
-use crate::{LoggerLevel, Plugin, SourceOffset, SourcePartition};
+use crate::{ClusterIdentity, LoggerLevel, Plugin, SourceOffset, SourcePartition};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -57,6 +57,9 @@ pub enum Command {
     /// Each entry counts only if the unit is wanted and free, and the worker takes units.
     AssignUnits {
         assignments: Vec<Assignment>,
+        /// See [`Command::set_identity`].
+        #[serde(default, skip_serializing_if = "ClusterIdentity::is_unknown")]
+        identity: ClusterIdentity,
     },
     /// Each entry counts only if that worker holds the unit. It is to stop the unit and confirm.
     UnassignUnits {
@@ -115,6 +118,24 @@ pub enum Command {
 }
 
 impl Command {
+    pub fn assign(assignments: Vec<Assignment>) -> Self {
+        Self::AssignUnits {
+            assignments,
+            identity: ClusterIdentity::default(),
+        }
+    }
+
+    /// Replaces the parts of the cluster's identity that are given.
+    ///
+    /// A node of an older version stops at a command that it does not know, so this is an empty assignment with a field that
+    /// such a node skips. No revision or outcome depends on the identity, so mixed versions agree on everything else.
+    pub fn set_identity(identity: ClusterIdentity) -> Self {
+        Self::AssignUnits {
+            assignments: Vec::new(),
+            identity,
+        }
+    }
+
     /// The connectors whose source offsets this may change: what a store that keeps offsets apart has to write.
     pub fn changes_offsets_of(&self) -> BTreeSet<&ConnectorName> {
         match self {

@@ -39,6 +39,7 @@ mod backup;
 mod command;
 mod events;
 mod history;
+mod identity;
 mod index;
 mod kafka_offsets;
 mod model;
@@ -60,6 +61,7 @@ pub use events::{
     Repeated,
 };
 pub use history::{ConfigRevision, Submission};
+pub use identity::ClusterIdentity;
 pub use kafka_offsets::KafkaOffsets;
 pub use model::{
     Connector, Holder, Leaving, LoggerLevel, LoggerSetting, Plugin, Task, Unit, UnitStatus, Worker,
@@ -68,7 +70,7 @@ pub use offsets::{JsonTextError, SourceOffset, SourceOffsets, SourcePartition};
 pub use outcome::{Applied, Detail, Outcome, Refusal, Stale};
 pub use parts::{Collected, CommandPart};
 pub use persisted::{DecodeError, FORMAT_VERSION, FormatVersion, Versioned};
-pub use plan::{LiveWorkers, MAX_MOVES_IN_FLIGHT, MAX_UNITS_PER_COMMAND, Obstacle, plan};
+pub use plan::{LiveWorkers, MAX_MOVES_IN_FLIGHT, MAX_UNITS_PER_COMMAND, Obstacle, WithoutKafka, plan};
 pub use query::{ConnectorInfo, ConnectorStatus, DesiredUnit, FenceOrder, Release};
 pub use state::ClusterState;
 

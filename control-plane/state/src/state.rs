@@ -10,8 +10,8 @@ use crate::index::Index;
 use crate::parts::Unfinished;
 use crate::persisted::{self, DecodeError};
 use crate::{
-    Connector, KafkaOffsets, Leaving, LoggerSetting, SourceOffset, SourceOffsets, SourcePartition, Unit,
-    Worker,
+    ClusterIdentity, Connector, KafkaOffsets, Leaving, LoggerSetting, SourceOffset, SourceOffsets,
+    SourcePartition, Unit, Worker,
 };
 
 /// Everything the control plane knows. However it began, it is changed by [`ClusterState::apply`] only.
@@ -46,6 +46,8 @@ pub(crate) struct Tables {
     /// The parts so far of a command that is still being written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unfinished: Option<Unfinished>,
+    #[serde(default, skip_serializing_if = "ClusterIdentity::is_unknown")]
+    pub(crate) identity: ClusterIdentity,
 }
 
 impl Tables {
@@ -94,6 +96,11 @@ impl ClusterState {
     /// The last change that could alter what [`plan`](crate::plan()) answers. Offsets, topics and states do not.
     pub fn layout_revision(&self) -> Revision {
         self.index.layout
+    }
+
+    /// A change of the identity does not raise the revision: see [`Command::set_identity`](crate::Command::set_identity).
+    pub fn identity(&self) -> &ClusterIdentity {
+        &self.tables.identity
     }
 
     /// The form in which snapshots are kept and sent.

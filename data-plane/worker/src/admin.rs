@@ -4,9 +4,10 @@ use std::convert::Infallible;
 use std::net::ToSocketAddrs;
 
 use axum::body::Body;
-use axum::extract::{RawQuery, State};
-use axum::http::StatusCode;
+use axum::extract::{RawQuery, Request, State};
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
@@ -17,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use towpath_telemetry::prometheus;
-use towpath_transport::{Protection, Server};
+use towpath_transport::{Connection, DIRECT_ROUTE, Protection, ROUTE_HEADER, Server};
 
 use crate::metrics::{Metrics, Names};
 
@@ -34,7 +35,10 @@ pub(crate) fn bind(address: impl ToSocketAddrs) -> std::io::Result<std::net::Tcp
 /// What a worker answers itself.
 pub(crate) fn router(state: Metrics) -> Router {
     Router::new()
-        .route("/health", get(health))
+        .route(
+            "/health",
+            get(health).layer(middleware::from_fn(confirm_direct_route)),
+        )
         .route("/metrics", get(metrics))
         .with_state(state)
 }
@@ -54,22 +58,45 @@ pub(crate) async fn serve(
     }
 }
 
-/// 200 when the worker can do its work. 503 without a session with the control plane: it then starts nothing new. 500 while
-/// Kafka cannot be used.
+/// 200 when the worker can do its work. 503 without a session with the control plane, and before Kafka has first answered: it
+/// then starts nothing new. 500 while Kafka cannot be used.
 async fn health(State(state): State<Metrics>) -> (StatusCode, Json<Value>) {
     let mut answer = json!({ "status": "healthy", "worker_id": state.worker_id.as_ref() });
     let (code, status, message) = if !*state.registered.borrow() {
-        let message = "the control plane does not answer; nothing new is started".to_owned();
+        let message =
+            "the control plane does not answer or has refused this worker; nothing new is started".to_owned();
         (StatusCode::SERVICE_UNAVAILABLE, "disconnected", message)
     } else if let Some(error) = &*state.kafka_error.borrow() {
         let message = format!("Kafka cannot be used: {error}");
         (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", message)
+    } else if state.kafka_cluster_id.get().is_none() {
+        let message = "Kafka has not answered yet".to_owned();
+        (StatusCode::SERVICE_UNAVAILABLE, "starting", message)
     } else {
         return (StatusCode::OK, Json(answer));
     };
     answer["status"] = status.into();
     answer["message"] = message.into();
     (code, Json(answer))
+}
+
+/// The control plane takes a refused connection as proof that this process is dead only if it reaches the port directly.
+async fn confirm_direct_route(request: Request, next: Next) -> Response {
+    let seen = request
+        .extensions()
+        .get::<Connection>()
+        .and_then(|connection| connection.route);
+    let claimed = request.headers().get(ROUTE_HEADER);
+    let is_direct = seen
+        .zip(claimed)
+        .is_some_and(|(seen, claimed)| *claimed == seen.to_header_value());
+    let mut response = next.run(request).await;
+    if is_direct {
+        response
+            .headers_mut()
+            .insert(ROUTE_HEADER, HeaderValue::from_static(DIRECT_ROUTE));
+    }
+    response
 }
 
 /// The text for Prometheus. It is made on a thread that may take its time, and sent while it is made.
@@ -112,8 +139,14 @@ mod tests {
     #[tokio::test]
     async fn a_worker_whose_kafka_is_away_is_not_healthy() {
         let (registered, kafka_error) = (watch::Sender::new(true), watch::Sender::new(None));
-        let state = crate::metrics::test_metrics(&registered, &kafka_error);
+        let state = Metrics {
+            kafka_cluster_id: std::sync::Arc::default(),
+            ..crate::metrics::test_metrics(&registered, &kafka_error)
+        };
         let asked = || health(State(state.clone()));
+        let (code, answer) = asked().await;
+        assert_eq!((code.as_u16(), &answer["status"]), (503, &json!("starting")));
+        state.kafka_cluster_id.set("kafka".to_owned()).unwrap();
         let (code, answer) = asked().await;
         assert_eq!((code.as_u16(), &answer["status"]), (200, &json!("healthy")));
         kafka_error.send_replace(Some("refused".to_owned()));
@@ -124,6 +157,48 @@ mod tests {
         );
         registered.send_replace(false);
         assert_eq!(asked().await.0.as_u16(), 503);
+    }
+
+    #[tokio::test]
+    async fn only_a_connection_without_a_forwarder_is_confirmed_as_direct() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        use tokio::net::TcpStream;
+
+        let (registered, kafka_error) = (watch::Sender::new(true), watch::Sender::new(None));
+        let routes = router(crate::metrics::test_metrics(&registered, &kafka_error));
+        let listener = bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap();
+        let forwarder = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let forwarded_port = forwarder.local_addr().unwrap();
+        let mut tasks = tokio::task::JoinSet::new();
+        tasks.spawn(serve(
+            (listener, Protection::default()),
+            routes,
+            CancellationToken::new(),
+        ));
+        tasks.spawn(async move {
+            let (mut client, _) = forwarder.accept().await.unwrap();
+            let mut server = TcpStream::connect(port).await.unwrap();
+            tokio::io::copy_bidirectional(&mut client, &mut server).await.ok();
+        });
+        for (address, is_direct) in [(port, true), (forwarded_port, false)] {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            let route = towpath_transport::Route::from_client_socket(&stream)
+                .unwrap()
+                .to_header_value();
+            let request = format!(
+                "GET /health HTTP/1.1\r\nHost: w\r\nConnection: close\r\ntowpath-route: {route}\r\n\r\n"
+            );
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).await.unwrap();
+            assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+            assert_eq!(
+                answer.contains("\r\ntowpath-route: direct\r\n"),
+                is_direct,
+                "{answer}"
+            );
+        }
     }
 
     #[test]

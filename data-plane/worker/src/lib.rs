@@ -135,7 +135,8 @@ impl Worker {
             (lease, settings.lease_lost_policy),
             departure.clone(),
         );
-        let metrics = self.metrics(&environment, reconciler.membership(), &registered, &kafka_error);
+        let kafka_state = (&cluster_id, &kafka_error);
+        let metrics = self.metrics(&environment, reconciler.membership(), &registered, kafka_state);
         let answers = Answers::new(Answering {
             readers: Arc::new(tokio::sync::Semaphore::new(answers::MAX_READERS)),
             group_lags: Arc::default(),
@@ -204,7 +205,7 @@ impl Worker {
         environment: &Environment,
         membership: Arc<Membership>,
         registered: &watch::Receiver<bool>,
-        kafka_error: &watch::Receiver<Option<String>>,
+        (cluster_id, kafka_error): (&Arc<OnceLock<String>>, &watch::Receiver<Option<String>>),
     ) -> Metrics {
         Metrics {
             worker_id: self.settings.worker_id.as_str().into(),
@@ -214,6 +215,7 @@ impl Worker {
             membership,
             registered: registered.clone(),
             kafka_error: kafka_error.clone(),
+            kafka_cluster_id: Arc::clone(cluster_id),
         }
     }
 

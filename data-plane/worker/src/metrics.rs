@@ -12,7 +12,7 @@ mod tasks;
 mod tests;
 mod workers;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -38,6 +38,8 @@ pub(crate) struct Metrics {
     pub(crate) registered: watch::Receiver<bool>,
     /// Why Kafka cannot be used.
     pub(crate) kafka_error: watch::Receiver<Option<String>>,
+    /// Set once Kafka has answered.
+    pub(crate) kafka_cluster_id: Arc<OnceLock<String>>,
 }
 
 impl Metrics {

@@ -48,6 +48,11 @@ const MAX_REPORTED: usize = 32;
 /// How long the control plane may take to answer the registration.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Metadata of a refusal: the address of the leader.
+const LEADER_METADATA: &str = "towpath-leader";
+/// Metadata of a refusal: this worker's `group.id` or Kafka is not that of the cluster.
+const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
+
 /// Who this worker is.
 #[derive(Clone, Debug)]
 pub struct Identity {
@@ -114,6 +119,12 @@ pub(crate) enum SessionError {
     Message(#[from] towpath_wire::convert::WireError),
 }
 
+impl SessionError {
+    fn has_metadata(&self, key: &str) -> bool {
+        matches!(self, Self::Refused { source, .. } if source.metadata().contains_key(key))
+    }
+}
+
 /// Why the worker has ended a session.
 enum Ended {
     /// It has stopped; there is no next session.
@@ -155,8 +166,12 @@ impl Session {
             } else if backoff.attempts() == 0 && !self.has_lease() {
                 warn!(error = %towpath_connect::error::Chain(&ended), "no control plane yet; trying until there is one");
             }
+            if ended.has_metadata(FOREIGN_WORKER_METADATA) && !self.has_lease() {
+                self.give_up_units();
+            }
             endpoint = self.follow_hint(&ended, endpoint);
-            let wait = if self.has_lease() {
+            // A new leader waits only one lease before it gives this worker's units to others.
+            let wait = if self.has_lease() || ended.has_metadata(LEADER_METADATA) {
                 quick.next_wait()
             } else {
                 backoff.next_wait()
@@ -165,12 +180,20 @@ impl Session {
         }
     }
 
-    /// Whether the cause may be a certificate, which somebody has to fix.
+    /// Sinks and exactly-once sources outlive the lease, but must not keep running on a worker that the cluster has refused.
+    fn give_up_units(&self) {
+        if !self.outputs.wanted.borrow().units.is_empty() {
+            warn!("this worker does not belong to the cluster, so it stops all connectors and tasks");
+            self.outputs.wanted.send_replace(Arc::default());
+        }
+    }
+
+    /// Whether the cause may be a certificate or the worker configuration, which somebody has to fix.
     fn may_be_denial(&self, ended: &SessionError) -> bool {
         let SessionError::Refused { source, .. } = ended else {
             return self.dialer.has_tls();
         };
-        let is_redirect = source.metadata().contains_key("towpath-leader");
+        let is_redirect = ended.has_metadata(LEADER_METADATA);
         (self.dialer.has_tls() && !is_redirect) || source.code() == tonic::Code::FailedPrecondition
     }
 
@@ -186,7 +209,7 @@ impl Session {
         };
         let Some(leader) = source
             .metadata()
-            .get("towpath-leader")
+            .get(LEADER_METADATA)
             .and_then(|leader| leader.to_str().ok())
         else {
             return endpoint + 1;
@@ -243,9 +266,7 @@ impl Session {
                         .ok_or(SessionError::Closed)?;
                     self.receive(&mut stream, message)?;
                 }
-                _tick = heartbeat.tick() => {
-                    stream.heartbeat(self.identity.kafka_cluster_id.get().cloned().unwrap_or_default());
-                }
+                _tick = heartbeat.tick() => self.heartbeat(&mut stream),
                 room = stream.room(), if stream.has_messages() => {
                     stream.send_next(room.map_err(|_| SessionError::Closed)?);
                 }
@@ -254,7 +275,12 @@ impl Session {
                 () = self.outbox.news(), if stream.is_free() => self.take_news(&mut stream),
                 answer = self.answers.next() => stream.say(FromWorker::Answer(answer)),
                 Ok(()) = self.kafka_error.changed() => {
-                    stream.kafka_state(self.kafka_error.borrow_and_update().clone());
+                    let error = self.kafka_error.borrow_and_update().clone();
+                    if error.is_none() {
+                        // The control plane assigns nothing before a heartbeat has carried Kafka's cluster id.
+                        self.heartbeat(&mut stream);
+                    }
+                    stream.kafka_state(error);
                 }
                 Ok(()) = self.plugins.changed(), if !stream.commit_is_under_way() => return Ok(Ended::PluginsChanged),
                 // If no heartbeat is answered within a lease, the connection is as good as dead.
@@ -262,6 +288,10 @@ impl Session {
                 () = stop.cancelled() => return self.leave(stream, incoming).await,
             }
         }
+    }
+
+    fn heartbeat(&self, stream: &mut Stream) {
+        stream.heartbeat(self.identity.kafka_cluster_id.get().cloned().unwrap_or_default());
     }
 
     fn take_news(&self, stream: &mut Stream) {

@@ -24,6 +24,7 @@ use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt as _};
 
+use crate::route::Route;
 use crate::stream::{Stream, Verified};
 use crate::{BasicLogin, PasswordFile, Subject, Tls};
 
@@ -61,6 +62,7 @@ pub struct Connection {
     pub is_tls: bool,
     /// From a verified client certificate.
     pub subject: Option<Subject>,
+    pub route: Option<Route>,
 }
 
 type OnRefusal = Arc<dyn Fn(&Connection, &str) + Send + Sync>;
@@ -172,6 +174,7 @@ impl Server {
             address,
             is_tls: false,
             subject: None,
+            route: Route::from_server_socket(&socket).ok(),
         };
         let mut first = [0];
         if self.protection.tls.is_some() {
@@ -325,6 +328,7 @@ mod tests {
                 address: [127, 0, 0, 1].into(),
                 is_tls: false,
                 subject: None,
+                route: None,
             };
             let served = server.http(Stream::new(ours, None), from, CancellationToken::new());
             assert!(timeout(2 * IDLE_TIMEOUT, served).await.is_ok(), "{sent:?}");

@@ -482,6 +482,10 @@ impl Cluster for Grpc {
         self.make_change(change).await
     }
 
+    async fn identity(&self, change: super::Identity) -> Result<super::Identity, ApiError> {
+        self.update_identity(change).await
+    }
+
     async fn backup(&self) -> Result<Backup, ApiError> {
         self.save().await
     }

@@ -19,6 +19,13 @@ pub(crate) struct Member {
     pub(crate) silent: bool,
 }
 
+/// What a worker must match to join the cluster. A part is `None` while it is unknown.
+#[derive(Debug, Serialize)]
+pub(crate) struct Identity {
+    pub(crate) group_id: Option<String>,
+    pub(crate) kafka_cluster_id: Option<String>,
+}
+
 /// A change of the group.
 #[derive(Debug, Clone)]
 pub(crate) enum MemberChange {
@@ -40,6 +47,30 @@ impl Grpc {
             })
             .await?;
         Ok(answer.members.into_iter().map(Into::into).collect())
+    }
+
+    pub(super) async fn update_identity(&self, change: Identity) -> Result<Identity, ApiError> {
+        let change = v1::ClusterIdentity {
+            group_id: change.group_id.unwrap_or_default(),
+            kafka_cluster_id: change.kafka_cluster_id.unwrap_or_default(),
+        };
+        // Reading needs fewer rights than a change.
+        let identity = if change == v1::ClusterIdentity::default() {
+            self.ask(v1::GetIdentityRequest {}, async |r| {
+                MembersClient::new(self.channel()).get_identity(r).await
+            })
+            .await?
+        } else {
+            self.ask(change, async |r| {
+                MembersClient::new(self.channel()).set_identity(r).await
+            })
+            .await?
+        };
+        let known = |part: String| Some(part).filter(|part| !part.is_empty());
+        Ok(Identity {
+            group_id: known(identity.group_id),
+            kafka_cluster_id: known(identity.kafka_cluster_id),
+        })
     }
 
     pub(super) async fn make_change(&self, change: MemberChange) -> Result<(), ApiError> {

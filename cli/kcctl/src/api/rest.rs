@@ -437,6 +437,10 @@ impl Cluster for Rest {
         Err(self.needs_grpc("changing the nodes of the control plane"))
     }
 
+    async fn identity(&self, _change: super::Identity) -> Result<super::Identity, ApiError> {
+        Err(self.needs_grpc("the identity of the cluster"))
+    }
+
     async fn backup(&self) -> Result<Backup, ApiError> {
         Err(self.needs_grpc("a backup"))
     }

@@ -1,9 +1,9 @@
-//! `cluster members`, `cluster add` and `cluster remove`.
+//! `cluster members`, `cluster add`, `cluster remove` and `cluster identity`.
 
 use super::get::print_table;
 use super::{Session, backup};
-use crate::api::{Member, MemberChange};
-use crate::args::{AddArgs, MembersCommand, OutputArgs};
+use crate::api::{Identity, Member, MemberChange};
+use crate::args::{AddArgs, IdentityArgs, MembersCommand, OutputArgs};
 use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::style::Style;
@@ -13,6 +13,7 @@ pub(super) async fn run(session: &Session<'_>, command: MembersCommand) -> Resul
     match command {
         MembersCommand::Members(output) => list(session, output).await,
         MembersCommand::Add(args) => add(session, args).await,
+        MembersCommand::Identity(args) => identity(session, args).await,
         MembersCommand::Backup { file } => backup::save(session, &file).await,
         // It needs no cluster: `run` has seen to it.
         MembersCommand::Restore { .. } => Ok(()),
@@ -82,5 +83,26 @@ async fn add(session: &Session<'_>, args: AddArgs) -> Result<(), Failure> {
     session
         .printer
         .note(&format!("Node {node} is a member of the group"));
+    Ok(())
+}
+
+async fn identity(session: &Session<'_>, args: IdentityArgs) -> Result<(), Failure> {
+    let change = Identity {
+        group_id: args.group_id,
+        kafka_cluster_id: args.kafka_cluster_id,
+    };
+    let identity = session.cluster.identity(change).await?;
+    match args.output.output.unwrap_or_default() {
+        Format::Table => {
+            let columns = [Column::new("GROUP ID"), Column::new("KAFKA CLUSTER ID")];
+            let row = [identity.group_id, identity.kafka_cluster_id]
+                .map(|part| part.unwrap_or_else(|| "-".to_owned()));
+            print_table(
+                session,
+                &table::render(&columns, &[row.to_vec()], session.printer.style()),
+            );
+        }
+        format => output::print(session.printer, format, &identity),
+    }
     Ok(())
 }

@@ -53,6 +53,15 @@ impl Members for FakeMembers {
         Ok(Response::new(v1::ListMembersResponse { members }))
     }
 
+    /// The identity is tested against a real control plane.
+    async fn get_identity(&self, _request: Request<v1::GetIdentityRequest>) -> Answer<v1::ClusterIdentity> {
+        Err(Status::unimplemented("get_identity"))
+    }
+
+    async fn set_identity(&self, _request: Request<v1::ClusterIdentity>) -> Answer<v1::ClusterIdentity> {
+        Err(Status::unimplemented("set_identity"))
+    }
+
     async fn add(&self, request: Request<v1::AddMemberRequest>) -> Answer<v1::AddMemberResponse> {
         let v1::AddMemberRequest {
             node,

@@ -132,11 +132,11 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
         }))
         .await;
     standalone.must(put(connector, TargetState::Running)).await;
-    let assign = |unit| Command::AssignUnits {
-        assignments: vec![Assignment {
+    let assign = |unit| {
+        Command::assign(vec![Assignment {
             unit,
             worker: from.worker.clone(),
-        }],
+        }])
     };
     let epoch_of = |unit: &UnitId| {
         standalone

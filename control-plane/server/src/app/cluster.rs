@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{App, Chain};
+use tokio::time::Instant;
+use towpath_raft::Reads as _;
+
+use super::{ApiError, App, Chain};
 
 /// The version of Kafka Connect whose contract is kept: clients look at its numbers.
 pub(crate) const CONTRACT_VERSION: &str = "4.3.1";
@@ -15,6 +18,10 @@ const COMMIT: &str = match option_env!("TOWPATH_COMMIT") {
 };
 /// What Kafka Connect allows for `GET /health`.
 const HEALTH_DEADLINE: Duration = Duration::from_secs(10);
+
+/// How long `GET /health` waits for a leader to reach this node: longer than an election, shorter than a probe's timeout.
+const REPLICATION_DEADLINE: Duration = Duration::from_secs(3);
+const REPLICATION_POLL: Duration = Duration::from_millis(25);
 
 #[derive(Debug)]
 pub(crate) struct Info {
@@ -36,12 +43,28 @@ pub(crate) enum Health {
 
 impl App {
     pub(crate) fn info(&self) -> Info {
+        let kafka_cluster_id = self
+            .store
+            .read_local(|state| state.identity().kafka_cluster_id.clone());
         Info {
             version: CONTRACT_VERSION,
             commit: COMMIT,
-            kafka_cluster_id: self.directory.kafka_cluster_id().unwrap_or_default(),
+            kafka_cluster_id: kafka_cluster_id.unwrap_or_default().into(),
             towpath_version: env!("CARGO_PKG_VERSION"),
         }
+    }
+
+    /// The part of the health check that a node cannot forward. A node that reaches the leader, but that the leader does not
+    /// reach, can answer every request and still does not count towards the majority.
+    pub(crate) async fn check_replication(&self) -> Result<(), ApiError> {
+        let deadline = Instant::now() + REPLICATION_DEADLINE;
+        while !self.store.is_replicating() {
+            if Instant::now() >= deadline {
+                return Err(ApiError::NotReplicating);
+            }
+            tokio::time::sleep(REPLICATION_POLL).await;
+        }
+        Ok(())
     }
 
     /// Whether this node can answer what is true now, and whether the workers can do their work.

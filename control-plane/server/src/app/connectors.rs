@@ -54,11 +54,12 @@ impl App {
     pub(crate) async fn list(&self, expansion: Expansion) -> Result<Vec<ListedConnector>, ApiError> {
         self.read(|state| {
             let overdue = self.directory.overdue(state);
+            let without_kafka = self.directory.without_kafka();
             let listed = state
                 .list()
                 .filter(|name| self.may_view(name.as_str()))
                 .map(|name| {
-                    let mut listed = ListedConnector::of(state, name, expansion);
+                    let mut listed = ListedConnector::of(state, name, expansion, &without_kafka);
                     listed.status = listed.status.map(|status| status.without(&overdue, state));
                     self.visible_in_list(listed)
                 });

@@ -91,6 +91,17 @@ pub(crate) enum ApiError {
     #[error("This node of the control plane is not the leader{}: try there or again", at(.leader.as_deref()))]
     NotLeader { leader: Option<String> },
     #[error(
+        "This node of the control plane is not the leader and cannot reach one{}: try again. If most nodes are lost for good, \
+         stop this one and save its state with `towpath-control-plane --export-backup FILE`",
+        last_known(.leader.as_deref())
+    )]
+    LeaderUnreachable { leader: Option<String> },
+    #[error(
+        "No leader of the control plane reaches this node: check that a majority of the nodes runs, and that they can connect \
+         to this node's peer address"
+    )]
+    NotReplicating,
+    #[error(
         "The leader of the control plane went away before it answered, so the change may or may not be made: look, then \
          try again"
     )]
@@ -124,6 +135,10 @@ fn at(leader: Option<&str>) -> String {
     }
 }
 
+fn last_known(leader: Option<&str>) -> String {
+    leader.map_or_else(String::new, |leader| format!(" (the last one was {leader})"))
+}
+
 impl ApiError {
     pub(crate) fn status(&self) -> StatusCode {
         match self {
@@ -155,6 +170,8 @@ impl ApiError {
             | Self::StillStopping { .. }
             | Self::WorkerGone
             | Self::NotLeader { .. }
+            | Self::LeaderUnreachable { .. }
+            | Self::NotReplicating
             | Self::LeaderLost
             | Self::Unavailable(_)
             | Self::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
@@ -173,7 +190,7 @@ impl ApiError {
 
     /// Whether nothing was done because another node leads.
     pub(crate) fn is_not_led(&self) -> bool {
-        matches!(self, Self::NotLeader { .. })
+        matches!(self, Self::NotLeader { .. } | Self::LeaderUnreachable { .. })
     }
 
     /// The caller gets the message, the log gets the causes; the request id leads from one to the other.

@@ -1,9 +1,10 @@
 //! The nodes of the control plane itself.
 
 use towpath_raft::{GroupMember, Member};
+use towpath_state::{ClusterIdentity, Command};
 use towpath_types::{NodeId, Revision};
 
-use super::{ApiError, App};
+use super::{ApiError, App, unexpected};
 
 /// The state as a file.
 #[derive(Debug)]
@@ -26,6 +27,25 @@ impl App {
     pub(crate) async fn remove_member(&self, node: NodeId) -> Result<(), ApiError> {
         tracing::info!(%node, "a node is to be removed from the group");
         Ok(self.store.remove_member(node).await?)
+    }
+
+    pub(crate) async fn identity(&self) -> Result<ClusterIdentity, ApiError> {
+        self.read(|state| state.identity().clone()).await
+    }
+
+    /// Workers that no longer match are disconnected at their next heartbeat.
+    pub(crate) async fn set_identity(&self, change: ClusterIdentity) -> Result<ClusterIdentity, ApiError> {
+        let _exclusive = self.directory.identity_change.lock().await;
+        self.propose(Command::set_identity(change))
+            .await?
+            .map_err(unexpected)?;
+        let identity = self.identity().await?;
+        tracing::info!(
+            group_id = identity.group_id,
+            kafka_cluster_id = identity.kafka_cluster_id,
+            "the identity of the cluster was set"
+        );
+        Ok(identity)
     }
 
     pub(crate) async fn backup(&self) -> Result<Backup, ApiError> {

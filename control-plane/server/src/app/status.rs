@@ -1,15 +1,14 @@
 //! What connectors and tasks were last known to do, and the topics that they used.
 
 use towpath_state::{Command, UnitStatus};
-use towpath_types::{ConnectorName, TaskNumber, UnitId};
+use towpath_types::{ConnectorName, TaskNumber};
 
-use super::views::hide;
 use super::{ApiError, App, StatusView, unexpected};
 
 impl App {
     pub(crate) async fn status(&self, name: &str) -> Result<StatusView, ApiError> {
         let status = self.read(|state| {
-            let status = StatusView::of(state, name)?;
+            let status = StatusView::of(state, name, &self.directory.without_kafka())?;
             Some(status.without(&self.directory.overdue(state), state))
         });
         let status = status.await?;
@@ -19,10 +18,12 @@ impl App {
     pub(crate) async fn task_status(&self, name: &str, task: i32) -> Result<UnitStatus, ApiError> {
         let number = u32::try_from(task).ok().map(TaskNumber);
         let status = self.read(|state| {
-            let mut status = state.task_status(name, number?)?.clone();
-            let unit = UnitId::Task(state.connector_info(name)?.name.clone(), number?);
-            hide(&mut status, (&self.directory.overdue(state), state), &unit);
-            Some(status)
+            let status = StatusView::of(state, name, &self.directory.without_kafka())?;
+            let mut tasks = status
+                .without(&self.directory.overdue(state), state)
+                .tasks
+                .into_iter();
+            tasks.find_map(|(task, status)| (Some(task) == number).then_some(status))
         });
         status
             .await?

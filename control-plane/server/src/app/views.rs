@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use towpath_state::{ClusterState, ConnectorInfo, ConnectorStatus, UnitStatus};
+use towpath_state::{ClusterState, ConnectorInfo, ConnectorStatus, UnitStatus, WithoutKafka};
 use towpath_types::{
     ConnectorConfig, ConnectorKind, ConnectorName, Implementation, Revision, TargetState, TaskNumber, UnitId,
     UnitState, WorkerId,
@@ -60,33 +60,34 @@ impl From<ConnectorStatus<'_>> for StatusView {
 impl StatusView {
     /// `None` for an unknown connector, and for a new one that has not reported yet. A connector that no worker can run has
     /// a status all the same: it says why.
-    pub(crate) fn of(state: &ClusterState, name: &str) -> Option<Self> {
+    pub(crate) fn of(state: &ClusterState, name: &str, without_kafka: &WithoutKafka) -> Option<Self> {
+        let connector = state.connector(name)?;
+        let obstacle = || state.obstacle_given(connector, None, without_kafka);
         let mut view = match state.status(name) {
             Some(status) => Self::from(status),
-            None => Self::never_run(state, name)?,
+            None => obstacle().and_then(|_| Self::never_run(state, name))?,
         };
         view.implementation = shown_implementation(state, name);
         let is_idle = |status: &UnitStatus| status.state == UnitState::Unassigned;
-        if is_idle(&view.connector) || view.tasks.iter().any(|(_, task)| is_idle(task)) {
-            let connector = state.connector(name)?;
-            if let Some(obstacle) = state.obstacle(connector, None) {
-                view.explain(&obstacle.to_string());
-            }
+        let is_waiting = is_idle(&view.connector)
+            || view.tasks.len() < connector.tasks.len()
+            || view.tasks.iter().any(|(_, task)| is_idle(task));
+        if is_waiting && let Some(obstacle) = obstacle() {
+            let tasks = (0..).map(TaskNumber).zip(&connector.tasks);
+            let unplaced = tasks.filter(|(_, task)| task.unit.status.is_none() && task.unit.holder.is_none());
+            view.tasks
+                .extend(unplaced.map(|(number, _)| (number, never_assigned())));
+            view.tasks.sort_by_key(|(number, _)| *number);
+            view.explain(&obstacle.to_string());
         }
         Some(view)
     }
 
     fn never_run(state: &ClusterState, name: &str) -> Option<Self> {
         let info = state.connector_info(name)?;
-        state.obstacle(state.connector(name)?, None)?;
         Some(Self {
             name: info.name.clone(),
-            connector: UnitStatus {
-                state: UnitState::Unassigned,
-                worker_id: "".into(),
-                version: None,
-                trace: None,
-            },
+            connector: never_assigned(),
             tasks: Vec::new(),
             kind: info.kind,
             implementation: None,
@@ -131,6 +132,15 @@ impl StatusView {
     }
 }
 
+fn never_assigned() -> UnitStatus {
+    UnitStatus {
+        state: UnitState::Unassigned,
+        worker_id: "".into(),
+        version: None,
+        trace: None,
+    }
+}
+
 /// Only if the connector's worker has the class both ways: other statuses stay as in Kafka Connect.
 fn shown_implementation(state: &ClusterState, name: &str) -> Option<Implementation> {
     let connector = state.connector(name)?;
@@ -142,11 +152,7 @@ fn shown_implementation(state: &ClusterState, name: &str) -> Option<Implementati
 }
 
 /// When a worker's lease is over, nobody knows what its units do.
-pub(crate) fn hide(
-    status: &mut UnitStatus,
-    (overdue, state): (&BTreeSet<WorkerId>, &ClusterState),
-    unit: &UnitId,
-) {
+fn hide(status: &mut UnitStatus, (overdue, state): (&BTreeSet<WorkerId>, &ClusterState), unit: &UnitId) {
     if state.owner_of(unit).is_some_and(|owner| overdue.contains(owner)) {
         status.state = UnitState::Unassigned;
         status.trace = None;
@@ -174,14 +180,19 @@ pub(crate) struct ListedConnector {
 }
 
 impl ListedConnector {
-    pub(crate) fn of(state: &ClusterState, name: &ConnectorName, expansion: Expansion) -> Self {
+    pub(crate) fn of(
+        state: &ClusterState,
+        name: &ConnectorName,
+        expansion: Expansion,
+        without_kafka: &WithoutKafka,
+    ) -> Self {
         let info = expansion
             .info
             .then(|| state.connector_info(name.as_str()))
             .flatten();
         let status = expansion
             .status
-            .then(|| StatusView::of(state, name.as_str()))
+            .then(|| StatusView::of(state, name.as_str(), without_kafka))
             .flatten();
         Self {
             name: name.clone(),
@@ -248,12 +259,10 @@ mod tests {
                 initial_state: TargetState::Running,
                 implementation: None,
             },
-            Command::AssignUnits {
-                assignments: vec![Assignment {
-                    unit: unit.clone(),
-                    worker: worker.clone(),
-                }],
-            },
+            Command::assign(vec![Assignment {
+                unit: unit.clone(),
+                worker: worker.clone(),
+            }]),
         ];
         for command in commands {
             state.apply(&command).unwrap();
@@ -275,7 +284,7 @@ mod tests {
         let (name, worker) = (ConnectorName::new("orders").unwrap(), WorkerId::new("w"));
         let state = running(&name, &worker);
         let shown = |overdue: &[WorkerId]| {
-            let status = StatusView::of(&state, "orders").unwrap();
+            let status = StatusView::of(&state, "orders", &WithoutKafka::new()).unwrap();
             let overdue = overdue.iter().cloned().collect();
             status.without(&overdue, &state).connector.state
         };

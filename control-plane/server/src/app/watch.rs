@@ -31,6 +31,7 @@ pub(crate) enum Event {
 pub(crate) struct Watcher {
     app: App,
     changes: watch::Receiver<Revision>,
+    workers: watch::Receiver<()>,
     metrics: watch::Receiver<StoreMetrics>,
     /// Empty: every connector.
     names: BTreeSet<String>,
@@ -42,6 +43,7 @@ impl App {
         Watcher {
             app: self.clone(),
             changes: self.store.subscribe(),
+            workers: self.directory.changes(),
             metrics: self.store.metrics(),
             names: names.into_iter().collect(),
             shown: BTreeMap::new(),
@@ -55,6 +57,7 @@ impl Watcher {
     pub(crate) async fn next(&mut self) -> Option<(Revision, Vec<Event>)> {
         loop {
             self.changes.borrow_and_update();
+            self.workers.borrow_and_update();
             let (store, directory) = (Arc::clone(&self.app.store), Arc::clone(&self.app.directory));
             let ((revision, events), lease_ends) = store.read_local(|state| {
                 let overdue = directory.overdue(state);
@@ -67,6 +70,7 @@ impl Watcher {
                 biased;
                 _ = self.metrics.wait_for(|metrics| !metrics.is_leader()) => return None,
                 changed = self.changes.changed() => changed.ok()?,
+                changed = self.workers.changed() => changed.ok()?,
                 () = sleep_until(lease_ends) => {}
             }
             tokio::time::sleep(MIN_INTERVAL).await;
@@ -75,12 +79,13 @@ impl Watcher {
 
     fn compare(&mut self, state: &ClusterState, overdue: &BTreeSet<WorkerId>) -> (Revision, Vec<Event>) {
         let mut events = Vec::new();
+        let without_kafka = self.app.directory.without_kafka();
         for name in state
             .list()
             .filter(|name| self.names.is_empty() || self.names.contains(name.as_str()))
             .filter(|name| self.app.may_view(name.as_str()))
         {
-            let mut now = ListedConnector::of(state, name, EVERYTHING);
+            let mut now = ListedConnector::of(state, name, EVERYTHING, &without_kafka);
             now.status = now.status.map(|status| status.without(overdue, state));
             if self.shown.get(name) != Some(&now) {
                 self.shown.insert(name.clone(), now.clone());

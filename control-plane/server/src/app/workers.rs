@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use towpath_state::{ClusterState, Command, EventKind, LiveWorkers, Obstacle, Refusal, Worker};
+use towpath_state::{ClusterState, Command, EventKind, LiveWorkers, Obstacle, Refusal, WithoutKafka, Worker};
 use towpath_types::{Labels, ProcessId, UnitId, UnitState, WorkerId};
 
 use super::{ApiError, App, by_itself, unexpected};
@@ -61,7 +61,7 @@ impl App {
                 return Some((view, Vec::new()));
             };
             let view = worker_view(state, (id, worker), &live);
-            Some((view, units(state, id, worker)))
+            Some((view, units(state, (id, worker), &self.directory.without_kafka())))
         });
         found
             .await?
@@ -130,7 +130,11 @@ fn lost(state: &ClusterState) -> impl Iterator<Item = WorkerView> {
     })
 }
 
-fn units(state: &ClusterState, id: &WorkerId, worker: &Worker) -> Vec<WorkerUnit> {
+fn units(
+    state: &ClusterState,
+    (id, worker): (&WorkerId, &Worker),
+    without_kafka: &WithoutKafka,
+) -> Vec<WorkerUnit> {
     let held = state.units_of(id).iter().map(|unit| {
         let connector = state.connector(unit.connector_name().as_str());
         let leaving_for_good = connector.filter(|_| worker.draining);
@@ -138,7 +142,8 @@ fn units(state: &ClusterState, id: &WorkerId, worker: &Worker) -> Vec<WorkerUnit
             unit: unit.clone(),
             state: state_of(state, unit),
             is_leaving: false,
-            obstacle: leaving_for_good.and_then(|connector| state.obstacle(connector, Some(id))),
+            obstacle: leaving_for_good
+                .and_then(|connector| state.obstacle_given(connector, Some(id), without_kafka)),
         }
     });
     let leaving = state.releases(id).into_iter().map(|release| WorkerUnit {

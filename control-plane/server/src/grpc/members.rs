@@ -4,6 +4,7 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use tonic::{Request, Response, Status};
 use towpath_raft::{GroupMember, Member};
+use towpath_state::ClusterIdentity;
 use towpath_types::NodeId;
 use towpath_wire::v1;
 use towpath_wire::v1::members_server::Members;
@@ -73,6 +74,33 @@ impl Members for Face {
             Ok(v1::RemoveMemberResponse {})
         })
         .await
+    }
+
+    async fn get_identity(
+        &self,
+        _request: Request<v1::GetIdentityRequest>,
+    ) -> Result<Response<v1::ClusterIdentity>, Status> {
+        answered(async { Ok(wire_identity(self.app.identity().await?)) }).await
+    }
+
+    async fn set_identity(
+        &self,
+        request: Request<v1::ClusterIdentity>,
+    ) -> Result<Response<v1::ClusterIdentity>, Status> {
+        let request = request.into_inner();
+        let given = |part: String| Some(part).filter(|part| !part.is_empty());
+        let change = ClusterIdentity {
+            group_id: given(request.group_id),
+            kafka_cluster_id: given(request.kafka_cluster_id),
+        };
+        answered(async { Ok(wire_identity(self.app.set_identity(change).await?)) }).await
+    }
+}
+
+fn wire_identity(identity: ClusterIdentity) -> v1::ClusterIdentity {
+    v1::ClusterIdentity {
+        group_id: identity.group_id.unwrap_or_default(),
+        kafka_cluster_id: identity.kafka_cluster_id.unwrap_or_default(),
     }
 }
 

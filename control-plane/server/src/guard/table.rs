@@ -168,8 +168,14 @@ const RULES: &[Rule] = &[
     audited("records.replay", Need::Connector(Editor))
         .rest(&[Operation::Records(RecordsOperation::Replay)])
         .grpc(&["Records/Replay"]),
-    rule("cluster.read", Need::Cluster(Viewer)).grpc(&["Workers/List", "Workers/Get", "Members/List"]),
+    rule("cluster.read", Need::Cluster(Viewer)).grpc(&[
+        "Workers/List",
+        "Workers/Get",
+        "Members/List",
+        "Members/GetIdentity",
+    ]),
     audited("cluster.backup", Need::Cluster(Admin)).grpc(&["Members/Backup"]),
+    audited("cluster.identity", Need::Cluster(Admin)).grpc(&["Members/SetIdentity"]),
     rule("logger.read", Need::Cluster(Viewer))
         .rest(&[Operation::ListLoggers, Operation::GetLogger])
         .grpc(&["Workers/ListLoggers"]),

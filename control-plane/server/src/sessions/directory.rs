@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use towpath_state::{ClusterState, LiveWorkers, Reporter};
+use towpath_state::{ClusterState, LiveWorkers, Reporter, WithoutKafka};
 use towpath_types::{ProcessId, SessionId, WorkerId};
 
 use super::live::LiveSession;
@@ -43,6 +43,8 @@ pub(crate) struct Directory {
     entries: Mutex<Entries>,
     changed: watch::Sender<()>,
     pub(crate) traced_changes: TracedChanges,
+    /// Held from reading the cluster's identity until its change is written, so that two workers cannot both be the first.
+    pub(crate) identity_change: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -51,8 +53,6 @@ struct Entries {
     /// No worker expires earlier than one lease after this: they need time to find the new leader.
     leading_since: Instant,
     workers: BTreeMap<WorkerId, Entry>,
-    /// The last one that a worker named.
-    kafka_cluster_id: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -80,13 +80,13 @@ impl Directory {
             is_leading: false,
             leading_since: Instant::now(),
             workers: BTreeMap::new(),
-            kafka_cluster_id: None,
         };
         Self {
             lease,
             entries: Mutex::new(entries),
             changed: watch::Sender::new(()),
             traced_changes: TracedChanges::default(),
+            identity_change: tokio::sync::Mutex::default(),
         }
     }
 
@@ -94,7 +94,11 @@ impl Directory {
         self.lease
     }
 
-    /// Changes when a worker connects or disconnects.
+    pub(super) fn notify(&self) {
+        self.changed.send_replace(());
+    }
+
+    /// Changes when a worker connects or disconnects, and when it gains or loses access to Kafka.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
@@ -106,7 +110,7 @@ impl Directory {
         entries.leading_since = Instant::now();
         end_all(std::mem::take(&mut entries.workers));
         drop(entries);
-        self.changed.send_replace(());
+        self.notify();
     }
 
     /// This node no longer leads, or stops.
@@ -115,7 +119,7 @@ impl Directory {
         entries.is_leading = false;
         end_all(std::mem::take(&mut entries.workers));
         drop(entries);
-        self.changed.send_replace(());
+        self.notify();
     }
 
     /// Whether workers may register here.
@@ -176,7 +180,7 @@ impl Directory {
         drop(entries);
         if let Some(live) = live {
             live.over.cancel();
-            self.changed.send_replace(());
+            self.notify();
         }
         true
     }
@@ -205,15 +209,7 @@ impl Directory {
         if let Some(old) = before.and_then(|entry| entry.live) {
             old.over.cancel();
         }
-        self.changed.send_replace(());
-    }
-
-    /// Notes the Kafka cluster of a worker. Empty while the worker does not know it yet.
-    pub(super) fn note_kafka_cluster(&self, id: &str) {
-        let mut entries = self.lock();
-        if !id.is_empty() && entries.kafka_cluster_id.as_deref() != Some(id) {
-            entries.kafka_cluster_id = Some(id.into());
-        }
+        self.notify();
     }
 
     pub(super) fn note_kafka_state(&self, session: &LiveSession, error: Option<String>) {
@@ -222,6 +218,26 @@ impl Directory {
         if let Some(entry) = entry.filter(|entry| entry.is_of(session)) {
             entry.kafka_error = error;
         }
+        drop(entries);
+        self.notify();
+    }
+
+    pub(crate) fn without_kafka(&self) -> WithoutKafka {
+        let entries = self.lock();
+        let unusable =
+            |(id, entry): (&WorkerId, &Entry)| Some((id.clone(), entry.why_without_kafka()?.to_owned()));
+        entries.workers.iter().filter_map(unusable).collect()
+    }
+
+    /// The workers that the planner may use. One that cannot use Kafka is left out, so it keeps its units and gets no more,
+    /// unless it is draining: then it gets none anyway, and must still be emptied.
+    pub(crate) fn plannable_workers(&self, state: &ClusterState) -> LiveWorkers {
+        let is_draining = |id: &WorkerId| state.workers().get(id).is_some_and(|worker| worker.draining);
+        let entries = self.lock();
+        let plannable = entries.workers.iter().filter(|(id, entry)| {
+            entry.live.is_some() && (entry.why_without_kafka().is_none() || is_draining(id))
+        });
+        plannable.map(|(id, _)| id.clone()).collect()
     }
 
     /// Why none of the connected workers can use Kafka. `None` if one can, or if none is connected.
@@ -254,7 +270,7 @@ impl Directory {
         entry.is_dead = true;
         drop(entries);
         tracing::warn!(%worker, "the worker's process has ended without a good-bye");
-        self.changed.send_replace(());
+        self.notify();
     }
 
     /// The connection is lost; the lease goes on.
@@ -267,7 +283,7 @@ impl Directory {
             entry.missed = Some(session.reporter.session.clone());
         }
         drop(entries);
-        self.changed.send_replace(());
+        self.notify();
     }
 
     /// Forgets a worker that was removed for its silence, unless it has begun to register again.
@@ -297,16 +313,12 @@ impl Directory {
             .collect()
     }
 
+    /// Workers that can use Kafka come first, because most requests go to the first suitable worker.
     pub(crate) fn sessions(&self) -> Vec<Arc<LiveSession>> {
-        self.lock()
-            .workers
-            .values()
-            .filter_map(|entry| entry.live.clone())
-            .collect()
-    }
-
-    pub(crate) fn kafka_cluster_id(&self) -> Option<Arc<str>> {
-        self.lock().kafka_cluster_id.clone()
+        let entries = self.lock();
+        let mut all: Vec<&Entry> = entries.workers.values().collect();
+        all.sort_by_cached_key(|entry| entry.why_without_kafka().is_some());
+        all.into_iter().filter_map(|entry| entry.live.clone()).collect()
     }
 
     /// Registered workers that have been silent for too long, by this node's clock.
@@ -403,6 +415,13 @@ impl Entry {
             missed: None,
             is_dead: false,
         }
+    }
+
+    /// `None` if the worker can use Kafka, or is not connected.
+    fn why_without_kafka(&self) -> Option<&str> {
+        let unanswered = self.live.as_ref()?.awaits_kafka();
+        let unanswered = unanswered.then_some("no broker has answered yet");
+        self.kafka_error.as_deref().or(unanswered)
     }
 
     /// Whether the worker needs no more patience.

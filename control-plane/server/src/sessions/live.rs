@@ -1,6 +1,7 @@
 //! A worker that is connected: what others may do with its session.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -31,6 +32,7 @@ pub(crate) struct LiveSession {
     outbound: Outbound,
     /// Where the worker was seen to answer.
     port: OnceLock<WorkerPort>,
+    is_kafka_verified: AtomicBool,
 }
 
 impl LiveSession {
@@ -47,7 +49,18 @@ impl LiveSession {
             over: CancellationToken::new(),
             outbound,
             port: OnceLock::new(),
+            is_kafka_verified: AtomicBool::new(false),
         }
+    }
+
+    /// Records that Kafka has answered the worker with this cluster's id. Returns whether that is new.
+    pub(super) fn verify_kafka(&self) -> bool {
+        !self.is_kafka_verified.swap(true, Ordering::Relaxed)
+    }
+
+    /// A standalone worker has no group, and no other worker whose tasks it could take, so it does not wait.
+    pub(super) fn awaits_kafka(&self) -> bool {
+        !self.offer.group_id.is_empty() && !self.is_kafka_verified.load(Ordering::Relaxed)
     }
 
     pub(super) fn note_port(&self, port: WorkerPort) {

@@ -1,6 +1,7 @@
 //! Whether a worker whose connection has broken is dead. A process listens at its ports for as long as it lives, whatever it
 //! is busy with, and the system refuses connections to them once it is gone. That counts only of a port at which the worker
-//! was seen to answer. What cannot be told like this, a lost machine or network, is for the lease.
+//! was seen to answer directly: behind a proxy or NAT, a refused connection may only mean that the forwarder has gone. What
+//! cannot be told like this, a lost machine or network, is for the lease.
 
 use std::fmt::Debug;
 use std::future::pending;
@@ -12,6 +13,7 @@ use async_trait::async_trait;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
+use towpath_transport::{DIRECT_ROUTE, ROUTE_HEADER, Route};
 
 use super::Sessions;
 use super::live::LiveSession;
@@ -37,7 +39,7 @@ pub struct WorkerPort {
 /// Looks at ports of workers.
 #[async_trait]
 pub trait WorkerPorts: Debug + Send + Sync {
-    /// Whether the worker of this id answers there.
+    /// Whether the worker of this id answers there, with no proxy or NAT in between.
     async fn answers(&self, at: WorkerPort, worker: &str) -> bool;
 
     /// Whether the machine is there, and nobody listens at the port.
@@ -54,20 +56,40 @@ impl WorkerPorts for TcpPorts {
         let Some(host) = at.host else { return false };
         let asked = async {
             let mut stream = TcpStream::connect((host, at.port)).await?;
-            let question = b"GET /health HTTP/1.1\r\nHost: worker\r\nConnection: close\r\n\r\n";
-            stream.write_all(question).await?;
+            let route = Route::from_client_socket(&stream)?.to_header_value();
+            let question = format!(
+                "GET /health HTTP/1.1\r\nHost: worker\r\nConnection: close\r\n{ROUTE_HEADER}: {route}\r\n\r\n"
+            );
+            stream.write_all(question.as_bytes()).await?;
             let mut answer = String::new();
             stream.take(MAX_ANSWER_BYTES).read_to_string(&mut answer).await?;
             Ok::<_, std::io::Error>(answer)
         };
         let name = format!(r#""worker_id":{}"#, serde_json::Value::from(worker));
-        matches!(timeout(PATIENCE, asked).await, Ok(Ok(answer)) if answer.contains(&name))
+        let direct = format!("\r\n{ROUTE_HEADER}: {DIRECT_ROUTE}\r\n");
+        let answer = timeout(PATIENCE, asked).await;
+        matches!(answer, Ok(Ok(answer)) if answer.contains(&name) && answer.contains(&direct))
     }
 
     async fn is_closed(&self, at: WorkerPort) -> bool {
         let Some(host) = at.host else { return false };
         let tried = timeout(PATIENCE, TcpStream::connect((host, at.port))).await;
         matches!(tried, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
+    }
+}
+
+/// For `--probe-workers=false`: every lost worker gets its whole lease.
+#[derive(Debug)]
+pub(crate) struct NoProbe;
+
+#[async_trait]
+impl WorkerPorts for NoProbe {
+    async fn answers(&self, _at: WorkerPort, _worker: &str) -> bool {
+        false
+    }
+
+    async fn is_closed(&self, _at: WorkerPort) -> bool {
+        false
     }
 }
 
@@ -108,7 +130,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_worker_itself_answers_and_a_port_is_closed_when_nobody_listens() {
+    async fn only_the_worker_itself_answers_directly_and_a_port_is_closed_when_nobody_listens() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let at = WorkerPort {
@@ -116,20 +138,22 @@ mod tests {
             port: address.port(),
         };
         let answer = async {
-            for _ in 0..2 {
+            for header in ["towpath-route: direct\r\n", "towpath-route: direct\r\n", ""] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 assert!(stream.read(&mut [0; 256]).await.unwrap() > 0, "a question");
-                let answer = b"HTTP/1.1 503 Service Unavailable\r\n\r\n{\"worker_id\":\"w1:8083\"}";
-                stream.write_all(answer).await.unwrap();
+                let answer =
+                    format!("HTTP/1.1 503 Service Unavailable\r\n{header}\r\n{{\"worker_id\":\"w1:8083\"}}");
+                stream.write_all(answer.as_bytes()).await.unwrap();
             }
         };
         let asked = async {
             (
                 TcpPorts.answers(at, "w1:8083").await,
                 TcpPorts.answers(at, "w1").await,
+                TcpPorts.answers(at, "w1:8083").await,
             )
         };
-        assert_eq!(tokio::join!(asked, answer).0, (true, false));
+        assert_eq!(tokio::join!(asked, answer).0, (true, false, false));
         assert!(
             !TcpPorts.is_closed(at).await,
             "a process that is stopped accepts nothing, and listens"

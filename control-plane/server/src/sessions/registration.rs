@@ -45,6 +45,8 @@ pub(crate) struct Offer {
     pub(crate) takes_changes: bool,
     /// Where it says that it listens.
     pub(super) ports: Vec<WorkerPort>,
+    /// Empty for a standalone worker.
+    pub(super) group_id: String,
 }
 
 #[derive(Debug)]
@@ -121,6 +123,7 @@ pub(crate) fn read(
         offer: Offer {
             plugins,
             takes_changes: register.takes_changes,
+            group_id: register.group_id,
             ports: register
                 .ports
                 .into_iter()

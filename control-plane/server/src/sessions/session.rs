@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
+use tonic::metadata::MetadataValue;
 use tonic::{Status, Streaming};
 use towpath_raft::Reads as _;
 use towpath_state::{Command, Registration, Replaces};
@@ -16,6 +17,7 @@ use towpath_wire::v1::control_message::Message as Said;
 use towpath_wire::v1::worker_message::Message as Heard;
 
 use super::Sessions;
+use super::admission::{self, Claim, FOREIGN_WORKER_METADATA, IdentityMismatch};
 use super::live::{LiveSession, Outbound};
 use super::log::SessionLog;
 use super::messages::{self, MessageError};
@@ -58,6 +60,14 @@ pub(super) enum Ending {
          dead, this one is taken as soon as the lease of the other is over"
     )]
     Taken { worker: WorkerId },
+    #[error("worker \"{worker}\" belongs to another cluster")]
+    Foreign {
+        worker: WorkerId,
+        #[source]
+        source: IdentityMismatch,
+    },
+    #[error("the cluster is waiting for its registered workers to report its identity: register again")]
+    IdentityPending,
     #[error("the registration could not be written")]
     NotWritten(#[source] towpath_raft::StoreError),
     #[error("the worker has registered otherwise since")]
@@ -80,7 +90,13 @@ impl Ending {
             Self::Denied(status) => Some(status.clone()),
             Self::NeverRegistered => Some(Status::deadline_exceeded(text)),
             Self::BadRegistration(_) | Self::BadMessage(_) => Some(Status::invalid_argument(text)),
-            Self::NotWritten(_) | Self::Stopping => Some(Status::unavailable(text)),
+            Self::NotWritten(_) | Self::IdentityPending | Self::Stopping => Some(Status::unavailable(text)),
+            Self::Foreign { .. } => {
+                let mut status = Status::failed_precondition(text);
+                let mark = MetadataValue::from_static("true");
+                status.metadata_mut().insert(FOREIGN_WORKER_METADATA, mark);
+                Some(status)
+            }
             Self::Taken { .. } => Some(Status::already_exists(text)),
             Self::Outdated(_) | Self::Over => Some(Status::aborted(text)),
         }
@@ -139,6 +155,12 @@ async fn begin(
     let introduced = tokio::time::timeout_at(deadline, introduce(sessions, inbound, outbound));
     let registered = introduced.await.map_err(|_| Ending::NeverRegistered)??;
     let reporter = registered.reporter();
+    let claim = Claim {
+        worker: &reporter.worker,
+        group_id: &registered.offer.group_id,
+        kafka_cluster_id: &registered.kafka_cluster_id,
+    };
+    admission::admit(sessions, claim).await?;
     if let Some(process) = &registered.registration.process
         && sessions.directory.is_taken(&reporter.worker, process)
     {
@@ -148,13 +170,13 @@ async fn begin(
     // Its lease must not run out while the registration is being written.
     sessions.directory.heard(&reporter.worker);
     register(sessions, &registered.registration).await?;
-    sessions
-        .directory
-        .note_kafka_cluster(&registered.kafka_cluster_id);
     let mut offer = registered.offer;
     sessions.directory.share_keys(&mut offer.plugins);
     let named = (reporter, registered.registration.process);
     let session = Arc::new(LiveSession::new(named, offer, outbound.clone()));
+    if !registered.kafka_cluster_id.is_empty() {
+        session.verify_kafka();
+    }
     sessions.directory.open(&session);
     Ok(session)
 }
@@ -334,7 +356,16 @@ async fn answer_heartbeat(
     heartbeat: v1::Heartbeat,
 ) -> Result<(), Ending> {
     let sequence = heartbeat.sequence;
-    sessions.directory.note_kafka_cluster(&heartbeat.kafka_cluster_id);
+    // Checked with every heartbeat: the worker may have learned the id since, or an operator may have changed the identity.
+    let claim = Claim {
+        worker: &session.reporter.worker,
+        group_id: &session.offer.group_id,
+        kafka_cluster_id: &heartbeat.kafka_cluster_id,
+    };
+    admission::admit(sessions, claim).await?;
+    if !heartbeat.kafka_cluster_id.is_empty() && session.verify_kafka() {
+        sessions.directory.notify();
+    }
     // Invariant 5: a leader that was deposed and does not know it yet renews no lease, or the next one would give away what
     // the worker still runs. The worker counts from when it sent what is answered, so being late is safe.
     if !sessions.store.leads_now() {

@@ -1,6 +1,8 @@
 //! The control plane over its real ports, with workers that follow a script.
 
 #[cfg(test)]
+mod admission;
+#[cfg(test)]
 mod cluster;
 #[cfg(test)]
 mod connectors;

@@ -45,6 +45,9 @@ pub(crate) struct WorkerOptions {
     pub(crate) knows_monitoring: bool,
     /// The lease that it must be given.
     pub(crate) lease: Duration,
+    pub(crate) group_id: &'static str,
+    /// Empty if Kafka has not answered it.
+    pub(crate) kafka_cluster_id: &'static str,
 }
 
 impl WorkerOptions {
@@ -60,6 +63,8 @@ impl WorkerOptions {
             answers: true,
             knows_monitoring: true,
             lease: LEASE,
+            group_id: "connect-cluster",
+            kafka_cluster_id: "CLUSTERID",
         }
     }
 }
@@ -267,14 +272,14 @@ fn registration(options: &WorkerOptions) -> v1::Register {
         version: "0.1.0".into(),
         labels: [("zone".to_owned(), options.zone.to_owned())].into(),
         plugins: options.plugins.clone(),
-        kafka_cluster_id: "CLUSTERID".into(),
+        kafka_cluster_id: options.kafka_cluster_id.into(),
         running: running
             .map(|(unit, epoch)| v1::RunningUnit {
                 unit: Some(unit.into()),
                 epoch: *epoch,
             })
             .collect(),
-        group_id: "connect-cluster".into(),
+        group_id: options.group_id.into(),
         process_id: options.process.clone(),
         confirms: options.confirms,
         takes_changes: options.takes_changes,

@@ -118,7 +118,13 @@ impl ClusterState {
                 draining,
                 process,
             } => self.set_draining(worker, process.as_ref(), *draining),
-            Command::AssignUnits { assignments } => Ok(self.assign_units(assignments)),
+            Command::AssignUnits {
+                assignments,
+                identity,
+            } => {
+                self.tables.identity.update(identity);
+                Ok(self.assign_units(assignments))
+            }
             Command::UnassignUnits { revocations, settled } => Ok(self.unassign_units(revocations, settled)),
             Command::ReportUnitStates { from, reports } => self.report_unit_states(from, reports),
             Command::PutTaskConfigs {

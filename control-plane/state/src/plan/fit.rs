@@ -6,6 +6,9 @@ use towpath_types::{Implementation, Selector, WorkerId};
 
 use crate::{ClusterState, Connector, Worker};
 
+/// Connected workers that get no units because they cannot use Kafka, each with the reason.
+pub type WithoutKafka = BTreeMap<WorkerId, String>;
+
 /// Why nobody runs a unit that is wanted, and what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
@@ -37,6 +40,11 @@ pub enum Obstacle {
     },
     #[error("`worker.selector` (`{selector}`) cannot be read: change it")]
     Unreadable { selector: String },
+    #[error(
+        "no worker that may run it can use Kafka: check the brokers, and `bootstrap.servers` and the login in the worker \
+         configuration; worker \"{worker}\" reports: {reason}"
+    )]
+    NoKafka { worker: WorkerId, reason: String },
 }
 
 fn beside(draining: &usize) -> String {
@@ -84,6 +92,30 @@ impl ClusterState {
     /// leave: it does not count.
     pub fn obstacle(&self, connector: &Connector, leaving: Option<&WorkerId>) -> Option<Obstacle> {
         obstacle(self.workers(), connector, leaving)
+    }
+
+    /// Like [`Self::obstacle`], but also if every worker that may run the units is among `without_kafka`.
+    pub fn obstacle_given(
+        &self,
+        connector: &Connector,
+        leaving: Option<&WorkerId>,
+        without_kafka: &WithoutKafka,
+    ) -> Option<Obstacle> {
+        self.obstacle(connector, leaving).or_else(|| {
+            let needs = Needs::of(connector);
+            let mut candidates = self
+                .workers()
+                .iter()
+                .filter(|(id, worker)| Some(*id) != leaving && !worker.draining && needs.are_met_by(worker))
+                .map(|(id, _)| without_kafka.get_key_value(id));
+            let (worker, reason) = candidates.next()??;
+            candidates
+                .all(|other| other.is_some())
+                .then(|| Obstacle::NoKafka {
+                    worker: worker.clone(),
+                    reason: reason.clone(),
+                })
+        })
     }
 }
 

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use towpath_types::WorkerId;
 
 use self::board::Board;
-pub use self::fit::Obstacle;
+pub use self::fit::{Obstacle, WithoutKafka};
 use crate::{Assignment, ClusterState, Command, Revocation};
 
 /// How many units may be on their way from one worker to another, so that a worker that joins or drains does not stop
@@ -30,7 +30,7 @@ pub const MAX_MOVES_IN_FLIGHT: usize = 32;
 /// Keeps an entry of the log well below a megabyte.
 pub const MAX_UNITS_PER_COMMAND: usize = 1_000;
 
-/// Workers that can be told something now. A registered worker that is not among them keeps its units until it is
+/// Workers that can be given or relieved of units now. A registered worker that is not among them keeps its units until it is
 /// removed, but gets no more.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LiveWorkers(BTreeSet<WorkerId>);
@@ -97,9 +97,7 @@ fn unassign(revocations: &[Revocation]) -> Vec<Command> {
 
 fn assign(assignments: &[Assignment]) -> impl Iterator<Item = Command> {
     let parts = assignments.chunks(MAX_UNITS_PER_COMMAND);
-    parts.map(|part| Command::AssignUnits {
-        assignments: part.to_vec(),
-    })
+    parts.map(|part| Command::assign(part.to_vec()))
 }
 
 fn settle(settled: Vec<WorkerId>) -> Option<Command> {

@@ -316,11 +316,9 @@ impl Cluster {
     }
 
     pub(crate) fn assign(&mut self, unit: UnitId, worker: &str) {
-        self.must(Command::AssignUnits {
-            assignments: vec![Assignment {
-                unit,
-                worker: worker.into(),
-            }],
-        });
+        self.must(Command::assign(vec![Assignment {
+            unit,
+            worker: worker.into(),
+        }]));
     }
 }

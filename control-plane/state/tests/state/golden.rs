@@ -33,6 +33,9 @@ pub(crate) const JAVA_COMMANDS: &str = include_str!("../golden/java-commands-v1.
 /// Written since there are join tokens.
 const JOIN_COMMANDS: &str = include_str!("../golden/join-tokens-commands-v1.jsonl");
 const JOIN_SNAPSHOT: &str = include_str!("../golden/join-tokens-snapshot-v1.json");
+/// Written since a cluster has an identity.
+const IDENTITY_COMMANDS: &str = include_str!("../golden/identity-commands-v1.jsonl");
+const IDENTITY_SNAPSHOT: &str = include_str!("../golden/identity-snapshot-v1.json");
 /// A long command, and the state in the middle of it.
 const PARTS: &str = include_str!("../golden/parts-v1.jsonl");
 const UNFINISHED_SNAPSHOT: &str = include_str!("../golden/unfinished-snapshot-v1.json");
@@ -55,6 +58,7 @@ fn commands_of_version_1_are_written_as_ever() {
         SHARED_COMMANDS,
         JAVA_COMMANDS,
         JOIN_COMMANDS,
+        IDENTITY_COMMANDS,
     ];
     for line in lines.iter().flat_map(|lines| lines.lines()) {
         let command: Versioned<Command> = serde_json::from_str(line).unwrap();
@@ -105,6 +109,7 @@ fn the_golden_log_makes_the_golden_snapshot() {
         (SETTLED_COMMANDS, SETTLED_SNAPSHOT),
         (SHARED_COMMANDS, SHARED_SNAPSHOT),
         (JOIN_COMMANDS, JOIN_SNAPSHOT),
+        (IDENTITY_COMMANDS, IDENTITY_SNAPSHOT),
     ] {
         let mut state = ClusterState::new();
         for command in commands(log) {
@@ -170,6 +175,22 @@ fn earlier_configurations_are_written_as_ever_and_nothing_else_depends_on_them()
     assert!(ClusterState::decode(snapshot.as_bytes()).unwrap() == state);
     let skipped = snapshot.replace("\"history\"", "\"unknown\"");
     assert!(ClusterState::decode(skipped.as_bytes()).unwrap() == older);
+}
+
+#[test]
+fn a_node_that_skips_the_identity_agrees_on_everything_else() {
+    let mut state = ClusterState::decode(SNAPSHOT.as_bytes()).unwrap();
+    assert!(state.identity().is_unknown());
+    let mut older = state.clone();
+    let skipped = commands(&IDENTITY_COMMANDS.replace("\"identity\"", "\"unknown\""));
+    for (command, skipped) in commands(IDENTITY_COMMANDS).iter().zip(&skipped) {
+        assert_eq!(state.apply(command), older.apply(skipped));
+    }
+    let snapshot = String::from_utf8(state.encode()).unwrap();
+    let skipped = snapshot.replace("\"identity\"", "\"unknown\"");
+    assert!(ClusterState::decode(skipped.as_bytes()).unwrap() == older);
+    let restored = ClusterState::from_backup(&state.to_backup()).unwrap().reborn();
+    assert_eq!(restored.identity().kafka_cluster_id.as_deref(), Some("new"));
 }
 
 #[test]

@@ -217,7 +217,7 @@ impl World {
                     unit: unit_id(unit),
                     worker: WORKERS[worker].into(),
                 }];
-                self.user(Command::AssignUnits { assignments });
+                self.user(Command::assign(assignments));
             }
             Step::Unassign { unit } => {
                 if let Some(worker) = self.cluster.state.owner_of(&unit_id(unit)).cloned() {

@@ -19,6 +19,7 @@ pub(crate) fn test_metrics(
         membership: Arc::default(),
         registered: registered.subscribe(),
         kafka_error: kafka_error.subscribe(),
+        kafka_cluster_id: Arc::new("kafka".to_owned().into()),
     }
 }
 

@@ -25,6 +25,8 @@ spec:
   replicas: {{ .Values.nodes.replicas }}
   # No node is ready until a majority runs.
   podManagementPolicy: Parallel
+  # A rollout continues only after the restarted node has stayed in contact with the leader and had time to catch up.
+  minReadySeconds: 15
   selector:
     matchLabels: {{- include "towpath.labels" $node | nindent 6 }}
   template:

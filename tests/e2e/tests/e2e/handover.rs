@@ -152,3 +152,45 @@ async fn a_selector_chooses_workers_by_their_labels() {
         "{message}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_of_another_kafka_stops_its_tasks_and_logs_how_to_admit_it() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let name = of_this_run("foreign");
+    let sink = connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &name));
+    cluster.rest.create(&name, sink).await;
+    cluster.rest.wait_running(&name, 1).await;
+    let (_, stdout, stderr) = cluster.kcctl(&["cluster", "identity", "-o", "json"]).await;
+    let identity: Value = serde_json::from_str(&stdout).expect(&stderr);
+    assert_eq!(identity["group_id"], "e2e");
+    let own_id = identity["kafka_cluster_id"].as_str().unwrap();
+
+    let (_, stdout, stderr) = cluster
+        .kcctl(&["cluster", "identity", "--kafka-cluster-id", "other"])
+        .await;
+    assert!(
+        stdout.contains(" e2e ") && stdout.contains(" other"),
+        "{stdout}{stderr}"
+    );
+    let log = || cluster.workers[0].output().unwrap();
+    let has_ended = || async { log().contains(&format!("unit ended unit={name}-0 ")) };
+    wait_until("the sink task to stop", PATIENCE, has_ended)
+        .await
+        .unwrap();
+    for part in [
+        own_id,
+        "belongs to another cluster",
+        "kcctl cluster identity --kafka-cluster-id",
+    ] {
+        assert!(log().contains(part), "`{part}` is not in: {}", log());
+    }
+
+    cluster
+        .kcctl(&["cluster", "identity", "--kafka-cluster-id", own_id])
+        .await;
+    let has_restarted = || async { log().matches("task started").count() == 2 };
+    wait_until("the sink task to start again", PATIENCE, has_restarted)
+        .await
+        .unwrap();
+}

@@ -89,6 +89,15 @@ impl Group {
         self.start_again(index, (number, ports), &arguments);
     }
 
+    /// The same, listening for the other nodes at a port that they do not know.
+    pub(crate) fn restart_unreachable(&mut self, index: usize) {
+        let Node { number, ports, .. } = self.nodes[index];
+        let [rest, grpc, _] = ports;
+        let moved = [rest, grpc, free_port().unwrap()];
+        self.start_again(index, (number, moved), &self.arguments.clone());
+        self.nodes[index].ports = ports;
+    }
+
     fn start_again(&mut self, index: usize, numbered: (usize, Ports), arguments: &[String]) {
         self.nodes[index] = spawn_node(control_plane(), self.folder.path(), numbered, arguments);
     }
@@ -150,7 +159,7 @@ impl Node {
     }
 }
 
-fn control_plane() -> Command {
+pub(crate) fn control_plane() -> Command {
     Command::new(binary("towpath-control-plane").expect("tests/run builds the binaries"))
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use towpath_testkit::{Service, Services, wait_until};
 
-use crate::nodes::{Group, READY, kcctl, source};
+use crate::nodes::{Group, READY, control_plane, kcctl, source};
 use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
 use crate::rest::Rest;
 
@@ -305,4 +305,96 @@ async fn a_backup_is_all_that_it_takes_after_every_folder_is_lost() {
         log.contains("is in use already: it holds the state of a node"),
         "{log}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_surviving_data_directory_recovers_a_cluster_that_has_lost_its_majority() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut group = Group::start(services.kafka_bootstrap()).await;
+    let (numbers, arrivals) = streaming(&group, "recovered").await;
+    let survivor = (group.leading().await + 1) % 3;
+    let rest = group.nodes[survivor].rest.clone();
+    let offsets = format!("/connectors/{}-source/offsets", of_this_run("recovered"));
+    let has_offset = || async { rest.get(&offsets).await["offsets"] != json!([]) };
+    wait_until("an offset", PATIENCE, has_offset).await.unwrap();
+    // With the third node gone, whatever is acknowledged is on the survivor's disk.
+    group.nodes[(survivor + 1) % 3].process.kill().unwrap();
+    rest.create("last", idle(&group)).await;
+    let connectors = rest.get("/connectors").await;
+    group.nodes[(survivor + 2) % 3].process.kill().unwrap();
+    let backup = group.file("towpath.backup");
+    let refused = kcctl(&group.nodes[survivor], &["cluster", "backup", &backup]);
+    let advice = String::from_utf8_lossy(&refused.stderr);
+    assert!(advice.contains("--export-backup"), "{advice}");
+
+    group.nodes[survivor].process.terminate(READY).await.unwrap();
+    let mut export = control_plane();
+    export.arg("--data-dir").arg(group.data(survivor));
+    export.args(["--export-backup", &backup]);
+    let exported = export.output().unwrap();
+    assert!(
+        exported.status.success(),
+        "{}",
+        String::from_utf8_lossy(&exported.stderr)
+    );
+    assert!(
+        !export.output().unwrap().status.success(),
+        "no backup is overwritten"
+    );
+    for index in 0..3 {
+        std::fs::remove_dir_all(group.data(index)).unwrap();
+    }
+    group.restart_with(0, &[format!("--restore={backup}")]);
+    group.restart(1);
+    group.restart(2);
+    group.nodes[survivor].wait_plugins().await;
+    assert_eq!(rest.get("/connectors").await, connectors);
+    assert!(has_offset().await);
+    arrivals.hold_all(numbers.stop().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_control_plane_that_is_down_for_longer_than_the_lease_causes_no_duplicates() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut group = Group::start(services.kafka_bootstrap()).await;
+    let (numbers, arrivals) = streaming(&group, "outage").await;
+    for node in &mut group.nodes {
+        node.process.kill().unwrap();
+    }
+    let ended = format!("unit ended unit={}-source-0 ", of_this_run("outage"));
+    let has_ended = || async { group.worker_log().contains(&ended) };
+    wait_until("the source task to stop with the lease", PATIENCE, has_ended)
+        .await
+        .unwrap();
+    for index in 0..3 {
+        group.restart(index);
+    }
+    arrivals.grow_by(SOME).await;
+    arrivals.are_exactly(numbers.stop().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_the_others_cannot_reach_is_not_healthy() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut group = Group::start(services.kafka_bootstrap()).await;
+    let follower = (group.leading().await + 1) % 3;
+    group.nodes[follower].process.terminate(READY).await.unwrap();
+    group.restart_unreachable(follower);
+    // It can still forward requests to the leader.
+    group.nodes[follower].wait_plugins().await;
+    let rest = group.nodes[follower].rest.clone();
+    let (status, answer) = rest.call(Method::GET, "/health", None).await;
+    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{answer}");
+    assert!(
+        answer["message"].as_str().unwrap().contains("peer address"),
+        "{answer}"
+    );
+
+    group.nodes[follower].process.terminate(READY).await.unwrap();
+    group.restart(follower);
+    group.nodes[follower].wait_plugins().await;
+    let is_healthy = || async { rest.call(Method::GET, "/health", None).await.0 == StatusCode::OK };
+    wait_until("the node to be healthy", PATIENCE, is_healthy)
+        .await
+        .unwrap();
 }

@@ -22,7 +22,7 @@ impl Drains {
         self.note(command, state);
         let before = std::mem::replace(&mut self.revision, applied.revision);
         // Otherwise it came too late and changed nothing.
-        if let Command::AssignUnits { assignments } = command
+        if let Command::AssignUnits { assignments, .. } = command
             && applied.revision > before
         {
             self.gives_nothing(assignments, applied, state)?;

@@ -198,6 +198,8 @@ fn identity(number: usize, worker: &Worker) -> v1::Register {
         process_id: process_id(worker),
         version: "1".to_owned(),
         plugins: worker.classes.iter().map(plugin).collect(),
+        group_id: "simulation".to_owned(),
+        kafka_cluster_id: "kafka".to_owned(),
         ports: vec![port_of(number).into()],
         ..v1::Register::default()
     }

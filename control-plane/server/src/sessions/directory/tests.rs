@@ -33,6 +33,7 @@ fn session(worker: &str, session: &str) -> Arc<LiveSession> {
         plugins: Vec::new(),
         takes_changes: true,
         ports: Vec::new(),
+        group_id: String::new(),
     };
     Arc::new(LiveSession::new(
         (reporter(worker, session), None),

@@ -26,7 +26,7 @@ const ALLOWED: [(&str, &str); 12] = [
     (
         "viewer operator editor admin",
         "GET:/metrics GET:/admin/loggers GET:/admin/loggers/{name} Members/List \
-         Workers/List Workers/Get Workers/ListLoggers",
+         Workers/List Workers/Get Workers/ListLoggers Members/GetIdentity",
     ),
     (
         "operator editor admin orders",
@@ -47,7 +47,8 @@ const ALLOWED: [(&str, &str); 12] = [
     ),
     (
         "admin",
-        "PUT:/admin/loggers/{name} GET:/admin/audit Workers/SetLogLevel Members/Remove Members/Backup",
+        "PUT:/admin/loggers/{name} GET:/admin/audit Workers/SetLogLevel Members/Remove Members/Backup \
+         Members/SetIdentity",
     ),
     ("admin node", "Members/Add"),
     ("worker", "WorkerSessions/Open"),

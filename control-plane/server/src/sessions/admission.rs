@@ -1,0 +1,100 @@
+//! Admits only workers of this cluster: their `group.id` and Kafka cluster id must match the identity in the replicated
+//! state. The first worker to report a part of the identity sets it.
+
+use towpath_raft::Reads as _;
+use towpath_state::{ClusterIdentity, ClusterState, Command};
+use towpath_types::WorkerId;
+
+use super::Sessions;
+use super::session::Ending;
+
+/// Marks the refusal of a worker of another cluster.
+pub(super) const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
+
+/// What a worker reports. A part is empty if the worker does not know it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Claim<'a> {
+    pub(super) worker: &'a WorkerId,
+    pub(super) group_id: &'a str,
+    pub(super) kafka_cluster_id: &'a str,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum IdentityMismatch {
+    #[error(
+        "its `group.id` is `{claimed}`, but this cluster has `{expected}`: correct `control.plane.endpoints` or `group.id` in \
+         the worker configuration, or change the cluster's with `kcctl cluster identity --group-id`"
+    )]
+    Group { claimed: String, expected: String },
+    #[error(
+        "its Kafka has the cluster id `{claimed}`, but this cluster uses `{expected}`: correct `control.plane.endpoints` or \
+         `bootstrap.servers` in the worker configuration; if Kafka was replaced on purpose, set the new id with \
+         `kcctl cluster identity --kafka-cluster-id`"
+    )]
+    Kafka { claimed: String, expected: String },
+}
+
+/// Writes to the log only if the claim has a part that the cluster lacks.
+pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), Ending> {
+    let store = &sessions.store;
+    if store.read_local(|state| claim.new_parts(state))?.is_unknown() {
+        return Ok(());
+    }
+    let _exclusive = sessions.directory.identity_change.lock().await;
+    // A new leader may not have applied its whole log yet.
+    store.ensure_linearizable().await.map_err(Ending::NotWritten)?;
+    let connected = sessions.directory.live_workers();
+    let new_parts = store.read_local(|state| {
+        let new_parts = claim.new_parts(state)?;
+        // After an upgrade from a version without an identity, the workers that already run the connectors decide it.
+        let known = state.workers();
+        let must_wait = new_parts.group_id.is_some()
+            && !known.contains_key(claim.worker)
+            && known.keys().any(|worker| !connected.contains(worker));
+        if must_wait {
+            Err(Ending::IdentityPending)
+        } else {
+            Ok(new_parts)
+        }
+    })?;
+    if new_parts.is_unknown() {
+        return Ok(());
+    }
+    tracing::info!(
+        worker = %claim.worker,
+        group_id = new_parts.group_id,
+        kafka_cluster_id = new_parts.kafka_cluster_id,
+        "the cluster takes its identity from this worker"
+    );
+    let written = store.propose(Command::set_identity(new_parts)).await;
+    written.map(drop).map_err(Ending::NotWritten)
+}
+
+impl Claim<'_> {
+    /// The parts of the claim that the cluster does not have yet.
+    fn new_parts(self, state: &ClusterState) -> Result<ClusterIdentity, Ending> {
+        let identity = state.identity();
+        let foreign = |source| Ending::Foreign {
+            worker: self.worker.clone(),
+            source,
+        };
+        let group_id = compare(self.group_id, identity.group_id.as_deref())
+            .map_err(|(claimed, expected)| foreign(IdentityMismatch::Group { claimed, expected }))?;
+        let kafka_cluster_id = compare(self.kafka_cluster_id, identity.kafka_cluster_id.as_deref())
+            .map_err(|(claimed, expected)| foreign(IdentityMismatch::Kafka { claimed, expected }))?;
+        Ok(ClusterIdentity {
+            group_id,
+            kafka_cluster_id,
+        })
+    }
+}
+
+/// Returns the claimed value if it is new, and both values if they conflict.
+fn compare(claimed: &str, expected: Option<&str>) -> Result<Option<String>, (String, String)> {
+    match expected {
+        _ if claimed.is_empty() => Ok(None),
+        None => Ok(Some(claimed.to_owned())),
+        Some(expected) if expected == claimed => Ok(None),
+        Some(expected) => Err((claimed.to_owned(), expected.to_owned())),
+    }
+}
