@@ -111,6 +111,8 @@ pub(crate) enum SessionError {
         #[source]
         source: Box<tonic::Status>,
     },
+    #[error("the control plane at {endpoint} refused the session: {reason}")]
+    Foreign { endpoint: String, reason: String },
     #[error("the control plane closed the session")]
     Closed,
     #[error("the control plane did not answer the registration within {} s", REGISTRATION_TIMEOUT.as_secs())]
@@ -120,8 +122,18 @@ pub(crate) enum SessionError {
 }
 
 impl SessionError {
-    fn has_metadata(&self, key: &str) -> bool {
-        matches!(self, Self::Refused { source, .. } if source.metadata().contains_key(key))
+    fn from_status(endpoint: &str, status: tonic::Status) -> Self {
+        let endpoint = endpoint.to_owned();
+        if status.metadata().contains_key(FOREIGN_WORKER_METADATA) {
+            let reason = status.message().to_owned();
+            return Self::Foreign { endpoint, reason };
+        }
+        let source = Box::new(status);
+        Self::Refused { endpoint, source }
+    }
+
+    fn is_redirect(&self) -> bool {
+        matches!(self, Self::Refused { source, .. } if source.metadata().contains_key(LEADER_METADATA))
     }
 }
 
@@ -166,12 +178,12 @@ impl Session {
             } else if backoff.attempts() == 0 && !self.has_lease() {
                 warn!(error = %towpath_connect::error::Chain(&ended), "no control plane yet; trying until there is one");
             }
-            if ended.has_metadata(FOREIGN_WORKER_METADATA) && !self.has_lease() {
+            if matches!(ended, SessionError::Foreign { .. }) && !self.has_lease() {
                 self.give_up_units();
             }
             endpoint = self.follow_hint(&ended, endpoint);
             // A new leader waits only one lease before it gives this worker's units to others.
-            let wait = if self.has_lease() || ended.has_metadata(LEADER_METADATA) {
+            let wait = if self.has_lease() || ended.is_redirect() {
                 quick.next_wait()
             } else {
                 backoff.next_wait()
@@ -191,10 +203,9 @@ impl Session {
     /// Whether the cause may be a certificate or the worker configuration, which somebody has to fix.
     fn may_be_denial(&self, ended: &SessionError) -> bool {
         let SessionError::Refused { source, .. } = ended else {
-            return self.dialer.has_tls();
+            return self.dialer.has_tls() || matches!(ended, SessionError::Foreign { .. });
         };
-        let is_redirect = ended.has_metadata(LEADER_METADATA);
-        (self.dialer.has_tls() && !is_redirect) || source.code() == tonic::Code::FailedPrecondition
+        (self.dialer.has_tls() && !ended.is_redirect()) || source.code() == tonic::Code::FailedPrecondition
     }
 
     fn has_lease(&self) -> bool {
@@ -262,7 +273,7 @@ impl Session {
             tokio::select! {
                 message = incoming.message() => {
                     let message = message
-                        .map_err(|status| SessionError::Refused { endpoint: endpoint.to_owned(), source: Box::new(status) })?
+                        .map_err(|status| SessionError::from_status(endpoint, status))?
                         .ok_or(SessionError::Closed)?;
                     self.receive(&mut stream, message)?;
                 }

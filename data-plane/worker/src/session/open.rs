@@ -63,10 +63,7 @@ pub(super) async fn open(
         endpoint: endpoint.to_owned(),
         source,
     };
-    let refused = |status| SessionError::Refused {
-        endpoint: endpoint.to_owned(),
-        source: Box::new(status),
-    };
+    let refused = |status| SessionError::from_status(endpoint, status);
     let target = dialer
         .endpoint(endpoint)
         .map_err(connect)?
