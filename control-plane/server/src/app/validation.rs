@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -206,7 +207,10 @@ impl App {
                 let able = state.workers().iter().filter(|(_, worker)| will_do(worker));
                 able.map(|(id, _)| live.contains(id)).collect()
             });
-            if wanted.is_empty() || wanted.contains(&true) || Instant::now() >= deadline {
+            // In standalone mode the REST API answers a moment before the process's own worker has registered.
+            let is_starting =
+                !self.is_started.load(Ordering::Relaxed) && self.directory.sessions().is_empty();
+            if (wanted.is_empty() && !is_starting) || wanted.contains(&true) || Instant::now() >= deadline {
                 return Ok(());
             }
             tokio::select! {
