@@ -58,8 +58,9 @@ mod tag {
 mod tests {
     use std::sync::Arc;
 
-    use bytes::Bytes;
-    use towpath_connect::{OffsetMap, Schema, Value};
+    use bytes::{Bytes, BytesMut};
+    use towpath_connect::{OffsetMap, Schema, SinkRecord, TimestampType, Value};
+    use towpath_runtime::pipeline::hosted::held_number;
 
     use super::*;
 
@@ -92,6 +93,27 @@ mod tests {
             OffsetMap::new().with("filename", "/data/rows.txt")
         );
         assert!(Arc::ptr_eq(&partitions[0], &partitions[1]), "one is shared");
+    }
+
+    #[test]
+    fn a_held_record_goes_back_to_the_host_as_its_number() {
+        // Flags, no schemas, one record: topic `t`, no partition, timestamp, key, value or headers.
+        let head: &[u8] = b"\x02\0\0\0\0\0\0\0\x01\0\0\0\x01t\xff\xff\xff\xff\x80\0\0\0\0\0\0\0\
+                            \0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+        let number = 7_i64.to_be_bytes();
+        let no_source_offset: &[u8] = b"\0\0";
+        let frame = [head, no_source_offset, &number].concat();
+        let placeholder = SourceRecordReader::default()
+            .read(frame.into())
+            .unwrap()
+            .remove(0);
+        assert_eq!(held_number(&placeholder.record), Some(7));
+
+        let record = SinkRecord::new(placeholder.record, -1, 3, TimestampType::CreateTime);
+        let mut sent = BytesMut::new();
+        SinkRecordWriter::with_held_numbers().write(std::iter::once(&record), &mut sent);
+        let place: &[u8] = b"\0\0\0\x01t\xff\xff\xff\xff\0\0\0\0\0\0\0\x03\x01";
+        assert_eq!(sent.to_vec(), [head, place, &number].concat());
     }
 
     #[test]

@@ -76,7 +76,7 @@ public final class OddSource extends SourceConnector {
         private SourceRecord record(String name) {
             SchemaAndValue odd = value(name);
             Map<String, ?> offset = Map.of("name", name.getBytes(StandardCharsets.UTF_8));
-            return new SourceRecord(Map.of("odd", 1), offset, topic, 0, odd.schema(), odd.value());
+            return new SourceRecord(Map.of("odd", 1), offset, name.equals("no-topic") ? null : topic, 0, odd.schema(), odd.value());
         }
 
         private SchemaAndValue value(String name) {

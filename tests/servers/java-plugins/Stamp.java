@@ -16,12 +16,14 @@ public final class Stamp<R extends ConnectRecord<R>> implements Transformation<R
 
     private Probe probe;
     private String stamp;
+    private String defaultTopic;
     private boolean hasFailed;
 
     @Override
     public void configure(Map<String, ?> config) {
         probe = new Probe(Path.of((String) config.get("folder")));
         stamp = (String) config.get("stamp");
+        defaultTopic = (String) config.get("topic");
     }
 
     @Override
@@ -35,7 +37,8 @@ public final class Stamp<R extends ConnectRecord<R>> implements Transformation<R
         }
         misbehave(text);
         Parcel stamped = new Parcel(describe(text, record) + "+" + stamp);
-        return record.newRecord(record.topic(), record.kafkaPartition(), null, null, null, stamped, record.timestamp());
+        String topic = record.topic() == null ? defaultTopic : record.topic();
+        return record.newRecord(topic, record.kafkaPartition(), null, null, null, stamped, record.timestamp());
     }
 
     private void misbehave(String text) {
@@ -72,7 +75,9 @@ public final class Stamp<R extends ConnectRecord<R>> implements Transformation<R
 
     @Override
     public ConfigDef config() {
-        return Probe.keys().define("stamp", ConfigDef.Type.STRING, ConfigDef.Importance.HIGH, "Appended to each value.");
+        return Probe.keys()
+                .define("stamp", ConfigDef.Type.STRING, ConfigDef.Importance.HIGH, "Appended to each value.")
+                .define("topic", ConfigDef.Type.STRING, null, ConfigDef.Importance.LOW, "For records without one.");
     }
 
     @Override

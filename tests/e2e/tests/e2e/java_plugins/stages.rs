@@ -194,6 +194,29 @@ async fn unusual_values_of_a_source_are_written_as_kafka_connect_writes_them() {
     expect_values(&cluster, &as_json, &wanted).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn java_and_native_transforms_alternate_and_one_gives_a_record_its_topic() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = start_with(&services, &["picky"], "").await;
+    let probe = Probe::new(&cluster, "java-mixed");
+    let config = json!({
+        "transforms": "a,hoist,b", "transforms.a.topic": probe.name,
+        "transforms.a.predicate": "o", "transforms.a.negate": "true",
+        "transforms.hoist.type": "org.apache.kafka.connect.transforms.HoistField$Value",
+        "transforms.hoist.field": "line", "transforms.hoist.predicate": "o",
+        "predicates": "o", "predicates.o.type": "towpath.tests.StartsWithO",
+    });
+    let config = stamps(&probe, &["a", "b"], config);
+    odd_source(&cluster, "java-mixed", "one,no-topic,other", config).await;
+    let wanted = ["<Struct{line=one}+b>", "<no-topic+a+b>", "<Struct{line=other}+b>"];
+    expect_values(&cluster, &probe.name, &wanted).await;
+    assert_eq!(
+        events_after(&probe, "b sees "),
+        ["Struct{line=one}", "no-topic+a", "Struct{line=other}"],
+        "a record that stayed in the JVM does not overtake the others"
+    );
+}
+
 async fn a_source_runs_with_its_stages(cluster: &Cluster, name: &str) {
     let probe = Probe::new(cluster, name);
     let letters = of_this_run(&format!("{name}-letters"));
