@@ -121,3 +121,15 @@ fn a_default_that_is_not_a_number_stays_in_the_field() {
     let text = schema::to_text(&avro);
     assert!(text.contains(r#"},"default":"NaN"}"#), "{text}");
 }
+
+#[test]
+fn fixed_decimals_of_different_shapes_are_written() {
+    let schema = avro(
+        r#"{"type":"record","name":"R","fields":[
+        {"name":"a","type":{"type":"fixed","name":"A","size":1,"logicalType":"decimal","precision":2,"scale":1}},
+        {"name":"b","type":{"type":"fixed","name":"B","size":2,"logicalType":"decimal","precision":4,"scale":2}}]}"#,
+    );
+    let read = read_by(&schema, &from_hex("0704d2"), &settings("")).unwrap();
+    let again = written(read.schema.as_ref(), &read.value, &settings("")).unwrap();
+    assert_eq!(hex(&again), "070404d2");
+}

@@ -117,6 +117,8 @@ impl Compiler<'_> {
     fn single(&self, connect: &SchemaRef, node: &Node) -> Result<Step> {
         let fits = match self.likeness(connect, node) {
             Likeness::None => false,
+            // Our own schema has `bytes` for a fixed decimal whose name is taken by one of another shape.
+            Likeness::Wider if connect.kind() == Type::Bytes => true,
             Likeness::Convertible | Likeness::Wider => self.fit == Fit::Other,
             Likeness::Same => true,
         };
