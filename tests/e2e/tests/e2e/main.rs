@@ -7,6 +7,8 @@ mod change_events;
 #[cfg(test)]
 mod cluster;
 #[cfg(test)]
+mod conformance;
+#[cfg(test)]
 mod dead_letters;
 #[cfg(test)]
 mod demo;

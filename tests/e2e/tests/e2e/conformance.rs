@@ -1,0 +1,231 @@
+//! The part of the conformance suite that needs a worker. It covers every sink that the worker lists, native or Java, so a
+//! new sink fails these tests until it has an entry in `Destinations::broken`.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use reqwest::Method;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+use towpath_testkit::objects::{Directory, Store};
+use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
+
+use crate::cluster::Cluster;
+use crate::dead_letters::tolerant;
+use crate::java_plugins::worker_lines;
+use crate::news::merge;
+use crate::numbers::{connector, of_this_run};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+const JAVA_SINK: &str = "towpath.tests.PickySink";
+const RECORD: &str =
+    r#"{"schema":{"type":"struct","fields":[{"field":"n","type":"int32"}]},"payload":{"n":1}}"#;
+
+/// Systems that accept a connector but cannot take any record of `topic`.
+struct Destinations {
+    cluster: Cluster,
+    services: Services,
+    topic: String,
+    /// An endpoint that refuses every login.
+    endpoint: String,
+    _serving: JoinSet<std::io::Result<()>>,
+}
+
+impl Destinations {
+    async fn start(name: &str) -> Self {
+        let services = Services::require(&[Service::Kafka, Service::OpenSearch])
+            .await
+            .unwrap();
+        let lines = worker_lines(&services, &["picky"]).await;
+        let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = format!("http://{}/", listener.local_addr().unwrap());
+        let routes = axum::Router::new().fallback(async || StatusCode::UNAUTHORIZED);
+        let mut serving = JoinSet::new();
+        serving.spawn(axum::serve(listener, routes).into_future());
+        let topic = of_this_run(name);
+        let index = format!("{}/{topic}", services.opensearch_url());
+        let client = reqwest::Client::new();
+        for request in [client.put(&index), client.post(format!("{index}/_close"))] {
+            request.send().await.unwrap().error_for_status().unwrap();
+        }
+        // An empty file is an SQLite database without tables.
+        std::fs::write(cluster.file("empty.db"), "").unwrap();
+        Self {
+            cluster,
+            services,
+            topic,
+            endpoint,
+            _serving: serving,
+        }
+    }
+
+    async fn sink_classes(&self) -> Vec<String> {
+        let plugins = self.cluster.rest.get("/connector-plugins").await;
+        let sinks = plugins
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|plugin| plugin["type"] == "sink");
+        let classes: Vec<_> = sinks
+            .map(|sink| sink["class"].as_str().unwrap().to_owned())
+            .collect();
+        assert!(classes.iter().any(|class| class == JAVA_SINK), "{classes:?}");
+        // The other Java sinks of the tests are probes without a destination.
+        let is_probe = |class: &String| class.starts_with("towpath.tests.") && class != JAVA_SINK;
+        classes.into_iter().filter(|class| !is_probe(class)).collect()
+    }
+
+    async fn broken(&self, class: &str) -> Value {
+        let mut config = match class.rsplit('.').next().unwrap() {
+            "FileStreamSinkConnector" | "PickySink" => {
+                json!({"file": self.cluster.file("no-folder/out.txt")})
+            }
+            "JdbcSinkConnector" => {
+                json!({"connection.url": format!("jdbc:sqlite:{}", self.cluster.file("empty.db").display())})
+            }
+            "ElasticsearchSinkConnector" | "OpenSearchSinkConnector" => json!({
+                "connection.url": self.services.opensearch_url(), "key.ignore": "true", "schema.ignore": "true",
+                "max.retries": "0",
+            }),
+            "HttpSinkConnector" if class.starts_with("io.aiven.") => {
+                json!({"http.url": self.endpoint, "http.authorization.type": "none", "max.retries": "0"})
+            }
+            "HttpSinkConnector" => json!({"http.api.url": self.endpoint, "max.retries": "0"}),
+            "S3SinkConnector" => unusable_format(Store::S3).await,
+            "GcsSinkConnector" => unusable_format(Store::GcsOnMinio).await,
+            "AzureBlobStorageSinkConnector" => unusable_format(Store::Azure).await,
+            "AivenKafkaConnectS3SinkConnector" => {
+                let s3 = Directory::new(Store::S3).await.unwrap().config();
+                json!({
+                    "aws.s3.endpoint": s3["store.url"], "aws.s3.bucket.name": "no-such-bucket", "format.output.type": "jsonl",
+                    "aws.access.key.id": s3["aws.access.key.id"], "aws.secret.access.key": s3["aws.secret.access.key"],
+                })
+            }
+            _ => panic!("add a broken destination for {class}"),
+        };
+        merge(
+            &mut config,
+            json!({"connector.class": class, "topics": self.topic}),
+        );
+        config
+    }
+}
+
+/// Parquet needs structs, and the converter makes strings.
+async fn unusable_format(store: Store) -> Value {
+    let mut config = Directory::new(store).await.unwrap().config();
+    let format =
+        json!({"format.class": "ParquetFormat", "flush.size": "1", "value.converter": "StringConverter"});
+    merge(&mut config, format);
+    config
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_sink_skips_or_commits_a_record_while_its_pipeline_is_broken() {
+    let destinations = Destinations::start("broken").await;
+    let Destinations { cluster, topic, .. } = &destinations;
+    std::fs::write(cluster.file("in.txt"), format!("{RECORD}\n").repeat(10)).unwrap();
+    let source = connector("FileStreamSource", &cluster.file("in.txt"), ("topic", topic));
+    cluster.rest.create("lines", source).await;
+    let mut names = Vec::new();
+    for class in destinations.sink_classes().await {
+        let dead_letters = tolerant(&format!("{topic}-dead"));
+        for (suffix, errors) in [
+            ("skip", json!({"errors.tolerance": "all"})),
+            ("dlq", dead_letters),
+        ] {
+            let mut config = destinations.broken(&class).await;
+            merge(&mut config, errors);
+            names.push(of_this_run(&format!("{class}-{suffix}")));
+            cluster.rest.create(names.last().unwrap(), config).await;
+        }
+    }
+    for name in &names {
+        let path = format!("/connectors/{name}");
+        let has_trace = || async {
+            let (_, status) = cluster
+                .rest
+                .call(Method::GET, &format!("{path}/status"), None)
+                .await;
+            status["tasks"][0]["trace"].is_string()
+        };
+        wait_until(&format!("{name} to fail or wait"), TIMEOUT, has_trace)
+            .await
+            .unwrap();
+        let diagnostics = cluster.rest.get(&format!("{path}/diagnostics")).await.to_string();
+        assert!(
+            !diagnostics.contains("SKIPPED") && !diagnostics.contains("DEAD_LETTER"),
+            "{name}: {diagnostics}"
+        );
+        // The commit at a stop must not pass a record either.
+        cluster
+            .rest
+            .call(Method::PUT, &format!("{path}/stop"), None)
+            .await;
+        let offsets = cluster.rest.get(&format!("{path}/offsets")).await;
+        let mut committed = offsets["offsets"].as_array().unwrap().iter();
+        assert!(
+            committed.all(|entry| entry["offset"]["kafka_offset"] == 0),
+            "{name}: {offsets}"
+        );
+    }
+    let lags = || async {
+        let overview = cluster.rest.get("/overview").await;
+        let connectors = overview["connectors"].as_array().unwrap().iter();
+        let sinks = connectors.filter(|connector| connector["type"] == "sink");
+        sinks.map(|sink| sink["lag"].as_u64()).collect::<Vec<_>>()
+    };
+    wait_until_eq(
+        "the lag of the stopped sinks",
+        TIMEOUT,
+        vec![Some(10); names.len()],
+        lags,
+    )
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_sink_names_misspelled_keys_and_refuses_an_interceptor() {
+    let destinations = Destinations::start("typos").await;
+    let cluster = &destinations.cluster;
+    for class in destinations.sink_classes().await {
+        let keys = cluster
+            .rest
+            .get(&format!("/connector-plugins/{class}/config"))
+            .await;
+        let names = keys
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|key| key["name"].as_str().unwrap());
+        let mut config = destinations.broken(&class).await;
+        let own = names.filter(|name| config.get(name).is_some()).min().unwrap();
+        config[format!("{own}x")] = json!("1");
+        config["errors.tolerence"] = json!("all");
+        let file = cluster.file("sink.json");
+        std::fs::write(&file, json!({"name": "typos", "config": config}).to_string()).unwrap();
+        let (code, _, warnings) = cluster
+            .kcctl(&["apply", "--dry-run", "-f", file.to_str().unwrap()])
+            .await;
+        assert_eq!(code, Some(0), "{class}: {warnings}");
+        for meant in [own, "errors.tolerance"] {
+            assert!(
+                warnings.contains(&format!("did you mean `{meant}`")),
+                "{class}: {warnings}"
+            );
+        }
+
+        config["consumer.override.interceptor.classes"] = json!("com.example.Decrypt");
+        let (status, answer) = cluster
+            .rest
+            .call(Method::PUT, "/connectors/typos/config", Some(&config))
+            .await;
+        assert_eq!(status, StatusCode::BAD_REQUEST, "{class}: {answer}");
+        assert!(
+            answer.to_string().contains("interceptor.classes"),
+            "{class}: {answer}"
+        );
+    }
+}
