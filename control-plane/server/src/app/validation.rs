@@ -103,7 +103,13 @@ impl App {
         if !answer.warnings.iter().any(is_blocking) {
             return Ok(answer);
         }
-        let accepted = self.accepted_keys(name, config).await?;
+        let accepted = if self.is_started.load(Ordering::Relaxed) {
+            self.accepted_keys(name, config).await?
+        } else {
+            // `towpath standalone` creates the connectors of its files at each start. They count as stored.
+            let blocking = answer.warnings.iter().filter(|warning| is_blocking(warning));
+            blocking.map(|warning| warning.key.clone()).collect()
+        };
         if !accepted.is_empty() {
             answer = self.validate_accepting(name, config, &accepted).await?;
         }

@@ -225,3 +225,21 @@ async fn standalone_keeps_offsets_that_cannot_be_written_until_they_can() {
         .unwrap();
     assert!(towpath.terminate(PATIENCE).await.unwrap().success());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_starts_a_file_with_a_blocking_key_and_logs_the_warning() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let standalone = Standalone::new(
+        services.kafka_bootstrap(),
+        &crate::numbers::of_this_run("blocking"),
+    );
+    let key = "producer.override.partitioner.class";
+    append(
+        &standalone.file("source.properties"),
+        &format!("{key}=com.example.ByRegion\n"),
+    );
+    append(&standalone.file("in.txt"), "one\n");
+    let process = standalone.start(&["source.properties", "sink.json"], "standalone.log");
+    standalone.wait_for_output("one\n").await;
+    assert!(process.output().unwrap().contains("partitioner.class"));
+}
