@@ -202,6 +202,16 @@ async fn every_sink_names_misspelled_keys_and_refuses_an_interceptor() {
             .map(|key| key["name"].as_str().unwrap());
         let mut config = destinations.broken(&class).await;
         let own = names.filter(|name| config.get(name).is_some()).min().unwrap();
+        config["name"] = json!("typos");
+        let path = format!("/connector-plugins/{class}/config/validate?warnings=true");
+        let (_, answer) = cluster.rest.call(Method::PUT, &path, Some(&config)).await;
+        let mut warnings = answer["warnings"].as_array().unwrap().iter();
+        assert!(
+            warnings.all(|warning| warning["kind"] != "UNKNOWN"),
+            "{class}: {}",
+            answer["warnings"]
+        );
+
         config[format!("{own}x")] = json!("1");
         config["errors.tolerence"] = json!("all");
         let file = cluster.file("sink.json");
