@@ -285,11 +285,13 @@ async fn run_until_reload(context: &UnitContext) -> RunEnd {
         stop: context.stop.child_token(),
         ..context.clone()
     };
+    // Before the run is first polled, which may already skip records.
+    let streak = SkipStreak::new((&*context.history.meter).into());
     let mut run = Box::pin(run_to_end(&this_run));
     tokio::select! {
         ended = &mut run => return ended.map_or(RunEnd::Stopped, RunEnd::Failed),
         never = show_waits(context) => match never {},
-        never = watch_skips(context), if context.spec.unit.task_number().is_some() => match never {},
+        never = watch_skips(&context.history, streak), if context.spec.unit.task_number().is_some() => match never {},
         () = context.secrets.changed(&context.environment, &context.spec.connector_config) => {}
     }
     this_run.stop.cancel();
@@ -335,9 +337,7 @@ async fn show_waits(context: &UnitContext) -> Infallible {
 }
 
 /// Marks the task while it skips every record; `show_waits` puts that into its status.
-async fn watch_skips(context: &UnitContext) -> Infallible {
-    let history = &context.history;
-    let mut streak = SkipStreak::new((&*history.meter).into());
+async fn watch_skips(history: &UnitHistory, mut streak: SkipStreak) -> Infallible {
     loop {
         tokio::time::sleep(SHOWN_AFTER).await;
         history.set_skipping(streak.observe((&*history.meter).into()));
