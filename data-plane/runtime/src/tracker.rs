@@ -1,16 +1,19 @@
 //! Source offsets between the producer and the commit: which prefix of each source partition is acknowledged.
 //!
-//! One queue a source partition in poll order; a record takes one slot in it and no allocation of its own.
+//! One queue a source partition in poll order; a record takes one slot in it and no allocation of its own. A partition
+//! without records in flight gives up its queue at the next commit, because some sources use a new partition for each file.
 
 use std::collections::{HashMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use towpath_connect::OffsetMap;
+use indexmap::IndexMap;
+use towpath_connect::{OffsetMap, OffsetValue};
 
 /// Bits of a token that number the record within its source partition; the others name the partition's queue.
 const SEQUENCE_BITS: u32 = 32;
 /// Tokens stay below 2^48, as the producer asks for.
-const MAX_QUEUES: usize = 1 << 16;
+pub(crate) const MAX_QUEUES: usize = 1 << 16;
 
 /// The newest offset that may be committed for a source partition.
 pub type Committable = (Arc<OffsetMap>, OffsetMap);
@@ -22,6 +25,12 @@ pub type SourcePlace = (Option<Arc<OffsetMap>>, Option<OffsetMap>);
 #[derive(Debug, Default)]
 pub struct Tracker {
     queues: Vec<Queue>,
+    /// Indexes of queues that no partition uses.
+    free: Vec<usize>,
+    /// The queues in use.
+    by_value: HashMap<PartitionKey, usize>,
+    /// Committable offsets that are not in a queue. A queue's offset for the same partition is newer.
+    settled: IndexMap<PartitionKey, OffsetMap>,
     /// By the address of the shared partition: sources share one `Arc` a partition, so this nearly always hits.
     by_address: HashMap<usize, usize>,
     /// The address and the queue of the last record: most records come from where the one before came from.
@@ -29,11 +38,49 @@ pub struct Tracker {
     in_flight: usize,
 }
 
+/// A source partition, compared by value.
 #[derive(Debug)]
+struct PartitionKey(Option<Arc<OffsetMap>>);
+
+impl PartialEq for PartitionKey {
+    fn eq(&self, other: &Self) -> bool {
+        // The address makes a partition that contains NaN equal to itself.
+        address_of(self.0.as_ref()) == address_of(other.0.as_ref()) || self.0 == other.0
+    }
+}
+
+impl Eq for PartitionKey {}
+
+impl Hash for PartitionKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let entry_hash = |(name, value): (&str, &OffsetValue)| {
+            let mut hasher = DefaultHasher::new();
+            name.hash(&mut hasher);
+            match value {
+                OffsetValue::Null => {}
+                OffsetValue::Boolean(flag) => flag.hash(&mut hasher),
+                OffsetValue::Long(number) => number.hash(&mut hasher),
+                // Adding zero turns -0.0 into 0.0, which it equals.
+                OffsetValue::Double(number) => (number + 0.0).to_bits().hash(&mut hasher),
+                OffsetValue::String(text) => text.hash(&mut hasher),
+            }
+            hasher.finish()
+        };
+        // A sum, because the order of the entries does not matter.
+        let entries = self.0.iter().flat_map(|partition| partition.iter());
+        state.write_u64(entries.map(entry_hash).fold(0, u64::wrapping_add));
+    }
+}
+
+fn address_of(partition: Option<&Arc<OffsetMap>>) -> usize {
+    partition.map_or(0, |partition| Arc::as_ptr(partition).addr())
+}
+
+#[derive(Debug, Default)]
 struct Queue {
     /// Kept alive here, so that its address is not given to another partition.
     partition: Option<Arc<OffsetMap>>,
-    /// Sequence number of the first slot, modulo 2^32.
+    /// Sequence number of the first slot, modulo 2^32. It continues when the queue is reused, so that old tokens stay invalid.
     base: u32,
     slots: VecDeque<Slot>,
     /// The offset of the longest acknowledged prefix, if it moved since it was last taken.
@@ -53,7 +100,7 @@ impl Tracker {
     }
 
     /// Takes a record that is about to go to the producer, in poll order, and gives the token for it. `None` when a
-    /// task uses more source partitions than tokens can tell apart.
+    /// task has records of more source partitions in flight than tokens can tell apart.
     pub fn submit(&mut self, partition: Option<&Arc<OffsetMap>>, offset: Option<OffsetMap>) -> Option<u64> {
         let index = self.queue_of(partition)?;
         let queue = &mut self.queues[index];
@@ -113,24 +160,30 @@ impl Tracker {
 
     /// Takes the offsets that moved since the last call.
     pub fn take_committable(&mut self) -> Vec<Committable> {
-        let moved = |queue: &mut Queue| {
-            let partition = queue.partition.as_ref()?;
-            Some((Arc::clone(partition), queue.committable.take()?))
-        };
-        self.queues.iter_mut().filter_map(moved).collect()
+        self.release_idle_queues();
+        for queue in &mut self.queues {
+            if let Some(offset) = queue.committable.take() {
+                self.settled.insert(PartitionKey(queue.partition.clone()), offset);
+            }
+        }
+        let settled = std::mem::take(&mut self.settled).into_iter();
+        settled
+            .filter_map(|(key, offset)| Some((key.0?, offset)))
+            .collect()
     }
 
     /// Gives back offsets whose commit did not work, unless newer ones came meanwhile.
     pub fn put_back(&mut self, offsets: Vec<Committable>) {
         for (partition, offset) in offsets {
-            if let Some(index) = self.queue_of(Some(&partition)) {
-                self.queues[index].committable.get_or_insert(offset);
-            }
+            self.settled
+                .entry(PartitionKey(Some(partition)))
+                .or_insert(offset);
         }
     }
 
+    #[inline]
     fn queue_of(&mut self, partition: Option<&Arc<OffsetMap>>) -> Option<usize> {
-        let address = partition.map_or(0, |p| Arc::as_ptr(p).addr());
+        let address = address_of(partition);
         if let Some((last, index)) = self.last
             && last == address
         {
@@ -142,23 +195,44 @@ impl Tracker {
         }
         // An address that is not known may still be an equal partition in another `Arc`. Its address is not
         // remembered, because that `Arc` is not kept alive.
-        let equal = |queue: &Queue| queue.partition.as_deref() == partition.map(AsRef::as_ref);
-        if let Some(index) = self.queues.iter().position(equal) {
-            return Some(index);
+        let key = PartitionKey(partition.cloned());
+        self.by_value.get(&key).copied().or_else(|| self.open_queue(key))
+    }
+
+    fn open_queue(&mut self, key: PartitionKey) -> Option<usize> {
+        if self.by_value.len() == MAX_QUEUES {
+            self.release_idle_queues();
         }
-        if self.queues.len() == MAX_QUEUES {
-            return None;
+        if self.free.is_empty() && self.queues.len() < MAX_QUEUES {
+            self.free.push(self.queues.len());
+            self.queues.push(Queue::default());
         }
-        let index = self.queues.len();
-        let queue = Queue {
-            partition: partition.cloned(),
-            base: 0,
-            slots: VecDeque::new(),
-            committable: None,
-        };
-        self.queues.push(queue);
-        self.by_address.insert(address, index);
+        let index = self.free.pop()?;
+        self.queues[index].partition.clone_from(&key.0);
+        self.by_address.insert(address_of(key.0.as_ref()), index);
+        self.by_value.insert(key, index);
         Some(index)
+    }
+
+    /// Frees the queues without records in flight, and keeps their committable offsets.
+    fn release_idle_queues(&mut self) {
+        self.last = None;
+        let idle = self
+            .by_value
+            .extract_if(|_, index| self.queues[*index].slots.is_empty());
+        let mut idle: Vec<_> = idle.collect();
+        // Offsets are committed in a repeatable order.
+        idle.sort_unstable_by_key(|(_, index)| *index);
+        for (key, index) in idle {
+            let queue = &mut self.queues[index];
+            self.by_address
+                .remove(&address_of(queue.partition.take().as_ref()));
+            queue.slots = VecDeque::new();
+            if let Some(offset) = queue.committable.take() {
+                self.settled.insert(key, offset);
+            }
+            self.free.push(index);
+        }
     }
 }
 
@@ -226,6 +300,49 @@ mod tests {
         assert_eq!(tracker.in_flight(), 1);
         tracker.acknowledge(token);
         assert_eq!(tracker.in_flight(), 0);
+        assert!(tracker.take_committable().is_empty());
+    }
+
+    #[test]
+    fn a_task_may_use_any_number_of_partitions_between_two_commits() {
+        let mut tracker = Tracker::new();
+        let slow = partition("slow");
+        let waiting = tracker.submit(Some(&slow), offset(-1)).unwrap();
+        let files = 70_000;
+        for n in 0..files {
+            let token = tracker.submit(Some(&partition(&n.to_string())), offset(n));
+            tracker.acknowledge(token.unwrap());
+        }
+        let mut committed: Vec<_> = tracker.take_committable();
+        committed.sort_by_key(|(_, offset)| offset.get_long("n"));
+        let expected = (0..files).map(|n| (partition(&n.to_string()), offset(n).unwrap()));
+        assert!(committed.into_iter().eq(expected));
+        tracker.acknowledge(waiting);
+        assert_eq!(tracker.take_committable(), [(slow, offset(-1).unwrap())]);
+    }
+
+    #[test]
+    fn a_committed_partition_is_forgotten_and_its_tokens_stay_invalid() {
+        let mut tracker = Tracker::new();
+        let old = partition("old");
+        let stale = tracker.submit(Some(&old), offset(1)).unwrap();
+        tracker.acknowledge(stale);
+        drop(tracker.take_committable());
+        assert_eq!(Arc::strong_count(&old), 1);
+        tracker.submit(Some(&partition("new")), offset(2)).unwrap();
+        tracker.acknowledge(stale);
+        assert_eq!(tracker.in_flight(), 1);
+        assert!(tracker.take_committable().is_empty());
+    }
+
+    #[test]
+    fn the_order_of_a_partitions_entries_does_not_matter() {
+        let mut tracker = Tracker::new();
+        let one = Arc::new(OffsetMap::new().with("a", 1).with("b", "x"));
+        let other = Arc::new(OffsetMap::new().with("b", "x").with("a", 1));
+        tracker.submit(Some(&one), offset(1)).unwrap();
+        let second = tracker.submit(Some(&other), offset(2)).unwrap();
+        tracker.acknowledge(second);
         assert!(tracker.take_committable().is_empty());
     }
 

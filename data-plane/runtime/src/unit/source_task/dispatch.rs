@@ -6,6 +6,7 @@ use super::SourceLoop;
 use super::processing::{Processed, Recovered};
 use super::traced::{Untraced, Watching};
 use crate::clients::{ClientError, OutgoingRecord};
+use crate::tracker::MAX_QUEUES;
 
 impl SourceLoop {
     /// Sends a batch, or less when the task is asked to stop.
@@ -92,7 +93,10 @@ impl SourceLoop {
             .tracker
             .submit(source_partition.as_ref(), source_offset)
             .ok_or_else(|| {
-                ConnectorError::external("the task uses more source partitions than can be tracked")
+                ConnectorError::external(format!(
+                    "the task has unacknowledged records of more than {MAX_QUEUES} source partitions: make it return fewer \
+                     records per poll"
+                ))
             })?;
         if let Some(following) = &mut self.acknowledged.following {
             following.is_sent(record.token, &record.topic);
