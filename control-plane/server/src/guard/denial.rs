@@ -38,6 +38,10 @@ pub(super) enum Denial {
         role: Role,
         scope: String,
     },
+    #[error(
+        "User \"{user}\" has no role: they are in too many groups for the identity provider to list them in the token (group overage). Have it list only the groups assigned to the application, or use app roles with `groups_claim: roles`"
+    )]
+    GroupOverage { user: String },
     #[error("Too many requests: the limit is {limit} {unit}; try again")]
     TooMany { limit: u32, unit: &'static str },
     #[error("The credentials cannot be checked right now: {0}; try again")]
@@ -52,7 +56,7 @@ impl Denial {
             | Self::Token(_)
             | Self::Expired { .. }
             | Self::UnknownCertificate => (StatusCode::UNAUTHORIZED, Code::Unauthenticated),
-            Self::NotA(_) | Self::OtherWorker { .. } | Self::Role { .. } => {
+            Self::NotA(_) | Self::OtherWorker { .. } | Self::Role { .. } | Self::GroupOverage { .. } => {
                 (StatusCode::FORBIDDEN, Code::PermissionDenied)
             }
             Self::TooMany { .. } => (StatusCode::TOO_MANY_REQUESTS, Code::ResourceExhausted),

@@ -28,6 +28,7 @@ pub(super) struct Jwk {
 struct Header {
     alg: String,
     kid: Option<String>,
+    typ: Option<Value>,
     /// Extensions that must be understood. None is.
     crit: Option<Value>,
 }
@@ -54,6 +55,16 @@ impl<'a> Jwt<'a> {
             claims,
             signature,
         })
+    }
+
+    /// The `typ` of the header.
+    pub(super) fn media_type(&self) -> Option<&str> {
+        self.header.typ.as_ref()?.as_str()
+    }
+
+    /// Whether the token has a `kid` that none of these keys has.
+    pub(super) fn names_unknown_key(&self, keys: &[Jwk]) -> bool {
+        self.header.kid.is_some() && keys.iter().all(|key| key.kid != self.header.kid)
     }
 
     /// The claims, if one of these keys has signed them.

@@ -1,115 +1,94 @@
-//! Bearer tokens of an OpenID Connect provider: its keys, the claims that must hold, and the roles of its groups.
+//! Bearer tokens of an OpenID Connect provider: the claims that must hold, and the roles of its groups.
+
+mod key_set;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::time::Instant;
-use towpath_transport::{ClientAuth, PemFile, PemFiles, SettingError, unix_seconds};
+use towpath_transport::{SettingError, unix_seconds};
 
+use self::key_set::KeySet;
 use super::denial::Denial;
-use super::jwt::{Jwk, Jwt};
+use super::jwt::Jwt;
 use super::roles::{Grant, User};
-use crate::app::Chain;
 
-/// Keys are fetched again after this time, so that one that was withdrawn stops counting.
-const FRESH: Duration = Duration::from_secs(300);
-/// How long keys still count while the provider is down.
-const USABLE: Duration = Duration::from_secs(3_600);
-/// Between two fetches, whatever tokens arrive.
-const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(3);
-const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_JWKS_BYTES: usize = 1024 * 1024;
 const CLOCK_SKEW_SECONDS: f64 = 30.0;
+/// Values of `typ`, in the header or the claims, and of `token_use` that mark an ID token.
+const ID_TOKEN_TYPES: [&str; 2] = ["id", "id_token+jwt"];
+/// Values that mark other tokens which a provider signs with the same keys.
+const OTHER_TOKEN_TYPES: [&str; 5] = ["refresh", "offline", "logout", "logout+jwt", "secevent+jwt"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OidcSettings {
-    issuer: String,
-    audience: String,
+    issuer: OneOrMore,
+    audience: OneOrMore,
     jwks_url: String,
     ca_file: Option<PathBuf>,
-    user_claim: Option<String>,
-    groups_claim: Option<String>,
+    user_claim: Option<OneOrMore>,
+    groups_claim: Option<OneOrMore>,
+    #[serde(default)]
+    accept_id_tokens: bool,
     groups: BTreeMap<String, Vec<Grant>>,
+}
+
+/// A setting that is a text or a list of texts.
+#[derive(Deserialize)]
+#[serde(try_from = "serde_yaml_ng::Value")]
+struct OneOrMore(Vec<String>);
+
+impl TryFrom<serde_yaml_ng::Value> for OneOrMore {
+    type Error = &'static str;
+
+    fn try_from(value: serde_yaml_ng::Value) -> Result<Self, Self::Error> {
+        let text = |item: &serde_yaml_ng::Value| match item {
+            // Some providers have numeric client ids.
+            serde_yaml_ng::Value::Number(number) => Some(number.to_string()),
+            other => other.as_str().map(str::to_owned),
+        };
+        let items = value
+            .as_sequence()
+            .map_or(std::slice::from_ref(&value), Vec::as_slice);
+        let texts: Option<Vec<String>> = items.iter().map(text).collect();
+        let texts = texts.filter(|texts| !texts.is_empty());
+        texts.map(Self).ok_or(
+            "`issuer`, `audience`, `user_claim` and `groups_claim` must each be a text or a list of at least one text",
+        )
+    }
+}
+
+impl OneOrMore {
+    fn contains(&self, text: &str) -> bool {
+        self.0.iter().any(|known| known == text)
+    }
 }
 
 pub(super) struct Oidc {
     settings: OidcSettings,
-    client: reqwest::Client,
-    /// With the time of their fetch. A std mutex: never held across an await.
-    keys: Mutex<Option<(Instant, Arc<[Jwk]>)>>,
-    /// The time of the last attempt. Held during a fetch, so that there is one at a time.
-    attempted: tokio::sync::Mutex<Option<Instant>>,
-}
-
-#[derive(Deserialize)]
-struct Jwks {
-    keys: Vec<Jwk>,
+    keys: KeySet,
 }
 
 impl Oidc {
     /// Fetches nothing yet: a node must start while the provider is down.
     pub(super) fn new(settings: OidcSettings, folder: &Path) -> Result<Self, SettingError> {
-        let is_safe = |url: Url| {
-            url.scheme() == "https"
-                || (url.scheme() == "http"
-                    && matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")))
-        };
-        if !Url::parse(&settings.jwks_url).is_ok_and(is_safe) {
-            return Err(SettingError::new(
-                "oidc.jwks_url",
-                "must be an https URL, or an http URL of localhost",
-            ));
-        }
-        let authorities = settings
-            .ca_file
-            .as_ref()
-            .map(|file| PemFile::new("oidc.ca_file", folder.join(file)));
-        let tls = PemFiles {
-            authorities,
-            ..PemFiles::default()
-        }
-        .load(ClientAuth::None)?;
-        let mut client = reqwest::Client::builder()
-            .use_preconfigured_tls(tls.client_config())
-            .redirect(reqwest::redirect::Policy::none())
-            .timeout(FETCH_TIMEOUT);
-        if !settings.jwks_url.starts_with("https") {
-            client = client.no_proxy();
-        }
-        let client = client
-            .build()
-            .map_err(|error| SettingError::new("oidc", format!("cannot be used: {}", Chain(&error))))?;
-        Ok(Self {
-            settings,
-            client,
-            keys: Mutex::default(),
-            attempted: tokio::sync::Mutex::default(),
-        })
+        let ca_file = settings.ca_file.as_ref().map(|file| folder.join(file));
+        let keys = KeySet::new(&settings.jwks_url, ca_file)?;
+        Ok(Self { settings, keys })
     }
 
     pub(super) async fn identify(&self, token: &str) -> Result<User, Denial> {
         let jwt = Jwt::parse(token).ok_or(Denial::Token("it is neither a known token nor a JWT"))?;
-        if let Some(claims) = self.keys(FRESH).and_then(|keys| jwt.verify(&keys)) {
-            return self.user(&claims);
-        }
-        // The provider may have a new key.
-        self.refresh().await;
-        let keys = self.keys(USABLE).ok_or(Denial::Unchecked(
-            "the keys of the identity provider cannot be fetched",
-        ))?;
-        let claims = jwt.verify(&keys).ok_or(Denial::Token(
-            "it is not signed with a key of the identity provider and a supported algorithm",
-        ))?;
+        let claims = self.keys.verify(&jwt).await?;
+        self.check_validity(&claims)?;
+        self.check_type(jwt.media_type(), &claims)?;
         self.user(&claims)
     }
 
-    fn user(&self, claims: &Value) -> Result<User, Denial> {
+    fn check_validity(&self, claims: &Value) -> Result<(), Denial> {
         let (settings, now) = (&self.settings, unix_seconds() as f64);
         let has_begun = |begin: &Value| {
             begin
@@ -117,9 +96,14 @@ impl Oidc {
                 .is_some_and(|begin| begin <= now + CLOCK_SKEW_SECONDS)
         };
         let checks = [
-            (claims["iss"] == settings.issuer, "it is from another issuer"),
             (
-                texts(&claims["aud"]).any(|audience| audience == settings.audience),
+                claims["iss"]
+                    .as_str()
+                    .is_some_and(|issuer| settings.issuer.contains(issuer)),
+                "it is from another issuer",
+            ),
+            (
+                texts(&claims["aud"]).any(|audience| settings.audience.contains(audience)),
                 "it is for another audience",
             ),
             (
@@ -130,77 +114,79 @@ impl Oidc {
             ),
             (claims.get("nbf").is_none_or(has_begun), "it is not valid yet"),
         ];
-        if let Some((_, problem)) = checks.into_iter().find(|(holds, _)| !holds) {
-            return Err(Denial::Token(problem));
+        match checks.into_iter().find(|(holds, _)| !holds) {
+            Some((_, problem)) => Err(Denial::Token(problem)),
+            None => Ok(()),
         }
-        let name = claim(claims, settings.user_claim.as_deref().unwrap_or("sub")).as_str();
-        let groups = texts(claim(
-            claims,
-            settings.groups_claim.as_deref().unwrap_or("groups"),
-        ));
+    }
+
+    /// Refuses tokens that declare another purpose. Many providers declare none, so a token without a type is accepted.
+    fn check_type(&self, media_type: Option<&str>, claims: &Value) -> Result<(), Denial> {
+        let declared = [media_type, claims["typ"].as_str(), claims["token_use"].as_str()];
+        let is_one_of = |types: &[&str]| {
+            let mut declared = declared.iter().flatten().map(|name| name.to_ascii_lowercase());
+            declared.any(|name| types.contains(&name.trim_start_matches("application/")))
+        };
+        if !claims["cnf"].is_null() {
+            return Err(Denial::Token(
+                "it is bound to a key (`cnf`, as with DPoP), which Towpath cannot check; send a plain bearer token",
+            ));
+        }
+        if is_one_of(&ID_TOKEN_TYPES) && !self.settings.accept_id_tokens {
+            return Err(Denial::Token(
+                "it is an ID token; send the access token, or set `oidc.accept_id_tokens` in the access file",
+            ));
+        }
+        if is_one_of(&OTHER_TOKEN_TYPES) {
+            return Err(Denial::Token("its `typ` says that it is not an access token"));
+        }
+        Ok(())
+    }
+
+    fn user(&self, claims: &Value) -> Result<User, Denial> {
+        let settings = &self.settings;
+        // Tokens of service accounts often lack the claims that name a person.
+        let name = names(settings.user_claim.as_ref())
+            .chain(["sub"])
+            .find_map(|name| claim(claims, name)?.as_str())
+            .ok_or(Denial::Token("it lacks the claim with the user's name"))?
+            .to_owned();
+        let grants: Vec<Grant> = names(settings.groups_claim.as_ref())
+            .chain(settings.groups_claim.is_none().then_some("groups"))
+            .filter_map(|name| claim(claims, name))
+            .flat_map(texts)
+            .filter_map(|group| settings.groups.get(group))
+            .flatten()
+            .cloned()
+            .collect();
+        // Entra ID replaces a long list of groups by one of these claims.
+        let has_overage = !claims["_claim_names"]["groups"].is_null() || claims["hasgroups"] == true;
+        if grants.is_empty() && has_overage {
+            return Err(Denial::GroupOverage { user: name });
+        }
         Ok(User {
-            name: name
-                .ok_or(Denial::Token("it lacks the claim with the user's name"))?
-                .to_owned(),
+            name,
             login: "oidc",
-            grants: groups
-                .filter_map(|group| settings.groups.get(group))
-                .flatten()
-                .cloned()
-                .collect(),
+            grants,
         })
     }
-
-    fn keys(&self, max_age: Duration) -> Option<Arc<[Jwk]>> {
-        let (fetched, keys) = self.keys.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-        (fetched.elapsed() < max_age).then_some(keys)
-    }
-
-    async fn refresh(&self) {
-        let mut attempted = self.attempted.lock().await;
-        if attempted.is_some_and(|last| last.elapsed() < MIN_FETCH_INTERVAL) {
-            return;
-        }
-        // Also before, in case the client gives up while the provider hangs.
-        *attempted = Some(Instant::now());
-        match self.fetch().await {
-            Ok(keys) => {
-                *self.keys.lock().unwrap_or_else(PoisonError::into_inner) =
-                    Some((Instant::now(), keys.into()));
-            }
-            Err(error) => {
-                tracing::warn!(error = %Chain(&*error), "the keys at `oidc.jwks_url` cannot be fetched");
-            }
-        }
-        *attempted = Some(Instant::now());
-    }
-
-    async fn fetch(&self) -> Result<Vec<Jwk>, tower::BoxError> {
-        let mut response = self
-            .client
-            .get(&self.settings.jwks_url)
-            .send()
-            .await?
-            .error_for_status()?;
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await? {
-            body.extend_from_slice(&chunk);
-            if body.len() > MAX_JWKS_BYTES {
-                return Err(std::io::Error::other("the answer is longer than 1 MB").into());
-            }
-        }
-        Ok(serde_json::from_slice::<Jwks>(&body)?.keys)
-    }
 }
 
-/// A claim by its name, or by a path such as `realm_access.roles`.
-fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
-    claims
-        .get(name)
-        .unwrap_or_else(|| name.split('.').fold(claims, |value, part| &value[part]))
+fn names(setting: Option<&OneOrMore>) -> impl Iterator<Item = &str> {
+    setting.into_iter().flat_map(|names| &names.0).map(String::as_str)
 }
 
-/// Of a claim that is a string or a list of strings.
+/// A claim by its name, or by a path such as `realm_access.roles`. Names in the path may contain dots themselves.
+fn claim<'a>(claims: &'a Value, path: &str) -> Option<&'a Value> {
+    claims.get(path).or_else(|| {
+        claims.as_object()?.iter().find_map(|(name, value)| {
+            let rest = path.strip_prefix(name.as_str())?.strip_prefix('.')?;
+            claim(value, rest)
+        })
+    })
+}
+
+/// The items of a claim that is a string or a list of strings.
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
     value
         .as_array()

@@ -169,7 +169,10 @@ impl Permit {
         let (http, grpc) = denial.codes();
         self.note_refusal(denial.to_string());
         let mut entry = self.entry(Outcome::Refused, Some(self.status(http, grpc)));
-        if let Denial::WrongPassword { user: Some(user) } | Denial::Expired { user } = denial {
+        if let Denial::WrongPassword { user: Some(user) }
+        | Denial::Expired { user }
+        | Denial::GroupOverage { user } = denial
+        {
             entry.user = Some(user.clone());
         }
         self.audit.record(entry);

@@ -1,0 +1,175 @@
+//! The signing keys of an OpenID Connect provider (its JWKS): fetched, cached and refreshed.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use reqwest::Url;
+use reqwest::redirect::{Action, Attempt, Policy};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use towpath_transport::{ClientAuth, PemFile, PemFiles, SettingError};
+
+use crate::app::Chain;
+use crate::guard::denial::Denial;
+use crate::guard::jwt::{Jwk, Jwt};
+
+/// Keys are fetched again after this time, so that a withdrawn key stops being accepted.
+const FRESH: Duration = Duration::from_secs(300);
+/// How long keys are still accepted while the provider is down.
+const USABLE: Duration = Duration::from_secs(3_600);
+/// Between two fetches, whatever tokens arrive.
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(3);
+/// Requests that may wait for the next fetch. Anybody can send an unknown key id, so they must not fill the server.
+const MAX_WAITING: usize = 64;
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_JWKS_BYTES: usize = 1024 * 1024;
+const MAX_REDIRECTS: usize = 5;
+
+pub(super) struct KeySet {
+    url: Url,
+    client: reqwest::Client,
+    /// With the time of their fetch. A std mutex: never held across an await.
+    keys: Mutex<Option<(Instant, Arc<[Jwk]>)>>,
+    /// The time of the last attempt. Held during a fetch, so that there is one at a time.
+    attempted: tokio::sync::Mutex<Option<Instant>>,
+    waiting: Semaphore,
+}
+
+#[derive(Deserialize)]
+struct Jwks {
+    keys: Vec<Value>,
+}
+
+impl KeySet {
+    pub(super) fn new(url: &str, ca_file: Option<PathBuf>) -> Result<Self, SettingError> {
+        let url = Url::parse(url)
+            .ok()
+            .filter(|url| is_https(url) || is_local_http(url));
+        let url = url.ok_or_else(|| {
+            SettingError::new(
+                "oidc.jwks_url",
+                "must be an https URL, or an http URL of localhost",
+            )
+        })?;
+        let tls = PemFiles {
+            authorities: ca_file.map(|file| PemFile::new("oidc.ca_file", file)),
+            ..PemFiles::default()
+        }
+        .load(ClientAuth::None)?;
+        let mut client = reqwest::Client::builder()
+            .use_preconfigured_tls(tls.client_config())
+            .redirect(Policy::custom(follow_if_safe))
+            .timeout(FETCH_TIMEOUT);
+        if !is_https(&url) {
+            client = client.no_proxy();
+        }
+        let client = client
+            .build()
+            .map_err(|error| SettingError::new("oidc", format!("cannot be used: {}", Chain(&error))))?;
+        Ok(Self {
+            url,
+            client,
+            keys: Mutex::default(),
+            attempted: tokio::sync::Mutex::default(),
+            waiting: Semaphore::new(MAX_WAITING),
+        })
+    }
+
+    /// The claims of a token that the provider has signed.
+    pub(super) async fn verify(&self, jwt: &Jwt<'_>) -> Result<Value, Denial> {
+        if let Some(claims) = self.keys(FRESH).and_then(|keys| jwt.verify(&keys)) {
+            return Ok(claims);
+        }
+        // The provider may have a new key, even one that is newer than the last fetch.
+        if let Some(next_fetch) = self.refresh().await
+            && self.keys(USABLE).is_some_and(|keys| jwt.names_unknown_key(&keys))
+        {
+            let busy = Denial::Unchecked("too many tokens with unknown keys are waiting to be checked");
+            let _turn = self.waiting.try_acquire().map_err(|_| busy)?;
+            tokio::time::sleep_until(next_fetch).await;
+            self.refresh().await;
+        }
+        let keys = self.keys(USABLE).ok_or(Denial::Unchecked(
+            "the keys of the identity provider cannot be fetched",
+        ))?;
+        jwt.verify(&keys).ok_or(Denial::Token(
+            "it is not signed with a key of the identity provider and a supported algorithm",
+        ))
+    }
+
+    fn keys(&self, max_age: Duration) -> Option<Arc<[Jwk]>> {
+        let (fetched, keys) = self.keys.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        (fetched.elapsed() < max_age).then_some(keys)
+    }
+
+    /// Fetches the keys. If the last attempt is too recent, returns the time at which the next one is allowed instead.
+    async fn refresh(&self) -> Option<Instant> {
+        let mut attempted = self.attempted.lock().await;
+        if let Some(last) = attempted.filter(|last| last.elapsed() < MIN_FETCH_INTERVAL) {
+            return Some(last + MIN_FETCH_INTERVAL);
+        }
+        // Also before, in case the client gives up while the provider hangs.
+        *attempted = Some(Instant::now());
+        match self.fetch().await {
+            Ok(keys) => {
+                *self.keys.lock().unwrap_or_else(PoisonError::into_inner) =
+                    Some((Instant::now(), keys.into()));
+            }
+            Err(error) => {
+                tracing::warn!(error = %Chain(&*error), "the keys at `oidc.jwks_url` cannot be fetched");
+            }
+        }
+        *attempted = Some(Instant::now());
+        None
+    }
+
+    async fn fetch(&self) -> Result<Vec<Jwk>, tower::BoxError> {
+        let mut response = self
+            .client
+            .get(self.url.clone())
+            .send()
+            .await?
+            .error_for_status()?;
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            body.extend_from_slice(&chunk);
+            if body.len() > MAX_JWKS_BYTES {
+                return Err(std::io::Error::other("the answer is longer than 1 MB").into());
+            }
+        }
+        let entries = serde_json::from_slice::<Jwks>(&body)?.keys;
+        Ok(entries.into_iter().filter_map(parse_key).collect())
+    }
+}
+
+/// An entry that is not understood is skipped (RFC 7517, section 5). A member that is null counts as missing.
+fn parse_key(mut entry: Value) -> Option<Jwk> {
+    entry.as_object_mut()?.retain(|_, member| !member.is_null());
+    serde_json::from_value(entry).ok()
+}
+
+fn is_https(url: &Url) -> bool {
+    url.scheme() == "https"
+}
+
+fn is_local_http(url: &Url) -> bool {
+    url.scheme() == "http" && matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"))
+}
+
+/// Keys must never travel over a network without TLS.
+pub(super) fn is_safe_redirect(previous: &[Url], next: &Url) -> bool {
+    is_https(next) || (is_local_http(next) && previous.iter().all(is_local_http))
+}
+
+fn follow_if_safe(attempt: Attempt<'_>) -> Action {
+    if attempt.previous().len() > MAX_REDIRECTS {
+        attempt.error("there are too many redirects")
+    } else if is_safe_redirect(attempt.previous(), attempt.url()) {
+        attempt.follow()
+    } else {
+        attempt.error("a redirect leads to a URL without https")
+    }
+}

@@ -1,0 +1,244 @@
+//! Tokens and key sets as providers write them, served by a provider on a local port.
+
+use std::sync::{Arc, Mutex};
+
+use axum::response::Redirect;
+use axum::routing::get;
+use axum::{Json, Router};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use towpath_transport::{Protection, Server};
+
+use super::key_set::is_safe_redirect;
+use super::*;
+use crate::guard::roles::Role;
+
+struct Key {
+    id: &'static str,
+    pair: EcdsaKeyPair,
+}
+
+impl Key {
+    fn new(id: &'static str) -> Self {
+        let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let bytes = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
+        let pair = EcdsaKeyPair::from_pkcs8(algorithm, bytes.as_ref(), &random).unwrap();
+        Self { id, pair }
+    }
+
+    fn jwk(&self) -> Value {
+        let point = self.pair.public_key().as_ref();
+        let [x, y] = [&point[1..33], &point[33..]].map(|part| URL_SAFE_NO_PAD.encode(part));
+        json!({"kty": "EC", "crv": "P-256", "kid": self.id, "x": x, "y": y})
+    }
+
+    /// A valid token of an admin, apart from the changes.
+    fn token(&self, header: Value, claims: Value) -> String {
+        let valid = json!({"iss": "idp", "aud": "towpath", "sub": "s1", "exp": unix_seconds() + 3_600, "groups": ["ops"]});
+        let parts = [
+            merged(json!({"alg": "ES256", "kid": self.id}), header),
+            merged(valid, claims),
+        ];
+        let signed = parts
+            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        let signature = self.pair.sign(&SystemRandom::new(), signed.as_bytes()).unwrap();
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+    }
+}
+
+fn merged(mut base: Value, changes: Value) -> Value {
+    for (name, value) in changes.as_object().unwrap() {
+        base[name] = value.clone();
+    }
+    base
+}
+
+struct Provider {
+    url: String,
+    key: Key,
+    served: Arc<Mutex<Value>>,
+    _server: JoinSet<()>,
+}
+
+impl Provider {
+    async fn start() -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let key = Key::new("first");
+        let served = Arc::new(Mutex::new(json!([key.jwk()])));
+        let keys = Arc::clone(&served);
+        let answer = move || std::future::ready(Json(json!({"keys": *keys.lock().unwrap()})));
+        let routes: Router = Router::new()
+            .route("/keys", get(answer))
+            .route("/moved", get(|| async { Redirect::temporary("/keys") }))
+            .route("/loop", get(|| async { Redirect::temporary("/loop") }));
+        let mut server = JoinSet::new();
+        server.spawn(Server::new(routes, Protection::default()).run(listener, CancellationToken::new()));
+        Self {
+            url,
+            key,
+            served,
+            _server: server,
+        }
+    }
+
+    fn oidc(&self, changes: Value) -> Oidc {
+        let url = format!("{}/keys", self.url);
+        let settings =
+            json!({"issuer": "idp", "audience": "towpath", "jwks_url": url, "groups": {"ops": ["admin"]}});
+        let settings = serde_yaml_ng::from_str(&merged(settings, changes).to_string()).unwrap();
+        Oidc::new(settings, Path::new("")).unwrap()
+    }
+
+    async fn login(&self, settings: Value, claims: Value) -> Result<User, Denial> {
+        self.oidc(settings)
+            .identify(&self.key.token(json!({}), claims))
+            .await
+    }
+}
+
+#[tokio::test]
+async fn entries_of_the_key_set_that_are_not_understood_are_skipped() {
+    let provider = Provider::start().await;
+    let with_null_member = merged(provider.key.jwk(), json!({"n": null, "alg": null}));
+    *provider.served.lock().unwrap() = json!([null, 7, {"kty": "RSA", "n": 1}, with_null_member]);
+    provider.login(json!({}), json!({})).await.unwrap();
+}
+
+#[tokio::test]
+async fn redirects_are_followed_but_not_for_ever_and_not_out_of_tls() {
+    let provider = Provider::start().await;
+    let at = |path: &str| json!({"jwks_url": format!("{}/{path}", provider.url)});
+    provider.login(at("moved"), json!({})).await.unwrap();
+    let looped = provider.login(at("loop"), json!({})).await;
+    assert!(matches!(looped, Err(Denial::Unchecked(_))), "{looped:?}");
+    for (from, to, expected) in [
+        ("https://a.invalid", "https://b.invalid", true),
+        ("https://a.invalid", "http://a.invalid", false),
+        ("https://a.invalid", "http://localhost", false),
+        ("http://localhost", "http://a.invalid", false),
+    ] {
+        assert_eq!(
+            is_safe_redirect(&[from.parse().unwrap()], &to.parse().unwrap()),
+            expected,
+            "{from} to {to}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_new_key_is_accepted_right_after_a_retired_one_was_refused() {
+    let provider = Provider::start().await;
+    let oidc = provider.oidc(json!({}));
+    let token = |key: &Key| key.token(json!({}), json!({}));
+    let retired = oidc.identify(&token(&Key::new("retired"))).await;
+    assert!(matches!(retired, Err(Denial::Token(_))), "{retired:?}");
+    let new = Key::new("new");
+    *provider.served.lock().unwrap() = json!([new.jwk()]);
+    oidc.identify(&token(&new)).await.unwrap();
+}
+
+#[tokio::test]
+async fn tokens_for_another_purpose_are_refused() {
+    let provider = Provider::start().await;
+    let oidc = provider.oidc(json!({}));
+    for (header, claims, refusal) in [
+        (
+            json!({"typ": "JWT"}),
+            json!({"typ": "Bearer", "nonce": "n"}),
+            None,
+        ),
+        (json!({"typ": "at+jwt"}), json!({"token_use": "access"}), None),
+        (json!({"typ": "JWT"}), json!({"typ": "ID"}), Some("ID token")),
+        (json!({}), json!({"token_use": "id"}), Some("ID token")),
+        (
+            json!({}),
+            json!({"typ": "DPoP", "cnf": {"jkt": "x"}}),
+            Some("DPoP"),
+        ),
+        (
+            json!({"typ": "application/logout+jwt"}),
+            json!({}),
+            Some("not an access token"),
+        ),
+    ] {
+        let outcome = oidc.identify(&provider.key.token(header, claims.clone())).await;
+        match (outcome, refusal) {
+            (Ok(_), None) => {}
+            (Err(Denial::Token(text)), Some(refusal)) if text.contains(refusal) => {}
+            (other, _) => panic!("{claims}: {other:?}"),
+        }
+    }
+    provider
+        .login(json!({"accept_id_tokens": true}), json!({"typ": "ID"}))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn any_listed_issuer_and_audience_is_accepted() {
+    let provider = Provider::start().await;
+    let settings = json!({"issuer": ["v1", "v2"], "audience": ["api://towpath", 2_345_678_901_u64]});
+    for (issuer, audience, expected) in [
+        ("v1", "api://towpath", true),
+        ("v2", "2345678901", true),
+        ("v3", "api://towpath", false),
+        ("v1", "other", false),
+    ] {
+        let user = provider
+            .login(settings.clone(), json!({"iss": issuer, "aud": audience}))
+            .await;
+        assert_eq!(user.is_ok(), expected, "{issuer} {audience}");
+    }
+}
+
+#[tokio::test]
+async fn the_user_is_named_by_the_first_claim_that_the_token_has() {
+    let provider = Provider::start().await;
+    for (setting, claims, expected) in [
+        (
+            json!("preferred_username"),
+            json!({"preferred_username": "ann"}),
+            "ann",
+        ),
+        (json!("preferred_username"), json!({}), "s1"),
+        (
+            json!(["preferred_username", "azp"]),
+            json!({"azp": "deploy"}),
+            "deploy",
+        ),
+    ] {
+        let user = provider.login(json!({"user_claim": setting}), claims).await;
+        assert_eq!(user.unwrap().name, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_claim_path_may_contain_a_client_id_with_dots() {
+    let provider = Provider::start().await;
+    let settings = json!({"groups_claim": "resource_access.connect.example.com.roles"});
+    for (client, expected) in [("connect.example.com", true), ("connect", false)] {
+        let claims = json!({"resource_access": {client: {"roles": ["ops"]}}});
+        let user = provider.login(settings.clone(), claims).await.unwrap();
+        assert_eq!(user.has(Role::Admin, None), expected, "{client}");
+    }
+}
+
+#[tokio::test]
+async fn group_overage_is_explained_unless_another_claim_gives_a_role() {
+    let provider = Provider::start().await;
+    let claims = json!({"groups": null, "_claim_names": {"groups": "src1"}, "roles": ["ops"]});
+    let denial = provider.login(json!({}), claims.clone()).await.unwrap_err();
+    assert_eq!(denial.codes().0, http::StatusCode::FORBIDDEN);
+    assert!(denial.to_string().contains("group overage"), "{denial}");
+    let user = provider
+        .login(json!({"groups_claim": ["groups", "roles"]}), claims)
+        .await;
+    assert!(user.unwrap().has(Role::Admin, None));
+}
