@@ -322,6 +322,14 @@ pub trait KafkaClients: Send + Sync {
     /// When it can neither be found nor created.
     async fn ensure_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<(), ClientError>;
 
+    /// Whether the cluster has a topic. `owner` has the overrides of the connector's admin clients.
+    ///
+    /// # Errors
+    /// When that cannot be found out, for example because the login may not describe the topic.
+    async fn topic_exists(&self, _owner: &ClientOwner, _topic: &str) -> Result<bool, ClientError> {
+        Ok(true)
+    }
+
     /// Creates a topic with just these settings; `false` if it is there already, however it is configured. `owner` has the
     /// overrides of the connector's admin clients.
     ///

@@ -43,6 +43,12 @@ struct State {
     committed: HashMap<String, TopicPartitionOffsets>,
     /// Records are taken but not acknowledged.
     acks_are_held: bool,
+    /// Producers have no room.
+    sends_are_held: bool,
+    /// What preparing an offsets topic fails with.
+    ensure_error: Option<ClientError>,
+    /// Offsets topics may not be read.
+    compacted_is_unreadable: bool,
     /// Values of records that are refused for good.
     poison: Option<Bytes>,
     commits_fail: bool,
@@ -117,6 +123,21 @@ impl MemoryKafka {
     /// Whether acknowledgements are held back.
     pub fn hold_acks(&self, held: bool) {
         self.change(|state| state.acks_are_held = held);
+    }
+
+    /// Whether producers wait for room.
+    pub fn hold_sends(&self, held: bool) {
+        self.change(|state| state.sends_are_held = held);
+    }
+
+    /// Offsets topics are neither created nor approved.
+    pub fn fail_ensure_topic(&self, error: ClientError) {
+        self.change(|state| state.ensure_error = Some(error));
+    }
+
+    /// Whether reading an offsets topic is denied.
+    pub fn deny_compacted_reads(&self, denied: bool) {
+        self.change(|state| state.compacted_is_unreadable = denied);
     }
 
     /// Records of this value are refused for good.
@@ -256,10 +277,17 @@ impl KafkaClients for MemoryKafka {
     }
 
     async fn ensure_topic(&self, _owner: &ClientOwner, topic: &NewTopic) -> Result<(), ClientError> {
+        if let Some(error) = self.lock().ensure_error.clone() {
+            return Err(error);
+        }
         self.change(|state| {
             state.topics.entry(topic.name.clone()).or_default();
         });
         Ok(())
+    }
+
+    async fn topic_exists(&self, _owner: &ClientOwner, topic: &str) -> Result<bool, ClientError> {
+        Ok(self.lock().topics.contains_key(topic))
     }
 
     async fn create_topic(&self, _owner: &ClientOwner, topic: &NewTopic) -> Result<bool, ClientError> {
@@ -279,6 +307,9 @@ impl KafkaClients for MemoryKafka {
         keep: &(dyn for<'k> Fn(&'k [u8]) -> bool + Send + Sync),
     ) -> Result<CompactedTopic, ClientError> {
         let state = self.lock();
+        if state.compacted_is_unreadable {
+            return Err(ClientError::Fatal(format!("topic \"{topic}\" may not be read")));
+        }
         let mut found = CompactedTopic::new();
         for record in state.topics.get(topic).into_iter().flatten() {
             let Some(key) = record.key.as_ref().filter(|key| keep(key)) else {

@@ -58,7 +58,8 @@ impl MemoryProducer {
 #[async_trait]
 impl RecordProducer for MemoryProducer {
     async fn send(&mut self, records: &[OutgoingRecord]) -> Result<usize, ClientError> {
-        self.until(|this| this.in_flight.len() < MAX_IN_FLIGHT).await;
+        self.until(|this| this.in_flight.len() < MAX_IN_FLIGHT && !this.shared.lock().sends_are_held)
+            .await;
         if self.shared.lock().lost_producers > self.made_after {
             return Err(ClientError::Fenced("the producer is lost".to_owned()));
         }

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use tracing::warn;
+
 use crate::clients::{ClientError, ClientOwner, CompactedTopic, KafkaClients, NewTopic};
 
 /// The reads of one worker.
@@ -21,20 +23,21 @@ type Last = tokio::sync::Mutex<Option<Read>>;
 #[derive(Debug)]
 struct Read {
     number: u64,
-    found: Result<Arc<CompactedTopic>, ClientError>,
+    found: Result<Option<Arc<CompactedTopic>>, ClientError>,
 }
 
 impl TopicReads {
-    /// Everything that the topic held when this was called, or later. Creates it if it is not there.
+    /// Everything that the topic held when this was called, or later. Creates it if it is not there; `None` if that
+    /// is not possible.
     ///
     /// # Errors
-    /// When it cannot be created or read; all who wait get the same.
+    /// When it cannot be read; all who wait get the same.
     pub(crate) async fn read(
         &self,
         clients: &dyn KafkaClients,
         worker: &ClientOwner,
         topic: &NewTopic,
-    ) -> Result<Arc<CompactedTopic>, ClientError> {
+    ) -> Result<Option<Arc<CompactedTopic>>, ClientError> {
         let before = self.begun.load(Ordering::SeqCst);
         let cell = self.last(&topic.name);
         let mut last = cell.lock().await;
@@ -43,7 +46,7 @@ impl TopicReads {
             Some(read) if read.number > before => read,
             _ => Read {
                 number: self.begun.fetch_add(1, Ordering::SeqCst) + 1,
-                found: read(clients, worker, topic).await.map(Arc::new),
+                found: read(clients, worker, topic).await,
             },
         };
         let answer = found.found.clone();
@@ -64,7 +67,34 @@ async fn read(
     clients: &dyn KafkaClients,
     worker: &ClientOwner,
     topic: &NewTopic,
-) -> Result<CompactedTopic, ClientError> {
-    clients.ensure_topic(worker, topic).await?;
-    clients.read_compacted(worker, &topic.name, &|_| true).await
+) -> Result<Option<Arc<CompactedTopic>>, ClientError> {
+    if !ensure_exists(clients, worker, topic).await? {
+        return Ok(None);
+    }
+    let found = clients.read_compacted(worker, &topic.name, &|_| true).await?;
+    Ok(Some(Arc::new(found)))
+}
+
+/// Prepares an offsets topic for at-least-once sources. `false`: it does not exist and cannot be created, so it holds no
+/// offsets. A topic with the wrong cleanup policy is used anyway, because the control plane keeps the offsets too.
+///
+/// # Errors
+/// When it is unknown whether the topic exists.
+pub(super) async fn ensure_exists(
+    clients: &dyn KafkaClients,
+    admin: &ClientOwner,
+    topic: &NewTopic,
+) -> Result<bool, ClientError> {
+    let error = match clients.ensure_topic(admin, topic).await {
+        Ok(()) => return Ok(true),
+        Err(error @ ClientError::Retriable(_)) => return Err(error),
+        Err(error) => error,
+    };
+    let exists = clients.topic_exists(admin, &topic.name).await?;
+    if exists {
+        warn!(topic = topic.name, %error, "the offsets topic is used although Kafka Connect would refuse it");
+    } else {
+        warn!(topic = topic.name, %error, "the offsets topic cannot be created: only the control plane keeps source offsets");
+    }
+    Ok(exists)
 }

@@ -1,14 +1,15 @@
 //! The offsets topics that sources share with Kafka Connect if they deliver at least once: read when a task begins, and
 //! written with each commit, so that either runtime goes on where the other has left off. The control plane has the offsets
-//! too, so a topic that cannot be used keeps no source from running.
+//! too, so a topic that cannot be read stops only sources for which it has none.
 
 use std::sync::Arc;
 
 use tokio::sync::Mutex;
-use towpath_connect::{ConfigMap, OffsetMap, Topic};
+use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Topic};
 use towpath_types::Epoch;
 use tracing::warn;
 
+use super::reads::ensure_exists;
 use super::topic_form::{self, TopicOffsets};
 use super::topics::{TopicsError, retrying};
 use crate::clients::{
@@ -23,6 +24,9 @@ const PRODUCER_LIMITS: [(&str, &str); 3] = [
     ("request.timeout.ms", "5000"),
     ("delivery.timeout.ms", "10000"),
 ];
+
+/// The newest offset of a key is known only within one partition, whatever partitioner the connector uses for its records.
+const PARTITION_BY_KEY: [(&str, &str); 2] = [("partitioner.class", ""), ("partitioner.ignore.keys", "false")];
 
 /// Whose offsets they are.
 #[derive(Clone, Copy)]
@@ -57,6 +61,8 @@ pub(crate) struct SharedOffsets {
     topics: Vec<(Topic, TopicOffsets)>,
     /// One for each topic.
     writers: Vec<Writer>,
+    /// The first topic that may hold offsets but cannot be read, and why.
+    unreadable: Option<(String, ClientError)>,
 }
 
 impl SharedOffsets {
@@ -78,17 +84,20 @@ impl SharedOffsets {
                 of_connector(environment, whose, &topic).await
             };
             match found {
-                Ok((found, writer)) => {
+                Ok(None) => {}
+                Ok(Some((found, writer))) => {
                     let offsets = TopicOffsets::read(whose.connector, &found)?;
                     shared.topics.push((topic.name.as_str().into(), offsets));
                     shared.writers.push(writer);
                 }
-                Err(error) => warn!(
-                    topic = topic.name,
-                    error = %error,
-                    "this offsets topic is left out: what Kafka Connect has written there does not count, and it would not go \
-                     on from here"
-                ),
+                Err(error) => {
+                    warn!(
+                        topic = topic.name,
+                        error = %error,
+                        "the offsets topic cannot be read: offsets are not shared with Kafka Connect"
+                    );
+                    shared.unreadable.get_or_insert((topic.name, error));
+                }
             }
         }
         Ok(shared)
@@ -112,7 +121,24 @@ impl SharedOffsets {
             epoch: topic_form::header(whose.epoch),
             topics,
             writers: Vec::new(),
+            unreadable: None,
         }
+    }
+
+    /// For a source that has no offsets elsewhere, and would otherwise start from the beginning.
+    ///
+    /// # Errors
+    /// When a topic could not be read.
+    pub(crate) fn require_readable(&self) -> Result<(), ConnectorError> {
+        let Some((topic, cause)) = &self.unreadable else {
+            return Ok(());
+        };
+        let what = format!(
+            "the offsets topic \"{topic}\" cannot be read, and starting without it could repeat every record. Grant READ and \
+             WRITE on the topic, or remove the setting that names it (`offset.storage.topic` of the worker, \
+             `offsets.storage.topic` of the connector)"
+        );
+        Err(ConnectorError::external(what).with_source(cause.clone()))
     }
 
     /// As they were when they were read.
@@ -135,7 +161,8 @@ impl SharedOffsets {
     }
 }
 
-type Opened = (Arc<CompactedTopic>, Writer);
+/// `None`: the topic does not exist and cannot be created.
+type Opened = Option<(Arc<CompactedTopic>, Writer)>;
 
 /// With the worker's own login, and read once for all tasks that begin together.
 async fn of_worker(environment: &Environment, topic: &NewTopic) -> Result<Opened, ClientError> {
@@ -149,7 +176,7 @@ async fn of_worker(environment: &Environment, topic: &NewTopic) -> Result<Opened
     let what = unusable(topic);
     let reads = &environment.topic_reads;
     let found = retrying(&what, || reads.read(&*clients, &worker, topic)).await?;
-    Ok((found, Writer::new(&clients, worker)))
+    Ok(found.map(|found| (found, Writer::new(&clients, worker))))
 }
 
 async fn of_connector(
@@ -159,11 +186,13 @@ async fn of_connector(
 ) -> Result<Opened, ClientError> {
     let (clients, what) = (&environment.clients, unusable(topic));
     let (admin, consumer) = (whose.owner("admin.override."), whose.owner("consumer.override."));
-    retrying(&what, || clients.ensure_topic(&admin, topic)).await?;
+    if !retrying(&what, || ensure_exists(&**clients, &admin, topic)).await? {
+        return Ok(None);
+    }
     let keep = |key: &[u8]| topic_form::is_of(whose.connector, key);
     let found = retrying(&what, || clients.read_compacted(&consumer, &topic.name, &keep)).await?;
     let writer = Writer::new(clients, whose.owner("producer.override."));
-    Ok((Arc::new(found), writer))
+    Ok(Some((Arc::new(found), writer)))
 }
 
 fn unusable(topic: &NewTopic) -> String {
@@ -180,7 +209,7 @@ struct Writer {
 
 impl Writer {
     fn new(clients: &Arc<dyn KafkaClients>, mut owner: ClientOwner) -> Self {
-        for (key, value) in PRODUCER_LIMITS {
+        for (key, value) in PRODUCER_LIMITS.into_iter().chain(PARTITION_BY_KEY) {
             owner.overrides.insert(key, value);
         }
         Self {

@@ -120,6 +120,25 @@ async fn offsets_wait_until_the_dead_letter_is_acknowledged() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_during_a_batch_with_bad_records_writes_their_dead_letters_and_commits() {
+    let mut harness = Harness::new("dead-stopped");
+    harness.kafka.hold_sends(true);
+    append_texts(&harness, &["\"a\"", "{", "[", "\"b\""]);
+    harness.start_sink_with(&[&TOLERANT[..], &JSON[..]].concat());
+    harness
+        .until("a dead letter waits", |h| h.diagnostics().record_error_count == 1)
+        .await;
+    let kafka = harness.kafka.clone();
+    let has_room_after_the_stop = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        kafka.hold_sends(false);
+    };
+    tokio::join!(harness.stop(), has_room_after_the_stop);
+    assert_eq!(kafka.records("dead").len(), 2);
+    assert_eq!(kafka.committed("connect-dead-stopped", "in"), Some(4));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sink_with_its_own_offsets_gets_nothing_until_the_dead_letter_is_acknowledged() {
     let mut harness = Harness::new("dead-own-offsets");
     harness.script.with(|s| s.goes_on_at = Some(0));

@@ -2,9 +2,10 @@
 
 use towpath_connect::OffsetMap;
 use towpath_memory_kafka::CommitFault;
+use towpath_runtime::clients::ClientError;
 use towpath_runtime::unit::FenceOrder;
 use towpath_runtime::worker_config::ExactlyOnceSource::{Disabled, Enabled, Preparing};
-use towpath_types::Epoch;
+use towpath_types::{Epoch, UnitState};
 
 use crate::harness::Harness;
 
@@ -145,4 +146,56 @@ async fn while_kafka_takes_no_offset_the_control_plane_has_the_newer_one() {
     run_to(&mut harness, 10).await;
     run_to(&mut harness, 12).await;
     assert_eq!(harness.produced(), numbers(12));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_offsets_topic_stops_only_a_source_without_other_offsets() {
+    let mut harness = Harness::exactly_once("switch-denied");
+    harness.support(Disabled);
+    java_writes(&harness, 3);
+    harness.kafka.deny_compacted_reads(true);
+    harness.script.with(|s| s.numbers = 6);
+    harness.start_source(&[]);
+    harness
+        .until("it has failed", |h| h.last_state() == Some(UnitState::Failed))
+        .await;
+    let trace = harness.trace();
+    assert!(
+        trace.contains("the offsets topic \"offsets\" cannot be read"),
+        "{trace}"
+    );
+    harness.stop().await;
+    assert!(harness.produced().is_empty());
+
+    harness.kafka.deny_compacted_reads(false);
+    run_to(&mut harness, 6).await;
+    harness.kafka.deny_compacted_reads(true);
+    run_to(&mut harness, 8).await;
+    assert_eq!(harness.produced(), [4, 5, 6, 7]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offsets_topic_with_another_cleanup_policy_is_read_and_written() {
+    let mut harness = Harness::exactly_once("switch-policy");
+    harness.support(Disabled);
+    java_writes(&harness, 3);
+    harness
+        .kafka
+        .fail_ensure_topic(ClientError::Config("it is not compacted".to_owned()));
+    run_to(&mut harness, 6).await;
+    assert_eq!(harness.produced(), [4, 5]);
+    let written = harness.kafka.values("offsets");
+    assert_eq!(written.last().unwrap().as_deref(), Some(br#"{"n":5}"#.as_slice()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offsets_topic_that_cannot_be_created_stops_no_source() {
+    let mut harness = Harness::exactly_once("switch-missing");
+    harness.support(Disabled);
+    harness
+        .kafka
+        .fail_ensure_topic(ClientError::Fatal("too few brokers".to_owned()));
+    run_to(&mut harness, 3).await;
+    assert_eq!(harness.produced(), numbers(3));
+    assert!(harness.kafka.values("offsets").is_empty());
 }

@@ -2,6 +2,7 @@
 //! committed only when all of it is acknowledged.
 
 use std::collections::{HashMap, HashSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ pub(super) struct TopicWriter {
     /// The first failure. Nothing may be committed past it, however often it is asked.
     failed: Option<NotWritten>,
     stop: CancellationToken,
+    /// How long a record may still wait for the producer once the task is asked to stop. The last commit depends on it.
+    stop_grace: Duration,
     /// Reused between drains.
     deliveries: Vec<Delivery>,
     /// Topics of the sink's own that are known to be there.
@@ -58,6 +61,8 @@ impl TopicWriter {
             next_token: 0,
             failed: None,
             stop: context.stop.clone(),
+            // The commit itself needs the other half.
+            stop_grace: context.environment.settings.offset_flush_timeout / 2,
             deliveries: Vec::new(),
             known: HashSet::new(),
         }
@@ -113,10 +118,18 @@ impl TopicWriter {
             none => none.insert(self.clients.producer(&self.owner).await?),
         };
         let deadline = Instant::now() + PATIENCE;
+        let mut gives_up = pin!(async {
+            self.stop.cancelled().await;
+            tokio::time::sleep(self.stop_grace).await;
+        });
         loop {
             let taken = tokio::select! {
+                biased;
                 taken = tokio::time::timeout_at(deadline, producer.send(std::slice::from_ref(&record))) => taken,
-                () = self.stop.cancelled() => Err(ClientError::Fenced("the task is to stop".to_owned()))?,
+                () = &mut gives_up => {
+                    let what = format!("the task is stopping, and topic \"{}\" did not take the record in time", record.topic);
+                    return Err(ClientError::Fenced(what));
+                }
             };
             match taken {
                 Ok(Ok(0)) => {}

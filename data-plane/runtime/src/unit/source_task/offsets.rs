@@ -180,7 +180,9 @@ impl SourceOffsets {
     async fn look(&self, kept: &KeptOffsets) -> Result<Option<Arc<SharedOffsets>>> {
         let has_transactions = kept.in_kafka.as_ref().is_some_and(|marks| marks.tasks > 0);
         if kept.offsets.is_empty() || has_transactions {
-            return self.open(kept).await.map(Some);
+            let opened = self.open(kept).await?;
+            opened.require_readable()?;
+            return Ok(Some(opened));
         }
         if let Ok(opened) = timeout(PATIENCE, self.open(kept)).await {
             return opened.map(Some);

@@ -67,6 +67,8 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
                 self.history.waits_for_room(&first.topic);
             }
             let taken = tokio::select! {
+                // A stop only ends the wait for room. Records that fit are sent, since not every source can read them again.
+                biased;
                 taken = self.producer.send(rest) => taken,
                 () = stop.cancelled() => return Ok(sent),
             };
