@@ -1,6 +1,8 @@
 //! What is asked of a cluster now and then, and done to it. Each call has a client of its own, which ends with it: an idle
 //! one would cost threads all the time.
 
+mod probe;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +13,8 @@ use rdkafka::admin::{
     AdminClient, AdminOptions, NewTopic as KafkaTopic, ResourceSpecifier, TopicReplication,
 };
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::error::KafkaResult;
+use rdkafka::metadata::MetadataTopic;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tokio::time::Instant;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
@@ -21,6 +24,7 @@ use towpath_librdkafka::{
 };
 use towpath_runtime::clients::{ClientError, NewTopic, Subscription};
 
+pub(crate) use self::probe::Probe;
 use crate::config::Translated;
 use crate::subscription::TopicPattern;
 use crate::trouble::{client_error, is_hopeless, kafka_error};
@@ -30,8 +34,6 @@ const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
 /// The pause between two looks at a topic that was just created.
 const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long one look for the id of the cluster blocks its thread.
-const SLICE: Duration = Duration::from_secs(1);
 /// How often to look for errors of the connection while waiting for an answer.
 const LOOK: Duration = Duration::from_millis(200);
 
@@ -53,6 +55,8 @@ enum Found {
     Nothing,
     /// Nor a broker that could create it, as of librdkafka's built-in one.
     NoController,
+    /// The login may not describe the topic, so the broker does not say whether it exists.
+    Hidden,
 }
 
 impl Admin {
@@ -68,18 +72,19 @@ impl Admin {
 
     /// The id of the cluster.
     pub async fn cluster_id(&self) -> Result<String, ClientError> {
-        let timeout = self.timeout;
-        let found = self.ask("the id of the cluster could not be read", move |client| {
-            let end = Instant::now() + timeout;
-            // A worker that stops waits for this thread, but whoever asked may be gone.
-            while Arc::strong_count(client) > 1 && Instant::now() < end {
-                if let Some(id) = client.inner().fetch_cluster_id(SLICE.min(timeout)) {
-                    return Ok(id);
-                }
-            }
-            Err(KafkaError::MetadataFetch(ErrorCode::OperationTimedOut))
-        });
-        found.await
+        Probe::default().cluster_id(self).await
+    }
+
+    /// # Errors
+    /// `Fatal` when the login may not describe the topic.
+    pub(crate) async fn topic_exists(&self, topic: &str) -> Result<bool, ClientError> {
+        let what = format!("topic \"{topic}\" could not be described");
+        let client = Arc::new(self.client().map_err(|error| kafka_error(&what, &error))?);
+        match self.look_for(&client, topic).await? {
+            Found::Topic => Ok(true),
+            Found::Nothing | Found::NoController => Ok(false),
+            Found::Hidden => Err(client_error(what, ErrorCode::TopicAuthorizationFailed)),
+        }
     }
 
     /// All topics with the number of their partitions.
@@ -149,6 +154,10 @@ impl Admin {
                 .any(|topic| !topic.partitions().is_empty())
             {
                 return Ok(Found::Topic);
+            }
+            let mut errors = metadata.topics().iter().filter_map(MetadataTopic::error);
+            if errors.any(|error| ErrorCode::from(error) == ErrorCode::TopicAuthorizationFailed) {
+                return Ok(Found::Hidden);
             }
             let controller = controller_id(asked.inner());
             let is_there = |id| metadata.brokers().iter().any(|broker| broker.id() == id);

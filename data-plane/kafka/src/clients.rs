@@ -13,7 +13,7 @@ use towpath_runtime::clients::{
 };
 use towpath_runtime::validation::Client;
 
-use crate::admin::Admin;
+use crate::admin::{Admin, Probe};
 use crate::batches::BatchSizes;
 use crate::compacted;
 use crate::config::{self, Layer, Translated, Warning};
@@ -22,6 +22,7 @@ use crate::membership::Places;
 use crate::outage::Outages;
 use crate::pool::ProducerPool;
 use crate::producer::{BeyondRepair, TaskProducer};
+use crate::quota::{BusyTasks, QuotaWatch, SHARED_CLIENT_ID, task_client_id};
 use crate::reader::Reader;
 use crate::statistics::Statistics;
 use crate::transactions::TaskTransactions;
@@ -33,9 +34,8 @@ const BOOTSTRAP_SERVERS: &str = "localhost:9092";
 /// that says so in the settings; ours are at the worker's admin port.
 const NO_PUSH: (&str, &str) = ("enable.metrics.push", "false");
 
-/// One name for the producers of all tasks: a name for each task, as Kafka Connect gives, would keep them from sharing
-/// one. Who needs it sets `producer.override.client.id`.
-const PRODUCER_CLIENT_ID: &str = "connector-producer";
+/// The worker setting that lets tasks share producers.
+const SHARING: &str = "task.producer.sharing.enable";
 
 /// What a source task's producer is configured with if nobody says otherwise. The order of records is kept by other means
 /// than Kafka Connect's; see [`config`].
@@ -43,7 +43,7 @@ const PRODUCER_DEFAULTS: &[(&str, &str)] = &[
     ("acks", "all"),
     ("delivery.timeout.ms", "2147483647"),
     ("max.block.ms", "9223372036854775807"),
-    ("client.id", PRODUCER_CLIENT_ID),
+    ("client.id", SHARED_CLIENT_ID),
 ];
 
 /// How many sets of warnings are remembered, so that each is logged once and not at every start of a task.
@@ -55,6 +55,11 @@ pub struct RdKafkaClients {
     bootstrap_servers: String,
     producers: Arc<ProducerPool>,
     batch_sizes: Arc<BatchSizes>,
+    shares_producers: bool,
+    busy_tasks: Arc<BusyTasks>,
+    probe: Probe,
+    /// Whether these are the worker's own clients, whose settings the user wrote without a prefix.
+    is_workers_own: bool,
     places: Arc<Places>,
     outages: Arc<Outages>,
     statistics: Arc<Statistics>,
@@ -76,7 +81,12 @@ impl RdKafkaClients {
             .filter(|servers| !servers.is_empty());
         let bootstrap_servers = configured.unwrap_or(BOOTSTRAP_SERVERS).to_owned();
         let statistics = Arc::default();
+        let sharing = worker.get(SHARING).unwrap_or_default();
         Self {
+            shares_producers: !sharing.trim().eq_ignore_ascii_case("false"),
+            busy_tasks: Arc::default(),
+            probe: Probe::default(),
+            is_workers_own: false,
             places: Arc::new(Places::of(&worker)),
             outages: Arc::new(Outages::new(&bootstrap_servers)),
             worker,
@@ -119,15 +129,25 @@ impl RdKafkaClients {
     /// The worker's own settings, such as its credentials, in the place of those that it has for tasks.
     fn with_own_settings(&self) -> Self {
         let mut file = self.worker.as_ref().clone();
-        for prefix in ["producer.", "consumer."] {
+        let own = own_settings(&self.worker);
+        for (prefix, client) in [("producer.", Client::Producer), ("consumer.", Client::Consumer)] {
             for (key, _) in self.worker.with_prefix(prefix).iter() {
                 file.remove(&format!("{prefix}{key}"));
             }
-            for (key, value) in own_settings(&self.worker).iter() {
+            for (key, value) in own.iter().filter(|(key, _)| client.keys().key(key).is_some()) {
                 file.insert(format!("{prefix}{key}"), value.unwrap_or_default());
             }
         }
-        Self::new(Arc::new(file))
+        // Brokers that refuse idempotence to tasks refuse it to the worker too.
+        const IDEMPOTENCE: &str = "producer.enable.idempotence";
+        if let Some(value) = self.worker.get(IDEMPOTENCE) {
+            file.insert(IDEMPOTENCE, value);
+        }
+        Self {
+            shares_producers: true,
+            is_workers_own: true,
+            ..Self::new(Arc::new(file))
+        }
     }
 
     /// How many producers there are; tasks with equal settings share one.
@@ -149,7 +169,7 @@ impl RdKafkaClients {
         let worker = self.worker.with_prefix(prefix);
         let layers = [
             Layer {
-                prefix,
+                prefix: if self.is_workers_own { "" } else { prefix },
                 settings: &worker,
             },
             Layer {
@@ -174,7 +194,7 @@ impl RdKafkaClients {
                 settings: &owner.overrides,
             },
         ];
-        let client_id = format!("connector-producer-{}-{}", owner.connector, owner.task);
+        let client_id = task_client_id(owner);
         let mut defaults = vec![("bootstrap.servers", self.bootstrap_servers.as_str()), NO_PUSH];
         defaults.extend(PRODUCER_DEFAULTS);
         // Nobody shares it, so it has a name of its own.
@@ -261,6 +281,8 @@ fn own_settings(worker: &ConfigMap) -> ConfigMap {
     for (key, value) in worker.iter().filter(|(key, _)| keys.key(key).is_some()) {
         own.insert(key, value.unwrap_or_default());
     }
+    // Clients have a key of this name too, but this one configures the worker.
+    own.remove("config.providers");
     own
 }
 
@@ -275,14 +297,21 @@ impl fmt::Debug for RdKafkaClients {
 #[async_trait]
 impl KafkaClients for RdKafkaClients {
     async fn producer(&self, owner: &ClientOwner) -> Result<Box<dyn RecordProducer>, ClientError> {
-        let translated = self.task_client(Client::Producer, owner, PRODUCER_DEFAULTS)?;
+        let mut translated = self.task_client(Client::Producer, owner, PRODUCER_DEFAULTS)?;
+        let mut quota = None;
+        // A `client.id` that the user has set stays, as in Kafka Connect.
+        if !self.is_workers_own && translated.librdkafka.get("client.id") == Some(SHARED_CLIENT_ID) {
+            let own_id = task_client_id(owner);
+            if self.shares_producers && !self.busy_tasks.contains(&own_id) {
+                quota = Some(QuotaWatch::new(own_id, Arc::clone(&self.busy_tasks)));
+            } else {
+                translated.librdkafka.set("client.id", own_id);
+            }
+        }
         let lane = self.producers.lane(translated)?;
         let batch_sizes = Arc::clone(&self.batch_sizes);
-        Ok(Box::new(TaskProducer::new(
-            lane,
-            BeyondRepair::Replace,
-            batch_sizes,
-        )))
+        let producer = TaskProducer::new(lane, BeyondRepair::Replace, batch_sizes);
+        Ok(Box::new(producer.with_quota_watch(quota)))
     }
 
     async fn transactional_producer(
@@ -291,7 +320,12 @@ impl KafkaClients for RdKafkaClients {
         transactional_id: &str,
     ) -> Result<Box<dyn TransactionalProducer>, ClientError> {
         let translated = self.transactional_settings(owner, transactional_id)?;
-        let lane = |translated| ProducerPool::alone(translated, owner, Arc::clone(&self.statistics));
+        let lane = |translated| {
+            let lane = ProducerPool::alone(translated, owner, Arc::clone(&self.statistics))?;
+            // This producer writes offsets too, and the newest offset of a key is known only within one partition.
+            lane.producer().partition_by_key(self.ensured().clone());
+            Ok(lane)
+        };
         let batch_sizes = Arc::clone(&self.batch_sizes);
         let producer = TaskTransactions::open(translated, transactional_id, batch_sizes, lane).await?;
         Ok(Box::new(producer))
@@ -306,6 +340,10 @@ impl KafkaClients for RdKafkaClients {
         Ok(())
     }
 
+    async fn topic_exists(&self, owner: &ClientOwner, topic: &str) -> Result<bool, ClientError> {
+        self.admin(&owner.overrides)?.topic_exists(topic).await
+    }
+
     async fn create_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<bool, ClientError> {
         self.admin(&owner.overrides)?.create_topic(topic).await
     }
@@ -316,7 +354,18 @@ impl KafkaClients for RdKafkaClients {
         topic: &str,
         keep: &(dyn for<'k> Fn(&'k [u8]) -> bool + Send + Sync),
     ) -> Result<CompactedTopic, ClientError> {
-        compacted::read(self.consumer_settings(owner)?, topic, keep).await
+        let mut translated = self.consumer_settings(owner)?;
+        // The reader joins no group, but librdkafka looks up the group's coordinator. The worker's group is the one that Kafka
+        // Connect needs rights for, so brokers log no denial.
+        if let Some(group) = self
+            .worker
+            .get("group.id")
+            .map(str::trim)
+            .filter(|group| !group.is_empty())
+        {
+            translated.librdkafka.set("group.id", group);
+        }
+        compacted::read(translated, topic, keep).await
     }
 
     async fn consumer(
@@ -325,6 +374,10 @@ impl KafkaClients for RdKafkaClients {
         subscription: &Subscription,
     ) -> Result<Box<dyn GroupConsumer>, ClientError> {
         let mut translated = self.consumer_settings(owner)?;
+        if matches!(subscription, Subscription::Pattern(_)) {
+            // A pattern is resolved to names here. Asking brokers for a name would recreate a topic that was deleted.
+            translated.librdkafka.set("allow.auto.create.topics", "false");
+        }
         let place = self.places.name(&mut translated.librdkafka, owner);
         let told = self.statistics.of_client(&mut translated.librdkafka, Some(owner));
         let outages = Arc::clone(&self.outages);
@@ -346,7 +399,7 @@ impl KafkaClients for RdKafkaClients {
     }
 
     async fn cluster_id(&self) -> Result<String, ClientError> {
-        self.admin(&ConfigMap::new())?.cluster_id().await
+        self.probe.cluster_id(&self.admin(&ConfigMap::new())?).await
     }
 
     async fn group_offsets(
@@ -389,5 +442,28 @@ impl KafkaClients for RdKafkaClients {
 
     fn admin_client_count(&self) -> usize {
         Arc::strong_count(&self.admins) - 1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_workers_own_clients_get_no_warning_for_keys_that_are_not_theirs() {
+        let worker = [
+            ("config.providers", "file"),
+            ("default.api.timeout.ms", "1000"),
+            ("retries", "3"),
+        ];
+        let own = RdKafkaClients::new(Arc::new(worker.into_iter().collect())).with_own_settings();
+        let owner = ClientOwner {
+            connector: "".into(),
+            task: 0,
+            overrides: ConfigMap::new(),
+        };
+        for client in [Client::Producer, Client::Consumer] {
+            assert_eq!(own.task_client(client, &owner, &[]).unwrap().warnings, []);
+        }
     }
 }

@@ -15,7 +15,7 @@ use towpath_runtime::clients::{ClientError, CompactedRecord, CompactedTopic, New
 
 use crate::admin::{Admin, blocking};
 use crate::config::Translated;
-use crate::trouble::kafka_error;
+use crate::trouble::{is_harmless_to_reader, kafka_error};
 
 /// How long one call to librdkafka blocks its thread: after it, a reader that is no longer wanted ends.
 const SLICE: Duration = Duration::from_millis(200);
@@ -62,6 +62,8 @@ pub(crate) async fn read(
     translated.librdkafka.remove("client.rack");
     let mut config = translated.librdkafka.to_client_config();
     config
+        .remove("group.instance.id")
+        .set("allow.auto.create.topics", "false")
         .set("enable.auto.commit", "false")
         .set("enable.partition.eof", "true")
         .set("auto.offset.reset", "earliest");
@@ -93,6 +95,9 @@ async fn ends(
     blocking(what, move || {
         let consumer: BaseConsumer<Quiet> = config.create_with_context(Quiet)?;
         let metadata = consumer.fetch_metadata(Some(&topic), timeout)?;
+        if let Some(error) = metadata.topics().iter().find_map(MetadataTopic::error) {
+            return Err(KafkaError::MetadataFetch(error.into()));
+        }
         let mut wanted = TopicPartitionList::new();
         for partition in metadata.topics().iter().flat_map(MetadataTopic::partitions) {
             wanted.add_partition_offset(&topic, partition.id(), Offset::End)?;
@@ -220,8 +225,7 @@ impl Reader {
                         self.has_read(partition, offset);
                     }
                     Some(Err(KafkaError::PartitionEOF(partition))) => self.has_ended(partition),
-                    // librdkafka goes on by itself when a broker is away.
-                    Some(Err(error)) if is_passing(&error) => {}
+                    Some(Err(error)) if is_harmless_to_reader(&error) => {}
                     Some(Err(error)) => return Err(error),
                 }
             }
@@ -239,10 +243,6 @@ fn record_of(message: &impl Message) -> Option<CompactedRecord> {
             .map(|header| (Arc::from(header.key), header.value.map(Bytes::copy_from_slice)))
             .collect(),
     })
-}
-
-fn is_passing(error: &KafkaError) -> bool {
-    matches!(kafka_error("", error), ClientError::Retriable(_))
 }
 
 /// Whether everything before these ends is committed or aborted.

@@ -134,14 +134,11 @@ impl PooledLane {
         &self.key.settings
     }
 
-    /// Goes over to the producer with these settings that makes smaller batches. What was sent has to be reported before, and
-    /// drained.
-    pub(crate) fn make_batches_of(&mut self, bytes: usize) -> Result<(), ClientError> {
+    /// A lane of the producer that differs from this one in one setting.
+    pub(crate) fn with_setting(&self, name: &str, value: &str) -> Result<Self, ClientError> {
         let mut key = Key::clone(&self.key);
-        key.settings.set("batch.size", bytes.to_string());
-        let new = self.pool.lane_of(Arc::new(key))?;
-        drop(std::mem::replace(self, new));
-        Ok(())
+        key.settings.set(name, value);
+        self.pool.lane_of(Arc::new(key))
     }
 
     /// Goes over to a new producer with the same settings, if the one behind this lane is beyond repair.

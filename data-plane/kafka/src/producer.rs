@@ -12,6 +12,8 @@ use towpath_runtime::clients::{ClientError, Delivery, OutgoingRecord, RecordProd
 
 use crate::batches::BatchSizes;
 use crate::pool::PooledLane;
+use crate::quota::QuotaWatch;
+use crate::screening::Screening;
 use crate::trouble::{is_hopeless, is_permanent};
 
 /// How long one question for a topic waits for an answer.
@@ -21,7 +23,15 @@ const METADATA_BACKOFF: Duration = Duration::from_millis(100);
 const METADATA_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) struct TaskProducer {
+    /// The lane in use. No other lane of the task has records in flight, so records keep their order.
     pooled: PooledLane,
+    /// Whether `pooled` sends each record in a batch of its own, for suspects.
+    sends_singly: bool,
+    /// The lane for the other value of `sends_singly`, once it was needed.
+    spare: Option<PooledLane>,
+    screening: Screening,
+    /// Set while the task uses the shared client id and could use its own.
+    quota: Option<QuotaWatch>,
     /// Topics that were seen to exist. Records for others are kept back, so that they do not fill a shared buffer.
     known: HashSet<Topic>,
     last_known: Option<Topic>,
@@ -46,6 +56,10 @@ impl TaskProducer {
     pub(crate) fn new(pooled: PooledLane, beyond_repair: BeyondRepair, batch_sizes: Arc<BatchSizes>) -> Self {
         Self {
             pooled,
+            sends_singly: false,
+            spare: None,
+            screening: Screening::default(),
+            quota: None,
             known: HashSet::new(),
             last_known: None,
             reports: Vec::new(),
@@ -53,6 +67,11 @@ impl TaskProducer {
             batch_sizes,
             waits: false,
         }
+    }
+
+    pub(crate) fn with_quota_watch(mut self, quota: Option<QuotaWatch>) -> Self {
+        self.quota = quota;
+        self
     }
 
     pub(crate) fn pooled(&mut self) -> &mut PooledLane {
@@ -105,6 +124,7 @@ impl TaskProducer {
                 // A transform may make such a name of one record, and a good one of the next.
                 Err(ErrorCode::InvalidTopic) => return Ok(false),
                 Err(code) if is_permanent(code) => {
+                    self.check_idempotence()?;
                     return Err(ClientError::Fatal(format!(
                         "topic \"{topic}\" cannot be written: {code}"
                     )));
@@ -125,10 +145,15 @@ impl TaskProducer {
     /// Sees to it that no batch is too large for a topic. Dropping the future loses nothing.
     async fn fit_batches(&mut self, topic: &Topic) -> Result<(), ClientError> {
         let pooled = &mut self.pooled;
-        let most = self
+        let limits = self
             .batch_sizes
             .for_topic(pooled.producer(), pooled.settings(), topic);
-        let most = most.await;
+        let limits = limits.await;
+        // An invalid record ends a transaction even if it is sent alone.
+        if self.beyond_repair == BeyondRepair::Replace {
+            self.screening.set(topic, limits.suspects);
+        }
+        let most = limits.batch_bytes;
         if most >= pooled.producer().batch_bytes() {
             return Ok(());
         }
@@ -140,11 +165,95 @@ impl TaskProducer {
                 "topic \"{topic}\" takes batches of {most} bytes at most, so the transaction begins anew with such"
             )));
         }
-        // What goes by the new producer must not overtake what went by the old one.
-        pooled.lane().hurry();
-        pooled.lane().flushed().await;
-        pooled.lane().drain_deliveries(&mut self.reports);
-        pooled.make_batches_of(most)
+        self.change_setting("batch.size", &most.to_string()).await
+    }
+
+    /// Moves to the producer that has this setting. Dropping the future loses nothing.
+    async fn change_setting(&mut self, name: &str, value: &str) -> Result<(), ClientError> {
+        self.send_singly(false).await?;
+        self.empty_lane().await?;
+        self.pooled = self.pooled.with_setting(name, value)?;
+        self.spare = None;
+        Ok(())
+    }
+
+    /// Switches between the lane for suspects and the usual one. Dropping the future loses nothing.
+    async fn send_singly(&mut self, singly: bool) -> Result<(), ClientError> {
+        if singly == self.sends_singly {
+            return Ok(());
+        }
+        self.empty_lane().await?;
+        let other = match self.spare.take() {
+            Some(spare) => spare,
+            None => self.pooled.with_setting("batch.num.messages", "1")?,
+        };
+        self.spare = Some(std::mem::replace(&mut self.pooled, other));
+        self.sends_singly = singly;
+        Ok(())
+    }
+
+    /// Waits for all reports of the lane in use. Invariant 4: records of the next lane must not overtake these.
+    async fn empty_lane(&mut self) -> Result<(), ClientError> {
+        self.pooled.lane().hurry();
+        while tokio::time::timeout(METADATA_TIMEOUT, self.pooled.lane().flushed())
+            .await
+            .is_err()
+        {
+            if let Some(topic) = &self.last_known {
+                self.fail_if_hopeless(topic)?;
+            }
+        }
+        self.collect_reports();
+        // Records that were not written are read again by the task's next run, and nothing may be written before them.
+        let mut codes = self.reports.iter().filter_map(|report| report.result.err());
+        match codes.find(|code| !is_of_record(*code)) {
+            Some(code) => Err(self.judge_delivery(code)),
+            None => Ok(()),
+        }
+    }
+
+    fn collect_reports(&mut self) {
+        let known = self.reports.len();
+        self.pooled.lane().drain_deliveries(&mut self.reports);
+        if self.sends_singly {
+            for report in self.reports.iter().skip(known) {
+                self.screening.note_answer(report.result.is_ok());
+            }
+        }
+    }
+
+    /// Moves a busy task from a throttled shared producer to one with its own client id. Dropping the future loses nothing.
+    async fn leave_if_throttled(&mut self) -> Result<(), ClientError> {
+        let Some(quota) = self.quota.as_ref().filter(|quota| quota.must_leave()) else {
+            return Ok(());
+        };
+        let client_id = quota.client_id().to_owned();
+        self.change_setting("client.id", &client_id).await?;
+        tracing::info!(
+            client_id,
+            "a broker throttles the shared producer: the task continues with its own"
+        );
+        if let Some(quota) = self.quota.take() {
+            quota.mark_left();
+        }
+        Ok(())
+    }
+
+    /// Fails if the broker refuses a producer id. There is no automatic fallback, because librdkafka can reorder the retries
+    /// of a producer that is not idempotent.
+    fn check_idempotence(&self) -> Result<(), ClientError> {
+        let code = self.pooled.producer().fatal_code();
+        let remedy = match code.filter(|_| self.beyond_repair == BeyondRepair::Replace) {
+            Some(ErrorCode::ClusterAuthorizationFailed) => {
+                "grant IDEMPOTENT_WRITE on the cluster to the producer's user (brokers before 2.8 require it)"
+            }
+            Some(ErrorCode::UnsupportedFeature) => "use brokers that support idempotence",
+            _ => return Ok(()),
+        };
+        Err(ClientError::Fatal(format!(
+            "the broker does not accept an idempotent producer: {remedy}, or set `producer.enable.idempotence=false` in the \
+             worker configuration, with which a retry can duplicate or reorder records"
+        )))
     }
 
     /// Waits for room, unless there will never be any.
@@ -174,6 +283,7 @@ impl TaskProducer {
 
     /// A producer beyond repair is replaced as long as nothing of this task is lost with it, nor what became of a record.
     fn recover(&mut self, error: &SendError) -> Result<(), ClientError> {
+        self.check_idempotence()?;
         let lane = self.pooled.lane();
         let has_nothing_there = lane.in_flight() == 0 && !lane.has_deliveries();
         match error {
@@ -205,6 +315,14 @@ impl TaskProducer {
             self.learn_batches();
             return passed_by(code);
         }
+        if code == ErrorCode::InvalidDifferentRecord {
+            self.batch_sizes
+                .learn_invalid(self.pooled.producer(), self.pooled.settings());
+            return passed_by(code);
+        }
+        if let Err(error) = self.check_idempotence() {
+            return error;
+        }
         if has_passed_by(code) || self.is_lost() {
             return passed_by(code);
         }
@@ -213,7 +331,7 @@ impl TaskProducer {
 
     /// What became of records, since it was last asked.
     pub(crate) fn take_reports(&mut self) -> Vec<Report> {
-        self.pooled.lane().drain_deliveries(&mut self.reports);
+        self.collect_reports();
         std::mem::take(&mut self.reports)
     }
 
@@ -266,10 +384,15 @@ impl RecordProducer for TaskProducer {
                 });
                 return Ok(1);
             }
+            self.leave_if_throttled().await?;
+            let run = self
+                .screening
+                .first_run(records.get(..sendable).unwrap_or_default());
+            self.send_singly(run.is_suspect).await?;
             let sent = match self
                 .pooled
                 .lane()
-                .try_send(records.get(..sendable).unwrap_or_default(), view)
+                .try_send(records.get(..run.count).unwrap_or_default(), view)
             {
                 Ok(sent) => sent,
                 Err(error) => {
@@ -281,6 +404,10 @@ impl RecordProducer for TaskProducer {
                 self.forget(topic);
             }
             if sent.count > 0 {
+                if let Some(quota) = &mut self.quota {
+                    let taken = records.get(..sent.count).unwrap_or_default();
+                    quota.count(taken, self.pooled.producer().throttled_at());
+                }
                 return Ok(sent.count);
             }
             match sent.stop {

@@ -14,7 +14,7 @@ use towpath_runtime::clients::{ClientError, ConsumedRecord, Mark, OffsetRanges, 
 
 use crate::config::{Ours, Translated};
 use crate::subscription::TopicPattern;
-use crate::trouble::{client_error, kafka_error};
+use crate::trouble::{client_error, is_harmless_to_reader, kafka_error};
 
 /// Somebody is waiting for the answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -132,7 +132,7 @@ impl TopicReader for Reader {
         while !unread.is_empty() && Instant::now() < deadline {
             let message = match self.consumer.poll(POLL) {
                 Some(Ok(message)) => message,
-                Some(Err(error)) if !is_harmless(&error) => return Err(failed(error)),
+                Some(Err(error)) if !is_harmless_to_reader(&error) => return Err(failed(error)),
                 Some(Err(_)) | None => {
                     self.forget_passed(&mut unread)?;
                     continue;
@@ -164,12 +164,6 @@ impl TopicReader for Reader {
 
 fn failed(error: KafkaError) -> ClientError {
     kafka_error("the connector's topics could not be read", &error)
-}
-
-fn is_harmless(error: &KafkaError) -> bool {
-    matches!(error, KafkaError::PartitionEOF(_))
-        || error.rdkafka_error_code() == Some(ErrorCode::GroupAuthorizationFailed)
-        || matches!(kafka_error("", error), ClientError::Retriable(_))
 }
 
 fn list_of<'a>(

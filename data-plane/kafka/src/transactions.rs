@@ -153,6 +153,8 @@ impl TaskTransactions {
             | ErrorCode::UnknownProducerId
             | ErrorCode::InvalidProducerIdMapping => passed_by(code),
             code if has_passed_by(code) => passed_by(code),
+            // The transaction fails because of the invalid record in the same batch.
+            ErrorCode::InvalidDifferentRecord => not_written(ErrorCode::InvalidRecord),
             code => not_written(code),
         }
     }

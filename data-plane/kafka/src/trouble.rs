@@ -72,6 +72,13 @@ pub(crate) fn kafka_error(what: impl std::fmt::Display, error: &rdkafka::error::
     }
 }
 
+/// Whether a consumer with assigned partitions can keep polling. It needs no right to its group, and librdkafka recovers from
+/// transient errors automatically.
+pub(crate) fn is_harmless_to_reader(error: &rdkafka::error::KafkaError) -> bool {
+    error.rdkafka_error_code() == Some(ErrorCode::GroupAuthorizationFailed)
+        || matches!(kafka_error("", error), ClientError::Retriable(_))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

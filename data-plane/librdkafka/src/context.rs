@@ -1,5 +1,6 @@
 //! What becomes of the log lines and errors of clients that the `rdkafka` crate makes.
 
+use std::ffi::c_int;
 use std::ptr;
 use std::time::Duration;
 
@@ -59,6 +60,24 @@ pub fn controller_id<C: ClientContext>(client: &Client<C>) -> Option<i32> {
     // SAFETY: the client is alive. Without a time it waits for nothing.
     let id = unsafe { sys::rd_kafka_controllerid(client.native_ptr(), 0) };
     (id >= 0).then_some(id)
+}
+
+/// Sends a metadata request without topics to any broker, and blocks until it is answered.
+///
+/// # Errors
+/// When no broker answers within `timeout`.
+pub fn ping<C: ClientContext>(client: &Client<C>, timeout: Duration) -> Result<(), RDKafkaErrorCode> {
+    let mut metadata = ptr::null::<sys::rd_kafka_metadata_t>();
+    let millis = c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX);
+    let rk = client.native_ptr();
+    // SAFETY: the client is alive, the topic may be null, and `metadata` is written only on success.
+    let error = unsafe { sys::rd_kafka_metadata(rk, 0, ptr::null_mut(), &raw mut metadata, millis) };
+    if error != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
+        return Err(RDKafkaErrorCode::from(error));
+    }
+    // SAFETY: the call succeeded, so the metadata is ours. It is not used after this.
+    unsafe { sys::rd_kafka_metadata_destroy(metadata) };
+    Ok(())
 }
 
 /// Whether a broker answers a question about a topic, whatever it says. Blocks its thread.

@@ -25,15 +25,15 @@ pub use consumer::{
     BatchConsumer, Commit, Coverage, GroupError, GroupEvent, GroupMetadata, GroupView, Message, ReadLimits,
     Timestamp, TimestampKind, TopicPartition,
 };
-pub use context::{Quiet, connection_trouble, controller_id};
+pub use context::{Quiet, connection_trouble, controller_id, ping};
 pub use ending::EndsElsewhere;
 pub use error::{ClientError, ConsumerError, GroupOffsetsError, SendError, TransactionError};
 pub use groups::{GroupOffsets, change_group_offsets};
 pub use listener::Listener;
 pub use mock::{MockBroker, MockBrokerError};
 pub use producer::{
-    BatchProducer, Delivery, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, Position, RecordRef, Sent, Stop,
-    TOKEN_BITS, Trouble,
+    BatchProducer, Delivery, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, Position, ROUND_ROBIN, RecordRef, Sent,
+    Stop, TOKEN_BITS, Trouble,
 };
 pub use rdkafka_sys::types::RDKafkaErrorCode as ErrorCode;
 pub use reach::LastingConsumer;

@@ -18,7 +18,7 @@ pub(crate) mod sticky;
 mod transactions;
 mod window;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,7 +38,8 @@ use crate::native::{Client, Event, Queue, Topic};
 use batches::Batches;
 pub use lane::Lane;
 use lanes::Lanes;
-use sticky::Sticky;
+pub use sticky::ROUND_ROBIN;
+use sticky::{Partitioning, Sticky};
 use window::Window;
 
 /// How many bits of a token are the caller's; the rest of librdkafka's 64-bit opaque says which lane it belongs to.
@@ -134,8 +135,9 @@ pub struct BatchProducer {
 /// What the lanes have in common. Topics and the queue come before the client, which must be the last to go.
 struct Shared {
     topics: Mutex<HashMap<Arc<str>, Option<Arc<Topic>>>>,
-    /// Whether keys choose partitions.
-    by_key: bool,
+    partitioning: Partitioning,
+    /// Topics that are partitioned by key regardless of `partitioning`.
+    keyed_topics: OnceLock<HashSet<String>>,
     stretch: usize,
     batches: Batches,
     lanes: Mutex<Lanes>,
@@ -158,7 +160,10 @@ impl BatchProducer {
         config.set("queue.buffering.max.messages", most_messages.to_string());
         // Ours is the partitioner too, which is to be asked when it is time for a choice.
         config.set("sticky.partitioning.linger.ms", "0");
-        let by_key = config.get("partitioner") != Some("random");
+        let partitioning = Partitioning::from_setting(config.get("partitioner"));
+        if partitioning == Partitioning::RoundRobin {
+            config.remove("partitioner");
+        }
         let stretch = config
             .get("batch.size")
             .and_then(|bytes| bytes.parse().ok())
@@ -169,7 +174,8 @@ impl BatchProducer {
         let (freed, trouble) = (Notify::new(), Mutex::default());
         let shared = Shared {
             topics: Mutex::default(),
-            by_key,
+            partitioning,
+            keyed_topics: OnceLock::new(),
             stretch,
             batches: Batches::of(&config),
             lanes,
@@ -189,6 +195,16 @@ impl BatchProducer {
     pub fn heard_by(self, listener: Arc<dyn Listener>) -> Self {
         self.shared.listener.get_or_init(|| listener);
         self
+    }
+
+    /// Partitions these topics by key, whatever the `partitioner` setting says. Call it once, before the first record.
+    pub fn partition_by_key(&self, topics: HashSet<String>) {
+        self.shared.keyed_topics.get_or_init(|| topics);
+    }
+
+    /// When a broker last throttled this producer because of a quota.
+    pub fn throttled_at(&self) -> Option<Instant> {
+        self.shared.client.throttled_at()
     }
 
     /// A new user of this producer.
@@ -262,7 +278,16 @@ impl Shared {
         if let Some(known) = topics.get(name) {
             return known.clone();
         }
-        let sticky = Sticky::new(self.by_key, self.stretch);
+        let is_keyed = self
+            .keyed_topics
+            .get()
+            .is_some_and(|keyed| keyed.contains(&**name));
+        let partitioning = if is_keyed {
+            Partitioning::ByKey
+        } else {
+            self.partitioning
+        };
+        let sticky = Sticky::new(partitioning, self.stretch);
         let topic = Topic::new(&self.client, name, sticky).map(Arc::new);
         topics.insert(Arc::clone(name), topic.clone());
         topic

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 const FIRST_RETRY: Duration = Duration::from_millis(500);
 /// Longest wait after Kafka did not answer.
 const MAX_RETRY: Duration = Duration::from_secs(10);
-/// Between two questions while Kafka answers. Each makes a connection.
+/// Between two questions while Kafka answers.
 const INTERVAL: Duration = Duration::from_secs(15);
 /// Kafka counts as away when it has not answered for so long, though the question may take longer.
 const PATIENCE: Duration = Duration::from_secs(10);

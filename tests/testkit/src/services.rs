@@ -105,6 +105,8 @@ pub struct Services {
     folder: PathBuf,
     addresses: BTreeMap<String, String>,
     private: Option<TempDir>,
+    /// Additional lines for the broker's configuration.
+    kafka_configuration: Option<String>,
 }
 
 impl Services {
@@ -117,6 +119,7 @@ impl Services {
             folder: shared_folder(),
             addresses: addresses::of_environment(),
             private: None,
+            kafka_configuration: None,
         };
         if !needed
             .iter()
@@ -129,6 +132,18 @@ impl Services {
 
     /// Servers for this test alone, with empty data. Dropping the value ends them and deletes what they stored.
     pub async fn private(needed: &[Service]) -> Result<Self, ServicesError> {
+        Self::start_private(needed, None).await
+    }
+
+    /// A [private](Self::private) Kafka with additional lines in its configuration.
+    pub async fn private_kafka(configuration: &str) -> Result<Self, ServicesError> {
+        Self::start_private(&[Service::Kafka], Some(configuration.to_owned())).await
+    }
+
+    async fn start_private(
+        needed: &[Service],
+        kafka_configuration: Option<String>,
+    ) -> Result<Self, ServicesError> {
         let shared = shared_folder();
         let made = std::fs::create_dir_all(&shared)
             .and_then(|()| tempfile::Builder::new().prefix("private-").tempdir_in(&shared));
@@ -140,6 +155,7 @@ impl Services {
             folder: folder.path().to_owned(),
             addresses: BTreeMap::new(),
             private: Some(folder),
+            kafka_configuration,
         };
         services.up(needed).await?;
         Ok(services)
@@ -187,6 +203,9 @@ impl Services {
             .args(arguments)
             .env("TOWPATH_SERVICES_DIR", &self.folder)
             .kill_on_drop(true);
+        if let Some(configuration) = &self.kafka_configuration {
+            command.env("TOWPATH_KAFKA_CONFIGURATION", configuration);
+        }
         if self.private.is_some() {
             for variable in fixed_ports() {
                 command.env_remove(variable);

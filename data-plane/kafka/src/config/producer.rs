@@ -1,5 +1,7 @@
 //! Producers: order, delivery, compression and partitions.
 
+use towpath_librdkafka::ROUND_ROBIN;
+
 use super::draft::Draft;
 use super::rules::{clamped, flag, number};
 
@@ -133,24 +135,30 @@ fn compression(draft: &mut Draft<'_>) {
 
 fn partitioner(draft: &mut Draft<'_>) {
     // Java's hash of the key; without a key, one partition a batch.
-    let mut partitioner = "murmur2_random";
-    if draft.get("partitioner.ignore.keys").is_some() && flag(draft, "partitioner.ignore.keys") == Some(true)
-    {
-        partitioner = "random";
-    }
-    let class = draft
-        .filled("partitioner.class")
-        .map(|class| class.rsplit('.').next().unwrap_or(class));
-    match class {
-        None | Some("DefaultPartitioner" | "BuiltInPartitioner" | "UniformStickyPartitioner") => {}
-        Some("RoundRobinPartitioner") => {
-            partitioner = "random";
-            draft.warn("partitioner.class", "records go to random partitions, which is as even in the long run");
+    const BY_KEY: &str = "murmur2_random";
+    const IGNORE_KEYS: &str = "random";
+    let default = match flag(draft, "partitioner.ignore.keys") {
+        Some(true) => IGNORE_KEYS,
+        Some(false) | None => BY_KEY,
+    };
+    let partitioner = match draft.filled("partitioner.class").map(without_kafka_package) {
+        None | Some("BuiltInPartitioner") => default,
+        Some("DefaultPartitioner") => BY_KEY,
+        Some("UniformStickyPartitioner") => IGNORE_KEYS,
+        Some("RoundRobinPartitioner") => ROUND_ROBIN,
+        Some(_) => {
+            draft.warn(
+                "partitioner.class",
+                "is not loaded, it is a Java class: the partition follows from the hash of the key, as is Kafka's default",
+            );
+            default
         }
-        Some(_) => draft.warn(
-            "partitioner.class",
-            "is not loaded, it is a Java class: the partition follows from the hash of the key, as is Kafka's default",
-        ),
-    }
+    };
     draft.set("partitioner", partitioner);
+}
+
+/// A class of another package keeps its full name, so that `com.example.DefaultPartitioner` is not taken for Kafka's.
+fn without_kafka_package(class: &str) -> &str {
+    let name = class.strip_prefix("org.apache.kafka.clients.producer.");
+    name.map_or(class, |name| name.trim_start_matches("internals."))
 }

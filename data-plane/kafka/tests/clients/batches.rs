@@ -11,8 +11,7 @@ use towpath_kafka::RdKafkaClients;
 use towpath_runtime::clients::{ClientError, KafkaClients, OutgoingRecord};
 
 use crate::support::{
-    assigned, clients, consumer, create_with, deliver, deliveries, kafka, numbered, numbers, owner, read,
-    send, topics, unique,
+    clients, create_with, deliver, deliveries, kafka, numbered, owner, read_all, send, unique,
 };
 
 const RECORDS: u64 = 20_000;
@@ -30,14 +29,6 @@ async fn topic_with_limit(kafka: &str, name: &str, bytes: &str) -> Topic {
     let topic = unique(name);
     create_with(kafka, &topic, 1, &[("max.message.bytes", bytes)]).await;
     topic
-}
-
-async fn read_all(kafka: &str, topic: &Topic, count: usize) -> Vec<u64> {
-    let mut reader = consumer(kafka, topic, &topics(&[topic])).await;
-    assigned(reader.as_mut(), &[topic]).await;
-    let got = numbers(&read(reader.as_mut(), count).await);
-    reader.close().await;
-    got
 }
 
 #[tokio::test]

@@ -119,8 +119,8 @@ impl NumbersTask {
 }
 
 #[derive(Default)]
-struct Seen {
-    traces: Mutex<Vec<String>>,
+pub(crate) struct Seen {
+    pub(crate) traces: Mutex<Vec<String>>,
 }
 
 impl Reports for Seen {
@@ -134,13 +134,18 @@ impl Reports for Seen {
     fn topics(&self, _task: &UnitId, _topics: Vec<Topic>) {}
 }
 
-fn environment(clients: Arc<dyn KafkaClients>, seen: &Arc<Seen>, offsets: &Topic) -> Environment {
+/// A worker without an offsets topic, whose plugin `test.Numbers` is this one.
+pub(crate) fn environment(
+    factory: PluginFactory,
+    clients: Arc<dyn KafkaClients>,
+    seen: &Arc<Seen>,
+) -> Environment {
     let mut plugins = vec![Plugin {
         class: "test.Numbers",
         aliases: &[],
         version: "1",
         config_def: ConfigDef::new,
-        factory: PluginFactory::Source(|| Box::new(Numbers)),
+        factory,
     }];
     plugins.extend(towpath_builtins::plugins());
     let string = "org.apache.kafka.connect.storage.StringConverter";
@@ -159,16 +164,7 @@ fn environment(clients: Arc<dyn KafkaClients>, seen: &Arc<Seen>, offsets: &Topic
         reports: Arc::clone(seen) as _,
         resolve: Arc::new(|config| Ok(config.clone())),
         settings: RuntimeSettings::default(),
-        offsets_in_kafka: Some(Arc::new(OffsetsInKafka {
-            support: ExactlyOnceSource::Enabled,
-            group_id: "boundaries".to_owned(),
-            topic: Some(NewTopic {
-                name: offsets.to_string(),
-                partitions: 1,
-                replication_factor: 1,
-                configs: ConfigMap::new(),
-            }),
-        })),
+        offsets_in_kafka: None,
         fences: Arc::default(),
         topic_reads: Arc::default(),
         diagnostics: Arc::default(),
@@ -176,7 +172,20 @@ fn environment(clients: Arc<dyn KafkaClients>, seen: &Arc<Seen>, offsets: &Topic
     }
 }
 
-fn spec(name: &str, topic: &Topic, epoch: u64) -> UnitSpec {
+fn exactly_once(offsets: &Topic) -> OffsetsInKafka {
+    OffsetsInKafka {
+        support: ExactlyOnceSource::Enabled,
+        group_id: "boundaries".to_owned(),
+        topic: Some(NewTopic {
+            name: offsets.to_string(),
+            partitions: 1,
+            replication_factor: 1,
+            configs: ConfigMap::new(),
+        }),
+    }
+}
+
+pub(crate) fn spec(name: &str, topic: &Topic, epoch: u64) -> UnitSpec {
     UnitSpec {
         unit: UnitId::task(&ConnectorName::new(name).expect("a good name"), 0),
         epoch: Epoch(epoch),
@@ -201,7 +210,9 @@ async fn transactions_end_where_the_task_says_and_nothing_else_is_seen_though_it
     let seen = Arc::new(Seen::default());
     let clients: Arc<dyn KafkaClients> =
         Arc::new(clients(&kafka, &[("consumer.isolation.level", "read_committed")]));
-    let environment = environment(Arc::clone(&clients), &seen, &unique("boundaries-offsets"));
+    let factory = PluginFactory::Source(|| Box::new(Numbers));
+    let mut environment = environment(factory, Arc::clone(&clients), &seen);
+    environment.offsets_in_kafka = Some(Arc::new(exactly_once(&unique("boundaries-offsets"))));
     let mut units = Units::new();
     units.start(&environment, spec(&name, &topic, 1));
     let mut consumer = clients

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rdkafka::ClientConfig;
+use rdkafka::admin::{AdminClient, AdminOptions};
+use rdkafka::client::DefaultClientContext;
 use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
-use towpath_connect::{TimestampType, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{ConfigMap, TimestampType, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka::MockBroker;
 use towpath_runtime::clients::{ClientError, ClientOwner, ConsumerEvent, KafkaClients, Subscription};
 
@@ -164,6 +167,36 @@ async fn topics_that_match_a_java_pattern_are_read_and_so_are_those_that_come_la
     write(&kafka, &numbered(&later, 0..10)).await;
     assert_eq!(read(reader.as_mut(), 10).await.len(), 10);
     reader.close().await;
+}
+
+#[tokio::test]
+async fn a_pattern_does_not_recreate_a_deleted_topic() {
+    let kafka = kafka().await;
+    let prefix = unique("deleted");
+    let [kept, deleted] = ["a", "b"].map(|suffix| towpath_connect::Topic::from(format!("{prefix}-{suffix}")));
+    create(&kafka, &kept, 1).await;
+    create(&kafka, &deleted, 1).await;
+    let mut reader = consumer(&kafka, &prefix, &Subscription::Pattern(format!("{prefix}-.*"))).await;
+    assigned(reader.as_mut(), &[&kept, &deleted]).await;
+
+    let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
+        .set("bootstrap.servers", &kafka)
+        .create()
+        .unwrap();
+    let results = admin
+        .delete_topics(&[&deleted], &AdminOptions::new())
+        .await
+        .unwrap();
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!(assigned(reader.as_mut(), &[&kept]).await, [zero(&kept)]);
+    reader.close().await;
+    let topics = clients(&kafka, &[])
+        .admin(&ConfigMap::new())
+        .unwrap()
+        .topics()
+        .await
+        .unwrap();
+    assert!(!topics.contains_key(&*deleted));
 }
 
 #[tokio::test]

@@ -9,13 +9,19 @@ mod connector_boundaries;
 #[cfg(test)]
 mod consuming;
 #[cfg(test)]
+mod invalid_records;
+#[cfg(test)]
 mod membership;
 #[cfg(test)]
 mod outages;
 #[cfg(test)]
+mod partitioners;
+#[cfg(test)]
 mod polls;
 #[cfg(test)]
 mod producing;
+#[cfg(test)]
+mod restrictions;
 #[cfg(test)]
 mod security;
 #[cfg(test)]

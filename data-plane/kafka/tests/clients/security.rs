@@ -1,5 +1,8 @@
 //! Encryption and authentication, against a Kafka that insists on them.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -91,6 +94,8 @@ async fn tokens_come_from_the_endpoint_with_the_id_and_the_secret() {
     let kafka = secure().await;
     let endpoint = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/token", endpoint.local_addr().unwrap());
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&requests);
     let mut served = JoinSet::new();
     served.spawn(async move {
         loop {
@@ -100,6 +105,7 @@ async fn tokens_come_from_the_endpoint_with_the_id_and_the_secret() {
             let request = String::from_utf8_lossy(&request[..count]).into_owned();
             // "id:secret" in Base64.
             assert!(request.contains("Authorization: Basic aWQ6c2VjcmV0"), "{request}");
+            counted.fetch_add(1, Ordering::SeqCst);
             let body = format!(r#"{{"access_token":"{TOKEN}","token_type":"bearer","expires_in":3600}}"#);
             let answer = format!(
                 "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
@@ -110,13 +116,22 @@ async fn tokens_come_from_the_endpoint_with_the_id_and_the_secret() {
     });
     let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId=\"id\" \
                 clientSecret=\"secret\";";
-    works(&sasl(
+    let clients = sasl(
         &kafka,
         "OAUTHBEARER",
         jaas,
         &[("sasl.oauthbearer.token.endpoint.url", &url)],
-    ))
-    .await;
+    );
+    works(&clients).await;
+    let before = requests.load(Ordering::SeqCst);
+    for _ in 0..3 {
+        clients.cluster_id().await.unwrap();
+    }
+    assert_eq!(
+        requests.load(Ordering::SeqCst),
+        before,
+        "health checks reuse their token"
+    );
     assert!(
         served.try_join_next().is_none(),
         "the endpoint saw only proper requests"

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use towpath_connect::{ConfigMap, Topic, TopicPartition};
 use towpath_kafka::RdKafkaClients;
 use towpath_runtime::clients::{
-    ClientOwner, ConsumedRecord, ConsumerEvent, Delivery, GroupConsumer, KafkaClients, NewTopic,
+    ClientError, ClientOwner, ConsumedRecord, ConsumerEvent, Delivery, GroupConsumer, KafkaClients, NewTopic,
     OutgoingRecord, RecordProducer, Subscription,
 };
 use towpath_testkit::{Service, Services};
@@ -212,4 +212,34 @@ pub(crate) fn numbers(records: &[ConsumedRecord]) -> Vec<u64> {
         .iter()
         .map(|record| number(record).expect("the value is a number"))
         .collect()
+}
+
+/// The numbers of a topic's first `count` records.
+pub(crate) async fn read_all(kafka: &str, topic: &Topic, count: usize) -> Vec<u64> {
+    let mut reader = consumer(kafka, topic, &topics(&[topic])).await;
+    assigned(reader.as_mut(), &[topic]).await;
+    let got = numbers(&read(reader.as_mut(), count).await);
+    reader.close().await;
+    got
+}
+
+/// As [`numbered`], all with the same key.
+pub(crate) fn keyed(topic: &Topic, tokens: std::ops::Range<u64>) -> Vec<OutgoingRecord> {
+    let mut records = numbered(topic, tokens);
+    for record in &mut records {
+        record.key = Some(Bytes::from_static(b"k"));
+    }
+    records
+}
+
+/// Sends all, and returns the tokens of the records that were refused. No record may fail for another reason.
+pub(crate) async fn refused_of(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]) -> Vec<u64> {
+    send(producer, records).await;
+    let refused = |delivery: Delivery| match delivery.result {
+        Ok(_) => None,
+        Err(ClientError::Refused(_)) => Some(delivery.token),
+        Err(other) => panic!("record {}: {other:?}", delivery.token),
+    };
+    let all = deliveries(producer, records.len()).await;
+    all.into_iter().filter_map(refused).collect()
 }

@@ -1,10 +1,11 @@
 //! A client of our own making, and where its log lines go.
 
-use std::ffi::{CStr, c_char, c_int};
+use std::ffi::{CStr, c_char, c_int, c_void};
 use std::fmt;
 use std::mem::ManuallyDrop;
 use std::ptr::NonNull;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use rdkafka::ClientConfig;
 use rdkafka::config::NativeClientConfig;
@@ -19,6 +20,9 @@ use crate::reach::Reach;
 
 /// librdkafka writes at most this much of an error text.
 const ERROR_TEXT_BYTES: usize = 512;
+
+/// When a broker last throttled a client.
+type ThrottledAt = Mutex<Option<Instant>>;
 
 /// A librdkafka client of our own making: its log lines go straight to `tracing`, so no queue has to be served for them.
 pub(crate) struct Client {
@@ -37,6 +41,8 @@ struct Ending {
     reach: Option<Reach>,
     /// What the topics' partitioners refer to. librdkafka may call them until it has ended.
     stickies: Mutex<Vec<Arc<Sticky>>>,
+    /// The client's opaque, which the throttle callback writes to.
+    throttled_at: Arc<ThrottledAt>,
 }
 
 // SAFETY: as for the client.
@@ -60,6 +66,12 @@ impl Client {
         unsafe { sys::rd_kafka_conf_set_events(native.ptr(), events) };
         // SAFETY: as above; `log_line` has the signature librdkafka asks for and lives for ever.
         unsafe { sys::rd_kafka_conf_set_log_cb(native.ptr(), Some(log_line)) };
+        let throttled_at = Arc::<ThrottledAt>::default();
+        let opaque = Arc::as_ptr(&throttled_at).cast_mut().cast::<c_void>();
+        // SAFETY: as above; `Ending` keeps the opaque's object until the client is destroyed.
+        unsafe { sys::rd_kafka_conf_set_opaque(native.ptr(), opaque) };
+        // SAFETY: as above; `note_throttle` has the signature librdkafka asks for and lives for ever.
+        unsafe { sys::rd_kafka_conf_set_throttle_cb(native.ptr(), Some(note_throttle)) };
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
         // SAFETY: the client ends after the value, when it is dropped.
         let reach = unsafe { Reach::new(rk, config) };
@@ -67,6 +79,7 @@ impl Client {
             rk,
             reach: Some(reach),
             stickies: Mutex::default(),
+            throttled_at,
         };
         Ok(Self {
             rk,
@@ -113,6 +126,14 @@ impl Client {
         kept.push(Arc::clone(sticky));
     }
 
+    pub(crate) fn throttled_at(&self) -> Option<Instant> {
+        *self
+            .ending
+            .throttled_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Why the client can no longer be used, if that is so.
     pub(crate) fn fatal_error(&self) -> Option<String> {
         let (code, reason) = self.fatal()?;
@@ -141,6 +162,21 @@ impl Client {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("name", &self.name()).finish()
+    }
+}
+
+/// Runs on the thread that polls the main queue.
+unsafe extern "C" fn note_throttle(
+    _client: *mut sys::rd_kafka_t,
+    _broker_name: *const c_char,
+    _broker_id: i32,
+    throttle_ms: c_int,
+    opaque: *mut c_void,
+) {
+    // SAFETY: the opaque is the `ThrottledAt` that `Ending` keeps for as long as the client exists.
+    let throttled_at = unsafe { &*opaque.cast_const().cast::<ThrottledAt>() };
+    if throttle_ms > 0 {
+        *throttled_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 }
 

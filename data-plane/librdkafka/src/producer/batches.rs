@@ -4,7 +4,7 @@
 //! its records. Java's producer splits it and sends the parts; here whoever uses the producer has to take another one with a
 //! smaller `batch.size`, preferably before the first record.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
 use std::ptr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,8 +22,9 @@ use crate::native::{Client, Event, text};
 const BATCH_BYTES: usize = 1_000_000;
 /// What a batch has beside keys and values, for two records at least: a record that needs the rest goes alone.
 const FRAMING_BYTES: usize = 128;
-/// Configurations of a topic that limit a batch.
-const LIMITS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
+
+/// The configuration of a topic, by key.
+type TopicConfig = BTreeMap<String, String>;
 
 /// The batches of one producer.
 #[derive(Debug)]
@@ -32,6 +33,8 @@ pub(super) struct Batches {
     pub(super) most_bytes: usize,
     /// Topics that have refused one of several records.
     refused_by: Mutex<BTreeSet<Arc<str>>>,
+    /// Topics that have rejected valid records together with an invalid one, until they are taken.
+    invalid_batches: Mutex<BTreeSet<Arc<str>>>,
 }
 
 impl Batches {
@@ -41,6 +44,7 @@ impl Batches {
         Self {
             most_bytes: limits[0].min(limits[1]),
             refused_by: Mutex::default(),
+            invalid_batches: Mutex::default(),
         }
     }
 
@@ -48,6 +52,15 @@ impl Batches {
     /// too large and of one that was in a batch that is.
     #[cold]
     pub(super) fn judge(&self, code: RDKafkaErrorCode, bytes: usize, topic: &str) -> RDKafkaErrorCode {
+        if code == RDKafkaErrorCode::InvalidDifferentRecord {
+            let mut topics = self
+                .invalid_batches
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            if !topics.contains(topic) {
+                topics.insert(Arc::from(topic));
+            }
+        }
         let is_too_large = matches!(
             code,
             RDKafkaErrorCode::MessageSizeTooLarge | RDKafkaErrorCode::MessageBatchTooLarge
@@ -80,21 +93,26 @@ impl BatchProducer {
         refused_by.iter().cloned().collect()
     }
 
-    /// The largest batch that a topic takes, as its configuration says; `None` if that may not be read. Waits on a thread that
-    /// may block.
-    pub async fn largest_batch(&self, topic: &str, timeout: Duration) -> Option<usize> {
+    /// The topics for which a delivery has said `InvalidDifferentRecord` since the last call.
+    pub fn take_invalid_batches(&self) -> BTreeSet<Arc<str>> {
+        let topics = &self.shared.batches.invalid_batches;
+        std::mem::take(&mut *topics.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The configuration of a topic; `None` if it cannot be read. Waits on a thread that may block.
+    pub async fn topic_config(&self, topic: &str, timeout: Duration) -> Option<TopicConfig> {
         let (shared, name) = (Arc::clone(&self.shared), Arc::<str>::from(topic));
         let asked = tokio::task::spawn_blocking(move || {
             let topic = shared.topic(&name)?;
             // Not the controller, which librdkafka would ask: this broker is there, and records go to it anyway.
             let leader = enqueue::describe(&shared.client, &topic, timeout).ok()??.leader;
-            largest_batch(&shared.client, (&name, leader), timeout)
+            topic_config(&shared.client, (&name, leader), timeout)
         });
         asked.await.ok()?
     }
 }
 
-fn largest_batch(client: &Client, (topic, broker): (&str, i32), timeout: Duration) -> Option<usize> {
+fn topic_config(client: &Client, (topic, broker): (&str, i32), timeout: Duration) -> Option<TopicConfig> {
     let topic = CString::new(topic).ok()?;
     let operation = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS;
     // SAFETY: the client is borrowed, and outlives both.
@@ -110,11 +128,10 @@ fn largest_batch(client: &Client, (topic, broker): (&str, i32), timeout: Duratio
     };
     // SAFETY: the resource is ours and not used after this.
     unsafe { sys::rd_kafka_ConfigResource_destroy(resource) };
-    smallest(&replies.wait(timeout.saturating_mul(2))?)
+    config_in(&replies.wait(timeout.saturating_mul(2))?)
 }
 
-/// The smallest of the limits in an answer.
-fn smallest(event: &Event) -> Option<usize> {
+fn config_in(event: &Event) -> Option<TopicConfig> {
     // SAFETY: the event is alive; null if it is of another kind.
     let result = unsafe { sys::rd_kafka_event_DescribeConfigs_result(event.ptr()) };
     if result.is_null() {
@@ -135,7 +152,7 @@ fn smallest(event: &Event) -> Option<usize> {
     }
     // SAFETY: an array of `count` entries that lives as long as the event.
     let entries = unsafe { std::slice::from_raw_parts(entries, count) };
-    let limits = entries.iter().filter_map(|&entry| {
+    let pairs = entries.iter().map(|&entry| {
         // SAFETY: the entry is alive and lends its name.
         let name = unsafe { sys::rd_kafka_ConfigEntry_name(entry) };
         // SAFETY: a C string that lives as long as the entry.
@@ -144,7 +161,7 @@ fn smallest(event: &Event) -> Option<usize> {
         let value = unsafe { sys::rd_kafka_ConfigEntry_value(entry) };
         // SAFETY: null, or a C string that lives as long as the entry.
         let value = unsafe { text(value) };
-        LIMITS.contains(&&*name).then(|| value.parse().ok()).flatten()
+        (name.into_owned(), value.into_owned())
     });
-    limits.min()
+    Some(pairs.collect())
 }

@@ -4,18 +4,42 @@
 //! its batch call takes them all at once: that is a third of the cost of producing.
 
 use std::ffi::c_void;
-use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU32, AtomicUsize, Ordering};
 
 use rdkafka_sys as sys;
 
 /// What librdkafka takes for "the partitioner chooses".
 pub(crate) const UNASSIGNED: i32 = -1;
 
+/// A value of the `partitioner` setting that librdkafka itself does not have: each record goes to the next partition.
+pub const ROUND_ROBIN: &str = "round_robin";
+
+/// How a record without an explicit partition gets one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Partitioning {
+    /// The murmur2 hash of the key; sticky for records without a key.
+    ByKey,
+    /// Sticky for all records.
+    IgnoreKeys,
+    RoundRobin,
+}
+
+impl Partitioning {
+    pub(crate) fn from_setting(partitioner: Option<&str>) -> Self {
+        match partitioner {
+            Some("random") => Self::IgnoreKeys,
+            Some(ROUND_ROBIN) => Self::RoundRobin,
+            _ => Self::ByKey,
+        }
+    }
+}
+
 /// The choice for one topic. Lanes that use it at the same time may overrun the stretch by a batch each.
 #[derive(Debug)]
 pub(crate) struct Sticky {
-    /// Records with a key go where its hash says. If not, keys do not count.
-    by_key: bool,
+    partitioning: Partitioning,
+    /// The round-robin counter.
+    turn: AtomicU32,
     /// Bytes of keys and values until the next choice.
     stretch: usize,
     partition: AtomicI32,
@@ -23,9 +47,10 @@ pub(crate) struct Sticky {
 }
 
 impl Sticky {
-    pub(crate) fn new(by_key: bool, stretch: usize) -> Self {
+    pub(crate) fn new(partitioning: Partitioning, stretch: usize) -> Self {
         Self {
-            by_key,
+            partitioning,
+            turn: AtomicU32::new(0),
             stretch,
             partition: AtomicI32::new(UNASSIGNED),
             left: AtomicUsize::new(0),
@@ -34,7 +59,21 @@ impl Sticky {
 
     /// Whether a record is one that this is about.
     pub(crate) fn is_for(&self, key: Option<&[u8]>) -> bool {
-        key.is_none() || !self.by_key
+        match self.partitioning {
+            Partitioning::ByKey => key.is_none(),
+            Partitioning::IgnoreKeys => true,
+            Partitioning::RoundRobin => false,
+        }
+    }
+
+    /// The next partition that has a leader, or the next partition if none has one.
+    fn next_in_turn(&self, partitions: i32, has_leader: impl Fn(i32) -> bool) -> i32 {
+        let count = partitions.unsigned_abs().max(1);
+        let next = || (self.turn.fetch_add(1, Ordering::Relaxed) % count).cast_signed();
+        (0..count)
+            .map(|_| next())
+            .find(|partition| has_leader(*partition))
+            .unwrap_or_else(next)
     }
 
     /// [`UNASSIGNED`] if it is time for a choice: one record has to be sent so.
@@ -73,7 +112,13 @@ pub(crate) unsafe extern "C" fn partitioner(
 ) -> i32 {
     // SAFETY: the opaque of every topic is its `Sticky`, which the client keeps until librdkafka has ended.
     let sticky = unsafe { &*topic_opaque.cast_const().cast::<Sticky>() };
-    if sticky.by_key && !key.is_null() {
+    if sticky.partitioning == Partitioning::RoundRobin {
+        // SAFETY: the topic is the one that librdkafka passed, and a partitioner may make this call.
+        let has_leader =
+            |partition| unsafe { sys::rd_kafka_topic_partition_available(topic, partition) } != 0;
+        return sticky.next_in_turn(partitions, has_leader);
+    }
+    if sticky.partitioning == Partitioning::ByKey && !key.is_null() {
         // SAFETY: the arguments are those that librdkafka passed.
         return unsafe {
             sys::rd_kafka_msg_partitioner_murmur2(

@@ -38,7 +38,7 @@ async fn it_says_at_once_that_it_knows_no_limit_of_a_topic() {
     let topic = unique("unlimited");
     broker.create_topic(&topic, 1).unwrap();
     let producer = producer(&broker.bootstrap_servers());
-    let asked = producer.largest_batch(&topic, Duration::from_secs(600));
+    let asked = producer.topic_config(&topic, Duration::from_secs(600));
     let limit = tokio::time::timeout(DEADLINE, asked).await;
     assert_eq!(limit.expect("nobody waits for a broker that it has not"), None);
 }

@@ -80,6 +80,7 @@ fn data() -> Vec<ConfigKey> {
             .default("120000")
             .valid(Validator::AtLeast(1000))
             .low(),
+        on("task.producer.sharing.enable"),
         on("topic.creation.enable"),
         on("topic.tracking.enable"),
         on("topic.tracking.allow.reset"),

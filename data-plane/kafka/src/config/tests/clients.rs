@@ -428,7 +428,7 @@ fn the_level_of_the_codec_in_use_is_taken() {
 }
 
 #[test]
-fn a_partitioner_class_is_replaced_by_the_nearest_there_is() {
+fn kafkas_partitioners_are_honoured_and_other_classes_get_a_warning() {
     let cases = [
         (
             "org.apache.kafka.clients.producer.internals.DefaultPartitioner",
@@ -437,14 +437,15 @@ fn a_partitioner_class_is_replaced_by_the_nearest_there_is() {
         ),
         (
             "org.apache.kafka.clients.producer.UniformStickyPartitioner",
-            "murmur2_random",
+            "random",
             0,
         ),
         (
             "org.apache.kafka.clients.producer.RoundRobinPartitioner",
-            "random",
-            1,
+            "round_robin",
+            0,
         ),
+        ("com.example.RoundRobinPartitioner", "murmur2_random", 1),
         ("com.example.Mine", "murmur2_random", 1),
     ];
     for (class, expected, warned) in cases {

@@ -1,0 +1,74 @@
+//! The worker's periodic check that the cluster answers.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use rdkafka::error::{KafkaError, KafkaResult};
+use tokio::time::Instant;
+use towpath_librdkafka::{ErrorCode, connection_trouble, ping};
+use towpath_runtime::clients::ClientError;
+
+use super::{Admin, KafkaAdmin, answered, blocking};
+use crate::trouble::kafka_error;
+
+/// How long one wait for the cluster id blocks its thread.
+const SLICE: Duration = Duration::from_secs(1);
+/// How long one request on a kept client may take, and how many are tried. A stopping worker waits for one.
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
+const PING_ATTEMPTS: usize = 3;
+
+/// Reads the cluster id, with a round trip to a broker each time.
+#[derive(Default)]
+pub(crate) struct Probe {
+    /// A client that gets tokens from an OAuth endpoint is kept once it has worked. A new one would request a token for each
+    /// check, and fail while the endpoint is down although the tasks' tokens are still valid.
+    kept: OnceLock<Arc<KafkaAdmin>>,
+}
+
+impl Probe {
+    pub(crate) async fn cluster_id(&self, admin: &Admin) -> Result<String, ClientError> {
+        const WHAT: &str = "the id of the cluster could not be read";
+        let client = match self.kept.get() {
+            Some(kept) => {
+                // Errors from before this check say nothing about it.
+                connection_trouble(kept.inner());
+                Arc::clone(kept)
+            }
+            None => Arc::new(admin.client().map_err(|error| kafka_error(WHAT, &error))?),
+        };
+        // Dropped with this future, which ends the blocking call.
+        let caller = Arc::new(());
+        let (asked, waiting) = (Arc::clone(&client), Arc::downgrade(&caller));
+        let (is_kept, timeout) = (self.kept.get().is_some(), admin.timeout);
+        let found = blocking(WHAT, move || {
+            let is_wanted = || waiting.strong_count() > 0;
+            if is_kept {
+                // A client that knows the id would answer from its cache.
+                round_trip(&asked, timeout, is_wanted)?;
+            }
+            let end = Instant::now() + timeout;
+            while is_wanted() && Instant::now() < end {
+                if let Some(id) = asked.inner().fetch_cluster_id(SLICE.min(timeout)) {
+                    return Ok(id);
+                }
+            }
+            Err(KafkaError::MetadataFetch(ErrorCode::OperationTimedOut))
+        });
+        let id = answered(&client, WHAT, found).await?;
+        if admin.config.get("sasl.oauthbearer.method") == Some("oidc") {
+            self.kept.get_or_init(|| client);
+        }
+        Ok(id)
+    }
+}
+
+fn round_trip(client: &KafkaAdmin, timeout: Duration, is_wanted: impl Fn() -> bool) -> KafkaResult<()> {
+    let mut outcome = Err(ErrorCode::OperationTimedOut);
+    for _ in 0..PING_ATTEMPTS {
+        if outcome.is_ok() || !is_wanted() {
+            break;
+        }
+        outcome = ping(client.inner(), PING_TIMEOUT.min(timeout));
+    }
+    outcome.map_err(KafkaError::MetadataFetch)
+}

@@ -1,0 +1,86 @@
+//! Client ids of tasks' producers, which brokers apply quotas to.
+//!
+//! Kafka Connect gives each task a producer with its own id. Here tasks share a producer to save threads and memory, until a
+//! broker throttles it: then the tasks that send much move to producers with Kafka Connect's ids, and idle ones stay.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use towpath_runtime::clients::{ClientOwner, OutgoingRecord};
+
+/// The client id of the producers that tasks share.
+pub(crate) const SHARED_CLIENT_ID: &str = "connector-producer";
+
+/// A producer counts as throttled for this long after a broker last said so. Brokers measure quotas over 11 s by default.
+const THROTTLE_WINDOW: Duration = Duration::from_secs(30);
+/// A task that sends this much through a throttled producer moves to its own.
+const BUSY_BYTES: usize = 64 << 10;
+/// How many busy tasks a worker remembers. A forgotten one is found again.
+const REMEMBERED_TASKS: usize = 10_000;
+
+pub(crate) fn task_client_id(owner: &ClientOwner) -> String {
+    format!("{SHARED_CLIENT_ID}-{}-{}", owner.connector, owner.task)
+}
+
+/// Client ids of the tasks that have left the shared producer, so that a restarted task does not exhaust its quota again.
+#[derive(Debug, Default)]
+pub(crate) struct BusyTasks(Mutex<HashSet<String>>);
+
+impl BusyTasks {
+    pub(crate) fn contains(&self, client_id: &str) -> bool {
+        self.ids().contains(client_id)
+    }
+
+    fn ids(&self) -> MutexGuard<'_, HashSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Decides when one task leaves the shared producer.
+#[derive(Debug)]
+pub(crate) struct QuotaWatch {
+    client_id: String,
+    busy: Arc<BusyTasks>,
+    /// Sent since the shared producer became throttled.
+    bytes: usize,
+}
+
+impl QuotaWatch {
+    pub(crate) fn new(client_id: String, busy: Arc<BusyTasks>) -> Self {
+        Self {
+            client_id,
+            busy,
+            bytes: 0,
+        }
+    }
+
+    /// Counts records that the shared producer has taken.
+    pub(crate) fn count(&mut self, records: &[OutgoingRecord], throttled_at: Option<Instant>) {
+        if throttled_at.is_none_or(|at| at.elapsed() > THROTTLE_WINDOW) {
+            self.bytes = 0;
+            return;
+        }
+        let parts = records
+            .iter()
+            .flat_map(|record| [&record.key, &record.value])
+            .flatten();
+        self.bytes += parts.map(bytes::Bytes::len).sum::<usize>();
+    }
+
+    pub(crate) fn must_leave(&self) -> bool {
+        self.bytes >= BUSY_BYTES
+    }
+
+    pub(crate) fn client_id(&self) -> &str {
+        &self.client_id
+    }
+
+    pub(crate) fn mark_left(self) {
+        let mut ids = self.busy.ids();
+        if ids.len() >= REMEMBERED_TASKS {
+            ids.clear();
+        }
+        ids.insert(self.client_id);
+    }
+}

@@ -1,0 +1,190 @@
+//! Keeps records that a broker may reject out of the batches of other records.
+//!
+//! A broker rejects a whole batch for one invalid record, and librdkafka then continues with the next batch, so the valid
+//! records cannot be sent again in order. A record that the topic's configuration makes suspect is therefore sent in a batch
+//! of its own. The broker still decides: a wrong suspicion costs time, never a record.
+
+use std::collections::{BTreeMap, HashMap};
+
+use towpath_connect::Topic;
+use towpath_runtime::clients::OutgoingRecord;
+
+use crate::clock::now_ms;
+
+/// After the broker has accepted this many suspects in a row, the suspicion is dropped. It is the size of librdkafka's largest
+/// batch, so the replay of a rejected batch reaches the invalid record.
+const ACCEPTED_LIMIT: usize = 10_000;
+/// Timestamps this close to a limit are suspect too, because clocks differ and records wait in queues.
+const MAX_CLOCK_MARGIN_MS: i64 = 60_000;
+
+/// Which records of one topic are suspect.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Suspects {
+    without_key: bool,
+    older_than_ms: Option<i64>,
+    ahead_by_ms: Option<i64>,
+    /// The topic has just rejected a batch, and the invalid record is not known.
+    all: bool,
+}
+
+impl Suspects {
+    pub(crate) fn from_config(config: &BTreeMap<String, String>) -> Self {
+        let text = |key: &str| config.get(key).map_or("", String::as_str);
+        let checks_timestamps = text("message.timestamp.type") != "LogAppendTime";
+        let limit = |key: &str| {
+            // Brokers before 3.6 have one limit for both directions.
+            let limits =
+                [key, "message.timestamp.difference.max.ms"].map(|key| text(key).parse::<i64>().ok());
+            let limit = limits.into_iter().flatten().min()?;
+            (checks_timestamps && limit < i64::MAX).then(|| limit - (limit / 4).min(MAX_CLOCK_MARGIN_MS))
+        };
+        Self {
+            without_key: text("cleanup.policy").contains("compact"),
+            older_than_ms: limit("message.timestamp.before.max.ms"),
+            ahead_by_ms: limit("message.timestamp.after.max.ms"),
+            all: false,
+        }
+    }
+
+    /// For a topic that has rejected a batch although it was screened, usually because its configuration may not be read.
+    pub(crate) fn after_rejection(self, is_recent: bool) -> Self {
+        Self {
+            without_key: true,
+            all: is_recent,
+            ..self
+        }
+    }
+
+    fn includes(&self, record: &OutgoingRecord, now: i64) -> bool {
+        let is_out_of_range = |timestamp: i64| {
+            let ahead = timestamp.saturating_sub(now);
+            self.ahead_by_ms.is_some_and(|limit| ahead > limit)
+                || self.older_than_ms.is_some_and(|limit| ahead < -limit)
+        };
+        self.all
+            || (self.without_key && record.key.is_none())
+            || record.timestamp.is_some_and(is_out_of_range)
+    }
+}
+
+/// The records at the front of a slice that go to the same producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) count: usize,
+    pub(crate) is_suspect: bool,
+}
+
+/// The suspects of one task, by topic.
+#[derive(Debug, Default)]
+pub(crate) struct Screening {
+    topics: HashMap<Topic, Suspects>,
+    /// Suspects that were accepted since the last rejected one.
+    accepted: usize,
+}
+
+impl Screening {
+    pub(crate) fn set(&mut self, topic: &Topic, suspects: Suspects) {
+        if suspects == Suspects::default() {
+            self.topics.remove(topic);
+        } else {
+            self.topics.insert(Topic::clone(topic), suspects);
+        }
+    }
+
+    pub(crate) fn first_run(&self, records: &[OutgoingRecord]) -> Run {
+        if self.topics.is_empty() {
+            return Run {
+                count: records.len(),
+                is_suspect: false,
+            };
+        }
+        let now = now_ms();
+        let mut last: Option<(&Topic, Option<&Suspects>)> = None;
+        let mut verdicts = records.iter().map(|record| {
+            // Most records go to the topic of the one before, which saves the lookup.
+            let suspects = match last {
+                Some((topic, suspects)) if Topic::ptr_eq(topic, &record.topic) => suspects,
+                _ => last.insert((&record.topic, self.topics.get(&record.topic))).1,
+            };
+            suspects.is_some_and(|suspects| suspects.includes(record, now))
+        });
+        let first = verdicts.next();
+        Run {
+            count: first.map_or(0, |first| 1 + verdicts.take_while(|next| *next == first).count()),
+            is_suspect: first == Some(true),
+        }
+    }
+
+    /// Takes the broker's answer for a suspect. Without this, a topic whose configuration was relaxed would stay slow.
+    pub(crate) fn note_answer(&mut self, is_accepted: bool) {
+        self.accepted = if is_accepted { self.accepted + 1 } else { 0 };
+        if self.accepted < ACCEPTED_LIMIT {
+            return;
+        }
+        self.accepted = 0;
+        if self.topics.values().any(|suspects| suspects.all) {
+            self.topics.values_mut().for_each(|suspects| suspects.all = false);
+        } else {
+            self.topics.clear();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn record(key: Option<&'static str>, ahead_ms: i64) -> OutgoingRecord {
+        OutgoingRecord {
+            topic: "t".into(),
+            partition: None,
+            key: key.map(Into::into),
+            value: None,
+            timestamp: Some(now_ms() + ahead_ms),
+            headers: Vec::new(),
+            token: 0,
+        }
+    }
+
+    fn is_suspect(screening: &Screening, record: OutgoingRecord) -> bool {
+        screening.first_run(&[record]).is_suspect
+    }
+
+    #[test]
+    fn timestamps_are_screened_only_where_the_broker_checks_them() {
+        let screened = |pairs: &[(&str, &str)]| {
+            let config = pairs
+                .iter()
+                .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+            let mut screening = Screening::default();
+            screening.set(&"t".into(), Suspects::from_config(&config.collect()));
+            [-2 * HOUR_MS, 0, 2 * HOUR_MS].map(|ahead| is_suspect(&screening, record(None, ahead)))
+        };
+        let after = ("message.timestamp.after.max.ms", "3600000");
+        let unlimited = ("message.timestamp.before.max.ms", "9223372036854775807");
+        assert_eq!(screened(&[after, unlimited]), [false, false, true]);
+        let both = ("message.timestamp.difference.max.ms", "3600000");
+        assert_eq!(screened(&[both, unlimited]), [true, false, true]);
+        assert_eq!(
+            screened(&[after, ("message.timestamp.type", "LogAppendTime")]),
+            [false; 3]
+        );
+    }
+
+    #[test]
+    fn a_suspicion_that_the_broker_does_not_confirm_ends() {
+        let mut screening = Screening::default();
+        screening.set(&"t".into(), Suspects::default().after_rejection(true));
+        let mut after_accepting = |count: usize| {
+            screening.note_answer(false);
+            (0..count).for_each(|_| screening.note_answer(true));
+            [Some("k"), None].map(|key| is_suspect(&screening, record(key, 0)))
+        };
+        assert_eq!(after_accepting(ACCEPTED_LIMIT - 1), [true, true]);
+        assert_eq!(after_accepting(ACCEPTED_LIMIT - 1), [true, true]);
+        assert_eq!(after_accepting(ACCEPTED_LIMIT), [false, true]);
+        assert_eq!(after_accepting(ACCEPTED_LIMIT), [false, false]);
+    }
+}
