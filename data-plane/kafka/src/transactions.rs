@@ -153,7 +153,7 @@ impl TaskTransactions {
             | ErrorCode::UnknownProducerId
             | ErrorCode::InvalidProducerIdMapping => passed_by(code),
             code if has_passed_by(code) => passed_by(code),
-            // The transaction fails because of the invalid record in the same batch.
+            // Some record of the batch is invalid, and the transaction cannot be committed without it.
             ErrorCode::InvalidDifferentRecord => not_written(ErrorCode::InvalidRecord),
             code => not_written(code),
         }

@@ -79,10 +79,10 @@ async fn a_rejected_batch_is_replayed_without_the_right_to_describe_configs(
     send(first_run.as_mut(), &records).await;
     first_run.flush();
     for delivery in deliveries(first_run.as_mut(), records.len()).await {
-        match (delivery.token, delivery.result) {
-            (7, Err(ClientError::Refused(_))) | (..7 | 8.., Err(ClientError::Fenced(_))) => {}
-            other => panic!("unexpected {other:?}"),
-        }
+        assert!(
+            matches!(delivery.result, Err(ClientError::Fenced(_))),
+            "none may be skipped: {delivery:?}"
+        );
     }
     drop(first_run);
     let mut second_run = clients.producer(&owner).await.unwrap();

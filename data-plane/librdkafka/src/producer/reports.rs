@@ -32,6 +32,8 @@ impl Report<'_> {
 
 /// Calls `each` with the report of every message of a delivery event.
 pub(super) fn read(event: &Event, mut each: impl FnMut(Report<'_>)) {
+    // SAFETY: the event is alive. It holds the messages of one batch.
+    let is_alone = unsafe { sys::rd_kafka_event_message_count(event.ptr()) } == 1;
     let mut messages = [ptr::null::<sys::rd_kafka_message_t>(); REPORTS];
     loop {
         // SAFETY: the event is alive and the array has the length that is passed.
@@ -52,6 +54,11 @@ pub(super) fn read(event: &Event, mut each: impl FnMut(Report<'_>)) {
                 Err(match RDKafkaErrorCode::from(message.err) {
                     // It was there when the record was taken: the topic is gone, or was created anew.
                     RDKafkaErrorCode::UnknownPartition => RDKafkaErrorCode::UnknownTopicOrPartition,
+                    // librdkafka gives these codes to all records of a batch that has exactly one invalid record, so only a
+                    // record that was sent alone is known to be invalid.
+                    RDKafkaErrorCode::InvalidRecord | RDKafkaErrorCode::InvalidTimestamp if !is_alone => {
+                        RDKafkaErrorCode::InvalidDifferentRecord
+                    }
                     code => code,
                 })
             };
