@@ -30,13 +30,20 @@ pub(crate) struct TopicLimits {
     pub(crate) suspects: Suspects,
 }
 
+/// How often a topic has rejected a batch because of an invalid record.
+#[derive(Clone, Copy, Debug)]
+struct Rejections {
+    count: u32,
+    last: Instant,
+}
+
 /// What refusals have taught, for all producers of a worker. Grows with the topics that refuse something.
 #[derive(Debug, Default)]
 pub(crate) struct BatchSizes {
     /// The smallest batch that a topic has refused, by the cluster's bootstrap servers.
     refused: Mutex<HashMap<(String, Topic), usize>>,
-    /// When a topic last rejected valid records together with an invalid one, by the cluster's bootstrap servers.
-    rejected: Mutex<HashMap<(String, Topic), Instant>>,
+    /// Topics that rejected valid records together with an invalid one, by the cluster's bootstrap servers.
+    rejected: Mutex<HashMap<(String, Topic), Rejections>>,
     /// What the producers of these transactional ids begin with: one cannot change its batches on the way.
     transactional: Mutex<HashMap<String, usize>>,
 }
@@ -61,8 +68,8 @@ impl BatchSizes {
             _ => limit,
         };
         let mut suspects = Suspects::from_config(&config);
-        if let Some(rejected_at) = self.rejected().get(&place) {
-            suspects = suspects.after_rejection(rejected_at.elapsed() < REPLAY_WINDOW);
+        if let Some(rejections) = self.rejected().get(&place) {
+            suspects = suspects.after_rejection(rejections.last.elapsed() < REPLAY_WINDOW, rejections.count);
         }
         TopicLimits {
             batch_bytes,
@@ -79,7 +86,12 @@ impl BatchSizes {
                 "the topic rejected a batch because of an invalid record: the task restarts and sends the records one by one. \
                  Grant DESCRIBE_CONFIGS on the topic, so that such records are found in advance"
             );
-            self.rejected().insert(place(settings, &topic), Instant::now());
+            let (mut known, place) = (self.rejected(), place(settings, &topic));
+            let count = known
+                .get(&place)
+                .map_or(1, |earlier| earlier.count.saturating_add(1));
+            let last = Instant::now();
+            known.insert(place, Rejections { count, last });
         }
     }
 
@@ -114,7 +126,7 @@ impl BatchSizes {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn rejected(&self) -> MutexGuard<'_, HashMap<(String, Topic), Instant>> {
+    fn rejected(&self) -> MutexGuard<'_, HashMap<(String, Topic), Rejections>> {
         self.rejected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -25,6 +25,8 @@ pub(crate) struct Suspects {
     ahead_by_ms: Option<i64>,
     /// The topic has just rejected a batch, and the invalid record is not known.
     all: bool,
+    /// Batches that the topic has rejected.
+    rejections: u32,
 }
 
 impl Suspects {
@@ -43,14 +45,16 @@ impl Suspects {
             older_than_ms: limit("message.timestamp.before.max.ms"),
             ahead_by_ms: limit("message.timestamp.after.max.ms"),
             all: false,
+            rejections: 0,
         }
     }
 
     /// For a topic that has rejected a batch although it was screened, usually because its configuration may not be read.
-    pub(crate) fn after_rejection(self, is_recent: bool) -> Self {
+    pub(crate) fn after_rejection(self, is_recent: bool, rejections: u32) -> Self {
         Self {
             without_key: true,
             all: is_recent,
+            rejections,
             ..self
         }
     }
@@ -118,7 +122,12 @@ impl Screening {
     /// Takes the broker's answer for a suspect. Without this, a topic whose configuration was relaxed would stay slow.
     pub(crate) fn note_answer(&mut self, is_accepted: bool) {
         self.accepted = if is_accepted { self.accepted + 1 } else { 0 };
-        if self.accepted < ACCEPTED_LIMIT {
+        // A task may replay from long before the invalid record, as in a snapshot. It would never reach that record with a
+        // fixed limit, so the limit doubles with each further rejection.
+        let replayed = self.topics.values().filter(|suspects| suspects.all);
+        let rejections = replayed.map(|suspects| suspects.rejections).max().unwrap_or(1);
+        if self.accepted < ACCEPTED_LIMIT.saturating_mul(2_usize.saturating_pow(rejections.saturating_sub(1)))
+        {
             return;
         }
         self.accepted = 0;
@@ -174,9 +183,23 @@ mod tests {
     }
 
     #[test]
+    fn repeated_replays_reach_an_invalid_record_far_from_their_start() {
+        let reaches = |rejections: &u32| {
+            let mut screening = Screening::default();
+            screening.set(
+                &"t".into(),
+                Suspects::default().after_rejection(true, *rejections),
+            );
+            (0..100_000).for_each(|_| screening.note_answer(true));
+            is_suspect(&screening, record(Some("k"), 0))
+        };
+        assert_eq!((1..10).find(reaches), Some(5));
+    }
+
+    #[test]
     fn a_suspicion_that_the_broker_does_not_confirm_ends() {
         let mut screening = Screening::default();
-        screening.set(&"t".into(), Suspects::default().after_rejection(true));
+        screening.set(&"t".into(), Suspects::default().after_rejection(true, 1));
         let mut after_accepting = |count: usize| {
             screening.note_answer(false);
             (0..count).for_each(|_| screening.note_answer(true));
