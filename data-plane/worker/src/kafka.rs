@@ -1,7 +1,7 @@
 //! Whether this worker can use Kafka, and the id of the cluster. Asked again and again, since brokers come and go while tasks
 //! wait. One task; stopped by its token.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -28,6 +28,7 @@ pub(crate) struct KafkaWatch {
     pub(crate) cluster_id: Arc<OnceLock<String>>,
     /// For source offsets, if source tasks write in transactions: without it none of them can start.
     pub(crate) offsets_topic: Option<NewTopic>,
+    pub(crate) offsets_warning: Once,
     /// Why Kafka cannot be used; `None` while it can, and before that is known.
     pub(crate) error: watch::Sender<Option<String>>,
 }
@@ -84,7 +85,14 @@ impl KafkaWatch {
                 overrides: ConfigMap::new(),
             };
             // Costs nothing once it is there.
-            self.clients.ensure_topic(&worker, topic).await?;
+            match self.clients.ensure_topic(&worker, topic).await {
+                Ok(()) => {}
+                Err(error @ ClientError::Retriable(_)) => return Err(error),
+                // Sinks do not need the topic, so the worker stays usable. Source tasks fail with this error.
+                Err(error) => self.offsets_warning.call_once(|| {
+                    warn!(error = %Chain(&error), "the offsets topic cannot be used, so exactly-once sources cannot start");
+                }),
+            }
         }
         Ok(())
     }

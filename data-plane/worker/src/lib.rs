@@ -196,6 +196,7 @@ impl Worker {
             clients: Arc::clone(&self.clients),
             cluster_id,
             offsets_topic: offsets_topic(&self.settings),
+            offsets_warning: std::sync::Once::new(),
             error,
         }
     }
