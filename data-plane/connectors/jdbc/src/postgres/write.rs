@@ -66,7 +66,10 @@ impl Store for PostgresSession {
                 sent.push((part, write));
             }
             for (part, mut write) in sent {
-                write.as_mut().await;
+                // The timeout starts here, so that it does not include the statements before this one.
+                self.heard(write.as_mut())
+                    .await
+                    .map_err(|error| part.error(error))?;
                 if let Some(Err(error)) = write.as_mut().take_output() {
                     return Err(part.error(error));
                 }
@@ -118,7 +121,7 @@ impl PostgresSession {
             .iter()
             .map(|column| (column as &(dyn ToSql + Sync), column.array_type()))
             .collect();
-        let written = self.heard(self.client.execute_typed(&sql, &parameters)).await?;
+        let written = self.client.execute_typed(&sql, &parameters).await;
         written
             .map(drop)
             .map_err(|error| refused::while_writing(error, Some(step.action), &self.shown))

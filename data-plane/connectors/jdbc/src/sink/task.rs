@@ -136,7 +136,8 @@ impl SinkTask for JdbcSinkTask {
         let was_connected = task.store.is_some();
         let can_retry = task.retries.are_left(&task.settings);
         let mut written = task.write(records, can_retry).await;
-        if was_connected && task.store.is_none() {
+        // After a refusal, a second attempt would skip the record even if it was not tolerated.
+        if was_connected && task.store.is_none() && !matches!(written, Err(Failure::Refused(_))) {
             written = task.write(records, can_retry).await;
         }
         match written {
@@ -331,7 +332,9 @@ impl Started {
         if is_optimistic {
             writer::write(store, batch.steps, self.settings.batch_rows).await?;
         } else {
-            writer::write_isolating(store, batch.steps, attempt.can_retry, refuse).await?;
+            // Each retry would add another copy of the rows that cannot be rolled back.
+            let can_retry = attempt.can_retry && can_roll_back;
+            writer::write_isolating(store, batch.steps, can_retry, refuse).await?;
         }
         // Checked after the writes, because their locks keep DDL out until the commit. An earlier check would race with it.
         if can_roll_back && !self.tables.are_current(store, &targets).await? {

@@ -304,3 +304,47 @@ async fn sqlite_enforces_foreign_keys_only_on_request() {
         sink.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_superseded_upsert_that_violates_a_check_is_reported() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, name text CHECK (name <> 'bad'))")
+        .await;
+    let mut sink = Sink::start(&db.url(), &UPSERT).await;
+    let records = sink.rows("t", &names(), &[name(1, "bad"), name(1, "good")]);
+    sink.put(&records).await;
+    assert_eq!(db.texts(ROWS).await, ["1 good"]);
+    assert!(matches!(sink.reported()[..], [(0, _)]));
+}
+
+#[tokio::test]
+async fn the_socket_timeout_applies_to_each_statement_and_not_to_the_batch() {
+    let db = Postgres::create().await;
+    db.run(
+        "CREATE TABLE t (id int, name text); \
+         CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.1); RETURN NEW; END'; \
+         CREATE TRIGGER slow BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION slow()",
+    )
+    .await;
+    let mut sink = Sink::start(&db.url(), &[("connection.socketTimeout", "3")]).await;
+    let rows: Vec<_> = (0..40).map(|id| name(id, "a")).collect();
+    let records = sink.rows("t", &names(), &rows);
+    sink.put_once(&records).await.unwrap();
+    assert_eq!(db.texts(ROWS).await.len(), 40);
+}
+
+#[tokio::test]
+async fn an_orphan_does_not_multiply_the_rows_of_a_table_without_transactions() {
+    let db = MariaDb::create().await;
+    db.run(
+        "CREATE TABLE t (id INT, name TEXT) ENGINE=MyISAM; CREATE TABLE p (id INT PRIMARY KEY); \
+         CREATE TABLE c (id INT, name TEXT, FOREIGN KEY (id) REFERENCES p (id))",
+    )
+    .await;
+    let mut sink = Sink::start(&db.url(), &[("retry.backoff.ms", "0")]).await;
+    let mut records = sink.rows("t", &names(), &[name(1, "a")]);
+    records.extend(sink.rows("c", &names(), &[name(2, "orphan")]));
+    sink.put(&records).await;
+    assert_eq!(db.number("SELECT COUNT(*) FROM t").await, Some(1));
+    assert_eq!(sink.reported().len(), 1);
+}

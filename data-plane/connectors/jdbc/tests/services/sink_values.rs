@@ -455,3 +455,18 @@ async fn a_plain_postgres_table_gets_one_statement_for_a_batch() {
         "0"
     );
 }
+
+#[tokio::test]
+async fn a_published_postgres_table_gets_every_upsert_of_a_key() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, name text); CREATE PUBLICATION p FOR TABLE t")
+        .await;
+    let mut sink = Sink::start(&db.url(), &UPSERT).await;
+    let records = sink.rows("t", &names(), &[name(1, "a"), name(1, "b"), name(1, "c")]);
+    sink.put_once(&records).await.unwrap();
+    // Each version of the row takes the next slot of its page.
+    assert_eq!(
+        db.text("SELECT ctid::text || name FROM t").await.unwrap(),
+        "(0,3)c"
+    );
+}

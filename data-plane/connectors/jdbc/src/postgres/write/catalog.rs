@@ -27,12 +27,15 @@ const COLUMNS: &str = "WITH RECURSIVE described AS (\
      FROM described d JOIN pg_catalog.pg_type t ON t.oid = d.atttypid WHERE t.typtype <> 'd' ORDER BY d.attnum";
 
 /// Takes the quoted name of the table, and covers its partitions and child tables too. Foreign keys are found by their internal
-/// triggers, since `pg_constraint` has no index on the referenced table. Bit 8 of `tgtype` stands for DELETE.
+/// triggers, since `pg_constraint` has no index on the referenced table. Bit 8 of `tgtype` stands for DELETE. Any
+/// publication in the database counts, because listing the published tables is too slow for each batch.
 const BEHAVIOR: &str = "WITH RECURSIVE tree AS (SELECT to_regclass($1)::oid AS id \
      UNION SELECT i.inhrelid FROM tree JOIN pg_catalog.pg_inherits i ON i.inhparent = tree.id) \
      SELECT (SELECT c.relkind::text FROM pg_catalog.pg_class c WHERE c.oid = to_regclass($1)) AS kind, \
      EXISTS (SELECT FROM pg_catalog.pg_class c WHERE c.oid = ANY(ids) \
-     AND (c.relhasrules OR c.relrowsecurity OR c.relkind NOT IN ('r', 'p'))) AS is_rewritten, g.*, x.* \
+     AND (c.relhasrules OR c.relrowsecurity OR c.relkind NOT IN ('r', 'p'))) AS is_rewritten, \
+     EXISTS (SELECT FROM pg_catalog.pg_class c WHERE c.oid = ANY(ids) AND c.relchecks > 0) \
+     OR EXISTS (SELECT FROM pg_catalog.pg_publication) AS observes_rows, g.*, x.* \
      FROM (SELECT array_agg(id) AS ids FROM tree) family, \
      LATERAL (SELECT count(*) > 0 AS has_triggers, count(*) FILTER (WHERE tgtype & 8 <> 0) > 0 AS is_referenced, \
      count(*) FILTER (WHERE NOT tgisinternal OR tgconstraint = 0 OR tgconstrrelid = 0 OR tgconstrrelid = ANY(ids)) > 0 \
@@ -90,7 +93,7 @@ fn coupling(behavior: &Row) -> Coupling {
         Coupling::PerRecord
     } else if flag("is_referenced") {
         Coupling::Referenced
-    } else if flag("has_triggers") {
+    } else if flag("has_triggers") || flag("observes_rows") {
         Coupling::Ordered
     } else {
         Coupling::Independent
