@@ -12,6 +12,7 @@ use towpath_connect::source::RecordFollower;
 use towpath_connect::{
     ConfigMap, ConnectorError, OffsetMap, Result, SourceRecord, SourceTask, SourceTaskContext,
 };
+use towpath_runtime::pipeline::hosted::held_number;
 
 use self::done::DoneRecords;
 use crate::HostedPlugin;
@@ -155,7 +156,9 @@ impl Running {
             Frame::Message(other) => return Err(failure::unexpected(&other)),
         };
         self.taken += records.len() as u64;
-        if self.polls_ahead {
+        // Records that the JVM holds are the task's own objects, which its next poll may reuse.
+        let is_held = |source: &SourceRecord| held_number(&source.record).is_some();
+        if self.polls_ahead && !records.iter().any(is_held) {
             self.ask();
         }
         Ok(records)

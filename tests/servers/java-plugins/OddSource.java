@@ -57,6 +57,7 @@ public final class OddSource extends SourceConnector {
 
     public static final class Sender extends SourceTask {
         private final SchemaBuilder growing = SchemaBuilder.struct();
+        private final StringBuilder reused = new StringBuilder();
         private String topic;
         private String[] batches;
         private int sent;
@@ -87,6 +88,7 @@ public final class OddSource extends SourceConnector {
                 case "unflipped" -> new SchemaAndValue(
                         Schema.BYTES_SCHEMA, ByteBuffer.allocate(4).put("ABCD".getBytes(StandardCharsets.UTF_8)));
                 case "map" -> new SchemaAndValue(null, descendingMap());
+                case "reused" -> new SchemaAndValue(null, reused.append('x'));
                 case "tree" -> tree();
                 case "growing" -> grown();
                 case "libraries" -> new SchemaAndValue(null, useLibrariesOfKafka());

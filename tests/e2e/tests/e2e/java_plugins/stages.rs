@@ -278,3 +278,29 @@ async fn a_sink_gets_the_pause_it_asks_for_and_a_commit_before_kept_records_fill
     let has_committed = || async { offset(&cluster, &sink.name).await["kafka_offset"].as_i64() > Some(0) };
     until(&cluster, "a commit before the interval is over", has_committed).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reused_values_and_struct_defaults_survive_the_java_stages() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = start_with(&services, &["picky"], "").await;
+    let probe = Probe::new(&cluster, "java-reused");
+    // The retry of `flaky` gives an early poll the time to change the value after it.
+    let config = stamps(&probe, &["a"], json!({ "errors.retry.timeout": "-1" }));
+    let topic = odd_source(&cluster, "java-reused", "flaky,reused;reused", config).await;
+    expect_values(&cluster, &topic, &["<flaky+a>", "<x+a>", "<xx+a>"]).await;
+
+    let inner = json!({"field": "a", "type": "struct", "fields": [{"field": "x", "type": "int32"}], "default": {"x": 1}});
+    let record = json!({"schema": {"type": "struct", "fields": [inner]}, "payload": {"a": {"x": 2}}});
+    let topic = topic_with(&cluster, "java-default", &[&record.to_string()]).await;
+    let file = cluster.file("default.out");
+    let mut config = connector("FileStreamSink", &file, ("topics", &topic));
+    let passing = json!({
+        "value.converter": "JsonConverter", "predicates": "o", "predicates.o.type": "towpath.tests.StartsWithO",
+        "transforms.never.predicate": "o",
+    });
+    merge(&mut config, stamps(&probe, &["never"], passing));
+    cluster.rest.create(&topic, config).await;
+    let written = || async { std::fs::read_to_string(&file).unwrap_or_default() };
+    let arrived = wait_until_eq(&topic, PATIENCE, "Struct{a=Struct{x=2}}\n".to_owned(), written).await;
+    arrived.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
+}

@@ -50,11 +50,11 @@ final class Failure {
         return thrown instanceof ConfigException ? message.put("kind", "data") : message;
     }
 
-    /** A record cannot leave the JVM. Its successors will be alike, so the task fails instead of skipping them all. */
+    /** A record cannot leave the JVM. If its successors will be alike, the task fails instead of skipping them all. */
     static ObjectNode ofLimit(UnportableException limit, String receiver) {
-        ObjectNode message = Connection.message("error").put("kind", "config");
+        ObjectNode message = Connection.message("error").put("kind", limit.isRecordSpecific ? "data" : "config");
         message.putArray("causes").addObject()
-                .put("class", ConfigException.class.getName())
+                .put("class", (limit.isRecordSpecific ? DataException.class : ConfigException.class).getName())
                 .put("message", "the record cannot be passed from Java to " + receiver + ": " + limit.getMessage()
                         + ". Only Java plugins and Kafka's own transforms and converters can take such a record; use one "
                         + "of those, or convert the record with a Java transform first");

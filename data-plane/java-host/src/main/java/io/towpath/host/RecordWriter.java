@@ -265,6 +265,10 @@ final class RecordWriter {
             case ARRAY -> new int[] {numberOf(schema.valueSchema())};
             default -> new int[0];
         };
+        if (schema.defaultValue() != null) {
+            // Defines the schemas of structs in the default before this definition begins.
+            write(new Output(), schema.defaultValue(), 0);
+        }
         int start = schemas.length();
         try {
             writeDefinition(schema, inner);
@@ -299,7 +303,7 @@ final class RecordWriter {
 
     private void write(Output out, Object value, int depth) {
         if (depth > MAX_DEPTH) {
-            throw new UnportableException("its values are nested more than " + MAX_DEPTH + " deep");
+            throw new UnportableException("its values are nested more than " + MAX_DEPTH + " deep", true);
         }
         if (value == null) {
             out.putByte(Tag.NULL);
@@ -356,9 +360,6 @@ final class RecordWriter {
     }
 
     private void writeStruct(Output out, Struct struct, int depth) {
-        if (out == schemas) {
-            throw new UnportableException("its schema has a default value with a struct in it");
-        }
         int number = numberOf(struct.schema());
         List<Field> fields = struct.schema().fields();
         hasStaleSchema |= fields.size() != fieldCounts.get(number - 1);
