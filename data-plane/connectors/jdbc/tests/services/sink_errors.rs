@@ -313,7 +313,7 @@ async fn a_superseded_upsert_that_violates_a_check_is_reported() {
     let mut sink = Sink::start(&db.url(), &UPSERT).await;
     let records = sink.rows("t", &names(), &[name(1, "bad"), name(1, "good")]);
     sink.put(&records).await;
-    assert_eq!(db.texts(ROWS).await, ["1 good"]);
+    assert_eq!(db.text(ROWS).await.unwrap(), "1 good");
     assert!(matches!(sink.reported()[..], [(0, _)]));
 }
 
@@ -330,7 +330,7 @@ async fn the_socket_timeout_applies_to_each_statement_and_not_to_the_batch() {
     let rows: Vec<_> = (0..40).map(|id| name(id, "a")).collect();
     let records = sink.rows("t", &names(), &rows);
     sink.put_once(&records).await.unwrap();
-    assert_eq!(db.texts(ROWS).await.len(), 40);
+    assert_eq!(db.text("SELECT count(*)::text FROM t").await.unwrap(), "40");
 }
 
 #[tokio::test]
