@@ -201,7 +201,11 @@ async fn every_sink_names_misspelled_keys_and_refuses_an_interceptor() {
             .iter()
             .map(|key| key["name"].as_str().unwrap());
         let mut config = destinations.broken(&class).await;
-        let own = names.filter(|name| config.get(name).is_some()).min().unwrap();
+        let is_common = |name: &str| ["connector.class", "topics", "value.converter"].contains(&name);
+        let own = names
+            .filter(|name| config.get(name).is_some() && !is_common(name))
+            .min()
+            .unwrap();
         config["name"] = json!("typos");
         let path = format!("/connector-plugins/{class}/config/validate?warnings=true");
         let (_, answer) = cluster.rest.call(Method::PUT, &path, Some(&config)).await;
@@ -212,7 +216,16 @@ async fn every_sink_names_misspelled_keys_and_refuses_an_interceptor() {
             answer["warnings"]
         );
 
-        config[format!("{own}x")] = json!("1");
+        // At the front, because a sink may pass every key with some prefix on to its driver.
+        let mut renamed = config.clone();
+        renamed[format!("x{own}")] = renamed.as_object_mut().unwrap().remove(own).unwrap();
+        let (_, answer) = cluster.rest.call(Method::PUT, &path, Some(&renamed)).await;
+        let warnings = answer["warnings"].to_string();
+        assert!(
+            warnings.contains(&format!("did you mean `{own}`")),
+            "{class}: {warnings}"
+        );
+
         config["errors.tolerence"] = json!("all");
         let file = cluster.file("sink.json");
         std::fs::write(&file, json!({"name": "typos", "config": config}).to_string()).unwrap();
@@ -220,12 +233,10 @@ async fn every_sink_names_misspelled_keys_and_refuses_an_interceptor() {
             .kcctl(&["apply", "--dry-run", "-f", file.to_str().unwrap()])
             .await;
         assert_eq!(code, Some(0), "{class}: {warnings}");
-        for meant in [own, "errors.tolerance"] {
-            assert!(
-                warnings.contains(&format!("did you mean `{meant}`")),
-                "{class}: {warnings}"
-            );
-        }
+        assert!(
+            warnings.contains("did you mean `errors.tolerance`"),
+            "{class}: {warnings}"
+        );
 
         config["consumer.override.interceptor.classes"] = json!("com.example.Decrypt");
         let (status, answer) = cluster
