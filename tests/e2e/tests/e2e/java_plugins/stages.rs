@@ -289,8 +289,9 @@ async fn reused_values_and_struct_defaults_survive_the_java_stages() {
     let topic = odd_source(&cluster, "java-reused", "flaky,reused;reused", config).await;
     expect_values(&cluster, &topic, &["<flaky+a>", "<x+a>", "<xx+a>"]).await;
 
-    let inner = json!({"field": "a", "type": "struct", "fields": [{"field": "x", "type": "int32"}], "default": {"x": 1}});
-    let record = json!({"schema": {"type": "struct", "fields": [inner]}, "payload": {"a": {"x": 2}}});
+    let item = json!({"type": "struct", "fields": [{"field": "x", "type": "int32"}]});
+    let list = json!({"field": "a", "type": "array", "items": item, "default": [{"x": 1}]});
+    let record = json!({"schema": {"type": "struct", "fields": [list]}, "payload": {"a": [{"x": 2}]}});
     let topic = topic_with(&cluster, "java-default", &[&record.to_string()]).await;
     let file = cluster.file("default.out");
     let mut config = connector("FileStreamSink", &file, ("topics", &topic));
@@ -301,6 +302,6 @@ async fn reused_values_and_struct_defaults_survive_the_java_stages() {
     merge(&mut config, stamps(&probe, &["never"], passing));
     cluster.rest.create(&topic, config).await;
     let written = || async { std::fs::read_to_string(&file).unwrap_or_default() };
-    let arrived = wait_until_eq(&topic, PATIENCE, "Struct{a=Struct{x=2}}\n".to_owned(), written).await;
+    let arrived = wait_until_eq(&topic, PATIENCE, "Struct{a=[Struct{x=2}]}\n".to_owned(), written).await;
     arrived.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
 }
