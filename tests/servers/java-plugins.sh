@@ -34,7 +34,8 @@ fetch_connectors() { # FOLDER
 # Some of our own, for what the others do not do.
 build_own_plugins() { # FOLDER
     mkdir "$1/picky" &&
-        "$JAVA_HOME/bin/javac" -cp "$java_host/lib/*" -d "$1/classes" "$files"/java-plugins/*.java &&
+        "$JAVA_HOME/bin/javac" -Xlint:all,-path,-processing -Werror -cp "$java_host/lib/*" -d "$1/classes" \
+            "$files"/java-plugins/*.java &&
         "$JAVA_HOME/bin/jar" --create --file "$1/picky/picky.jar" -C "$1/classes" . &&
         rm -r "$1/classes"
 }
