@@ -121,6 +121,8 @@ kcctl: kcctl apply (internal)
         towpath-worker: start connector (internal)
         towpath-worker: start task (internal)
         towpath-worker: task_configs (internal)
+  kcctl: towpath.v1.Connectors/GetWarnings (client)
+    towpath-control-plane: towpath.v1.Connectors/GetWarnings (server)
   kcctl: towpath.v1.Connectors/List (client)
     towpath-control-plane: towpath.v1.Connectors/List (server)
 ";
