@@ -1,4 +1,4 @@
-//! The `arg.properties` of one type, turned into a rule. Each is taken when it is used, so that the rest can be reported.
+//! Converts the `arg.properties` of one type into a rule. Used annotations are removed, so unused ones can be reported.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use crate::text::Text;
 use crate::{literal, schema_text};
 
 pub(crate) const PROPERTY: &str = "arg.properties";
-/// Of strings, bytes, arrays and maps, as in the Java connector.
+/// The default length of strings, bytes, arrays and maps, as in the Java connector.
 const DEFAULT_LENGTH: Range<usize> = 8..16;
-/// The least number of decimals that a float counts with.
+/// The minimum number of decimal places that a float counter uses.
 const MIN_FLOAT_SCALE: i32 = 9;
 const NUMBER_NAMES: [&str; 6] = ["min", "max", "start", "restart", "step", "initial"];
 
@@ -164,7 +164,7 @@ fn as_utf8_bytes(schema: &Schema, mut list: Json) -> Json {
     list
 }
 
-/// From `min` up to, but not including, `max`.
+/// Parses a range from `min` (inclusive) to `max` (exclusive).
 fn range<T: PartialOrd>(
     json: &Json,
     default: Range<T>,
@@ -174,7 +174,7 @@ fn range<T: PartialOrd>(
     Some(limit("min", default.start)?..limit("max", default.end)?).filter(|range| !range.is_empty())
 }
 
-/// A float counts as a decimal with as many places as its numbers need.
+/// Builds a counter for the type. Floats count in fixed point, with as many decimal places as the annotation needs.
 fn typed_counter(schema: &Schema, json: &Json) -> Option<Counter> {
     if !matches!(schema.kind(), Type::Float32 | Type::Float64) {
         return counter(schema, json);

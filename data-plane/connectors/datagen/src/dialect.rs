@@ -28,7 +28,7 @@ pub(crate) fn translate(pattern: &str) -> String {
     out
 }
 
-/// The text between two marks at the start of `text`, and what follows.
+/// Splits off the text between `open` and `close` at the start of `text`. Returns that text and the remainder.
 fn enclosed<'a>(text: &'a str, open: &str, close: &str) -> Option<(&'a str, &'a str)> {
     text.strip_prefix(open)?.split_once(close)
 }
@@ -47,7 +47,7 @@ fn character<'a>(text: &'a str, plain: &str, out: &mut String) -> &'a str {
     chars.as_str()
 }
 
-/// Copies a class from after its `[`. Java's classes do not nest and have no set operators.
+/// Copies a character class, starting after its `[`. Java's classes do not nest and have no set operators.
 fn class<'a>(mut rest: &'a str, out: &mut String) -> &'a str {
     out.push('[');
     if let Some(after) = rest.strip_prefix('^') {
@@ -61,7 +61,7 @@ fn class<'a>(mut rest: &'a str, out: &mut String) -> &'a str {
     character(rest, "", out)
 }
 
-/// A pattern for the numbers of `1-20`. If both limits have as many digits, all numbers are padded to that width.
+/// Builds a pattern for an interval such as `1-20`. If both limits have the same width, all numbers are padded to it.
 fn interval(text: &str) -> Option<String> {
     let (first, last) = text.split_once('-')?;
     let [one, other] = [first.parse::<u32>().ok()?, last.parse().ok()?].map(u64::from);

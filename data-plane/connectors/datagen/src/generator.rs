@@ -26,12 +26,12 @@ pub(crate) enum Rule {
         max_bytes: usize,
     },
     Odds(f64),
-    /// Also the days, milliseconds or unscaled digits of a logical type.
+    /// A random integer. For a logical type, it stands for days, milliseconds or the unscaled value.
     Integer(Range<i128>),
     Float(Range<f64>),
     Counter(Counter),
     Text(Text),
-    /// With its number of characters.
+    /// Text that matches a pattern and has a length (in characters) in the given range.
     SizedText(Range<usize>, Text),
     Affixed {
         prefix: String,
@@ -40,10 +40,10 @@ pub(crate) enum Rule {
     },
     Bytes(Range<usize>),
     Array(Range<usize>, Box<Generator>),
-    /// With the generators of keys and of values.
+    /// The range of entry counts, and the generators for keys and values.
     Map(Range<usize>, Box<[Generator; 2]>),
     Record(Vec<Generator>),
-    /// The value of one of these.
+    /// Picks one of the generators at random.
     Either(Vec<Generator>),
     /// A struct in which exactly one field is set.
     Union(Vec<Generator>),
@@ -128,7 +128,7 @@ impl Generator {
         })
     }
 
-    /// Moves every counter on by one step for each record that earlier runs of the task have generated.
+    /// Advances every counter by one step for each record that earlier runs of the task generated.
     pub(crate) fn skip(&mut self, records: i64) {
         let parts: &mut [Self] = match &mut self.rule {
             Rule::Counter(counter) => return counter.advance(records),
@@ -169,7 +169,7 @@ impl Generator {
     }
 }
 
-/// Something to loop over a random number of times.
+/// Returns a range whose length is chosen at random from `count`.
 pub(crate) fn times(count: &Range<usize>, random: &mut SmallRng) -> Range<usize> {
     0..random.random_range(count.clone())
 }

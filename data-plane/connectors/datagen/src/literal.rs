@@ -30,7 +30,7 @@ pub(crate) fn bounds(schema: &Schema) -> Range<i128> {
     }
 }
 
-/// A number in the units that [`integer`] takes: 1.5 is 150 for a decimal of scale 2.
+/// Converts a JSON number to the units that [`integer`] takes: 1.5 is 150 for a decimal of scale 2.
 pub(crate) fn unscaled(schema: &Schema, json: &Json) -> Option<i128> {
     if schema.kind() == Type::Boolean && json.is_boolean() {
         return json.as_bool().map(i128::from);
@@ -76,7 +76,7 @@ pub(crate) fn float(schema: &Schema, number: f64) -> Value {
     }
 }
 
-/// An option or a default.
+/// Converts an `options` entry or a field default to a value of the schema.
 pub(crate) fn value(schema: &SchemaRef, json: &Json) -> Option<Value> {
     Some(match (schema.kind(), json) {
         (_, Json::Null) if schema.is_optional() => Value::Null,

@@ -11,15 +11,15 @@ use crate::annotations::{self, Annotations, PROPERTY};
 use crate::generator::{Generator, MAX_RECORD_BYTES, Rule};
 use crate::literal::{self, ENUM, UNION};
 
-/// Also stops recursive types, which Connect schemas cannot express.
+/// The maximum nesting depth. It also rejects recursive types, which Connect schemas cannot express.
 const MAX_DEPTH: usize = 32;
 /// A named type is expanded wherever it is used, so a short schema can be huge.
 const MAX_EXPANDED_BYTES: usize = 32 << 20;
-/// About what a compiled type takes without its annotations.
+/// The approximate size of a compiled type without its annotations.
 const TYPE_BYTES: usize = 512;
 const CONNECT_PACKAGE: &str = "org.apache.kafka.connect.data.";
 
-/// What a type inherits from its surroundings.
+/// The context that a type inherits from the enclosing type.
 #[derive(Clone, Copy, Default)]
 struct Scope<'a> {
     namespace: &'a str,
@@ -31,7 +31,7 @@ struct Scope<'a> {
 struct Compiler<'a> {
     /// Definitions by namespace and name.
     named: HashMap<(&'a str, &'a str), &'a Json>,
-    /// The fields that lead to the current type. An error leaves it pointing at the culprit.
+    /// The field names that lead to the current type. After an error, it identifies the invalid field.
     path: Vec<&'a str>,
     expanded_bytes: usize,
     unused: Vec<String>,
@@ -257,7 +257,8 @@ fn type_name(avro: &Json) -> &str {
     avro.as_str().or(avro["type"].as_str()).unwrap_or_default()
 }
 
-/// `None` if the default does not fit, or is a struct: a struct refers to its schema, so it cannot be part of it.
+/// Adds a default to the schema. Returns `None` if the default does not fit or is a struct, because a struct value
+/// refers to its schema and so cannot be part of it.
 fn with_default(schema: &SchemaRef, default: &Json) -> Option<SchemaRef> {
     if default.is_null() {
         return Some(Arc::clone(schema));

@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 use towpath_connect::properties;
 
-/// The same as the limit for a configuration, and so for `schema.string`.
+/// Matches the size limit for a connector configuration, which also bounds `schema.string`.
 const MAX_FILE_MB: u64 = 10;
 
 pub(crate) fn read_file(path: &str) -> Result<String, String> {
@@ -45,7 +45,7 @@ fn without_comments(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// Returns the length of the comment that `text` begins with.
+/// Replaces the comment at the start of `text` with spaces and returns its length.
 fn blank_comment(text: &mut [u8], end: &[u8]) -> usize {
     let inner = text[2..].windows(end.len()).position(|window| window == end);
     let length = inner.map_or(text.len(), |inner| 2 + inner + end.len());

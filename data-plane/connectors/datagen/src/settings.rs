@@ -18,7 +18,7 @@ const KEY_FIELD: &str = "schema.keyfield";
 const QUICKSTART: &str = "quickstart";
 const SEED: &str = "random.seed";
 
-/// A key, and the rest of a sentence that begins with it.
+/// The invalid key, and the error message that follows the key's name.
 type Problem = (&'static str, String);
 
 #[derive(Debug)]

@@ -21,7 +21,7 @@ const GENERATION: &str = "task.generation";
 const ITERATION: &str = "current.iteration";
 const SEED: &str = "random.seed";
 
-/// Enough to spread the cost of a poll, and few enough not to hold up other tasks.
+/// Large enough to amortize the cost of a poll, and small enough not to delay other tasks.
 const MAX_BATCH_RECORDS: usize = 500;
 
 /// The source offset, with the same fields as the Java connector's.
@@ -29,7 +29,7 @@ const MAX_BATCH_RECORDS: usize = 500;
 pub(crate) struct Position {
     /// How often the task has been restarted.
     generation: i64,
-    /// How many records it has generated.
+    /// How many records the task has generated.
     iteration: i64,
     /// The seed of the next record.
     seed: i64,
@@ -75,7 +75,7 @@ impl SourceTask for DatagenTask {
             None => Position {
                 generation: 0,
                 iteration: 0,
-                // In the high bits, so that connectors with seeds 1, 2, 3 share no sequence.
+                // The task ID goes in the high bits, so that connectors with seeds 1, 2 and 3 share no sequence.
                 seed: settings.seed.unwrap_or_else(rand::random) ^ task_id.reverse_bits(),
             },
         };
@@ -114,7 +114,7 @@ impl Sequence {
         self.position.iteration >= self.settings.iterations
     }
 
-    /// The records up to the next pause.
+    /// Generates records until the next pause.
     fn batch(&mut self) -> Result<Vec<SourceRecord>> {
         let limit = MAX_BATCH_RECORDS.min(MAX_RECORD_BYTES / self.settings.generator.max_bytes());
         let (mut records, mut pause_ms) = (Vec::new(), 0);

@@ -11,7 +11,7 @@ use super::Text;
 /// A pattern such as `(a|bbbb)+` skips some lengths, so a choice can turn out to be wrong later.
 const ATTEMPTS: usize = 16;
 
-/// The least and the most characters; `usize::MAX` is no limit.
+/// The minimum and maximum length in characters; `usize::MAX` means unlimited.
 #[derive(Clone, Copy)]
 struct Bounds {
     min: usize,
@@ -40,7 +40,7 @@ impl Bounds {
         }
     }
 
-    /// What is left of these bounds for one part if the other parts take `others`.
+    /// Returns the bounds that remain for one part if the other parts take `others`.
     fn without(self, others: Self) -> Self {
         Self {
             min: self.min.saturating_sub(others.max),
@@ -54,7 +54,7 @@ impl Bounds {
 }
 
 impl Text {
-    /// The text always matches the pattern. If the pattern has no text of this length, the length is missed.
+    /// Generates text that always matches the pattern. The length is best effort, since the pattern may not allow it.
     pub(crate) fn generate_with_length(&self, length: &Range<usize>, random: &mut SmallRng) -> String {
         let wanted = Bounds {
             min: length.start,
