@@ -1,4 +1,4 @@
-//! The one place of this crate that reads the clock.
+//! The crate's only access to the wall clock.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

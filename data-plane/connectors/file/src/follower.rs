@@ -1,5 +1,5 @@
-//! Follows a file by its name while others truncate it, rename it or write it anew. What was there to read is read: the
-//! rest of the old content first, then the new file from its beginning.
+//! Follows a file by name while it is truncated, renamed or recreated. The rest of the old content is read first, then
+//! the new file from the beginning.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,17 +14,17 @@ use crate::lines::{Line, Lines};
 use crate::rotation;
 use crate::text_file::{Place, TextFile};
 
-/// How long the end of the last line of a renamed file is waited for. Programs that write by blocks need a moment.
+/// How long to wait for the last line of a renamed file to be terminated. Block-buffered writers need a moment.
 const REST_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a renamed file stays open after its last line: servers go on writing to it until all their processes were
-/// told.
+/// How long a renamed file stays open after its last line. Servers keep writing to it until all their processes have
+/// reopened the log.
 const LEFT_OPEN: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 struct Source {
     input: Input,
     lines: Lines,
-    /// When its end was met; nothing was added since.
+    /// When the end of the input was reached, if nothing has been appended since.
     quiet_since: Option<Instant>,
 }
 
@@ -34,15 +34,15 @@ pub(crate) struct Follower {
     /// `None`: standard input.
     path: Option<PathBuf>,
     max_line: usize,
-    /// Where to begin when the file is opened, and what was seen of it before.
+    /// The position to start at when the file is opened. `seen` identifies the content that was read before.
     begin: i64,
     seen: Place,
     current: Option<Source>,
-    /// The file before the current one.
+    /// The previous file, kept open after a rotation.
     left: Option<Source>,
-    /// Lines whose place is gone or was passed already: they are stored as read with the line before them.
+    /// Lines that have no position in the current file. They are emitted with the offset of the preceding line.
     late: VecDeque<ByteString>,
-    /// The begin of a line that was the last when the file was truncated.
+    /// The unterminated last line at the time the file was truncated.
     cut: Option<ByteString>,
     missing_was_logged: bool,
 }
@@ -62,7 +62,7 @@ impl Follower {
         }
     }
 
-    /// The next line of what was read so far, and the place after it.
+    /// Returns the next buffered line and the position after it.
     #[inline]
     pub(crate) fn next(&mut self) -> Option<(ByteString, Place)> {
         let source = self.current.as_mut()?;
@@ -76,8 +76,8 @@ impl Follower {
         Some((text, source.place(position)))
     }
 
-    /// Opens the file if it is not open, or if it no longer holds what was read of it. Called once [`Self::next`] has
-    /// given out all lines. `false` while there is no file.
+    /// Opens the file if it is not open, or reopens it if the content already read has changed. Call this once
+    /// [`Self::next`] has returned all lines. Returns `false` while the file does not exist.
     pub(crate) fn ready(&mut self) -> io::Result<bool> {
         self.read_left()?;
         if let Some(Source { input, lines, .. }) = &mut self.current {
@@ -149,7 +149,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Reads on. A stream that has nothing is waited for until `wait_until`. Answers the count of bytes.
+    /// Reads more input and returns the number of bytes. Waits for an empty stream until `wait_until`.
     pub(crate) async fn read(&mut self, wait_until: Option<Instant>) -> io::Result<usize> {
         let Some(source) = &mut self.current else {
             return Ok(0);
@@ -159,7 +159,7 @@ impl Follower {
         Ok(count)
     }
 
-    /// Called at the end of the file: whether another one is to be read now.
+    /// Called at end of file. Switches to the next file if the log was rotated, and returns whether it did.
     pub(crate) fn go_on(&mut self) -> io::Result<bool> {
         let (Some(path), Some(source)) = (&self.path, &mut self.current) else {
             return Ok(false);
@@ -170,7 +170,7 @@ impl Follower {
         let Some(next) = rotation::next(path, file)? else {
             return Ok(false);
         };
-        // An editor saves a file under its name anew, with what was there before.
+        // An editor replaces the file with a new one that starts with the same content.
         let begin = if next.holds(file.place(source.lines.end()))? {
             source.lines.position()
         } else if source.lines.has_rest() && source.quiet_for() < REST_PATIENCE {
@@ -187,7 +187,7 @@ impl Follower {
         Ok(true)
     }
 
-    /// Takes what was still written to the file before the current one.
+    /// Reads lines that were appended to the previous file after the rotation.
     fn read_left(&mut self) -> io::Result<()> {
         let Some(source) = &mut self.left else {
             return Ok(());
@@ -227,7 +227,7 @@ impl Source {
         }
     }
 
-    /// Takes note of how much a read gave.
+    /// Updates the idle time after a read of `count` bytes.
     fn note(&mut self, count: usize) {
         if count > 0 {
             self.quiet_since = None;

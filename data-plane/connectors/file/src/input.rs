@@ -1,5 +1,5 @@
-//! Where the bytes come from: a regular file, which is read in place since reads of it do not wait for others, or
-//! something that may wait for ever (standard input, a pipe, a terminal), which a thread of its own reads.
+//! The source's input. A regular file is read inline, because those reads do not wait for a writer. Input that can
+//! block forever (standard input, a pipe, a terminal) is read by a dedicated thread.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -12,17 +12,17 @@ use tokio::time::Instant;
 use crate::lines::{Lines, READ_BLOCK};
 use crate::text_file::TextFile;
 
-/// Blocks that the thread of a stream may be ahead of the task.
+/// How many blocks the reader thread may buffer ahead of the task.
 const STREAM_BLOCKS_AHEAD: usize = 4;
 
-/// How often a pipe that nobody writes to is looked at.
+/// How often a pipe without a writer is polled.
 const NEXT_WRITER: Duration = Duration::from_millis(100);
 
-/// What to do when a stream has no more for now.
+/// What to do at the end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AtEnd {
     Stop,
-    /// A pipe may get another writer.
+    /// Keep reading, because a pipe may get another writer.
     ReadOn,
 }
 
@@ -36,12 +36,12 @@ impl Input {
     /// Opens a file.
     ///
     /// # Errors
-    /// `NotFound` while it does not exist; whatever else opening it says.
+    /// `NotFound` if the file does not exist, or any other error from opening it.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         if std::fs::metadata(path)?.is_file() {
             return TextFile::open(path).map(Self::Regular);
         }
-        // Opening a pipe waits for its writer, so this is for the thread too.
+        // Opening a pipe blocks until it has a writer, so the reader thread opens it.
         let path = path.to_owned();
         let open = move || Ok(Box::new(File::open(path)?) as Box<dyn Read>);
         Self::stream(open, AtEnd::ReadOn)
@@ -51,8 +51,8 @@ impl Input {
         Self::stream(|| Ok(Box::new(io::stdin()) as Box<dyn Read>), AtEnd::Stop)
     }
 
-    /// Reads in a thread until the end of the stream, an error, or until the receiver is gone. The thread is not
-    /// joined: nothing can wake a thread that reads a terminal.
+    /// Reads on a thread until the stream ends, an error occurs or the receiver is dropped. The thread is not joined,
+    /// because a read from a terminal cannot be interrupted.
     fn stream(
         open: impl FnOnce() -> io::Result<Box<dyn Read>> + Send + 'static,
         at_end: AtEnd,
@@ -64,7 +64,7 @@ impl Input {
                 loop {
                     match stream.read(&mut block) {
                         Ok(0) if at_end == AtEnd::Stop || sender.is_closed() => return Ok(()),
-                        // Nobody unparks it.
+                        // Acts as a sleep: the thread is never unparked.
                         Ok(0) => std::thread::park_timeout(NEXT_WRITER),
                         Ok(count) if sender.blocking_send(Ok(block[..count].to_vec())).is_err() => {
                             return Ok(());
@@ -76,7 +76,7 @@ impl Input {
                 }
             });
             if let Err(error) = outcome {
-                // The task may be gone by now; then nobody is left to tell.
+                // The send fails if the task has already stopped, and then the error no longer matters.
                 drop(sender.blocking_send(Err(error)));
             }
         };
@@ -86,8 +86,8 @@ impl Input {
         Ok(Self::Stream(receiver))
     }
 
-    /// Hands what can be had now to the splitter. A stream that has nothing is waited for until `wait_until`. Answers
-    /// the count of bytes.
+    /// Passes the available bytes to the line splitter and returns their number. Waits for an empty stream until
+    /// `wait_until`.
     pub(crate) async fn read_into(
         &mut self,
         lines: &mut Lines,

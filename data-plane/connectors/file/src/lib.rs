@@ -1,5 +1,5 @@
-//! FileStreamSource and FileStreamSink: the lines of one file (or standard input) into a topic, and records as lines
-//! into one file (or standard output). Not for several files or records of several lines.
+//! FileStreamSource copies the lines of one file (or standard input) to a topic. FileStreamSink writes records as lines
+//! to one file (or standard output). Multiple files and multi-line records are not supported.
 
 mod clock;
 mod follower;
@@ -25,7 +25,7 @@ pub fn plugins() -> Vec<Plugin> {
         Plugin {
             class: "org.apache.kafka.connect.file.FileStreamSinkConnector",
             aliases: &[],
-            // They come with Kafka Connect, so clients expect its version.
+            // These connectors ship with Kafka Connect, so clients expect its version.
             version: KAFKA_CONNECT_VERSION,
             config_def: sink::config_def,
             factory: PluginFactory::Sink(|| Box::new(FileStreamSinkConnector::default())),

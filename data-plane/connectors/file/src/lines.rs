@@ -1,5 +1,5 @@
-//! Splits a stream of bytes into lines as Java's FileStreamSource does: `\n`, `\r` and `\r\n` end a line, a `\r` at the
-//! end waits for the byte after it, and a line that has not ended is not given out. Reads nothing by itself.
+//! Splits a byte stream into lines as Java's FileStreamSource does: `\n`, `\r` and `\r\n` end a line, a trailing `\r`
+//! waits for the next byte, and an unterminated line is not returned. This module does no I/O.
 
 use std::io;
 
@@ -7,10 +7,10 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use memchr::{memchr2, memrchr2};
 
-/// Bytes asked for in one read: large enough that a read costs nothing beside its lines, small enough for the cache.
+/// Bytes requested per read: large enough to amortize the system call, and small enough to fit the CPU cache.
 pub(crate) const READ_BLOCK: usize = 256 * 1024;
 
-/// The ended lines of what was read last. Checked to be UTF-8 as a whole where it can be, so that a line costs a slice.
+/// The complete lines from the last read. The block is validated as UTF-8 once, so that each line is a cheap slice.
 #[derive(Debug)]
 enum Block {
     Text(ByteString),
@@ -34,7 +34,7 @@ impl Block {
         }
     }
 
-    /// The line at `start..end`, both at the edge of a terminator. What is not UTF-8 is replaced, as Java decodes.
+    /// Returns the line at `start..end`, which must be line boundaries. Invalid UTF-8 is replaced, as in Java.
     fn line(&self, start: usize, end: usize) -> ByteString {
         match self {
             Self::Text(text) => text.slice_ref(
@@ -54,7 +54,7 @@ pub(crate) struct Line {
     pub(crate) position: i64,
 }
 
-/// The splitter. Memory: one block, and the line that has not ended yet.
+/// The line splitter. It buffers one block and the current unterminated line.
 #[derive(Debug)]
 pub(crate) struct Lines {
     block: Block,
@@ -62,21 +62,23 @@ pub(crate) struct Lines {
     cursor: usize,
     /// Where the next line begins in the stream.
     position: i64,
-    /// Bytes after the last ended line. A copy: a slice would keep a whole block alive while the file is idle.
+    /// The bytes after the last complete line. They are copied, because a slice would keep a whole block alive while
+    /// the file is idle.
     tail: Vec<u8>,
-    /// What comes before `tail` in a line longer than a block. Growing one buffer would take several times the memory.
+    /// The pieces before `tail` of a line that is longer than a block. Growing one buffer would take several times the
+    /// memory.
     parts: Vec<Vec<u8>>,
-    /// The bytes in `parts`.
+    /// The total length of `parts`.
     parts_len: usize,
-    /// The most bytes that a line may have.
+    /// The maximum line length in bytes.
     max_line: usize,
-    /// The stream begins inside a line that is not to be given out.
+    /// Whether the stream starts in the middle of a line that must be skipped.
     skip_line: bool,
 }
 
 impl Lines {
-    /// A splitter whose stream begins at `position`. With `skip_line` what comes before the first terminator is left
-    /// out.
+    /// Creates a splitter for a stream that starts at `position`. With `skip_line`, the first (partial) line is
+    /// skipped.
     pub(crate) fn new(position: i64, max_line: usize, skip_line: bool) -> Self {
         Self {
             block: Block::Text(ByteString::new()),
@@ -90,17 +92,17 @@ impl Lines {
         }
     }
 
-    /// The position after the last line that was given out.
+    /// The position after the last line returned.
     pub(crate) fn position(&self) -> i64 {
         self.position
     }
 
-    /// The position after the last byte that was taken up, once all lines were given out.
+    /// The position after the last buffered byte. Valid once all complete lines have been returned.
     pub(crate) fn end(&self) -> i64 {
         self.position + signed(self.line_len())
     }
 
-    /// The next ended line of what was read so far.
+    /// Returns the next complete line in the buffer.
     #[inline]
     pub(crate) fn next(&mut self) -> Option<Line> {
         let line = self.next_ended()?;
@@ -125,12 +127,12 @@ impl Lines {
         })
     }
 
-    /// Whether a line has begun that has not ended.
+    /// Whether an unterminated line is buffered.
     pub(crate) fn has_rest(&self) -> bool {
         self.line_len() > 0 && !self.skip_line
     }
 
-    /// Gives out the line that has not ended, when its end will not come any more.
+    /// Returns the unterminated line. Call this when no more input can complete it.
     pub(crate) fn take_rest(&mut self) -> Option<Line> {
         if !self.has_rest() {
             return None;
@@ -145,11 +147,11 @@ impl Lines {
         })
     }
 
-    /// Takes up more bytes, once [`Lines::next`] has given out all lines: `read` appends about as many bytes as it is
-    /// told and answers how many. Answers the same; 0 is the end of the stream for now.
+    /// Buffers more bytes. Call this once [`Lines::next`] has returned all lines. `read` appends roughly the requested
+    /// number of bytes and returns the actual count, which this method returns too; 0 means end of input for now.
     ///
     /// # Errors
-    /// Those of `read`; a line that is too long.
+    /// Fails if `read` fails or a line is too long.
     pub(crate) fn refill(
         &mut self,
         read: impl FnOnce(&mut Vec<u8>, usize) -> io::Result<usize>,
@@ -165,13 +167,13 @@ impl Lines {
         self.tail.reserve_exact(READ_BLOCK);
         let count = read(&mut self.tail, READ_BLOCK)?;
         if count == 0 {
-            // An idle file holds no block.
+            // Release the buffer while the file is idle.
             self.tail.shrink_to_fit();
             return Ok(0);
         }
-        // A terminator among the known bytes can only be a `\r` at their end.
+        // The only terminator that the previously buffered bytes can contain is a trailing `\r`.
         let searched = known.saturating_sub(1);
-        // A `\r` at the very end is not decided yet: the next byte may be its `\n`.
+        // A trailing `\r` is ambiguous: it may be the first half of a CRLF.
         let decided = self.tail.len() - usize::from(self.tail.last() == Some(&b'\r'));
         if let Some(index) = memrchr2(b'\n', b'\r', &self.tail[searched..decided.max(searched)]) {
             let rest = self.tail[searched + index + 1..].to_vec();
@@ -195,7 +197,7 @@ impl Lines {
         Ok(count)
     }
 
-    /// The length so far of the line that has not ended.
+    /// The current length of the unterminated line.
     fn line_len(&self) -> usize {
         self.parts_len + self.tail.len()
     }
@@ -204,14 +206,14 @@ impl Lines {
         if self.tail.len() < READ_BLOCK {
             return;
         }
-        // A `\r` at the end is not decided yet.
+        // Keep a trailing `\r` in the tail: it may be the first half of a CRLF.
         let undecided = self.tail.pop_if(|last| *last == b'\r');
         self.parts_len += self.tail.len();
         let tail = std::mem::replace(&mut self.tail, undecided.into_iter().collect());
         self.parts.push(tail);
     }
 
-    /// The parts and then `last`, in one piece.
+    /// Concatenates `parts` and `last`.
     fn joined(&mut self, last: Vec<u8>) -> Vec<u8> {
         if self.parts.is_empty() {
             return last;

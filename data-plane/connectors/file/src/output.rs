@@ -1,5 +1,5 @@
-//! Where lines go: a regular file, which is written in place, or something whose reader may be slow (standard output,
-//! a pipe), which is written on a thread for blocking work.
+//! The sink's output. A regular file is written inline. Output with a potentially slow reader (standard output, a pipe)
+//! is written on the blocking thread pool.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -16,7 +16,7 @@ impl Output {
     /// Opens the file for appending and creates it if it is not there.
     pub(crate) async fn open(path: &str) -> io::Result<Self> {
         let path = path.to_owned();
-        // Opening a pipe waits for its reader.
+        // Opening a pipe blocks until it has a reader.
         blocking(move || {
             let file = OpenOptions::new().append(true).create(true).open(path)?;
             if file.metadata()?.is_file() {
@@ -28,8 +28,8 @@ impl Output {
         .await
     }
 
-    /// Writes whole lines in one call, so that those of other tasks on the same file do not get between them, and
-    /// empties the buffer.
+    /// Writes the lines and clears the buffer. A single write call keeps other tasks on the same file from
+    /// interleaving.
     pub(crate) async fn write(&mut self, lines: &mut String) -> io::Result<()> {
         match self {
             Self::Regular(file) => file.write_all(lines.as_bytes())?,

@@ -1,4 +1,4 @@
-//! A started source task: takes the lines of its input and makes records of them, a batch at a time.
+//! A running source task: converts input lines to batches of records.
 
 use std::io;
 use std::path::PathBuf;
@@ -18,19 +18,19 @@ use crate::text_file::Place;
 
 pub(crate) const FILENAME_FIELD: &str = "filename";
 pub(crate) const POSITION_FIELD: &str = "position";
-/// By which the file is known again. Kafka Connect passes over it.
+/// The offset field that identifies the file by its content. Kafka Connect ignores it.
 pub(crate) const FINGERPRINT_FIELD: &str = "fingerprint";
 
-/// No more is read for a batch once this was, whatever `batch.size` says, so that long lines do not fill the memory.
+/// The bytes read per batch, regardless of `batch.size`, so that long lines cannot exhaust memory.
 const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
-/// Room made for a batch at once; a larger `batch.size` grows into it.
+/// The maximum initial capacity of a batch. With a larger `batch.size`, the vector grows on demand.
 const BATCH_CAPACITY: usize = 4096;
-/// The first wait after the end of the file was met; it doubles up to the longest.
+/// The initial wait at end of file. It doubles up to `LONGEST_IDLE_WAIT`.
 const FIRST_IDLE_WAIT: Duration = Duration::from_millis(20);
-/// The longest wait before an idle or missing file is looked at again.
+/// The maximum wait before an idle or missing file is checked again.
 const LONGEST_IDLE_WAIT: Duration = Duration::from_secs(1);
 
-/// What a task reads.
+/// The parameters of a source task.
 #[derive(Debug)]
 pub(crate) struct Job {
     /// `None`: standard input.
@@ -42,7 +42,7 @@ pub(crate) struct Job {
     pub(crate) max_line: usize,
 }
 
-/// What every record of a task shares.
+/// Values shared by all records of a task.
 #[derive(Debug)]
 struct Shared {
     topic: Topic,
@@ -139,7 +139,7 @@ impl Reader {
                 break;
             }
             bytes_read += count;
-            // Reading a file never waits, so others would have to until a long line ends.
+            // File reads never yield, so a long line would otherwise starve other tasks.
             tokio::task::yield_now().await;
         }
         if batch.is_empty() && bytes_read == 0 {
@@ -150,7 +150,7 @@ impl Reader {
         Ok(batch)
     }
 
-    /// Moves ended lines into the batch until it is full or they are used up.
+    /// Moves complete lines into the batch until it is full or no lines remain.
     fn take_lines(&mut self, batch: &mut Vec<SourceRecord>) {
         let Some((text, place)) = self.follower.next() else {
             return;
@@ -168,7 +168,7 @@ impl Reader {
         }
     }
 
-    /// Waits at the end of the file: a little after there was data, longer and longer while nothing comes.
+    /// Waits at end of file, with exponential backoff while no data arrives.
     async fn idle(&mut self, deadline: Instant) {
         tokio::time::sleep_until(deadline.min(Instant::now() + self.idle_wait)).await;
         self.idle_wait = LONGEST_IDLE_WAIT.min(self.idle_wait * 2);

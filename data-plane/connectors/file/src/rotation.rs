@@ -1,4 +1,4 @@
-//! Finds the files that a log leaves behind when it is rotated: renamed and made anew, or copied and truncated.
+//! Finds the files left by log rotation, either rename-and-recreate or copy-and-truncate.
 
 use std::fs::Metadata;
 use std::io;
@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use crate::text_file::{Place, TextFile};
 
-/// The file to go on with after `current`, which was read to its end; `None` while `path` still names that one, or
-/// nothing. When the log was rotated several times since, the older files come first.
+/// Returns the file to read after `current` has been read to the end. Returns `None` if `path` still refers to
+/// `current` or does not exist. If the log was rotated several times, older files come first.
 pub(crate) fn next(path: &Path, current: &TextFile) -> io::Result<Option<TextFile>> {
     let newest = match std::fs::metadata(path) {
         Ok(metadata) if metadata.is_file() && !current.is_at(&metadata)? => metadata,
@@ -29,9 +29,9 @@ pub(crate) fn next(path: &Path, current: &TextFile) -> io::Result<Option<TextFil
     }
 }
 
-/// The file beside `path` that was read to this place when it, or what it is a copy of, was still there.
+/// Finds the rotated file (renamed or copied) in the directory of `path` whose content matches `place`.
 pub(crate) fn find(path: &Path, place: Place) -> Option<(PathBuf, TextFile)> {
-    // Nothing was read, or nobody knows of which file.
+    // The file can be identified only if something was read and the offset has a fingerprint.
     place.fingerprint.filter(|_| place.position > 0)?;
     let mut files = beside(path);
     files.sort_by_key(|(_, metadata)| std::cmp::Reverse(modified(metadata)));
@@ -41,7 +41,7 @@ pub(crate) fn find(path: &Path, place: Place) -> Option<(PathBuf, TextFile)> {
     })
 }
 
-/// The other regular files of the folder whose names begin like this one's, up to the first dot.
+/// Lists the other regular files in the directory whose names start with this file's name up to its first dot.
 fn beside(path: &Path) -> Vec<(PathBuf, Metadata)> {
     let name = path.file_name().unwrap_or_default();
     let prefix = path.file_prefix().unwrap_or_default().as_encoded_bytes();
@@ -59,7 +59,7 @@ fn beside(path: &Path) -> Vec<(PathBuf, Metadata)> {
         .collect()
 }
 
-/// Whether a file is called as `path` with a number or a date behind it: `app.log.1`, `app.log-20261231`.
+/// Whether `file` is named like `path` plus a number or date suffix: `app.log.1`, `app.log-20261231`.
 fn is_numbered(path: &Path, file: &Path) -> bool {
     let name = |path: &Path| path.file_name().unwrap_or_default().as_encoded_bytes().to_vec();
     let (path, file) = (name(path), name(file));

@@ -1,4 +1,4 @@
-//! FileStreamSink: appends the text of each record's value to a file, one line a record. Keys and headers are left out.
+//! FileStreamSink: appends each record's value to a file as one line of text. Keys and headers are not written.
 
 use async_trait::async_trait;
 use towpath_connect::data::java_text;
@@ -10,7 +10,7 @@ use towpath_connect::{
 use crate::FILE;
 use crate::output::Output;
 
-/// Lines are written out at this size at the latest; a batch of usual size is one write.
+/// The buffer is written once it reaches this size. A typical batch needs only one write.
 const WRITE_BLOCK: usize = 4 * 1024 * 1024;
 
 pub(crate) fn config_def() -> ConfigDef {
@@ -22,7 +22,7 @@ pub(crate) fn config_def() -> ConfigDef {
     )
 }
 
-/// The connector: as many tasks as allowed, all on the same file.
+/// The sink connector. It starts `tasks.max` tasks, which all append to the same file.
 #[derive(Debug, Default)]
 pub struct FileStreamSinkConnector {
     config: ConfigMap,
@@ -45,7 +45,7 @@ impl SinkConnector for FileStreamSinkConnector {
         _config: &ConfigMap,
         _offsets: &[(TopicPartition, Option<i64>)],
     ) -> Result<bool> {
-        // Nothing is known of what the file holds, so every offset is fine.
+        // The sink keeps no offsets of its own, so any change is acceptable.
         Ok(true)
     }
 
@@ -62,13 +62,13 @@ impl SinkConnector for FileStreamSinkConnector {
 
 #[derive(Debug)]
 struct Writer {
-    /// For messages.
+    /// The name of the output, for error messages.
     target: String,
     output: Output,
     lines: String,
 }
 
-/// The task. What `put` took is in the file when it returns.
+/// The sink task. Records have been written to the file when `put` returns.
 #[derive(Debug, Default)]
 pub struct FileStreamSinkTask {
     writer: Option<Writer>,
@@ -107,7 +107,7 @@ impl SinkTask for FileStreamSinkTask {
             append_line(&mut writer.lines, &record.record.value);
             if writer.lines.len() >= WRITE_BLOCK {
                 writer.write().await?;
-                // Writing a file never waits, so others would have to until a long batch ends.
+                // File writes never yield, so a large batch would otherwise starve other tasks.
                 tokio::task::yield_now().await;
             }
         }
@@ -115,7 +115,7 @@ impl SinkTask for FileStreamSinkTask {
     }
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
-        // `put` leaves nothing behind in memory, and the contract of this connector has no fsync.
+        // `put` leaves nothing buffered, and this connector does not promise an fsync.
         Ok(delivered.clone())
     }
 
@@ -138,7 +138,7 @@ impl Writer {
         if self.lines.is_empty() {
             return Ok(());
         }
-        // Not retriable: a part may be written, and a second try would write it twice.
+        // Not retriable: after a partial write, a retry would duplicate lines.
         self.output.write(&mut self.lines).await.map_err(|cause| {
             ConnectorError::external(format!(
                 "{} could not be written by FileStreamSinkTask; free some space or check its permissions and restart the task",

@@ -1,4 +1,4 @@
-//! FileStreamSource: each line of a file is a record, its position in bytes the offset.
+//! FileStreamSource: emits each line of a file as a record, with its byte position as the offset.
 
 use std::time::Duration;
 
@@ -38,17 +38,17 @@ pub(crate) fn config_def() -> ConfigDef {
                 .doc("The most records that are read at once."),
         )
         .define(
-            // 256 MB: far above what Kafka takes. It keeps a file without line ends from taking all memory.
+            // 256 MB, far more than Kafka accepts. The limit keeps a file without line breaks from exhausting memory.
             ConfigKey::int(MAX_LINE_BYTES)
                 .default("268435456")
                 .low()
                 .doc("The most bytes that a line may have. A longer one fails the task.")
-                // Kafka Connect lists three keys, and clients compare.
+                // Hidden, because clients expect exactly the three keys that Kafka Connect lists.
                 .internal(),
         )
 }
 
-/// The connector: always one task.
+/// The source connector. It always runs one task.
 #[derive(Debug, Default)]
 pub struct FileStreamSourceConnector {
     config: ConfigMap,
@@ -63,12 +63,12 @@ impl SourceConnector for FileStreamSourceConnector {
     }
 
     async fn task_configs(&mut self, _max_tasks: usize) -> Result<Vec<ConfigMap>> {
-        // One stream of bytes has one order.
+        // A file must be read sequentially, so there is only one task.
         Ok(vec![self.config.clone()])
     }
 
     fn exactly_once_support(&self, config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
-        // Nothing is remembered of standard input.
+        // No offsets are stored for standard input.
         let has_file = config.get(FILE).is_some_and(|file| !file.trim().is_empty());
         Ok(Some(if has_file {
             ExactlyOnceSupport::Supported
@@ -88,7 +88,7 @@ impl SourceConnector for FileStreamSourceConnector {
             ));
         }
         for (partition, offset) in offsets {
-            // Anything may be reset: old configurations leave other partitions behind.
+            // Any partition may be reset, since earlier configurations can leave other partitions behind.
             if let Some(offset) = offset {
                 check_altered(partition.as_ref(), offset).map_err(ConnectorError::external)?;
             }
@@ -135,7 +135,7 @@ fn check_altered(partition: Option<&OffsetMap>, offset: &OffsetMap) -> Result<()
     }
 }
 
-/// The task. Between start and stop it holds the open file and at most one block of it.
+/// The source task. While running, it holds the open file and buffers at most one block of it.
 #[derive(Debug, Default)]
 pub struct FileStreamSourceTask {
     reader: Option<Reader>,

@@ -1,29 +1,29 @@
-//! A regular file that is being read, and how it is known again: not by its name or inode, which rotation, copies and
-//! mounts change, but by its first bytes.
+//! A regular file that is being read. It is identified by a fingerprint of its first bytes, because rotation, copying
+//! and remounting change names and inodes.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
-/// How many bytes a fingerprint covers at most: some lines, so that a heading that all files have does not do. Ten bits
-/// of the fingerprint hold their number.
+/// The maximum number of bytes that a fingerprint covers: several lines, so that a shared header line does not make
+/// files look identical. The fingerprint stores this length in ten bits.
 const HEAD: usize = 1023;
 
-/// How far a file was read, and which file that was.
+/// A read position, together with the fingerprint of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) position: i64,
-    /// Missing in the offsets of Kafka Connect, and in those that users write.
+    /// Absent from offsets written by Kafka Connect or by users.
     pub(crate) fingerprint: Option<i64>,
 }
 
 #[derive(Debug)]
 pub(crate) struct TextFile {
     file: File,
-    /// The first bytes of what was read.
+    /// The first bytes of the file, as far as they have been read.
     head: Vec<u8>,
-    /// The fingerprint of a head that is complete.
+    /// The cached fingerprint, once `head` is complete.
     fingerprint: Option<i64>,
 }
 
@@ -45,7 +45,7 @@ impl TextFile {
         Ok((own.dev(), own.ino()) == (found.dev(), found.ino()))
     }
 
-    /// Whether this is the file that was read to that place, as far as can be told.
+    /// Whether this file matches `place`, judging by its length and fingerprint.
     pub(crate) fn holds(&self, place: Place) -> io::Result<bool> {
         let Ok(position) = u64::try_from(place.position) else {
             return Ok(false);
@@ -60,13 +60,14 @@ impl TextFile {
         Ok(fingerprint_of(&self.first(length)?) == fingerprint)
     }
 
-    /// Whether what was read is still there. It is not after the file was truncated, however much was written since.
+    /// Whether the content read so far is unchanged. Detects truncation even if the file has grown again since.
     pub(crate) fn is_intact(&mut self) -> io::Result<bool> {
         let read = self.file.stream_position()?;
         Ok(self.metadata()?.len() >= read && self.first(self.head.len())? == self.head)
     }
 
-    /// Goes to a position. Answers whether it lies inside a character, as it may when it was counted in characters.
+    /// Seeks to `position`. Returns whether it is inside a multi-byte character, which can happen if the offset was
+    /// counted in characters.
     pub(crate) fn seek(&mut self, position: i64) -> io::Result<bool> {
         let position = u64::try_from(position).unwrap_or_default();
         let mut around = [b'\n'; 2];
@@ -78,7 +79,7 @@ impl TextFile {
         Ok(!matches!(around[0], b'\n' | b'\r') && (0x80..0xC0).contains(&around[1]))
     }
 
-    /// Appends up to `count` bytes to the buffer; answers how many.
+    /// Appends up to `count` bytes to the buffer and returns the number read.
     pub(crate) fn read(&mut self, buffer: &mut Vec<u8>, count: usize) -> io::Result<usize> {
         let limit = u64::try_from(count).unwrap_or(u64::MAX);
         let count = (&self.file).take(limit).read_to_end(buffer)?;
@@ -88,7 +89,7 @@ impl TextFile {
         Ok(count)
     }
 
-    /// What is stored of a position up to which the file was read.
+    /// Returns the offset to store for a position that has been read.
     #[inline]
     pub(crate) fn place(&self, position: i64) -> Place {
         let length = usize::try_from(position).unwrap_or_default();
@@ -126,8 +127,7 @@ impl TextFile {
     }
 }
 
-/// Number and checksum of the bytes in one number. It has 42 bits, so tools that take JSON's numbers for floating-point
-/// ones do not change it.
+/// Packs the length and checksum of `head` into 42 bits, so the value survives tools that parse JSON numbers as floats.
 fn fingerprint_of(head: &[u8]) -> i64 {
     let length = u64::try_from(head.len()).unwrap_or_default();
     let packed = u64::from(crc32fast::hash(head)) << 10 | length;

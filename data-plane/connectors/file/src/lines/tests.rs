@@ -1,4 +1,4 @@
-//! The splitter against a slow reference that looks at one byte after the other.
+//! Tests the splitter against a simple byte-by-byte reference implementation.
 
 use proptest::prelude::*;
 
@@ -129,7 +129,7 @@ fn what_is_left_of_a_line_can_be_skipped() {
     assert_eq!(lines.next(), None);
 }
 
-/// Text with and without characters of several bytes, bad bytes, and every terminator.
+/// Generates text with multi-byte characters, invalid UTF-8 and every kind of line terminator.
 fn content() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop_oneof![
         4 => "[a-z äß€😀]{0,12}".prop_map(String::into_bytes),

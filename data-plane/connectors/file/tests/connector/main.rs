@@ -1,4 +1,4 @@
-//! The two connectors through the plugin traits, on real files.
+//! Tests both connectors through the plugin traits, on real files.
 
 #[cfg(test)]
 mod conformance;

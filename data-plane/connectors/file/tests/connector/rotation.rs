@@ -1,4 +1,4 @@
-//! The source on logs that are rotated.
+//! Tests the source with rotated logs.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -33,7 +33,7 @@ impl Log {
         append(&self.path(), lines);
     }
 
-    /// As logrotate does with `copytruncate`.
+    /// Rotates the file as logrotate's `copytruncate` does.
     fn copy_and_truncate(&self) {
         std::fs::copy(self.path(), self.rotated(1)).unwrap();
         File::create(self.path()).unwrap();
@@ -55,10 +55,10 @@ fn append(path: &Path, lines: &str) {
     file.write_all(lines.as_bytes()).unwrap();
 }
 
-/// More lines than were there before.
+/// The content after rotation. It is longer than the content before.
 const TUESDAY: &str = "tuesday 1\ntuesday 2\ntuesday 3\ntuesday 4\n";
 
-/// That these come next, and then all of tuesday.
+/// Asserts that the next lines are `before`, followed by all of `TUESDAY`.
 async fn assert_then_tuesday(task: &mut Box<dyn SourceTask>, before: &[&str]) {
     let expected: Vec<&str> = before.iter().copied().chain(TUESDAY.lines()).collect();
     assert_eq!(texts(&read(task, expected.len()).await), expected);
@@ -98,7 +98,7 @@ async fn a_renamed_file_is_read_to_its_end_and_the_new_one_from_its_beginning() 
     assert_eq!(texts(&read(&mut task, 1).await), ["monday 2"]);
     log.append(TUESDAY);
     assert_then_tuesday(&mut task, &[]).await;
-    // A server tells its processes one after the other to open the new file.
+    // A server's processes reopen the log one at a time, so the old file can still grow.
     append(&log.rotated(1), "monday 3\n");
     assert_eq!(texts(&read(&mut task, 1).await), ["monday 3"]);
     log.append("tuesday 5\n");
@@ -117,7 +117,7 @@ async fn files_that_were_rotated_while_nothing_ran_are_read_in_their_order() {
         std::fs::rename(log.path(), log.rotated(1)).unwrap();
     };
     rotate();
-    // The clock of a file system moves in steps of some milliseconds.
+    // File timestamps have a resolution of several milliseconds.
     let before = std::fs::metadata(log.rotated(1)).unwrap().modified().unwrap();
     log.append("sunday\n");
     let later = before + std::time::Duration::from_secs(1);
@@ -150,7 +150,7 @@ async fn an_offset_is_one_of_kafka_connect_and_knows_its_file() {
 
     std::fs::write(log.path(), TUESDAY).unwrap();
     assert_then_tuesday(&mut log.source_after(offset).await, &[]).await;
-    // Kafka Connect's say nothing of the file.
+    // Offsets from Kafka Connect have no fingerprint.
     let mut task = source(&source_config(&log.path()), Some(20)).await;
     assert_eq!(texts(&read(&mut task, 2).await), ["tuesday 3", "tuesday 4"]);
 }
@@ -201,7 +201,7 @@ async fn a_line_without_an_end_fails_the_task_with_the_name_of_the_limit() {
     );
 }
 
-/// On one thread nobody else runs while a file is read, unless its reader lets them.
+/// On a single-threaded runtime, other tasks run only if the reader yields.
 #[tokio::test]
 async fn a_long_line_lets_others_run() {
     let log = Log::new(&"x".repeat(4_000_000));

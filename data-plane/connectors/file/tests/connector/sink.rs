@@ -1,4 +1,4 @@
-//! The sink.
+//! Tests for the file sink.
 
 use std::path::Path;
 

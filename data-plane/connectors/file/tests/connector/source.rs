@@ -1,4 +1,4 @@
-//! The source.
+//! Tests for the file source.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -132,7 +132,7 @@ async fn a_position_inside_a_character_goes_on_at_the_next_line() {
     let mut task = source(&source_config(&file), Some(3)).await;
     let records = read(&mut task, 1).await;
     assert_eq!((texts(&records), positions(&records)), (vec!["next"], vec![10]));
-    // A line of another encoding may begin with such a byte: at the start of a line nothing is left out.
+    // A line in another encoding may start with a UTF-8 continuation byte. Nothing is skipped at the start of a line.
     std::fs::write(&file, b"a\n\xa0b\n").unwrap();
     let mut task = source(&source_config(&file), Some(2)).await;
     assert_eq!(texts(&read(&mut task, 1).await), ["\u{fffd}b"]);
