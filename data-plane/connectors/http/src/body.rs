@@ -1,4 +1,4 @@
-//! Request bodies: how one value is written, and how the values of a batch are joined.
+//! Request bodies: serializes record values and joins them into batches.
 
 use bytes::Bytes;
 use fancy_regex::{Captures, Regex};
@@ -15,10 +15,10 @@ pub(crate) struct BodyFormat {
 }
 
 enum Style {
-    /// With patterns and their replacements.
+    /// Plain text, with regex patterns and their replacements.
     Text(Vec<(Regex, Vec<Piece>)>),
     Json,
-    /// Aiven's: strings and bytes as they are, anything else as JSON.
+    /// Aiven's format: strings and bytes unchanged, anything else as JSON.
     ByType,
 }
 
@@ -151,7 +151,7 @@ fn pieces(replacement: &str, pattern: &Regex) -> Option<Vec<Piece>> {
                 }
             }
             '$' => {
-                // As many digits as still name a group.
+                // Consume the longest run of digits that is a valid group number.
                 let (group, tail) = (0..pattern.captures_len())
                     .rev()
                     .find_map(|group| Some((group, rest.as_str().strip_prefix(&group.to_string())?)))?;

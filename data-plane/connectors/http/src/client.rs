@@ -1,4 +1,4 @@
-//! The HTTP client with its timeouts, proxy and TLS, headers from a configuration, and reading a response.
+//! Builds the HTTP client (timeouts, proxy, TLS), parses configured headers and reads responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::template::http_url;
 /// How much of a body is kept for a report, which has to fit Kafka's default limit of 1 MB even when escaped.
 pub(crate) const MAX_KEPT_BYTES: usize = 64 * 1024;
 const MAX_REDIRECTS: usize = 5;
-/// Most servers accept no more.
+/// Most servers reject requests with more headers.
 const MAX_HEADERS: usize = 100;
 
 pub(crate) struct Response {
@@ -38,9 +38,9 @@ pub(crate) fn build(values: &Values<'_>) -> Result<Client, Problem> {
         .timeout(timeout("http.request.timeout.ms"))
         .redirect(same_origin_redirects())
         .referer(false)
-        // The environment's proxies are for the user's other programs.
+        // Ignore proxy environment variables, which are meant for the user's other programs.
         .no_proxy();
-    // The HTTP library cannot keep the spelling of each name, and some servers compare names exactly.
+    // The HTTP library cannot preserve the case of header names, and some servers compare them case-sensitively.
     if !has_only_lowercase_names(values) {
         builder = builder.http1_title_case_headers();
     }
@@ -68,11 +68,11 @@ fn has_only_lowercase_names(values: &Values<'_>) -> bool {
     !names.is_empty() && !names.contains(char::is_uppercase)
 }
 
-/// The error leaves out the URL, whose path can hold a secret or a part of a record.
+/// Sends a request and reads the response. Errors omit the URL, whose path can contain a secret or record data.
 pub(crate) async fn exchange(request: RequestBuilder) -> reqwest::Result<Response> {
     let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
     let mut body = Vec::new();
-    // The status alone decides, so a body that breaks off is not an error.
+    // Only the status determines success, so a truncated body is not an error.
     while body.len() < MAX_KEPT_BYTES
         && let Ok(Some(chunk)) = response.chunk().await
     {
@@ -141,8 +141,8 @@ pub(crate) fn header_value(key: &str, value: &str) -> Result<HeaderValue, Proble
     Ok(value)
 }
 
-/// Records and credentials go only where the configuration says. Other redirects than 307 and 308 would turn the request
-/// into a GET without the records, which would then count as delivered.
+/// Follows only same-origin 307 and 308 redirects, so records and credentials reach only the configured server. Other
+/// redirects would turn the request into a GET without the records, which would then count as delivered.
 fn same_origin_redirects() -> Policy {
     Policy::custom(|attempt| {
         let keeps_body = matches!(attempt.status().as_u16(), 307 | 308);
@@ -158,7 +158,7 @@ fn same_origin_redirects() -> Policy {
     })
 }
 
-/// Refuses a URL that the worker or the connector's own keys do not let it reach.
+/// Rejects a URL whose host is disallowed by the worker or by the connector's configuration.
 pub(crate) fn check_host(values: &Values<'_>, key: &str, url: &str) -> Result<(), Problem> {
     let url = http_url(url).map_err(|rest| Problem::new(key, rest))?;
     AddressFilter::read(values)?

@@ -1,4 +1,4 @@
-//! One attempt at a request, with authentication. What follows from the outcome is decided in `sender`.
+//! Makes one authenticated request attempt. `sender` decides how to handle the outcome.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -54,7 +54,8 @@ impl Failure {
         }
     }
 
-    /// Safe for logs and statuses: it has neither the path nor the response body, which often repeats the record.
+    /// Describes the failure for logs and statuses. Omits the URL path and the response body, which often echoes the
+    /// record.
     pub(crate) fn describe(&self, request: &Request) -> String {
         let server = request.target.url.origin().ascii_serialization();
         match self {

@@ -32,7 +32,7 @@ impl Serialize for Json<'_> {
             Value::Boolean(value) => value.serialize(out),
             Value::String(text) => out.serialize_str(text),
             Value::Bytes(bytes) => STANDARD.encode(bytes).serialize(out),
-            // Without a schema it is a JSON number that was too large for 64 bits.
+            // A decimal without a schema comes from a JSON number that was too large for 64 bits.
             Value::Decimal(number) if self.has_numeric_decimals || self.schema.is_none() => number
                 .to_string()
                 .parse::<serde_json::Number>()

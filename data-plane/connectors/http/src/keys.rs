@@ -1,9 +1,9 @@
-//! The configuration keys of the two classes.
+//! The configuration keys of the Confluent and Aiven connector classes.
 
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigDef, ConfigKey};
 
-/// Whose keys and defaults apply.
+/// Which vendor's keys and defaults apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flavour {
     Confluent,
@@ -70,7 +70,7 @@ fn number(name: &str, default: &str, least: i64, doc: &str) -> ConfigKey {
         .doc(doc)
 }
 
-/// The first word is the default.
+/// Defines a key with a fixed set of values. The first value is the default.
 fn choice(name: &str, words: &'static [&'static str], doc: &str) -> ConfigKey {
     text(name, words[0], doc)
         .valid(Validator::OneOfIgnoreCase(words))

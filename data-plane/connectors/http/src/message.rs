@@ -1,4 +1,4 @@
-//! Turns a record into its share of a request.
+//! Encodes a record as a request target and a part of the request body.
 
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, Url};

@@ -1,4 +1,4 @@
-//! OAuth2 client credentials: fetches a token when one is needed, and keeps it until it expires or is refused.
+//! The OAuth2 client credentials flow: fetches a token on demand and caches it until it expires or is rejected.
 
 use std::time::Duration;
 
@@ -123,7 +123,7 @@ impl OAuth {
         let header = json[field]
             .as_str()
             .and_then(|token| client::header_value(field, &format!("{scheme} {token}")).ok());
-        // A tenth early, so that it does not expire on the way.
+        // Renew at 90% of the lifetime, so that the token does not expire during a request.
         let lifetime = json["expires_in"]
             .as_u64()
             .map(|seconds| Duration::from_secs(seconds) / 10 * 9);

@@ -1,4 +1,4 @@
-//! What happens to a record after its last attempt: the success and error topics, a dead letter, or the end of the task.
+//! Handles a record's final outcome: writes to the success or error topic, sends it to the DLQ, or fails the task.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::template::plain;
 /// How much of a response body is shown in an error.
 const MAX_EXCERPT_CHARS: usize = 400;
 
-/// What a report needs to know of a record.
+/// The parts of a record that a report needs.
 pub(crate) struct Origin {
     pub(crate) reference: RecordReference,
     key: Option<Vec<u8>>,
@@ -79,7 +79,7 @@ impl Reporter {
         }
     }
 
-    /// Returns an error if the task must not go past this record.
+    /// Reports a failed record. Returns an error if the task must fail instead of skipping it.
     pub(crate) fn failed(
         &self,
         context: &SinkTaskContext,
@@ -123,7 +123,7 @@ impl Reporter {
         Err(ConnectorError::new(error.kind(), what).with_source(error))
     }
 
-    /// Adds the start of the endpoint's explanation to an error, or says how to see it.
+    /// Appends the start of the response body to an error, or a hint on how to enable that.
     fn with_response(
         &self,
         context: &SinkTaskContext,
@@ -196,7 +196,7 @@ impl Attempt<'_> {
     fn headers(self, context: &SinkTaskContext, error: &ConnectorError) -> Vec<(Arc<str>, Option<Bytes>)> {
         let mut headers = vec![header("error_message", context.masked(error.message()))];
         if let Some(Request { target, body }) = self.request {
-            // Without the user and the query, where credentials can be.
+            // Omit the user info and the query, which can contain credentials.
             headers.push(header(
                 "url",
                 context.masked(&(target.url.origin().ascii_serialization() + target.url.path())),

@@ -1,4 +1,4 @@
-//! Whether a failed request is repeated, and when.
+//! The retry policy: whether and when a failed request is retried.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
@@ -8,7 +8,7 @@ use reqwest::StatusCode;
 use crate::client::Response;
 use crate::settings::{Problem, Values};
 
-/// Where an exponential backoff stops growing.
+/// The upper limit for exponential backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Keeps a wrong clock or a typo on the server from stalling a task for days.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);

@@ -1,5 +1,5 @@
-//! The queue of a task. One request is under way at a time, which keeps the order. A record leaves the queue only when it
-//! is delivered or reported, so the queue is exactly what must not be committed.
+//! A task's send queue. Only one request is in flight at a time, which preserves order. A record leaves the queue only
+//! when it is delivered or reported, so the queue holds exactly the records that must not be committed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::message::Message;
 use crate::reporter::{Attempt, Origin};
 use crate::settings::Settings;
 
-/// How long one call starts requests, and how much longer it waits for the last response. The runtime needs control back
-/// to stay in its consumer group, commit and stop.
+/// How long one call to `work` keeps starting requests, and how much longer it waits for the last response. The runtime
+/// must regain control to stay in its consumer group, commit and stop.
 const TURN: Duration = Duration::from_secs(1);
-/// With this much left after a turn, the task stops reading.
+/// The task pauses consumption if this many records or bytes are still queued after a turn.
 const FULL_RECORDS: usize = 500;
 const FULL_BYTES: usize = 8 << 20;
 
@@ -36,7 +36,7 @@ pub(crate) struct Sender {
 
 struct Entry {
     origin: Origin,
-    /// A record that cannot be encoded waits its turn too, so that those before it are still delivered.
+    /// Encoding errors are queued too, so that earlier records are still delivered first.
     message: Result<Message>,
 }
 
@@ -47,7 +47,7 @@ struct Batch {
     retries: u32,
     due_at: Instant,
     last_failure: Option<String>,
-    /// At most one attempt. It runs on between turns, and is cancelled when the batch is dropped.
+    /// Holds at most one attempt. It keeps running between turns and is cancelled when the batch is dropped.
     in_flight: JoinSet<Result<Response, Failure>>,
 }
 
@@ -82,7 +82,7 @@ impl Sender {
             || messages.map(|message| message.body.len()).sum::<usize>() >= FULL_BYTES
     }
 
-    /// While a request is being retried: why, and the time until the next attempt.
+    /// If a request is being retried, returns the last error and the time until the next attempt.
     pub(crate) fn retrying(&self) -> Option<(&str, Duration)> {
         let batch = self.current.as_ref()?;
         Some((

@@ -1,4 +1,4 @@
-//! Reads a configuration into the parts of a task. Each part reads its own keys; nothing here connects anywhere.
+//! Parses a configuration into the components of a task. Each component reads its own keys; no connections are made.
 
 use std::sync::Arc;
 
@@ -20,14 +20,14 @@ pub(crate) struct Settings {
     pub(crate) reporter: Reporter,
 }
 
-/// A configuration whose single values are valid. A key that only the other flavour has reads as empty.
+/// A configuration whose values are individually valid. Keys that only the other flavour defines read as empty.
 pub(crate) struct Values<'a> {
     pub(crate) flavour: Flavour,
     pub(crate) given: &'a ConfigMap,
     pub(crate) parsed: ParsedConfig,
 }
 
-/// What is wrong with a key. The message never has the value: URLs and headers can hold secrets.
+/// An invalid configuration key. The message never includes the value, because URLs and headers can contain secrets.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Problem {
     pub(crate) key: String,
@@ -113,7 +113,7 @@ impl<'a> Values<'a> {
         }
     }
 
-    /// The parts of a value whose separator is in another key.
+    /// Splits the value of `key` at the separator configured in `separator_key`.
     pub(crate) fn split(&self, key: &str, separator_key: &str) -> Vec<&str> {
         // The Java connector's separators are patterns, so people write `\|`.
         match self.text(separator_key).trim_start_matches('\\') {

@@ -28,7 +28,7 @@ struct Running {
     sender: Sender,
     assigned: Vec<TopicPartition>,
     is_paused: bool,
-    /// Kept for `put` to return: an error from `pre_commit` would only make the records come again.
+    /// Saved for `put` to return, because an error from `pre_commit` would only cause redelivery.
     failure: Option<ConnectorError>,
 }
 
@@ -68,7 +68,8 @@ impl SinkTask for HttpSinkTask {
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let task = self.running();
-        // Only records of earlier calls are sent. Those count as delivered, so a failure can commit the ones before it.
+        // Send only records from earlier calls. The runtime counts them as delivered, so after a failure it can still
+        // commit the records before the failed one.
         task.work().await;
         if let Some(error) = &task.failure {
             return Err(ConnectorError::new(error.kind(), Chain(error).to_string()));
@@ -119,7 +120,7 @@ impl Running {
     fn apply_backpressure(&mut self) {
         let is_full = self.sender.is_full();
         if is_full {
-            // Every time, to include partitions that were assigned meanwhile.
+            // Pause on every call, to include newly assigned partitions.
             self.context.pause(&self.assigned);
         } else if self.is_paused {
             self.context.resume(&self.assigned);

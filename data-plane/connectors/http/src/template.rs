@@ -40,7 +40,7 @@ impl Template {
         })
     }
 
-    /// What the placeholders stand for in this record.
+    /// Returns the values of the placeholders for this record.
     pub(crate) fn values(&self, record: &ConnectRecord) -> Vec<Option<Vec<u8>>> {
         self.parts.iter().map(|(name, _)| lookup(name, record)).collect()
     }
@@ -84,8 +84,8 @@ impl UrlTemplate {
         http_url(&url).map_err(|rest| ConnectorError::data(format!("the URL for this record {rest}")))
     }
 
-    /// As [`Self::fill`], but a URL without `${key}` gets the key at the end of its path. It would otherwise name the whole
-    /// collection.
+    /// Like [`Self::fill`], but appends the key to the path if the URL has no `${key}`. The URL would otherwise address
+    /// the whole collection.
     pub(crate) fn fill_with_key(&self, record: &ConnectRecord) -> Result<Url> {
         let url = self.fill(record)?;
         if self.0.parts.iter().any(|(name, _)| name == "key") {
@@ -123,7 +123,7 @@ pub(crate) fn lookup(name: &str, record: &ConnectRecord) -> Option<Vec<u8>> {
     }
 }
 
-/// Bytes as they are, and anything else as Java prints it. `None` for null.
+/// Returns bytes unchanged, `None` for null, and any other value formatted as in Java.
 pub(crate) fn plain(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::Null => None,

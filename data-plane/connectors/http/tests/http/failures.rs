@@ -14,7 +14,7 @@ const DEAD_LETTERS: Keys<'_> = &[
     ("errors.deadletterqueue.topic.name", "dead"),
 ];
 
-/// Each record says how it is to be answered.
+/// Starts a server that chooses its response based on the request body.
 async fn moody() -> Server {
     Server::start(|seen| match (seen.body.as_str(), seen.repeats) {
         ("throttled", 0) => reply_with(429, ("retry-after", "1")),

@@ -1,4 +1,4 @@
-//! A server that answers as a test says and remembers its requests, and records to send to it.
+//! A mock HTTP server that records its requests, and helpers that create test records.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,7 +17,7 @@ pub(crate) struct Seen {
     pub(crate) line: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: String,
-    /// How often this body came before.
+    /// How many earlier requests had the same body.
     pub(crate) repeats: usize,
     pub(crate) at: Instant,
 }
@@ -80,7 +80,7 @@ impl Server {
         self.seen().into_iter().map(|seen| seen.body).collect()
     }
 
-    /// For either class. `SERVER` in a value stands for the server's URL.
+    /// Builds a configuration for either connector class. `SERVER` in a value is replaced with the server's URL.
     pub(crate) fn config(&self, more: Keys<'_>) -> ConfigMap {
         let basics = [
             ("http.api.url", "SERVER"),
@@ -94,7 +94,7 @@ impl Server {
             .collect()
     }
 
-    /// A task that has taken these records.
+    /// Starts a task and passes it the records.
     pub(crate) async fn sink(&self, plugin: Plugin, more: Keys<'_>, records: &[SinkRecord]) -> SinkRun {
         let mut run = SinkRun::start(&plugin, &self.config(more), &[partition()])
             .await
@@ -103,7 +103,7 @@ impl Server {
         run
     }
 
-    /// A task that has finished with these records.
+    /// Starts a task, passes it the records and flushes it.
     pub(crate) async fn deliver(&self, plugin: Plugin, more: Keys<'_>, records: &[SinkRecord]) -> SinkRun {
         let mut run = self.sink(plugin, more, records).await;
         run.flush().await.unwrap();
