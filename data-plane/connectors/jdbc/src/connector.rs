@@ -1,4 +1,4 @@
-//! The connector: finds the tables and deals them out to tasks.
+//! The source connector: discovers tables and assigns them to tasks.
 
 use std::sync::Arc;
 
@@ -33,12 +33,12 @@ pub(crate) struct JdbcSourceConnector {
 }
 
 struct Running {
-    /// What each task is given beside its tables.
+    /// The configuration shared by all tasks, without their table lists.
     of_tasks: ConfigMap,
     settings: Arc<Settings>,
     listing: Arc<Listing>,
     cancel: CancellationToken,
-    /// Empty for a query.
+    /// The table monitor. Empty in query mode.
     monitor: JoinSet<()>,
 }
 
@@ -89,7 +89,7 @@ impl SourceConnector for JdbcSourceConnector {
                 (keys::TIMESTAMP_MAPPING, &settings.progress.timestamp),
                 (keys::INCREMENTING_MAPPING, &settings.progress.incrementing),
             ] {
-                // Without tables it stays as it is: an empty one would not be accepted.
+                // If the task has no mapped tables, keep the original mapping: an empty one would fail validation.
                 if let Some(mapping) = choice.mapping_for(tables).filter(|mapping| !mapping.is_empty()) {
                     config.insert(key, mapping);
                 }
@@ -115,8 +115,8 @@ impl SourceConnector for JdbcSourceConnector {
         validation::validate(self.flavour, config, results).await;
     }
 
-    /// An offset has to name one row: the last that was copied. A timestamp alone may be that of several, some of which
-    /// would come again after a restart; `bulk` copies everything again in any case.
+    /// Exactly-once needs an offset that identifies the last copied row. Several rows can share a timestamp, so some
+    /// would be duplicated after a restart; `bulk` mode copies everything again anyway.
     fn exactly_once_support(&self, config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
         let mode = config.get(keys::MODE).unwrap_or_default().trim();
         Ok(Some(if EXACT_MODES.contains(&mode) {
@@ -132,7 +132,7 @@ impl SourceConnector for JdbcSourceConnector {
         offsets: &[(Option<OffsetMap>, Option<OffsetMap>)],
     ) -> Result<bool> {
         for (partition, offset) in offsets {
-            // Anything may be removed: earlier versions and configurations leave other partitions behind.
+            // Any offset may be deleted, since earlier versions and configurations leave other partitions behind.
             if let Some(offset) = offset {
                 offset::check(partition.as_ref(), offset)?;
             }
@@ -176,7 +176,8 @@ pub(crate) fn warn_of_unknown(connection: &Connection, zone: Zone) {
     }
 }
 
-/// A limit at the end of the query is moved to where it counts new rows; one inside cannot be.
+/// Warns about a `LIMIT` in a subquery. A trailing `LIMIT` is moved so that it counts only new rows, but an inner one
+/// cannot be.
 fn warn_of_inner_limit(settings: &Settings) {
     let has_limit = settings.query.as_ref().is_some_and(|query| query.has_inner_limit);
     if has_limit && settings.progress.mode != Mode::Bulk {

@@ -1,4 +1,4 @@
-//! Which columns of a table tell what is new, checked against the table as it is.
+//! Resolves the incrementing and timestamp columns and checks them against the actual table.
 
 use crate::error::DbError;
 use crate::rows::{Cursor, find_name};
@@ -6,7 +6,7 @@ use crate::session::ColumnFacts;
 use crate::settings::Progress;
 use crate::table::TableId;
 
-/// The columns of a query, which nobody can check before it runs.
+/// Returns the cursor columns for a custom query. They cannot be checked before the query runs.
 pub(crate) fn of_query(progress: &Progress) -> Result<Cursor, DbError> {
     let (incrementing, timestamps) = configured(progress, None)?;
     Ok(Cursor {
@@ -15,7 +15,7 @@ pub(crate) fn of_query(progress: &Progress) -> Result<Cursor, DbError> {
     })
 }
 
-/// The columns of a table, by the names that they really have.
+/// Returns the cursor columns for a table, spelled as in the database.
 pub(crate) fn of_table(
     progress: &Progress,
     table: &TableId,
@@ -47,7 +47,7 @@ pub(crate) fn of_table(
     })
 }
 
-/// What the configuration says, as far as the mode uses it.
+/// Returns the configured incrementing and timestamp columns that the mode uses.
 pub(crate) fn configured(
     progress: &Progress,
     table: Option<&TableId>,
@@ -73,7 +73,7 @@ fn auto_increment<'a>(table: &TableId, facts: &'a [ColumnFacts]) -> Result<&'a C
     })
 }
 
-/// A row with a null there would never be read.
+/// Rejects nullable cursor columns, because rows with a null cursor would never be read.
 fn check_non_null(
     table: &TableId,
     incrementing: Option<&ColumnFacts>,

@@ -1,4 +1,4 @@
-//! The databases that are supported, and how their SQL differs where statements are built.
+//! The supported databases and their SQL dialect differences.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ pub(crate) enum Database {
 }
 
 impl Database {
-    /// As messages call it.
+    /// The name to use in messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::MySql => "MySQL",
@@ -23,7 +23,7 @@ impl Database {
         }
     }
 
-    /// The value of `dialect.name` that stands for it.
+    /// The corresponding value of `dialect.name`.
     pub(crate) fn dialect(self) -> &'static str {
         match self {
             Self::MySql => "MySqlDatabaseDialect",
@@ -32,7 +32,7 @@ impl Database {
         }
     }
 
-    /// What encloses names.
+    /// The quote character for identifiers.
     pub(crate) fn quote(self) -> char {
         match self {
             Self::MySql | Self::Sqlite => '`',
@@ -40,7 +40,7 @@ impl Database {
         }
     }
 
-    /// The name between quotes, quotes in it doubled.
+    /// Quotes an identifier, doubling any quote characters in it.
     pub(crate) fn quoted(self, name: &str) -> String {
         let quote = self.quote();
         let mut out = String::with_capacity(name.len() + 2);
@@ -55,16 +55,16 @@ impl Database {
         out
     }
 
-    /// The place of the n-th bound value, from 1, where an integer is expected.
+    /// The placeholder for the n-th (1-based) parameter when it is an integer.
     pub(crate) fn integer_parameter(self, number: usize) -> String {
         match self {
-            // The column may have any numeric type; without the cast the server would want that type from us.
+            // The column may have any numeric type. Without the cast, the server would expect a parameter of that type.
             Self::Postgres => format!("CAST(${number} AS bigint)"),
             Self::MySql | Self::Sqlite => "?".to_owned(),
         }
     }
 
-    /// The place of the n-th bound value, from 1, where a point in time is expected.
+    /// The placeholder for the n-th (1-based) parameter when it is a timestamp.
     pub(crate) fn moment_parameter(self, number: usize) -> String {
         match self {
             Self::Postgres => format!("${number}"),
@@ -72,8 +72,8 @@ impl Database {
         }
     }
 
-    /// Where reading by time begins when nothing else says so; `None`: without a limit. MySQL's zero dates are no times,
-    /// and come before all that are.
+    /// The default lower bound for timestamp mode; `None` means unbounded. MySQL needs a bound to exclude its zero
+    /// dates, which are invalid and sort before all valid timestamps.
     pub(crate) fn first_moment(self) -> Option<Moment> {
         const SECOND_DAY_OF_YEAR_1: i64 = -719_161;
         match self {
@@ -82,8 +82,8 @@ impl Database {
         }
     }
 
-    /// An expression that compares as a point in time. SQLite has no such type: a column may hold text of several
-    /// shapes or numbers, so a function of ours makes microseconds of them all.
+    /// Wraps an expression so that it compares as a timestamp. SQLite has no timestamp type: a column may hold numbers
+    /// or text in several formats, so a custom function converts them all to microseconds.
     pub(crate) fn comparable_moment(self, expression: &str) -> String {
         match self {
             Self::Sqlite => format!("{}({expression})", crate::sqlite::MOMENT_FUNCTION),

@@ -1,4 +1,4 @@
-//! What can go wrong with a database, and what that means for a connector or task.
+//! Database errors, and how a connector or task reacts to them.
 
 use towpath_connect::ConnectorError;
 
@@ -6,11 +6,11 @@ use crate::types::FieldError;
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What glibc and musl say when a name server could not be asked just now.
+/// The glibc and musl messages for a transient DNS failure.
 const PASSING_LOOKUPS: [&str; 2] = ["Temporary failure in name resolution", "Try again"];
 
-/// An error of a database or of what it delivered. Messages hold no password, and of a row only what tells
-/// it from others.
+/// An error from the database or in the data that it returned. Messages contain no passwords, and no row data except
+/// the values that identify the row.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DbError {
     #[error(
@@ -21,7 +21,7 @@ pub(crate) enum DbError {
         #[source]
         source: BoxError,
     },
-    /// Nobody knows the host, or there is no such file.
+    /// The host name does not resolve, or the database file does not exist.
     #[error(
         "could not connect to {database}: it does not answer; check `connection.url` and that the database is up"
     )]
@@ -52,7 +52,7 @@ pub(crate) enum DbError {
     #[error("column \"{column}\"{row} {problem}; {advice}")]
     Field {
         column: String,
-        /// Which row it is, as words behind the column; empty when nothing tells.
+        /// Text that identifies the row, shown after the column name. Empty if the row cannot be identified.
         row: String,
         problem: FieldError,
         advice: &'static str,
@@ -66,7 +66,7 @@ pub(crate) enum DbError {
     Setting(String),
     #[error("the schema of the rows cannot be made")]
     Schema(#[source] ConnectorError),
-    /// Not an error: nobody takes the rows any more.
+    /// Not a failure: the task has stopped consuming rows.
     #[error("the task is stopping")]
     Stopped,
 }
@@ -91,21 +91,21 @@ impl RowError {
     }
 }
 
-/// What is to be done about an error.
+/// How to react to an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remedy {
     /// Wait for the database to come back.
     Reconnect,
     /// Run the statement again, a limited number of times.
     Retry,
-    /// A person is needed.
+    /// Fail the task; an operator must intervene.
     Fail,
-    /// End quietly.
+    /// Stop without reporting an error.
     Stop,
 }
 
 impl DbError {
-    /// When there is nobody who could refuse the connection.
+    /// Creates the error for a connection attempt that reached no server.
     pub(crate) fn unanswered(database: String, source: BoxError) -> Self {
         if is_unknown_host(source.as_ref()) {
             Self::NotFound { database, source }
@@ -114,8 +114,8 @@ impl DbError {
         }
     }
 
-    /// Whether a start may count on the database to come back. A name that does not exist may be a mistake, so a person
-    /// has to look; a reader that had a connection waits for it.
+    /// Whether the error is considered transient at startup. An unknown host may be a typo, so it fails the start; a
+    /// reader that was already connected retries instead.
     pub(crate) fn passes_at_start(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Lost { .. } | Self::Busy(_) => true,
@@ -146,7 +146,8 @@ impl DbError {
         }
     }
 
-    /// The error that the runtime sees; `attempt` says what was attempted, for example `could not read table "a.b"`.
+    /// Converts to the runtime's error type. `attempt` describes the operation, for example `could not read table
+    /// "a.b"`.
     pub(crate) fn during(self, attempt: &str) -> ConnectorError {
         let error = match self.remedy() {
             Remedy::Reconnect | Remedy::Retry | Remedy::Stop => ConnectorError::retriable(attempt),
@@ -159,7 +160,7 @@ impl DbError {
         error.with_source(self)
     }
 
-    /// Without what the database itself says, which may quote the statement.
+    /// Removes the database's own message, which may quote the statement.
     pub(crate) fn without_statement(self) -> Self {
         let hidden = || BoxError::from("what it says is hidden, as the query is");
         match self {
@@ -170,7 +171,8 @@ impl DbError {
     }
 }
 
-/// Whether a name could not be resolved, and not just for the moment. The standard library has no code for it, only words.
+/// Whether a host name lookup failed permanently. The standard library has no error code for this, so the message is
+/// matched.
 fn is_unknown_host(error: &(dyn std::error::Error + 'static)) -> bool {
     let words = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
     words
@@ -225,7 +227,7 @@ mod tests {
             .err()
             .unwrap();
         let words = cause.to_string();
-        // Without a network it says that it may be asked again.
+        // Without a network, the resolver reports a transient failure instead.
         let is_passing = PASSING_LOOKUPS.iter().any(|passing| words.contains(passing));
         let error = DbError::unanswered(String::new(), cause.into());
         assert_eq!(error.passes_at_start(), is_passing, "{words}");

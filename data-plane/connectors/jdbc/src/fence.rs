@@ -1,6 +1,6 @@
-//! Rows that are on their way. Numbers and times are given out in order, but transactions end in any order: a row that is
-//! committed after one with a larger number lies behind the reader, who would never see it. So a read goes no further than
-//! the rows that were there when nobody was left who could still add one before them.
+//! Keeps the reader from skipping rows of in-flight transactions. IDs and timestamps are assigned in order, but
+//! transactions commit in any order, so a row can become visible after the reader has passed its position. A range is
+//! therefore read only after all transactions that could still add rows to it have ended.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,28 +9,28 @@ use tokio::time::Instant;
 
 use crate::statement::Range;
 
-/// Transactions come and go in milliseconds; after this long one is worth a word.
+/// Log a warning after waiting this long for a transaction. Most transactions take milliseconds.
 const LONG: Duration = Duration::from_secs(10);
-/// Between two looks whether a transaction is over.
+/// The initial and maximum intervals between checks for whether a transaction has ended.
 const FIRST_RECHECK: Duration = Duration::from_millis(50);
 const MOST_RECHECK: Duration = Duration::from_secs(1);
 
-/// What would be read next.
+/// Describes the rows that the next read would cover.
 #[derive(Clone, Debug)]
 pub(crate) struct Upcoming {
-    /// What stands after `FROM`.
+    /// The SQL text after `FROM`.
     pub(crate) source: String,
-    /// The incrementing column; `None` when only times tell new rows.
+    /// The incrementing column; `None` in `timestamp` mode.
     pub(crate) column: Option<String>,
-    /// The last number that was read.
+    /// The last ID that was read.
     pub(crate) after: Option<i64>,
-    /// Whether very many rows may be looked at part by part. A query would be computed anew for each part.
+    /// Whether a large backlog may be inspected in chunks. A custom query would be re-evaluated for each chunk.
     pub(crate) is_table: bool,
 }
 
 impl Upcoming {
-    /// The rows beyond the last that was read, up to a number if one is given, as the end of a statement. Numbers need no
-    /// placeholder.
+    /// Builds the `FROM ... WHERE ...` clause for rows after the last ID read, optionally up to `up_to`. Integers are
+    /// inlined, since they need no placeholder.
     pub(crate) fn rows(&self, column: &str, up_to: Option<i64>) -> String {
         let after = match self.after {
             Some(id) => format!("{column} > {id}"),
@@ -43,22 +43,22 @@ impl Upcoming {
     }
 }
 
-/// What a database says of the rows that would be read next.
+/// The database's view of the rows that the next read would cover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ahead {
-    /// The largest number that is committed; `None`: there are no rows, or times tell them.
+    /// The largest committed ID; `None` if there are no rows or there is no incrementing column.
     pub(crate) last: Option<i64>,
-    /// Transactions, or rows of transactions, that may still come before it.
+    /// Identifies the open transactions, or their uncommitted rows, that may still commit before `last`.
     pub(crate) open: BTreeSet<String>,
-    /// Whether more rows come after that number.
+    /// Whether more rows follow `last`.
     pub(crate) has_more: bool,
 }
 
-/// What is to be done.
+/// Whether to read a range now or wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Read(Range),
-    /// Look again after this time.
+    /// Check again after this delay.
     Wait(Duration),
 }
 
@@ -71,17 +71,17 @@ struct Held {
     is_said: bool,
 }
 
-/// What is held back of one table or query.
+/// Tracks the range that is held back for one table or query.
 #[derive(Debug, Default)]
 pub(crate) struct Fence {
     held: Option<Held>,
-    /// What was waited for long enough.
+    /// Transactions for which the wait has timed out.
     given_up: BTreeSet<String>,
 }
 
 impl Fence {
-    /// Whether `range` may be read, given who may still add rows to it. A range that is held back stays the same, so that
-    /// it comes free however many transactions begin meanwhile.
+    /// Decides whether `range` may be read, given the open transactions that may still add rows to it. A held-back
+    /// range does not grow, so it is eventually released even if new transactions keep starting.
     pub(crate) fn judge(
         &mut self,
         range: Range,

@@ -1,12 +1,12 @@
-//! Which tables are copied. In every list an entry may be a bare name, a qualified name, the same with quotes, or a
-//! regular expression for the whole of either name.
+//! Selects the tables to copy. A list entry may be a bare or qualified name, with or without quotes, or a regular
+//! expression that matches the whole of either name.
 
 use towpath_connect::Pattern;
 
 use crate::database::Database;
 use crate::table::TableId;
 
-/// What a table may be called.
+/// The spellings of a table name that an entry can match.
 struct Names {
     bare: String,
     qualified: String,
@@ -23,19 +23,20 @@ impl Names {
     }
 }
 
-/// A regular expression for the whole name of a table, with or without what holds it.
+/// A regular expression that matches a whole table name, qualified or not.
 #[derive(Clone, Debug)]
 pub(crate) struct TablePattern {
     text: String,
-    /// `None`: the text is a name. There may be thousands of them, each compared with thousands of tables.
+    /// `None` if the text is a literal name. This avoids regex matching for thousands of names against thousands of
+    /// tables.
     pattern: Option<Pattern>,
-    /// Whether it begins with a schema or database.
+    /// Whether the pattern starts with a schema or database name.
     is_qualified: bool,
 }
 
 impl TablePattern {
-    /// A point after a plain word, as in `sales.order.*`, separates schema and name; it does not stand for any character,
-    /// as it would in `sales_orders`.
+    /// Compiles a pattern. A dot after a plain word, as in `sales.order.*`, separates the schema from the name. It is
+    /// not a wildcard, so it does not match `sales_orders`.
     pub(crate) fn compile(text: &str) -> Result<Self, String> {
         let parts = text.split_once('.').filter(|(container, name)| {
             let is_repeated = name.is_empty() || name.starts_with(['*', '+', '?', '{']);
@@ -69,7 +70,7 @@ impl TablePattern {
 #[derive(Clone, Debug)]
 struct Entry {
     text: String,
-    /// `None`: a name with characters that make no regular expression.
+    /// `None` if the name is not a valid regular expression.
     pattern: Option<TablePattern>,
 }
 
@@ -91,10 +92,10 @@ impl Entry {
     }
 }
 
-/// The lists of a configuration.
+/// The configured include and exclude lists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TableFilter {
-    /// Empty means all.
+    /// An empty list includes all tables.
     include: Vec<Entry>,
     exclude: Vec<Entry>,
 }
@@ -120,7 +121,7 @@ impl TableFilter {
         (self.include.is_empty() || any(&self.include)) && !any(&self.exclude)
     }
 
-    /// The entries of the include list that none of these tables fits.
+    /// Returns the include list entries that match none of these tables.
     pub(crate) fn without_table(&self, tables: &[TableId], database: Database) -> Vec<&str> {
         let tables: Vec<Names> = tables.iter().map(|table| Names::new(table, database)).collect();
         let fits_none = |entry: &&Entry| !tables.iter().any(|names| entry.is_for(names));
@@ -131,7 +132,7 @@ impl TableFilter {
             .collect()
     }
 
-    /// The schemas or databases that entries of the include list name plainly, as in `news.articles`.
+    /// Returns the schemas or databases that the include list names literally, as in `news.articles`.
     pub(crate) fn containers(&self, database: Database) -> Vec<String> {
         let quote = database.quote();
         let mut found: Vec<String> = self
@@ -148,7 +149,7 @@ impl TableFilter {
     }
 }
 
-/// Whether the text has nothing that a regular expression gives a meaning.
+/// Whether the text is non-empty and has no regex metacharacters.
 fn is_plain(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| r"\^$.|?*+()[]{}".contains(c))
 }

@@ -1,5 +1,5 @@
-//! The keys of the connectors' configurations: names, types, defaults and single-key checks, in the groups that forms
-//! show. What several keys say together is checked in `settings/checks.rs`.
+//! The connectors' configuration keys: names, types, defaults, single-key validators and UI groups. Checks that involve
+//! several keys are in `settings/checks.rs`.
 
 pub(crate) mod choices;
 mod connector;
@@ -19,7 +19,7 @@ pub(crate) const USER: &str = "connection.user";
 pub(crate) const PASSWORD: &str = "connection.password";
 pub(crate) const ATTEMPTS: &str = "connection.attempts";
 pub(crate) const BACKOFF: &str = "connection.backoff.ms";
-/// Every other key with this prefix is a property for the database's client.
+/// Any other key with this prefix is passed to the database driver as a property.
 pub(crate) const CONNECTION_PREFIX: &str = "connection.";
 pub(crate) const CREDENTIALS_PROVIDER: &str = "jdbc.credentials.provider.class";
 pub(crate) const WHITELIST: &str = "table.whitelist";
@@ -30,7 +30,7 @@ pub(crate) const CATALOG_PATTERN: &str = "catalog.pattern";
 pub(crate) const SCHEMA_PATTERN: &str = "schema.pattern";
 pub(crate) const NUMERIC_PRECISION_MAPPING: &str = "numeric.precision.mapping";
 pub(crate) const NUMERIC_MAPPING: &str = "numeric.mapping";
-/// Not of Java's connector, which never maps `DECIMAL` columns.
+/// A Towpath extension. The Java connector never maps `DECIMAL` columns.
 pub(crate) const NUMERIC_MAPPING_DECIMAL: &str = "numeric.mapping.includes.decimal";
 pub(crate) const DIALECT: &str = "dialect.name";
 pub(crate) const CALENDAR: &str = "date.calendar.system";
@@ -42,7 +42,7 @@ pub(crate) const INCREMENTING_MAPPING: &str = "incrementing.column.mapping";
 pub(crate) const TIMESTAMP_INITIAL: &str = "timestamp.initial";
 pub(crate) const AIVEN_TIMESTAMP_INITIAL: &str = "timestamp.initial.ms";
 pub(crate) const AIVEN_INCREMENTING_INITIAL: &str = "incrementing.initial";
-/// Not of Java's connectors, which never see a row that is committed late.
+/// A Towpath extension. The Java connectors miss rows that are committed late.
 pub(crate) const OPEN_TRANSACTIONS_WAIT: &str = "open.transactions.wait.ms";
 pub(crate) const VALIDATE_NON_NULL: &str = "validate.non.null";
 pub(crate) const QUERY: &str = "query";
@@ -65,12 +65,12 @@ pub(crate) const DELAY: &str = "timestamp.delay.interval.ms";
 pub(crate) const TIMEZONE: &str = "db.timezone";
 pub(crate) const GRANULARITY: &str = "timestamp.granularity";
 pub(crate) const SHUTDOWN_TIMEOUT: &str = "engine.shutdown.timeout";
-/// What the connector gives its tasks: the quoted names of the tables of each.
+/// Set by the connector for each task: the quoted names of the task's tables.
 pub(crate) const TABLES: &str = "tables";
 /// Whether `tables` is known yet.
 pub(crate) const TABLES_FETCHED: &str = "tables.fetched";
 
-/// What tells the tables. The tasks are given those that were found.
+/// Table discovery keys. Tasks do not need them, since they receive the discovered tables.
 const OF_CONNECTOR: [&str; 9] = [
     WHITELIST,
     BLACKLIST,
@@ -83,7 +83,7 @@ const OF_CONNECTOR: [&str; 9] = [
     STARTUP_LIMIT,
 ];
 
-/// The part of a connector's configuration that its tasks read. There may be thousands of tasks, and each has a copy.
+/// Returns the part of a connector's configuration that tasks read. There may be thousands of tasks, each with a copy.
 pub(crate) fn of_tasks(flavour: Flavour, config: &ConfigMap) -> ConfigMap {
     let definition = definition(flavour);
     let is_read = |key: &str| {
@@ -100,7 +100,7 @@ pub(crate) fn of_tasks(flavour: Flavour, config: &ConfigMap) -> ConfigMap {
     read
 }
 
-/// The keys that a connector of this flavour knows.
+/// Returns the source connector's keys for this flavour.
 pub(crate) fn definition(flavour: Flavour) -> ConfigDef {
     let groups = [
         database::keys(flavour),
@@ -118,7 +118,7 @@ fn titled(mut key: ConfigKey, width: Width, title: &str, doc: &str) -> ConfigKey
     key.doc(doc)
 }
 
-/// The keys as a form shows them, in this order.
+/// Assigns the keys to a UI group, in the given order.
 fn in_group(name: &str, mut keys: Vec<ConfigKey>) -> Vec<ConfigKey> {
     for (order, key) in (1..).zip(&mut keys) {
         key.group = Some(name.to_owned());

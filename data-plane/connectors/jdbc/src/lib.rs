@@ -1,6 +1,7 @@
-//! JDBC source and sink for MySQL, MariaDB, PostgreSQL and SQLite. The source copies tables, or the result of a query, and
-//! what is added to them, into topics; the sink, which is in `sink`, writes records into tables. Keys, offsets and records
-//! are those of Kafka Connect's JDBC connectors; there is no JDBC and no JVM, each database is spoken to by its own client.
+//! JDBC source and sink connectors for MySQL, MariaDB, PostgreSQL and SQLite. The source copies tables or query results
+//! to topics, including rows added later; the sink (in `sink`) writes records to tables. Configuration keys, offsets
+//! and records match the Java JDBC connectors, but each database is accessed through a native client, without JDBC or a
+//! JVM.
 
 mod connector;
 mod cursor;
@@ -40,7 +41,7 @@ use towpath_connect::{ConfigDef, Plugin, PluginFactory};
 
 use crate::connector::JdbcSourceConnector;
 
-/// Whose keys and defaults are understood. The engine behind them is the same.
+/// Which vendor's keys and defaults apply. Both share one implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flavour {
     Confluent,
@@ -58,7 +59,7 @@ fn sources() -> Vec<Plugin> {
     vec![
         Plugin {
             class: "io.confluent.connect.jdbc.JdbcSourceConnector",
-            // The short names would fit both.
+            // The short names would otherwise be ambiguous between the two classes.
             aliases: &["JdbcSourceConnector", "JdbcSource"],
             version: env!("CARGO_PKG_VERSION"),
             config_def: confluent_keys,

@@ -1,4 +1,4 @@
-//! Points in time and wall clocks, to the nanosecond, and days by the calendars of `date.calendar.system`.
+//! Instants and local date-times with nanosecond precision, and the calendars of `date.calendar.system`.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub(crate) struct Moment {
 }
 
 impl Moment {
-    /// `nanos` beyond a second are carried over.
+    /// Creates an instant. Whole seconds in `nanos` are carried into `seconds`.
     pub(crate) fn new(seconds: i64, nanos: i64) -> Self {
         let carried = seconds.saturating_add(nanos.div_euclid(NANOS_PER_SECOND));
         let nanos = u32::try_from(nanos.rem_euclid(NANOS_PER_SECOND)).unwrap_or_default();
@@ -57,12 +57,12 @@ impl Moment {
             .saturating_add(i64::from(self.nanos / 1000))
     }
 
-    /// Nanoseconds since the epoch; 128 bits because 64 end in the year 2262.
+    /// Nanoseconds since the epoch. This needs 128 bits, because an `i64` overflows in the year 2262.
     pub(crate) fn total_nanos(self) -> i128 {
         i128::from(self.seconds) * i128::from(NANOS_PER_SECOND) + i128::from(self.nanos)
     }
 
-    /// What is finer than a millisecond is cut off.
+    /// Drops any precision below a millisecond.
     pub(crate) fn truncated_to_millis(self) -> Self {
         Self::from_millis(self.millis())
     }
@@ -76,7 +76,7 @@ impl Moment {
     }
 }
 
-/// What a clock on the wall and a calendar show, without a time zone: counted as if they were in UTC.
+/// A local date and time without a time zone (wall-clock time), stored as if it were in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Wall(pub(crate) Moment);
 
@@ -127,17 +127,18 @@ impl Wall {
     }
 }
 
-/// Which calendar the dates before 1582-10-15 are of.
+/// The calendar used for dates before 1582-10-15.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Calendar {
-    /// Julian before, Gregorian since, as `java.util.GregorianCalendar`.
+    /// Julian before that date and Gregorian from then on, like `java.util.GregorianCalendar`.
     Legacy,
-    /// Gregorian always, as databases count.
+    /// Gregorian for all dates, as in the databases.
     ProlepticGregorian,
 }
 
 impl Calendar {
-    /// The days since the epoch of the date that Gregorian counting calls by these days.
+    /// Takes a date as proleptic Gregorian days since the epoch, and returns the days since the epoch of the same year,
+    /// month and day in this calendar.
     pub(crate) fn days(self, gregorian: i64) -> i64 {
         if self == Self::ProlepticGregorian || gregorian >= FIRST_GREGORIAN_DAY {
             return gregorian;
@@ -146,7 +147,7 @@ impl Calendar {
         days_from_julian(year, small(month), small(day))
     }
 
-    /// What undoes [`Calendar::days`].
+    /// The inverse of [`Calendar::days`].
     pub(crate) fn gregorian_days(self, days: i64) -> i64 {
         if self == Self::ProlepticGregorian || days >= FIRST_GREGORIAN_DAY {
             return days;
@@ -155,19 +156,19 @@ impl Calendar {
         days_from_civil(year, month, day)
     }
 
-    /// Milliseconds since the epoch of the midnight (in UTC) of this day.
+    /// Returns midnight UTC of the given day, in milliseconds since the epoch.
     pub(crate) fn millis_of_day(self, gregorian: i64) -> i64 {
         self.days(gregorian).saturating_mul(MILLIS_PER_DAY)
     }
 }
 
-/// For parts of dates and times, which are small and not negative.
+/// Narrows a date or time component, which is always small and non-negative.
 fn small(part: i64) -> u32 {
     u32::try_from(part).unwrap_or_default()
 }
 
-/// Days since 1970-01-01 of a date in the proleptic Gregorian calendar. Days and months beyond their range are carried
-/// over, as Java's lenient calendars do.
+/// Converts a proleptic Gregorian date to days since 1970-01-01. Out-of-range days and months roll over, as in Java's
+/// lenient calendars.
 pub(crate) fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
     let (year, month) = shifted(year, month);
     let era = year.div_euclid(400);
@@ -185,7 +186,7 @@ fn days_from_julian(year: i64, month: u32, day: u32) -> i64 {
     cycle * 1461 + day_of_cycle - 719_470
 }
 
-/// Undoes [`days_from_julian`].
+/// The inverse of [`days_from_julian`].
 fn julian_from_days(days: i64) -> (i64, u32, u32) {
     let days = days + 719_470;
     let day_of_cycle = days.rem_euclid(1461);
@@ -197,7 +198,7 @@ fn julian_from_days(days: i64) -> (i64, u32, u32) {
     (year, small(number), small(day - day_of_year(month) + 1))
 }
 
-/// Years that begin in March, so that the leap day is their last; the month is 0 for March.
+/// Shifts to a year that starts in March (month 0), so that the leap day is its last day.
 fn shifted(year: i64, month: u32) -> (i64, i64) {
     let month = i64::from(month);
     if month > 2 {
@@ -207,7 +208,7 @@ fn shifted(year: i64, month: u32) -> (i64, i64) {
     }
 }
 
-/// Days before a month of a year that begins in March.
+/// The number of days before the given month, in a year that starts in March.
 fn day_of_year(month_from_march: i64) -> i64 {
     (153 * month_from_march + 2) / 5
 }
@@ -235,7 +236,7 @@ mod tests {
     #[test]
     fn the_legacy_calendar_is_julian_before_october_1582() {
         let legacy = |year, month, day| Calendar::Legacy.days(at(year, month, day));
-        // As `new GregorianCalendar(year, month, day)` counts.
+        // The expected values are those of `new GregorianCalendar(year, month, day)`.
         assert_eq!(legacy(1, 1, 1), -719_164);
         assert_eq!(legacy(1582, 10, 4), -141_428);
         assert_eq!(legacy(1582, 10, 15), -141_427);

@@ -1,4 +1,4 @@
-//! The list of tables, and the watch over it: a table that comes or goes makes the connector deal out its tasks anew.
+//! Discovers and monitors tables. When a table is added or removed, the connector requests a task reconfiguration.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,12 +19,12 @@ use crate::table::{TableId, namesakes};
 
 /// How long the database may take to list its tables.
 const LIST_DEADLINE: Duration = Duration::from_secs(60);
-/// Between two attempts while no list is known yet.
+/// The retry interval until the first table listing succeeds.
 const FIRST_LIST_INTERVAL: Duration = Duration::from_secs(1);
-/// How many tables a warning names.
+/// The maximum number of table names in a warning.
 const MOST_NAMES: usize = 20;
 
-/// The list as far as it is known, shared with the connector. A std mutex: never held across an await.
+/// The latest table list, shared with the connector. The std mutex is never held across an await.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     tables: Mutex<Option<Vec<TableId>>>,
@@ -35,7 +35,7 @@ impl Listing {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether the list is another one than before; the order counts.
+    /// Stores the list and returns whether it changed. Order is significant.
     fn replace(&self, tables: Vec<TableId>) -> bool {
         let mut known = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
         let is_new = known.as_ref() != Some(&tables);
@@ -44,12 +44,12 @@ impl Listing {
     }
 }
 
-/// Looks for tables.
+/// Polls the database for its list of tables.
 pub(crate) struct Monitor {
     settings: Arc<Settings>,
     listing: Arc<Listing>,
     session: Option<Box<dyn Session>>,
-    /// What was last said about entries of the filter that fit no table.
+    /// The unmatched filter entries that were last logged.
     said: Vec<String>,
     is_failing: bool,
 }
@@ -65,10 +65,11 @@ impl Monitor {
         }
     }
 
-    /// The first list, as long as the configuration says to wait for it. Without one the watch goes on asking.
+    /// Fetches the initial table list, waiting up to the configured startup limit. If it is not available by then,
+    /// [`Self::watch`] keeps trying.
     ///
     /// # Errors
-    /// When the database refuses, or two tables would share a topic.
+    /// Fails if the database rejects the request or two tables would share a topic.
     pub(crate) async fn first_look(&mut self) -> Result<(), ConnectorError> {
         match timeout(self.settings.limits.startup, self.look()).await {
             Ok(Ok(_)) => Ok(()),
@@ -87,7 +88,7 @@ impl Monitor {
         }
     }
 
-    /// Looks again and again until it is cancelled, or the connector cannot go on.
+    /// Polls for table changes until cancelled or until the connector fails.
     pub(crate) async fn watch(mut self, context: ConnectorContext, cancel: CancellationToken) {
         tokio::select! {
             () = cancel.cancelled() => {}
@@ -120,7 +121,7 @@ impl Monitor {
         }
     }
 
-    /// Whether the list changed.
+    /// Refreshes the table list and returns whether it changed.
     async fn look(&mut self) -> Result<bool, DbError> {
         let mut session = match self.session.take() {
             Some(session) => session,
@@ -146,14 +147,14 @@ impl Monitor {
         Ok(self.listing.replace(tables))
     }
 
-    /// Once an outage.
+    /// Logs the error once per outage.
     fn complain(&mut self, error: &DbError) {
         if !std::mem::replace(&mut self.is_failing, true) {
             tracing::warn!(error = %Chain(error), "the tables could not be listed; trying again");
         }
     }
 
-    /// A connector that waits for a table says so, once for the same tables.
+    /// Warns about filter entries that match no table, once for each distinct set of entries.
     fn mention_missing(&mut self, tables: &[TableId]) {
         let settings = &self.settings;
         let database = &settings.connection.url;
@@ -184,7 +185,7 @@ impl Monitor {
     }
 }
 
-/// The tables that the configuration asks for, in the order in which JDBC lists them.
+/// Lists the tables that the configuration selects, in the order that JDBC would list them.
 pub(crate) async fn list(session: &mut dyn Session, settings: &Settings) -> Result<Vec<TableId>, DbError> {
     let (selection, database) = (&settings.selection, settings.database());
     let accepts = |found: &FoundTable| {
@@ -210,7 +211,7 @@ pub(crate) async fn list(session: &mut dyn Session, settings: &Settings) -> Resu
     Ok(found.into_iter().map(|found| found.table).collect())
 }
 
-/// Of tables of one name nobody knows which is meant.
+/// Drops tables whose name is not unique, since it is unclear which one the filter means.
 fn without_namesakes(others: Vec<FoundTable>, tables: &[TableId]) -> Vec<FoundTable> {
     let mut counts: HashMap<String, usize> = HashMap::new();
     let names = others.iter().map(|other| &other.table).chain(tables);
@@ -221,8 +222,9 @@ fn without_namesakes(others: Vec<FoundTable>, tables: &[TableId]) -> Vec<FoundTa
     others.into_iter().filter(is_only).collect()
 }
 
-/// MySQL's drivers look in every database, unless told otherwise. Here that is for entries of the filter that fit nothing
-/// in the database of the URL: tables of one name in two databases could not both be copied.
+/// Returns a selection that searches all MySQL databases, as the Java drivers do by default. It is used only for filter
+/// entries that match nothing in the URL's database, because tables with the same name in two databases could not both
+/// be copied.
 fn everywhere(settings: &Settings) -> Option<Selection> {
     let only_current = settings
         .connection
@@ -235,7 +237,7 @@ fn everywhere(settings: &Settings) -> Option<Selection> {
     })
 }
 
-/// Whether tasks can be made of these tables.
+/// Checks that these tables have distinct topics and a valid column configuration.
 fn check(tables: &[TableId], progress: &Progress) -> Result<(), DbError> {
     if let Some((one, other)) = namesakes(tables) {
         return Err(DbError::Setting(format!(

@@ -1,4 +1,4 @@
-//! MySQL and MariaDB. Rows come by the binary protocol, one packet a row, as fast as they are taken.
+//! The MySQL and MariaDB session. Rows are streamed over the binary protocol, one packet per row, with backpressure.
 
 mod ahead;
 mod clocks;
@@ -34,7 +34,7 @@ use clocks::{Clocks, Shown};
 use decode::MySqlRow;
 use options::Behaviour;
 
-/// How long the end of a connection is waited for.
+/// The timeout for closing a connection.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// A connection to MySQL or MariaDB.
@@ -47,9 +47,9 @@ pub(crate) struct MySqlSession {
     shown: String,
     /// The database of the URL.
     database: Option<String>,
-    /// How long the server may be silent.
+    /// The timeout for each server response (`socketTimeout`).
     patience: Option<Duration>,
-    /// A read was begun and not ended: the connection still has rows on their way.
+    /// Whether a read is unfinished, so that the connection may still have rows in flight.
     is_reading: bool,
     clocks: Clocks,
 }
@@ -135,7 +135,7 @@ impl MySqlSession {
         let columns = stream.columns();
         let kinds = metadata::kinds(&columns, &behaviour, in_utc);
         sink.begin(&metadata::columns(&columns, &kinds))?;
-        // The rows come as long as the server sends some: keep-alive of the connection finds out if it is gone.
+        // A read has no overall timeout; TCP keepalive detects a dead server.
         while let Some(row) = heard(patience, stream.try_next()).await.map_err(lost)? {
             let mut row = MySqlRow::new(row, &kinds, &behaviour);
             if let Some(batch) = sink.push(&mut row)? {
@@ -148,8 +148,7 @@ impl MySqlSession {
         }
     }
 
-    /// Makes the server drop a connection in the middle of a read. Without it the client would have to take all the
-    /// rest of the rows first.
+    /// Kills a connection in the middle of a read. Otherwise the client would have to drain all remaining rows first.
     async fn kill(&self, id: u32) {
         let killed = async {
             let mut conn = Conn::new(self.opts.clone()).await?;
@@ -166,7 +165,7 @@ impl MySqlSession {
     }
 }
 
-/// An answer of the server, if it does not stay silent for too long.
+/// Awaits a server response, applying the socket timeout if one is set.
 async fn heard<T>(
     patience: Option<Duration>,
     answer: impl Future<Output = Result<T, mysql_async::Error>>,
@@ -179,8 +178,8 @@ async fn heard<T>(
     answer.unwrap_or_else(|_| Err(std::io::Error::new(std::io::ErrorKind::TimedOut, silent).into()))
 }
 
-/// With TLS preferred, a server that has none is asked again without. So is one that knows only what is too old to be safe,
-/// and that is said.
+/// Connects to one host. If TLS is only preferred, falls back to plaintext when the server has no TLS, or (with a
+/// warning) when it supports only outdated, insecure TLS.
 async fn connect(opts: Opts, connection: &Connection) -> Result<(Conn, Opts), mysql_async::Error> {
     let deadline = options::connect_deadline(connection);
     let error = match limited(opts.clone(), deadline).await {
@@ -216,7 +215,7 @@ async fn limited(opts: Opts, deadline: Duration) -> Result<Conn, mysql_async::Er
     }
 }
 
-/// Values have no zone, so moments are bound as what a clock in the column's zone shows.
+/// Converts a bind value. MySQL values have no time zone, so instants are bound as local time in the column's zone.
 fn bound(bind: Bind, zone: Zone) -> mysql_async::Value {
     match bind {
         Bind::Integer(number) => number.into(),
@@ -289,7 +288,7 @@ impl Session for MySqlSession {
         if self.is_reading {
             self.kill(conn.id()).await;
         }
-        // An error only says that the server was quicker.
+        // An error only means that the server closed the connection first.
         if timeout(CLOSE_DEADLINE, conn.disconnect()).await.is_err() {
             tracing::debug!(database = %self.shown, "closing a connection took too long");
         }

@@ -1,4 +1,4 @@
-//! Decimal numbers on their way from a database to the schema's scale or to another type of number.
+//! Converts database numbers to the schema's scale or numeric type.
 
 use num_bigint::BigInt;
 use num_traits::ToPrimitive;
@@ -6,7 +6,7 @@ use towpath_connect::{Decimal, Value};
 
 use crate::types::{FieldError, Target};
 
-/// The number as a value of the target.
+/// Converts a decimal to the target type.
 pub(crate) fn encode(number: Decimal, target: &Target) -> Result<Value, FieldError> {
     match target {
         Target::Decimal { scale, .. } => rescaled(number, *scale).map(Value::Decimal),
@@ -15,7 +15,7 @@ pub(crate) fn encode(number: Decimal, target: &Target) -> Result<Value, FieldErr
     }
 }
 
-/// An integer as a value of the target.
+/// Converts an integer to the target type.
 pub(crate) fn integer(number: i64, target: &Target) -> Result<Value, FieldError> {
     let too_wide = |_| FieldError::TooWide;
     Ok(match target {
@@ -46,7 +46,7 @@ fn whole(number: Decimal) -> Result<i64, FieldError> {
     number.unscaled().to_i64().ok_or(FieldError::TooWide)
 }
 
-/// The same number with this many digits after the point. Digits are added, but none that says something is lost.
+/// Changes the scale of a number. Fails if that would drop a nonzero digit.
 pub(crate) fn rescaled(number: Decimal, scale: i32) -> Result<Decimal, FieldError> {
     if number.scale() == scale {
         return Ok(number);
@@ -66,8 +66,7 @@ pub(crate) fn rescaled(number: Decimal, scale: i32) -> Result<Decimal, FieldErro
     Ok(Decimal::new(quotient, scale))
 }
 
-/// The text of a decimal number as databases write it: digits with a sign and a point. Short ones, which are nearly
-/// all, need no arithmetic on big numbers.
+/// Parses a decimal number as databases print it. Short numbers, the common case, avoid big-integer arithmetic.
 pub(crate) fn parse(text: &[u8]) -> Option<Decimal> {
     const MOST_DIGITS: usize = 18;
     let (negative, digits) = match text.split_first()? {

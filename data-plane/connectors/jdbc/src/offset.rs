@@ -1,4 +1,4 @@
-//! Source partitions and source offsets in the shapes that Java's connectors store.
+//! Source partitions and offsets, in the formats that the Java connectors store.
 
 use std::sync::{Arc, LazyLock};
 
@@ -15,11 +15,11 @@ const PROTOCOL: &str = "protocol";
 const TABLE: &str = "table";
 const QUERY: &str = "query";
 
-/// Shared by all offsets, so that an offset of a row costs no text.
+/// The offset keys, shared so that creating a row's offset allocates no strings.
 static KEYS: LazyLock<[Arc<str>; 3]> =
     LazyLock::new(|| [INCREMENTING, TIMESTAMP, TIMESTAMP_NANOS].map(Arc::from));
 
-/// How far rows were read. A part that is not used, or not known yet, is absent.
+/// The read position. A component is `None` if the mode does not use it or it is not known yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) incrementing: Option<i64>,
@@ -27,7 +27,8 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// `timestamp_nanos` is the whole fraction of the second, so it takes the place of the milliseconds' fraction.
+    /// Parses a stored offset. `timestamp_nanos` holds the entire fractional second, so it replaces the fraction in
+    /// `timestamp`.
     pub(crate) fn from_map(map: &OffsetMap) -> Self {
         let timestamp = map.get_long(TIMESTAMP).map(|millis| {
             let moment = Moment::from_millis(millis);
@@ -59,17 +60,17 @@ impl Position {
     }
 }
 
-/// The position that a record carries, in the order of the rows.
+/// Computes the offset for each record as rows are read in order.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Advance {
-    /// Everything up to here was read completely.
+    /// All rows up to this position have been read.
     complete: Position,
     conservative: bool,
 }
 
 impl Advance {
-    /// `conservative`: a timestamp counts only with the last row that has it, so that a restart between two rows of one
-    /// timestamp loses none of them.
+    /// With `conservative`, the offset advances to a timestamp only at the last row that has it, so a restart between
+    /// rows with the same timestamp loses none of them.
     pub(crate) fn new(start: Position, conservative: bool) -> Self {
         Self {
             complete: start,
@@ -85,7 +86,7 @@ impl Advance {
         self.conservative
     }
 
-    /// What the record of `row` carries, given the row after it, if the result has one.
+    /// Returns the offset for the record of `row`. `next` is the following row in the result, if any.
     pub(crate) fn carried_by(&mut self, row: Position, next: Option<Position>) -> Position {
         if !self.conservative || next.is_none_or(|next| next.timestamp != row.timestamp) {
             self.complete = row;
@@ -97,9 +98,9 @@ impl Advance {
 /// The source partition of a table or query.
 #[derive(Clone, Debug)]
 pub(crate) struct Partition {
-    /// What records carry.
+    /// The partition that records are emitted with.
     pub(crate) current: Arc<OffsetMap>,
-    /// What other versions of Java's connector store, read when there is nothing under the current one.
+    /// The partitions used by other versions of the Java connector. They are read if `current` has no offset.
     pub(crate) others: Vec<OffsetMap>,
 }
 
@@ -111,7 +112,7 @@ impl Partition {
         }
     }
 
-    /// `catalog`: the database, if some versions of the Java driver put its name before that of the schema.
+    /// `catalog` is the database name, if some versions of the Java driver prefix the schema with it.
     pub(crate) fn of_table(table: &TableId, mode: Mode, catalog: Option<&str>) -> Self {
         let bare = OffsetMap::new().with(TABLE, table.name.as_str());
         if mode == Mode::Bulk {
@@ -129,10 +130,10 @@ impl Partition {
     }
 }
 
-/// Whether a partition and an offset given by a person have the shapes above.
+/// Validates a user-supplied partition and offset.
 ///
 /// # Errors
-/// `Config` saying what is wrong and what would be right.
+/// Returns a `Config` error that describes the expected format.
 pub(crate) fn check(partition: Option<&OffsetMap>, offset: &OffsetMap) -> Result<()> {
     if !partition.is_some_and(is_partition) {
         return Err(ConnectorError::config(

@@ -1,4 +1,5 @@
-//! What cannot be read for the moment, and why. The reader notes it; `poll` tells it for as long as it lasts.
+//! Tracks which tables are temporarily unreadable, and why. The reader records outages, and `poll` reports them while
+//! they last.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +8,7 @@ use towpath_connect::ConnectorError;
 
 use crate::error::{DbError, Remedy};
 
-/// The tables, or the query, that cannot be read, each with the last reason.
+/// The last error for each table or query that currently cannot be read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outages(Arc<Mutex<BTreeMap<String, Arc<DbError>>>>);
 
@@ -16,7 +17,8 @@ impl Outages {
         self.lock().insert(source.to_owned(), Arc::new(error));
     }
 
-    /// `source` was read. So the database is there for all others too, but what it could not run for them may still fail.
+    /// Records a successful read of `source`. This clears connection errors for all tables, but keeps other tables'
+    /// statement errors.
     pub(crate) fn end(&self, source: &str) {
         self.lock()
             .retain(|other, error| other != source && error.remedy() == Remedy::Retry);
@@ -26,7 +28,7 @@ impl Outages {
         self.lock().is_empty()
     }
 
-    /// What `poll` answers when there is nothing else to say.
+    /// The retriable error that `poll` returns when it has no records.
     pub(crate) fn error(&self) -> Option<ConnectorError> {
         let outages = self.lock();
         let (source, error) = outages.first_key_value()?;

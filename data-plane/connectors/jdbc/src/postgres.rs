@@ -1,7 +1,7 @@
-//! PostgreSQL. Rows come by the binary protocol; the connection stops reading from the server while they are not taken.
+//! The PostgreSQL session. Rows are streamed over the binary protocol, with backpressure.
 //!
-//! Nothing is left on the server from one transaction to the next: a pooler such as PgBouncer may give each another
-//! connection. Hence statements without names, which need to be told their types.
+//! No server-side state is kept between transactions, because a pooler such as PgBouncer may run each one on a
+//! different connection. Statements are therefore unnamed and specify their parameter types.
 
 mod ahead;
 mod arrays;
@@ -38,28 +38,28 @@ use crate::tls::{self, TlsMode};
 use decode::PgRow;
 use shape::{Described, Origin, Shape};
 
-/// How long the end of a connection is waited for.
+/// The timeout for closing a connection.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// A read lasts as long as its rows are taken, so limits that the server or a role has for statements must not end it; those
-/// that the URL sets stay. Gives the statements that lift them for one transaction.
+/// Returns the statements that disable server and role timeouts for one transaction. A read lasts as long as the task
+/// takes to consume its rows, so those timeouts must not abort it. Timeouts set in the URL are kept.
 const LIFT_LIMITS: &str = "SELECT string_agg(format('SET LOCAL %I = 0', name), '; ') FROM pg_catalog.pg_settings \
      WHERE name IN ('statement_timeout', 'transaction_timeout') AND setting <> '0' AND source <> 'client'";
 
 /// A connection to PostgreSQL.
 pub(crate) struct PostgresSession {
     client: Client,
-    /// `None`: without TLS.
+    /// `None` if TLS is disabled.
     tls: Option<MakeTlsConnector>,
-    /// Moves bytes between the client and the server.
+    /// The background task that performs the connection's I/O.
     driver: JoinSet<()>,
     /// Hosts and database, for messages.
     shown: String,
-    /// How long the server may be silent.
+    /// The timeout for each server response (`socketTimeout`).
     patience: Option<Duration>,
-    /// What lifts the limits on the time of a read; `None`: there are none.
+    /// The SQL that disables timeouts during a read; `None` if there are no timeouts.
     lift_limits: Option<String>,
-    /// A read was begun and not ended: the connection still has rows on their way.
+    /// Whether a read is unfinished, so that the connection may still have rows in flight.
     is_reading: bool,
 }
 
@@ -94,7 +94,7 @@ impl PostgresSession {
         session.prepare_session(connection.isolation).await?;
         session.lift_limits = match session.rows(LIFT_LIMITS, &[]).await {
             Ok(rows) => rows.first().and_then(|row| row.get(0)),
-            // A server that only speaks the protocol may not know it.
+            // A server that is only wire-compatible with PostgreSQL may not support this query.
             Err(DbError::Statement(_)) => None,
             Err(error) => return Err(error),
         };
@@ -118,7 +118,7 @@ impl PostgresSession {
         rows.map_err(|error| self.running(error))
     }
 
-    /// An answer of the server, if it does not stay silent for too long.
+    /// Awaits a server response, applying the socket timeout if one is set.
     async fn heard<T>(&self, answer: impl Future<Output = T>) -> Result<T, DbError> {
         let Some(patience) = self.patience else {
             return Ok(answer.await);
@@ -143,7 +143,7 @@ impl PostgresSession {
         }
         let rows = self.heard(self.client.query_typed_raw(&sql, binds)).await?;
         let mut rows = std::pin::pin!(rows.map_err(|error| self.running(error))?);
-        // The rows come as long as the server sends some: keep-alive of the connection finds out if it is gone.
+        // A read has no overall timeout; TCP keepalive detects a dead server.
         while let Some(row) = self.heard(rows.next()).await? {
             let row = row.map_err(|error| self.running(error))?;
             if let Some(batch) = sink.push(&mut PgRow::new(&row, &shape.kinds))? {
@@ -165,7 +165,8 @@ impl PostgresSession {
         Ok(Shape::new(described.map_err(|error| self.running(error))?))
     }
 
-    /// Prepares the query to learn its columns. That takes several requests, which a transaction keeps together.
+    /// Prepares the query to learn its columns. This takes several round trips, which a transaction keeps on one
+    /// connection.
     async fn shape_of_query(&self, sql: &str) -> Result<Shape, DbError> {
         self.run("BEGIN").await?;
         let shape = self.shape_of_prepared(sql).await;
@@ -207,7 +208,7 @@ async fn connect(
     tls: Option<MakeTlsConnector>,
     driver: &mut JoinSet<()>,
 ) -> Result<Client, tokio_postgres::Error> {
-    // The client reports by itself what became of its requests.
+    // The connection's result can be dropped, because errors also surface through the client's requests.
     match tls {
         None => {
             let (client, connection) = config.connect(NoTls).await?;
@@ -222,7 +223,7 @@ async fn connect(
     }
 }
 
-/// Asks the server to end what it does for us: while it computes it would not notice that nobody listens.
+/// Cancels the running query. A busy server would not notice that the client has disconnected.
 async fn cancel(client: &Client, tls: Option<MakeTlsConnector>, shown: &str) {
     let token = client.cancel_token();
     let asked = async {
@@ -281,7 +282,7 @@ impl Session for PostgresSession {
         self.is_reading = true;
         let result = self.stream(&statement, &mut sink).await;
         if let (Err(DbError::Busy(_)), Some(_)) = (&result, &self.lift_limits) {
-            // If that fails too, the next read finds a connection that is of no more use.
+            // If the rollback fails too, the next read detects the broken connection.
             self.run("ROLLBACK").await.ok();
         }
         self.is_reading = result.is_err();
@@ -299,7 +300,7 @@ impl Session for PostgresSession {
         } = *self;
         if is_reading {
             cancel(&client, tls, &shown).await;
-            // The connection would take the rest of the rows before it ends.
+            // Otherwise the connection would drain the remaining rows before closing.
             driver.abort_all();
         }
         drop(client);

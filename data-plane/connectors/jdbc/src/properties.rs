@@ -1,16 +1,16 @@
-//! Driver properties: the query string of the URL and the keys under `connection.`. The Java drivers know some hundred
-//! of them; those that matter here are read by the database that knows them, those that only tune a Java driver are
-//! known and do nothing, all others are named in a warning.
+//! Driver properties, from the URL's query string and the `connection.*` keys. The Java drivers have hundreds. Each
+//! database module reads the ones it supports, Java-only tuning properties are silently ignored, and all others cause a
+//! warning.
 
 use std::time::Duration;
 
-/// Properties by name; names are compared without case.
+/// Driver properties with case-insensitive names.
 #[derive(Clone, Default)]
 pub(crate) struct Properties {
     entries: Vec<(String, String)>,
 }
 
-/// Names only: values may be secrets.
+/// Prints only the names, because values may be secrets.
 impl std::fmt::Debug for Properties {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set()
@@ -20,7 +20,7 @@ impl std::fmt::Debug for Properties {
 }
 
 impl Properties {
-    /// Sets a property; a later one of the same name wins.
+    /// Sets a property, replacing any earlier value.
     pub(crate) fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
         let (name, value) = (name.into(), value.into());
         match self
@@ -33,7 +33,7 @@ impl Properties {
         }
     }
 
-    /// Takes a property out.
+    /// Removes a property and returns its value.
     pub(crate) fn take(&mut self, name: &str) -> Option<String> {
         let index = self
             .entries
@@ -47,7 +47,7 @@ impl Properties {
         Some(value.trim())
     }
 
-    /// A switch. Set without a value means on; a value that is neither counts as not set.
+    /// Reads a boolean property. An empty value means true; an unrecognized value counts as unset.
     pub(crate) fn flag(&self, name: &str) -> Option<bool> {
         match self.get(name)?.to_ascii_lowercase().as_str() {
             "" | "true" | "yes" | "1" | "on" => Some(true),
@@ -56,7 +56,7 @@ impl Properties {
         }
     }
 
-    /// The first of these switches that is set.
+    /// Returns the value of the first of these boolean properties that is set.
     pub(crate) fn any_flag(&self, names: &[&str]) -> Option<bool> {
         names.iter().find_map(|name| self.flag(name))
     }
@@ -69,7 +69,7 @@ impl Properties {
         self.get(name)?.parse().ok().map(Duration::from_millis)
     }
 
-    /// The names that are in none of these lists.
+    /// Returns the property names that are in none of the `known` lists.
     pub(crate) fn names_beyond(&self, known: &[&[&str]]) -> Vec<String> {
         let is_known = |name: &str| {
             known

@@ -1,23 +1,23 @@
-//! The user's query: where it ends, and the limit at its end. Only as much of SQL is understood as that takes.
+//! Parses just enough of a custom query to find the end of the statement and its trailing `LIMIT`.
 
 use crate::database::Database;
 
-/// A user's query.
+/// A custom query from the configuration.
 #[derive(Clone)]
 pub(crate) struct Query {
-    /// Without a semicolon at its end.
+    /// The SQL text without a trailing semicolon.
     text: String,
-    /// Where a limit begins that counts for the whole query.
+    /// The byte offset of the top-level `LIMIT` or `FETCH` clause.
     limit: Option<usize>,
-    /// Whether it begins as a statement does that only reads.
+    /// Whether the query starts with `SELECT` or `WITH`.
     pub(crate) reads: bool,
-    /// Whether another statement comes after it.
+    /// Whether another statement follows the query.
     pub(crate) is_followed: bool,
-    /// Whether it leaves out the first rows.
+    /// Whether the query skips rows with an offset.
     pub(crate) skips_rows: bool,
-    /// Whether a part of it has a limit.
+    /// Whether a subquery has a limit.
     pub(crate) has_inner_limit: bool,
-    /// Whether it must not be shown, nor what the database says of it.
+    /// Whether the query, and database errors that may quote it, must be hidden.
     pub(crate) is_masked: bool,
 }
 
@@ -28,7 +28,7 @@ impl std::fmt::Debug for Query {
 }
 
 impl Query {
-    /// `None` when there is nothing but blanks and semicolons.
+    /// Returns `None` if the text contains only whitespace and semicolons.
     pub(crate) fn new(text: &str, is_masked: bool, database: Database) -> Option<Self> {
         let mut text = text
             .trim_start_matches(|c: char| c == ';' || c.is_whitespace())
@@ -60,12 +60,12 @@ impl Query {
         })
     }
 
-    /// All of it.
+    /// The full query, including any limit.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
 
-    /// The query without its limit, and the limit.
+    /// Splits the query into its body and its trailing limit clause.
     pub(crate) fn parts(&self) -> (&str, Option<&str>) {
         match self.limit.and_then(|limit| self.text.split_at_checked(limit)) {
             Some((rows, limit)) => (rows.trim_end(), Some(limit)),
@@ -74,7 +74,7 @@ impl Query {
     }
 }
 
-/// What a statement says of the number of its rows.
+/// The limit and offset clauses of a statement.
 struct Tail {
     limit: Option<usize>,
     skips_rows: bool,
@@ -84,7 +84,7 @@ struct Tail {
 impl Tail {
     fn of(statement: &[Token<'_>], database: Database) -> Self {
         let is_word = |index: usize, words: &[&str]| {
-            // A name may be any word when it comes after a table or `AS`.
+            // A keyword is an identifier if it follows a dot or `AS`.
             let is_name = index > 0 && is_one_of(statement[index - 1].text, &[".", "AS"]);
             !is_name && is_one_of(statement[index].text, words)
         };
@@ -95,7 +95,7 @@ impl Tail {
         let skips_rows = |index: usize| {
             let comes_after_limit = own.is_some_and(|own| own < index);
             let is_zero = statement.get(index + 1).is_some_and(|next| next.text == "0");
-            // In other databases than PostgreSQL `offset` alone is a name like any other.
+            // Except in PostgreSQL, `offset` without a preceding `LIMIT` is an ordinary identifier.
             let is_offset = (comes_after_limit || database == Database::Postgres)
                 && is_word(index, &["OFFSET"])
                 && !is_zero;
@@ -110,7 +110,7 @@ impl Tail {
     }
 }
 
-/// A word, a number or another character, with its place and the number of parentheses around it.
+/// A word, number or symbol, with its byte offset and its depth in parentheses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Token<'a> {
     text: &'a str,
@@ -128,7 +128,7 @@ fn is_one_of(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
-/// What is inside, if one pair of parentheses holds all of the statement.
+/// Returns the inner text if one pair of parentheses encloses the whole statement.
 fn without_parentheses<'a>(text: &'a str, statement: &[Token<'_>]) -> Option<&'a str> {
     let [open, .., close] = statement else {
         return None;
@@ -142,7 +142,7 @@ fn without_parentheses<'a>(text: &'a str, statement: &[Token<'_>]) -> Option<&'a
     }
 }
 
-/// Everything but blanks, comments and what is in quotes.
+/// Tokenizes the text, skipping whitespace, comments and quoted text.
 fn tokens(text: &str, database: Database) -> Vec<Token<'_>> {
     let bytes = text.as_bytes();
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_' || !byte.is_ascii();
@@ -169,7 +169,7 @@ fn tokens(text: &str, database: Database) -> Vec<Token<'_>> {
     tokens
 }
 
-/// The end of the comment or of the text in quotes that begins here, if one does.
+/// If a comment or quoted text starts at `at`, returns its end.
 fn opaque_end(text: &[u8], at: usize, database: Database) -> Option<usize> {
     let rest = &text[at..];
     let until = |end: &[u8], from: usize| {
@@ -201,16 +201,16 @@ fn opaque_end(text: &[u8], at: usize, database: Database) -> Option<usize> {
         }
         _ => return None,
     };
-    // What does not end goes on to the end of the text.
+    // An unterminated comment or quote extends to the end of the text.
     Some(end.unwrap_or(text.len()))
 }
 
-/// PostgreSQL's `E'…'`.
+/// Whether the quote at `at` starts a PostgreSQL escape string (`E'…'`).
 fn is_escape_string(text: &[u8], at: usize) -> bool {
     matches!(text.get(..at), Some([.., before, b'e' | b'E']) if !before.is_ascii_alphanumeric())
 }
 
-/// A quote that is doubled closes the text and opens it again, which comes to the same.
+/// Returns the end of a quoted string. A doubled quote is treated as two adjacent strings, which is equivalent.
 fn quoted_end(text: &[u8], has_escapes: bool) -> Option<usize> {
     let quote = *text.first()?;
     let mut at = 1;

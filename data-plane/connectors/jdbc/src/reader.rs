@@ -1,6 +1,6 @@
-//! Reads the tables of one task in turn, on one connection, and waits for the database when it is away. Runs as a task
-//! of its own beside `poll`; the channel between them is bounded, so it reads no further ahead than the configuration
-//! allows. Ends when it is cancelled, when nobody polls any more, or at an error that needs a person.
+//! Reads a task's tables in turn on one connection, and retries while the database is unavailable. It runs concurrently
+//! with `poll` and feeds it through a bounded channel, which limits read-ahead. It stops when it is cancelled, when the
+//! receiver is dropped, or on a fatal error.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -19,18 +19,17 @@ use crate::session::{self, Session};
 use crate::settings::{Connection, Settings};
 use crate::work::{Reading, Work};
 
-/// How long the check of an idle connection may take.
+/// The timeout for checking an idle connection.
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-/// A database that is back should not be kept waiting, whatever `connection.backoff.ms` says.
+/// Caps `connection.backoff.ms`, so that reading resumes soon after the database recovers.
 const MOST_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Reads in turn.
 pub(crate) struct Reader {
     work: Work,
-    /// Stays here during a read, so that a read that is cancelled leaves a connection that can be closed.
+    /// Kept here during a read, so that the connection can still be closed if the read is cancelled.
     session: Option<Box<dyn Session>>,
-    /// Since when something cannot be read.
+    /// When the current outage began.
     outage: Option<Instant>,
     backoff: Duration,
 }
@@ -50,12 +49,12 @@ impl Reader {
         }
     }
 
-    /// What `poll` has to tell.
+    /// The outages for `poll` to report.
     pub(crate) fn outages(&self) -> Outages {
         self.work.outages.clone()
     }
 
-    /// Reads until one of the ends named above.
+    /// Reads until cancellation or a fatal error, then closes the connection.
     pub(crate) async fn run(mut self, cancel: CancellationToken) {
         let end = tokio::select! {
             () = cancel.cancelled() => None,
@@ -65,7 +64,7 @@ impl Reader {
             session.close().await;
         }
         if let Some(error) = end {
-            // Nobody listens any more if the task is being stopped at this moment.
+            // The send fails only if the task is already stopping.
             self.work.out.send(Err(error)).await.ok();
         }
     }
@@ -126,7 +125,7 @@ impl Reader {
         }
     }
 
-    /// Waits if that can help; otherwise tells how to end.
+    /// Backs off after a retriable error. Otherwise returns `Err` with the error to report, if any.
     async fn remedy(&mut self, index: usize, error: DbError) -> Result<(), Option<ConnectorError>> {
         let settings = Arc::clone(&self.work.settings);
         let reading = &mut self.work.readings[index];
@@ -141,7 +140,7 @@ impl Reader {
             Remedy::Stop => return Err(None),
             Remedy::Fail => return Err(Some(error.during(&attempt))),
             Remedy::Reconnect => {
-                // The others have their turn first: it may be this one that the connection breaks at.
+                // Let the other tables go first, in case this one is what breaks the connection.
                 reading.due = Some(Instant::now());
                 self.disconnect().await;
             }
@@ -168,7 +167,7 @@ impl Reader {
     }
 }
 
-/// An answer that does not come in time is a lost connection.
+/// Awaits a response and treats a timeout as a lost connection.
 pub(crate) async fn within<T>(
     connection: &Connection,
     deadline: Duration,
@@ -183,10 +182,10 @@ pub(crate) async fn within<T>(
     }
 }
 
-/// Connects at the start of a connector or task, in a limited number of attempts.
+/// Connects when a connector or task starts, with a limited number of attempts.
 ///
 /// # Errors
-/// `Retriable` when the database may come back: the runtime shows why and starts over.
+/// Returns a `Retriable` error if the database may recover. The runtime then reports the reason and retries the start.
 pub(crate) async fn connect_at_start(connection: &Connection) -> Result<Box<dyn Session>, ConnectorError> {
     let attempts = connection.attempts;
     let mut attempt = 1;

@@ -1,5 +1,5 @@
-//! From the rows of one read to batches of records. Runs where the rows are decoded; the batches go through a bounded
-//! channel to the task's `poll`, so a slow consumer holds up the database, not our memory.
+//! Converts the rows of one read to batches of records, on the thread that decodes them. Batches reach the task's
+//! `poll` through a bounded channel, so a slow consumer applies backpressure to the database.
 
 mod marks;
 pub(crate) mod temporal;
@@ -21,29 +21,29 @@ pub(crate) use marks::find_name;
 use marks::{incrementing_field, missing};
 use temporal::Temporal;
 
-/// What `poll` receives.
+/// A batch of records, or a fatal error, sent to `poll`.
 pub(crate) type Delivery = Result<Vec<SourceRecord>, ConnectorError>;
 
-/// A batch also ends at this many bytes of text and binary values, so that rows of megabytes do not pile up by count.
+/// A batch also ends at this many bytes of text and binary values, so that very large rows do not exhaust memory.
 const BATCH_MAX_BYTES: usize = 1 << 20;
 
-/// A row as the database's client has it. Values may be taken out of it, each once, after the moments were read.
+/// A row in the database client's representation. Call `moment` before `value`, which may take each value only once.
 pub(crate) trait Row {
-    /// A column as a point in time; `None` for null.
+    /// Reads a column as an instant; `None` for null.
     fn moment(&self, column: usize, temporal: &Temporal) -> Result<Option<Moment>, FieldError>;
 
-    /// A column as the value of a field.
+    /// Reads a column as a Connect value.
     fn value(&mut self, column: usize, target: &Target, temporal: &Temporal) -> Result<Value, FieldError>;
 }
 
-/// The columns that tell new rows, as the database calls them. What the mode does not use is empty.
+/// The columns used to detect new rows, spelled as in the database. Columns that the mode does not use are absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub(crate) incrementing: Option<String>,
     pub(crate) timestamps: Vec<String>,
 }
 
-/// Where the rows of a table or query go.
+/// The topic, schema name and source partition for the rows of a table or query.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     /// For messages: `table "news.articles"` or `the query`.
@@ -53,7 +53,7 @@ pub(crate) struct Route {
     pub(crate) partition: Partition,
 }
 
-/// Records that belong together, and how far they go.
+/// A batch of records and the position after the last one.
 #[derive(Debug)]
 pub(crate) struct Batch {
     records: Vec<SourceRecord>,
@@ -69,7 +69,7 @@ struct Plan {
     timestamps: Vec<usize>,
 }
 
-/// Takes the rows of one read.
+/// Receives the rows of one read and batches them as records.
 pub(crate) struct RowSink {
     settings: Arc<Settings>,
     route: Arc<Route>,
@@ -78,13 +78,13 @@ pub(crate) struct RowSink {
     memory: SchemaMemory,
     plan: Option<Plan>,
     advance: Advance,
-    /// In conservative mode the newest row: what its record carries depends on the row after it.
+    /// In conservative mode, the latest row. It is held back because its offset depends on the next row.
     held: Option<(ConnectRecord, Position)>,
     batch: Vec<SourceRecord>,
     batch_bytes: usize,
     batch_end: Option<Position>,
     delivered: Option<Position>,
-    /// The timestamp of the newest row, also of one that cannot be read.
+    /// The timestamp of the latest row, even if that row could not be converted.
     newest: Option<Moment>,
     outages: Outages,
 }
@@ -116,19 +116,19 @@ impl RowSink {
         }
     }
 
-    /// With what earlier reads of the same table remembered.
+    /// Sets the schema state from earlier reads of the same table.
     pub(crate) fn remembering(mut self, memory: SchemaMemory) -> Self {
         self.memory = memory;
         self
     }
 
-    /// An outage is over when rows come.
+    /// Sets the outage tracker, so that an outage ends as soon as rows arrive.
     pub(crate) fn ending(mut self, outages: &Outages) -> Self {
         self.outages = outages.clone();
         self
     }
 
-    /// An empty sink for the same place.
+    /// Returns an empty sink with the same route and position.
     pub(crate) fn spare(&self) -> Self {
         let start = self.advance.position();
         Self::new(
@@ -144,17 +144,17 @@ impl RowSink {
         &self.settings.temporal
     }
 
-    /// The columns that say when a row was written.
+    /// The cursor's timestamp columns.
     pub(crate) fn timestamps(&self) -> &[String] {
         &self.cursor.timestamps
     }
 
-    /// What to remember for the next read, and how far the delivered batches go, if any were delivered.
+    /// Returns the schema state for the next read, and the position after the last delivered batch, if any.
     pub(crate) fn into_parts(self) -> (SchemaMemory, Option<Position>) {
         (self.memory, self.delivered)
     }
 
-    /// The columns of the result, before its first row.
+    /// Sets the result's columns. Call this before the first row.
     pub(crate) fn begin(&mut self, columns: &[Column]) -> Result<(), DbError> {
         self.name_decimals(columns);
         let mapping = &self.settings.mapping;
@@ -184,7 +184,8 @@ impl RowSink {
         Ok(())
     }
 
-    /// Java's connectors leave DECIMAL columns out of `numeric.mapping`, and who sets it seldom expects that.
+    /// Warns once that `numeric.mapping` does not apply to DECIMAL columns. This matches the Java connectors, but
+    /// surprises most users.
     fn name_decimals(&mut self, columns: &[Column]) {
         let decimals = columns
             .iter()
@@ -202,7 +203,7 @@ impl RowSink {
         );
     }
 
-    /// Takes the next row. A batch that is full is returned and must be delivered before the next row.
+    /// Adds a row. If the batch is now full, it is returned and must be delivered before the next row.
     pub(crate) fn push(&mut self, row: &mut impl Row) -> Result<Option<Batch>, DbError> {
         let timestamp = self.timestamp_of(row)?;
         self.newest = timestamp;
@@ -236,7 +237,7 @@ impl RowSink {
         Ok(if is_full { self.take_batch() } else { None })
     }
 
-    /// The result has no more rows: the last batch, if one is left.
+    /// Ends the result and returns the final batch, if any.
     pub(crate) fn finish(&mut self) -> Option<Batch> {
         if let Some((last, position)) = self.held.take() {
             let carried = self.advance.carried_by(position, None);
@@ -245,10 +246,10 @@ impl RowSink {
         self.take_batch()
     }
 
-    /// The next row cannot be read: the last batch before it, if one is left.
+    /// Ends the result at a row that cannot be converted, and returns the remaining rows before it, if any.
     pub(crate) fn finish_before_bad_row(&mut self) -> Option<Batch> {
         if let Some((last, position)) = self.held.take() {
-            // If both have the same time, that time was not read completely.
+            // If the bad row has the same timestamp as the held row, the offset must not advance to that timestamp.
             let bad = Position {
                 incrementing: None,
                 timestamp: self.newest,
@@ -265,7 +266,7 @@ impl RowSink {
         self.newest.map(place).unwrap_or_default()
     }
 
-    /// Hands a batch to `poll`; waits while too many wait there.
+    /// Sends a batch to `poll`, waiting while the channel is full.
     pub(crate) async fn deliver(&mut self, batch: Batch) -> Result<(), DbError> {
         let Batch { records, end } = batch;
         self.outages.end(&self.route.source);
@@ -274,7 +275,7 @@ impl RowSink {
         Ok(())
     }
 
-    /// [`RowSink::deliver`] for a thread that may block.
+    /// The blocking version of [`RowSink::deliver`].
     pub(crate) fn deliver_blocking(&mut self, batch: Batch) -> Result<(), DbError> {
         let Batch { records, end } = batch;
         self.outages.end(&self.route.source);
@@ -331,8 +332,8 @@ impl RowSink {
                     self.batch_bytes += weight(&value);
                     values.push(value);
                 }
-                // An array may have other dimensions than its column declares. Earlier versions left arrays out, so that
-                // none may stop a task now.
+                // An array may have different dimensions than its column declares. Earlier versions omitted array
+                // columns, so a bad array must not start failing tasks now.
                 Err(problem)
                     if self.settings.unset_bad_fields || matches!(field.target, Target::Array(_)) =>
                 {
@@ -389,7 +390,7 @@ impl RowSink {
     }
 }
 
-/// The bytes that a value holds beyond its fixed size.
+/// The number of heap bytes that a value holds.
 fn weight(value: &Value) -> usize {
     match value {
         Value::String(text) => text.len(),

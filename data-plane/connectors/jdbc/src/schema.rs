@@ -1,4 +1,4 @@
-//! The schema of a result's rows, and what is remembered of it from one read of a table to the next.
+//! Builds the Connect schema of a result, and keeps schema state between reads of a table.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use towpath_connect::{Result, Schema, SchemaBuilder, SchemaRef, Type};
 use crate::keys::choices::Granularity;
 use crate::types::{Column, Target, TypeMapping};
 
-/// Parameter of decimal schemas with the number of digits.
+/// The decimal schema parameter that holds the precision.
 const PRECISION: &str = "connect.decimal.precision";
 
 /// A column that becomes a field.
@@ -23,20 +23,21 @@ pub(crate) struct Field {
     pub(crate) grows: bool,
 }
 
-/// What outlives one read.
+/// Schema state that persists between reads of a table.
 #[derive(Debug, Default)]
 pub(crate) struct SchemaMemory {
     schema: Option<SchemaRef>,
-    /// Names of fields that grew from `INT32` to `INT64`. They do not shrink again: a schema should not flap.
+    /// The fields that were widened from `INT32` to `INT64`. They are never narrowed again, so that the schema stays
+    /// stable.
     grown: BTreeSet<String>,
-    /// Whether it was said that DECIMAL columns are not mapped.
+    /// Whether the warning about unmapped DECIMAL columns was logged.
     pub(crate) has_named_decimals: bool,
-    /// Fields of which it was said that a value was not understood.
+    /// The fields for which a conversion warning was logged.
     pub(crate) complained: BTreeSet<String>,
 }
 
 impl SchemaMemory {
-    /// The fields of these columns.
+    /// Maps result columns to fields.
     pub(crate) fn fields(&self, columns: &[Column], mapping: &TypeMapping) -> Vec<Field> {
         let field = |(index, column): (usize, &Column)| {
             let has_grown = column.grows && self.grown.contains(&column.name);
@@ -56,14 +57,14 @@ impl SchemaMemory {
         columns.iter().enumerate().map(field).collect()
     }
 
-    /// Makes an `INT32` field an `INT64` field from now on.
+    /// Permanently widens an `INT32` field to `INT64`.
     pub(crate) fn grow(&mut self, field: &mut Field) {
         self.grown.insert(field.name.clone());
         field.target = Target::Int64;
         field.grows = false;
     }
 
-    /// The schema of these fields: the very one of the last read when nothing changed, so that it stays shared.
+    /// Builds the schema for these fields. If it is unchanged since the last read, the same `Arc` is returned.
     pub(crate) fn schema(
         &mut self,
         name: Option<&Arc<str>>,

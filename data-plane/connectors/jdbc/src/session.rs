@@ -1,4 +1,4 @@
-//! One connection to a database, whichever it is: what the connector and its tasks ask of it.
+//! The database-independent connection interface that the source connector and its tasks use.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::table::TableId;
 use crate::zone::Zone;
 use crate::{mysql, postgres, sqlite};
 
-/// What a table says of a column.
+/// Catalog information about a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ColumnFacts {
     pub(crate) name: String,
@@ -25,26 +25,27 @@ pub(crate) struct ColumnFacts {
     pub(crate) auto_increment: bool,
 }
 
-/// A table that was found, and its type in JDBC's words.
+/// A discovered table and its JDBC table type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FoundTable {
     pub(crate) kind: String,
     pub(crate) table: TableId,
 }
 
-/// A connection. After an error whose remedy is to reconnect it is of no more use.
+/// A database connection. It must be discarded after an error whose remedy is to reconnect.
 #[async_trait]
 pub(crate) trait Session: Send {
-    /// Whether the connection still works.
+    /// Checks that the connection still works.
     async fn check(&mut self) -> Result<(), DbError>;
 
-    /// The tables, of every type, where the selection says to look; in no particular order.
+    /// Lists the tables of all types in the selected schemas or databases, in no particular order.
     async fn tables(&mut self, selection: &Selection) -> Result<Vec<FoundTable>, DbError>;
 
-    /// The columns of a table in their order; empty when there is no such table.
+    /// Lists a table's columns in order. The list is empty if the table does not exist.
     async fn columns(&mut self, table: &TableId) -> Result<Vec<ColumnFacts>, DbError>;
 
-    /// The database's clock, to compare with the columns `timestamps` of `rows`, a statement that is not run.
+    /// Returns the database's current time, for comparison with the `timestamps` columns of `rows`. The `rows`
+    /// statement is not executed.
     async fn now(
         &mut self,
         temporal: &Temporal,
@@ -52,26 +53,27 @@ pub(crate) trait Session: Send {
         timestamps: &[String],
     ) -> Result<Moment, DbError>;
 
-    /// Who may still add rows before those that would be read next. Nobody, where there is one writer at a time.
+    /// Returns the open transactions that may still add rows to the next read's range. The default, for single-writer
+    /// databases, reports none.
     async fn ahead(&mut self, _upcoming: &Upcoming) -> Result<Ahead, DbError> {
         Ok(Ahead::default())
     }
 
-    /// Lets the database look at a statement without running it.
+    /// Has the database check a statement without running it.
     async fn prepare(&mut self, sql: &str) -> Result<(), DbError>;
 
-    /// Reads all rows into the sink as they come, and gives the sink back. The future may be dropped at any point; then
-    /// only [`Session::close`] may be called, and the sink is gone.
+    /// Streams all rows into the sink and returns the sink. If the future is dropped, the sink is lost and only
+    /// [`Session::close`] may be called.
     async fn read(&mut self, statement: Statement, sink: RowSink) -> (RowSink, Result<(), DbError>);
 
-    /// Ends the connection, also in the middle of a read, without waiting for the rest of its rows.
+    /// Closes the connection, even during a read, without draining the remaining rows.
     async fn close(self: Box<Self>);
 }
 
-/// How long a database may take from the first packet to a connection that can be used, all hosts together.
+/// The total timeout for opening a usable connection, across all hosts.
 const OPEN_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Opens a connection; gives up when no server answers in time.
+/// Opens a connection, with a timeout.
 pub(crate) async fn open(connection: &Connection) -> Result<Box<dyn Session>, DbError> {
     match timeout(OPEN_DEADLINE, open_of(connection)).await {
         Ok(result) => result,
@@ -90,7 +92,7 @@ async fn open_of(connection: &Connection) -> Result<Box<dyn Session>, DbError> {
     })
 }
 
-/// Whether the properties for the client have values it can use.
+/// Validates the values of the driver properties.
 pub(crate) fn check_properties(connection: &Connection) -> Result<(), DbError> {
     match connection.url.database {
         Database::MySql => mysql::options::check(connection),
@@ -99,7 +101,7 @@ pub(crate) fn check_properties(connection: &Connection) -> Result<(), DbError> {
     }
 }
 
-/// The names of properties that mean nothing here.
+/// Returns the names of unknown driver properties.
 pub(crate) fn unknown_properties(connection: &Connection) -> Vec<String> {
     let known: [&[&str]; 2] = match connection.url.database {
         Database::MySql => mysql::options::KNOWN,
@@ -109,7 +111,7 @@ pub(crate) fn unknown_properties(connection: &Connection) -> Vec<String> {
     connection.properties.names_beyond(&known)
 }
 
-/// What else of the properties is without effect, in words.
+/// Returns a warning about a known property whose value has no effect.
 pub(crate) fn remark(connection: &Connection, zone: Zone) -> Option<String> {
     match connection.url.database {
         Database::MySql => mysql::options::remark(connection, zone),

@@ -1,4 +1,4 @@
-//! A configuration, read once into types that cannot be wrong. The differences between the flavours end here.
+//! The source's configuration, parsed once into validated types. Flavour differences are resolved here.
 
 pub(crate) mod checks;
 pub(crate) mod columns;
@@ -32,50 +32,50 @@ pub(crate) struct Connection {
     pub(crate) password: Option<Password>,
     pub(crate) properties: Properties,
     pub(crate) isolation: Isolation,
-    /// Attempts at the start of a connector or task.
+    /// The number of connection attempts when a connector or task starts.
     pub(crate) attempts: u32,
-    /// Between two attempts at start, and the most between two later.
+    /// The delay between attempts at startup, and the maximum delay between later attempts.
     pub(crate) backoff: Duration,
 }
 
-/// Which tables.
+/// Which tables to copy.
 #[derive(Clone, Debug)]
 pub(crate) struct Selection {
     pub(crate) filter: TableFilter,
     pub(crate) catalog_pattern: Option<String>,
     pub(crate) schema_pattern: Option<String>,
-    /// In upper case.
+    /// JDBC table types, in upper case.
     pub(crate) types: Vec<String>,
 }
 
 /// Where reading begins when no offset is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InitialTimestamp {
-    /// With the earliest row.
+    /// The earliest row.
     Beginning,
     At(Moment),
-    /// The database's clock at the first start.
+    /// The database's current time at the first start.
     Now,
 }
 
-/// How rows that are new are told from others.
+/// How new rows are detected.
 #[derive(Clone, Debug)]
 pub(crate) struct Progress {
     pub(crate) mode: Mode,
     pub(crate) incrementing: ColumnChoice,
     pub(crate) timestamp: ColumnChoice,
-    /// Numbers up to here are left out when no offset is stored; `None`: with the smallest.
+    /// If no offset is stored, only larger IDs are read; `None` starts with the smallest ID.
     pub(crate) initial_incrementing: Option<i64>,
     pub(crate) initial_timestamp: InitialTimestamp,
     pub(crate) delay: Duration,
-    /// How long rows are held back for transactions that may add others before them.
+    /// The maximum time to hold back rows while open transactions may add earlier ones.
     pub(crate) patience: Duration,
     pub(crate) validate_non_null: bool,
-    /// A record in mode timestamp carries a timestamp only once all rows that have it were read.
+    /// In `timestamp` mode, whether the offset advances to a timestamp only after all its rows were read.
     pub(crate) conservative: bool,
 }
 
-/// Times and sizes.
+/// Intervals, timeouts and batch sizes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) poll_interval: Duration,
@@ -84,13 +84,13 @@ pub(crate) struct Limits {
     pub(crate) startup: Duration,
     pub(crate) shutdown: Duration,
     pub(crate) batch_rows: usize,
-    /// Batches that wait to be polled.
+    /// The maximum number of batches buffered for `poll`.
     pub(crate) waiting_batches: usize,
-    /// Failed attempts of a query in a row before the task fails; `None`: no limit.
+    /// The number of consecutive query failures that fails the task; `None` means unlimited.
     pub(crate) query_attempts: Option<u32>,
 }
 
-/// Everything.
+/// All settings of a source connector.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) connection: Connection,
@@ -103,7 +103,7 @@ pub(crate) struct Settings {
     pub(crate) progress: Progress,
     pub(crate) mapping: TypeMapping,
     pub(crate) temporal: Temporal,
-    /// Whether `numeric.mapping` is set and DECIMAL columns are left out of it without a word of the user.
+    /// Whether `numeric.mapping` is set but excludes DECIMAL columns by default, rather than by the user's choice.
     pub(crate) leaves_decimals: bool,
     /// Whether a value that cannot be converted becomes null instead of an error.
     pub(crate) unset_bad_fields: bool,
@@ -111,10 +111,10 @@ pub(crate) struct Settings {
     pub(crate) topic_prefix: String,
 }
 
-/// The way to the database, if nothing was found wrong with the configuration.
+/// Returns the connection settings if `problems` is empty.
 ///
 /// # Errors
-/// `Config` with every problem, one a line.
+/// Returns a `Config` error that lists every problem, one per line.
 pub(crate) fn checked_connection(
     problems: Vec<Problem>,
     parsed: &ParsedConfig,
@@ -130,7 +130,7 @@ pub(crate) fn checked_connection(
 
 impl Settings {
     /// # Errors
-    /// `Config` with every problem, one a line.
+    /// Returns a `Config` error that lists every problem, one per line.
     pub(crate) fn parse(flavour: Flavour, config: &ConfigMap) -> Result<Self> {
         let parsed = keys::definition(flavour).parse(config)?;
         let connection = checked_connection(problems(&parsed, config), &parsed, config)?;
@@ -159,7 +159,7 @@ impl Settings {
     }
 }
 
-/// `None` when the URL cannot be read.
+/// Reads the connection settings. Returns `None` if the URL is invalid.
 pub(crate) fn connection(parsed: &ParsedConfig, config: &ConfigMap) -> Option<Connection> {
     let url = JdbcUrl::parse(parsed.string(keys::URL)).ok()?;
     let mut properties = Properties::default();
@@ -233,7 +233,7 @@ pub(crate) fn selection(parsed: &ParsedConfig) -> Selection {
     }
 }
 
-/// The user's query, open or masked.
+/// Returns the custom query from `query` or `query.masked`.
 pub(crate) fn query(parsed: &ParsedConfig) -> Option<Query> {
     let open = parsed.string(keys::QUERY);
     let masked = parsed
@@ -245,7 +245,7 @@ pub(crate) fn query(parsed: &ParsedConfig) -> Option<Query> {
     } else {
         (open, false)
     };
-    // Without a URL nothing is run, so any rules will do.
+    // Without a valid URL the query never runs, so any dialect will do.
     let database = JdbcUrl::parse(parsed.string(keys::URL)).map_or(Database::MySql, |url| url.database);
     Query::new(text, is_masked, database)
 }
@@ -256,7 +256,7 @@ fn progress(flavour: Flavour, parsed: &ParsedConfig, config: &ConfigMap) -> Prog
         .list(keys::TIMESTAMP)
         .iter()
         .filter(|column| !column.is_empty());
-    // The defaults of the fork would leave out rows up to 1970 and numbers below 0.
+    // Aiven's defaults would skip timestamps up to 1970 and negative IDs, so use only explicit values.
     let if_set = |key| config.get(key).map(|_| parsed.long(key));
     let initial_timestamp = match flavour {
         Flavour::Confluent => parsed.optional_long(keys::TIMESTAMP_INITIAL),
@@ -348,7 +348,7 @@ fn limits(parsed: &ParsedConfig) -> Limits {
         startup: duration_or(keys::STARTUP_LIMIT, 10_000),
         shutdown: duration_or(keys::SHUTDOWN_TIMEOUT, 10_000),
         batch_rows,
-        // One more is being filled.
+        // One more batch is being filled.
         waiting_batches: batches.saturating_sub(1).max(1),
         query_attempts: u32::try_from(parsed.optional_long(keys::RETRY_ATTEMPTS).unwrap_or(-1))
             .ok()

@@ -1,6 +1,6 @@
-//! The sink: records become rows, a batch a transaction. `task` takes the batches; `plan` and `layout` say which columns
-//! records of a schema have, `tables` and `ddl` see to it that they are there, `batch` puts rows together and `writer` writes
-//! them, by the `Store` of each database.
+//! The JDBC sink, which writes each batch of records in one transaction. `task` receives the batches; `plan` and
+//! `layout` map a schema to columns; `tables` and `ddl` create missing tables and columns; `batch` groups rows; and
+//! `writer` writes them through each database's `Store`.
 
 mod batch;
 pub(crate) mod cell;
@@ -32,7 +32,7 @@ pub(crate) fn plugins() -> Vec<Plugin> {
     vec![
         Plugin {
             class: "io.confluent.connect.jdbc.JdbcSinkConnector",
-            // The short names would fit both.
+            // The short names would otherwise be ambiguous between the two classes.
             aliases: &["JdbcSinkConnector", "JdbcSink"],
             version: env!("CARGO_PKG_VERSION"),
             config_def: confluent_keys,

@@ -1,4 +1,4 @@
-//! SQLite. The library blocks, so each piece of work runs on a thread for blocking work, one at a time.
+//! The SQLite session. The library is blocking, so operations run one at a time on the blocking thread pool.
 
 pub(crate) mod dates;
 mod decode;
@@ -31,10 +31,10 @@ use crate::table::TableId;
 use decode::{Precision, SqliteRow};
 use files::{File, FileOptions, Progress, lock};
 
-/// The function that makes microseconds since 1970 of whatever a column holds as a time.
+/// The SQL function that converts any stored time value to microseconds since 1970.
 pub(crate) const MOMENT_FUNCTION: &str = "towpath_micros";
 
-/// Properties that are read here, and properties that tune the Java driver and mean nothing to this client.
+/// The known properties: first the supported ones, then those that only tune the Java driver and are silently ignored.
 pub(crate) const KNOWN: [&[&str]; 2] = [
     &[
         "busy_timeout",
@@ -61,9 +61,9 @@ pub(crate) const KNOWN: [&[&str]; 2] = [
     ],
 ];
 
-/// How long a writer's lock is waited for.
+/// The default time to wait for a writer's lock.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the end of the work on the thread is waited for.
+/// How long `close` waits for the blocking work to finish.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// A reader of a database file.
@@ -96,7 +96,7 @@ impl SqliteSession {
         Ok(session)
     }
 
-    /// Runs work on the database on a thread that may block.
+    /// Runs `work` with a connection on the blocking thread pool.
     async fn run<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&Db) -> T + Send + 'static,
@@ -105,7 +105,7 @@ impl SqliteSession {
         let result = self.file.in_turn(|| {
             let (answer, answered) = oneshot::channel();
             threads.spawn_blocking(move || {
-                // Nobody waits for the answer any more when the session is being closed.
+                // The send fails only if the session is being closed.
                 answer.send(file.lend(&progress, work)).ok();
             });
             answered
@@ -130,7 +130,7 @@ impl SqliteSession {
         result
     }
 
-    /// Another connection may work where one is of no more use.
+    /// Discards the idle connections after a connection error, since a new connection may work.
     fn forget_broken<T>(&mut self, result: &Result<T, DbError>) {
         if matches!(result, Err(DbError::Lost { .. })) {
             let file = Arc::clone(&self.file);
@@ -160,7 +160,7 @@ fn while_opening(error: rusqlite::Error, shown: &str) -> DbError {
             advice: "the file may not be read by this process".to_owned(),
             source,
         },
-        // The file or its folder is not there, or it is a folder.
+        // The file or its directory does not exist, or the path is a directory.
         Some(ErrorCode::CannotOpen) => DbError::NotFound { database, source },
         _ => DbError::Unreachable { database, source },
     }
@@ -169,7 +169,7 @@ fn while_opening(error: rusqlite::Error, shown: &str) -> DbError {
 fn while_running(error: rusqlite::Error, shown: &str) -> DbError {
     let source = error.to_string().into();
     match error.sqlite_error_code() {
-        // Others are at work, the table was changed meanwhile, or memory or the disk for temporary files is full.
+        // Lock contention, a concurrent schema change, or no memory or disk space for temporary files.
         Some(
             ErrorCode::DatabaseBusy
             | ErrorCode::DatabaseLocked
@@ -187,7 +187,8 @@ fn while_running(error: rusqlite::Error, shown: &str) -> DbError {
     }
 }
 
-/// Makes the function that statements compare times by. It reads values exactly as the position is read from rows.
+/// Registers the SQL function that statements use to compare times. It parses values exactly as offsets are parsed from
+/// rows.
 fn define_moments(db: &Db, temporal: Temporal, precision: Precision) -> rusqlite::Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
     db.create_scalar_function(MOMENT_FUNCTION, 1, flags, move |context| {
@@ -258,8 +259,8 @@ impl Session for SqliteSession {
         self.query(move |db| metadata::table_columns(db, &name)).await
     }
 
-    /// The second that is running is not over: `CURRENT_TIMESTAMP` has no fraction, so rows that come later may get the
-    /// same time as rows that are there.
+    /// Returns the start of the current second. `CURRENT_TIMESTAMP` has no fraction, so later rows may still get this
+    /// second's timestamp.
     async fn now(&mut self, _: &Temporal, _: &Statement, _: &[String]) -> Result<Moment, DbError> {
         let sql = "SELECT CAST(strftime('%s', 'now') AS INTEGER)";
         let seconds = self
@@ -285,7 +286,7 @@ impl Session for SqliteSession {
                 self.forget_broken(&result);
                 (sink, result)
             }
-            // The thread panicked and took the sink along.
+            // The sink was lost because the thread panicked.
             Err(error) => (spare, Err(error)),
         }
     }
@@ -301,7 +302,7 @@ impl Session for SqliteSession {
         if let Progress::Busy(handle) = std::mem::replace(&mut *lock(&progress), Progress::Closed) {
             handle.interrupt();
         }
-        // The last one closes the file, which may write a checkpoint of the WAL, which blocks.
+        // Dropping the last reference closes the file, which may block on a WAL checkpoint.
         work.spawn_blocking(move || drop(file));
         let ended = async { while work.join_next().await.is_some() {} };
         if timeout(CLOSE_DEADLINE, ended).await.is_err() {

@@ -1,4 +1,4 @@
-//! The SQL that reads a table or query: everything, or what lies beyond a position.
+//! Builds the SQL that reads a table or query, either in full or after a position.
 
 use crate::database::Database;
 use crate::keys::choices::Mode;
@@ -8,32 +8,32 @@ use crate::rows::Cursor;
 use crate::settings::{InitialTimestamp, Settings};
 use crate::table::TableId;
 
-/// A value for a placeholder, in their order.
+/// A bind parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bind {
     Integer(i64),
     Moment(Moment),
-    /// Rows from here on are left for later. A clock on the wall may show an hour twice, in which rows still come between
-    /// those that are there: compared with such a clock it is the beginning of that hour, [`crate::zone::Zone::wall_end`].
+    /// The exclusive upper time bound. For a local-time column during a repeated DST hour, it is the start of that hour
+    /// ([`crate::zone::Zone::wall_end`]), because new rows can still sort between existing ones.
     End(Moment),
 }
 
-/// A statement with its values.
+/// A SQL statement and its bind parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Statement {
     pub(crate) sql: String,
     pub(crate) binds: Vec<Bind>,
-    /// The table that all its columns come from, as the statement calls it.
+    /// The table that all columns come from, as written in the statement.
     pub(crate) table: Option<String>,
 }
 
-/// What a read starts from and ends at.
+/// The bounds of one read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Range {
     pub(crate) after: Position,
-    /// Rows with a timestamp from here on are left for the next read. Only used in modes with a timestamp.
+    /// The exclusive upper timestamp bound. Only used in modes with a timestamp.
     pub(crate) before: Moment,
-    /// Rows with larger numbers are left for the next read. Only used in mode incrementing.
+    /// The inclusive upper ID bound. Only used in `incrementing` mode.
     pub(crate) up_to: Option<i64>,
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn build(
     statement
 }
 
-/// A statement that has the columns of [`build`]'s and no rows.
+/// Builds a statement that returns the same columns as [`build`], but no rows.
 pub(crate) fn without_rows(settings: &Settings, table: Option<&TableId>) -> Statement {
     Statement {
         sql: format!("SELECT * FROM {} WHERE 1 = 0", source(settings, table)),
@@ -85,12 +85,12 @@ fn from(settings: &Settings, table: Option<&TableId>) -> String {
     }
 }
 
-/// What stands after `FROM` for the table or the query.
+/// Returns the SQL after `FROM` for the table or the query.
 pub(crate) fn source(settings: &Settings, table: Option<&TableId>) -> String {
     match (table, &settings.query) {
         (Some(table), _) => table_name(settings, table),
-        // As a sub-select the query may have conditions, joins and an order of its own. A comment at its end must not
-        // swallow the parenthesis.
+        // A subquery lets the custom query have its own conditions, joins and order. The newline keeps a trailing line
+        // comment from swallowing the parenthesis.
         (None, Some(query)) => {
             let alias = settings.database().quoted("query_rows");
             format!("({}\n) AS {alias}", query.parts().0)
@@ -99,8 +99,8 @@ pub(crate) fn source(settings: &Settings, table: Option<&TableId>) -> String {
     }
 }
 
-/// A limit of the query must count the new rows, not those that were read long ago, so it moves to the end. The one of
-/// `query.suffix` takes its place.
+/// Returns the custom query's limit clause, which is moved to the outer query so that it counts only new rows.
+/// `query.suffix` takes precedence over it.
 fn own_limit<'a>(settings: &'a Settings, table: Option<&TableId>) -> Option<&'a str> {
     let query = settings.query.as_ref().filter(|_| table.is_none())?;
     let counts = settings.progress.mode != Mode::Bulk && settings.query_suffix.is_empty();
@@ -120,7 +120,7 @@ fn table_name(settings: &Settings, table: &TableId) -> String {
     }
 }
 
-/// `None`: from the beginning.
+/// The ID to read after; `None` means from the beginning.
 pub(crate) fn first_id(settings: &Settings, range: &Range) -> Option<i64> {
     range
         .after
@@ -128,7 +128,7 @@ pub(crate) fn first_id(settings: &Settings, range: &Range) -> Option<i64> {
         .or(settings.progress.initial_incrementing)
 }
 
-/// `None`: from the beginning.
+/// The timestamp to read after; `None` means from the beginning.
 fn first_time(settings: &Settings, range: &Range) -> Option<Moment> {
     range
         .after
@@ -136,12 +136,12 @@ fn first_time(settings: &Settings, range: &Range) -> Option<Moment> {
         .or(match settings.progress.initial_timestamp {
             InitialTimestamp::Beginning => settings.database().first_moment(),
             InitialTimestamp::At(moment) => Some(moment),
-            // Known by the first read, which begins at the database's clock.
+            // The first read starts at the database's current time.
             InitialTimestamp::Now => Some(range.before),
         })
 }
 
-/// A column as statements call it.
+/// Quotes a column name if quoting is enabled.
 pub(crate) fn column_name(settings: &Settings, name: &str) -> String {
     if settings.quote {
         settings.database().quoted(name)
@@ -150,11 +150,11 @@ pub(crate) fn column_name(settings: &Settings, name: &str) -> String {
     }
 }
 
-/// The columns as the statement calls them.
+/// The SQL expressions for the cursor columns.
 struct Names {
     database: Database,
     id: String,
-    /// The first that is not null of the timestamp columns.
+    /// The first non-null timestamp column.
     time: String,
 }
 

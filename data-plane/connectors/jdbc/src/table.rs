@@ -1,18 +1,18 @@
-//! Tables: their names, the list of them in a task's configuration, and how they are dealt out to tasks.
+//! Table names, their serialization in task configurations, and their assignment to tasks.
 
 use std::collections::HashMap;
 use std::fmt;
 
 use crate::database::Database;
 
-/// A table by its name and what holds it: the schema in PostgreSQL, the database in MySQL, nothing in SQLite.
+/// A table name and its container: the schema in PostgreSQL, the database in MySQL, and none in SQLite.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct TableId {
     pub(crate) container: Option<String>,
     pub(crate) name: String,
 }
 
-/// The qualified name, without quotes: what offsets and messages call the table.
+/// Formats the unquoted qualified name, as used in offsets and messages.
 impl fmt::Display for TableId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(container) = &self.container {
@@ -33,13 +33,13 @@ impl TableId {
     }
 }
 
-/// The value of the task's key `tables`.
+/// Serializes tables as the value of the task key `tables`.
 pub(crate) fn join(tables: &[TableId], database: Database) -> String {
     let quoted: Vec<String> = tables.iter().map(|table| table.quoted(database)).collect();
     quoted.join(",")
 }
 
-/// Reads what [`join`] wrote. Names may hold commas, dots and quotes, so the text is not just split.
+/// Parses the output of [`join`]. Names may contain commas, dots and quotes, so a simple split would not work.
 pub(crate) fn parse_list(text: &str, database: Database) -> Option<Vec<TableId>> {
     let mut tables = Vec::new();
     let mut rest = text.trim();
@@ -78,7 +78,7 @@ fn quoted_name(text: &str, quote: char) -> Option<(String, &str)> {
     }
 }
 
-/// At most `most` groups of neighbours, as even as can be; the first groups get one more.
+/// Splits the tables into at most `most` contiguous groups of nearly equal size, larger groups first.
 pub(crate) fn groups(tables: &[TableId], most: usize) -> Vec<&[TableId]> {
     let count = most.min(tables.len());
     let mut rest = tables;
@@ -92,7 +92,7 @@ pub(crate) fn groups(tables: &[TableId], most: usize) -> Vec<&[TableId]> {
         .collect()
 }
 
-/// Two tables whose records would go to the same topic.
+/// Finds two tables with the same name, whose records would go to the same topic.
 pub(crate) fn namesakes(tables: &[TableId]) -> Option<(&TableId, &TableId)> {
     let mut seen: HashMap<&str, &TableId> = HashMap::new();
     tables

@@ -1,4 +1,5 @@
-//! One task: its tables and where they were left, a reader that runs beside it, and `poll`, which takes what was read.
+//! The source task: loads the offsets of its tables, runs a background reader, and returns the reader's batches from
+//! `poll`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,15 +29,15 @@ use crate::work::Reading;
 pub(crate) struct JdbcSourceTask {
     flavour: Flavour,
     running: Option<Running>,
-    /// The longest wait of one poll.
+    /// The maximum time that one poll waits.
     linger: Duration,
 }
 
-/// `None` in its place: there is nothing to read.
+/// The state of a running task. It is absent if the task has nothing to read.
 struct Running {
     deliveries: mpsc::Receiver<Delivery>,
     outages: Outages,
-    /// The last poll gave rows, and nothing was said of what cannot be read.
+    /// Whether the last poll returned rows, so that any outage went unreported.
     gave_rows: bool,
     cancel: CancellationToken,
     reader: JoinSet<()>,
@@ -99,14 +100,14 @@ impl SourceTask for JdbcSourceTask {
             sleep(wait).await;
             return Ok(Vec::new());
         };
-        // Rows of other tables must not hide that one cannot be read.
+        // Rows from other tables must not hide that a table is unreadable.
         if std::mem::take(&mut running.gave_rows)
             && let Some(outage) = running.outages.error()
         {
             return Err(outage);
         }
         match timeout(wait, running.deliveries.recv()).await {
-            // The runtime takes an answer without rows for a source that has nothing new.
+            // Report any outage, because the runtime would take an empty batch to mean that the source is idle.
             Err(_) => running.outages.error().map_or(Ok(Vec::new()), Err),
             Ok(Some(delivery)) => {
                 running.gave_rows = true;
@@ -121,7 +122,7 @@ impl SourceTask for JdbcSourceTask {
             return;
         };
         running.cancel.cancel();
-        // A reader that waits for room must not wait any longer.
+        // Unblock the reader if it is waiting for channel capacity.
         running.deliveries.close();
         let ended = async { while running.reader.join_next().await.is_some() {} };
         if timeout(running.shutdown, ended).await.is_err() {
@@ -133,7 +134,7 @@ impl SourceTask for JdbcSourceTask {
 }
 
 impl Running {
-    /// The reader tells its errors through the channel, so only a panic ends it silently.
+    /// The reader reports its errors through the channel, so it can only end silently by panicking.
     async fn unexpected_end(&mut self) -> ConnectorError {
         let error = ConnectorError::bug("the reader of the tables ended without a word");
         match self.reader.join_next().await {
@@ -202,7 +203,7 @@ fn route_of_query(settings: &Settings) -> Route {
     }
 }
 
-/// The stored positions; what other versions have stored counts where there is none of the current form.
+/// Loads the stored positions, falling back to the partition formats of other connector versions.
 async fn positions(partitions: &[&Partition], context: &SourceTaskContext) -> Result<Vec<Position>> {
     let mut wanted: Vec<OffsetMap> = partitions.iter().map(|p| p.current.as_ref().clone()).collect();
     wanted.extend(partitions.iter().flat_map(|partition| partition.others.clone()));

@@ -1,6 +1,6 @@
-//! TLS to databases: what the drivers' properties mean, and what OpenSSL is told. OpenSSL it is, as behind the databases' own
-//! clients, because it takes the certificates that people have: of version 1, self-signed, without an alternative name. The
-//! roots are those of browsers unless a certificate authority is given.
+//! TLS for database connections: translates driver properties to OpenSSL settings. OpenSSL is used, as in the
+//! databases' own clients, because it accepts certificates that are common in practice: version 1, self-signed, or
+//! without a subject alternative name. The browser root certificates are trusted unless a CA is configured.
 
 use std::path::Path;
 
@@ -18,17 +18,17 @@ use towpath_key_stores::{KeyStoreError, Passwords};
 use crate::error::DbError;
 use crate::properties::Properties;
 
-/// How much is asked of the server's certificate.
+/// Whether TLS is used, and how strictly the server's certificate is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TlsMode {
     Off,
-    /// Encrypted if the server can, the certificate is not looked at.
+    /// Use TLS if the server supports it, without verifying the certificate.
     Prefer,
-    /// Encrypted, the certificate is not looked at.
+    /// Require TLS, without verifying the certificate.
     Require,
     /// The certificate must be signed by a known authority.
     VerifyAuthority,
-    /// It must also be for the name of the host.
+    /// The certificate must also match the host name.
     VerifyHost,
 }
 
@@ -38,7 +38,7 @@ impl TlsMode {
     }
 }
 
-/// Certificates or a key in a file: PEM, DER, PKCS#12 or JKS. Its password does not print.
+/// A PEM, DER, PKCS#12 or JKS file with certificates or a key. `Debug` omits the password.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Store {
     /// The property that names it.
@@ -54,18 +54,18 @@ impl std::fmt::Debug for Store {
     }
 }
 
-/// What the properties say.
+/// The TLS settings from the driver properties.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TlsSettings {
     pub(crate) mode: TlsMode,
-    /// Certificates of authorities.
+    /// The trusted CA certificates.
     pub(crate) authority: Option<Store>,
-    /// A certificate to show. Without it the key's store has both.
+    /// The client certificate. If it is not set, the key store contains both the key and the certificate.
     pub(crate) certificate: Option<Store>,
     pub(crate) key: Option<Store>,
 }
 
-/// The property and the one with its password.
+/// The names of a store's location property and password property.
 type StoreNames = (&'static str, &'static str);
 
 /// The first of these stores that is set.
@@ -73,7 +73,7 @@ pub(crate) fn store(properties: &Properties, names: &[StoreNames]) -> Option<Sto
     let text = |name| properties.get(name).filter(|value| !value.is_empty());
     names.iter().find_map(|(property, password)| {
         let place = text(property)?;
-        // Connector/J wants URLs.
+        // Connector/J expects `file:` URLs.
         let place = place
             .strip_prefix("file:")
             .map_or(place, |path| match path.strip_prefix("//") {
@@ -89,7 +89,7 @@ pub(crate) fn store(properties: &Properties, names: &[StoreNames]) -> Option<Sto
 }
 
 impl Store {
-    /// What the file holds, or the text itself if it is PEM.
+    /// Returns the file's contents, or the value itself if it is inline PEM.
     async fn bytes(&self) -> Result<Vec<u8>, DbError> {
         if self.place.contains("-----BEGIN") {
             return Ok(self.place.as_bytes().to_vec());
@@ -117,7 +117,8 @@ impl Store {
         }
     }
 
-    /// Whether it can hold both a key and its certificates. A key alone in PKCS#8 looks much like a PKCS#12 store.
+    /// Whether the file extension indicates a store with both a key and certificates. The content is not used, because
+    /// a bare PKCS#8 key looks much like a PKCS#12 store.
     fn is_key_store(&self) -> bool {
         let end = Path::new(&self.place).extension().unwrap_or_default();
         ["p12", "pfx", "jks"]
@@ -206,7 +207,7 @@ async fn identity(settings: &TlsSettings) -> Result<Option<Identity>, DbError> {
 }
 
 impl Material {
-    /// Key and certificates as a PKCS#12 store without a password, which never leaves this process.
+    /// Packs the key and certificates into a PKCS#12 store without a password. It never leaves this process.
     pub(crate) fn identity_store(&self) -> Result<Option<Vec<u8>>, DbError> {
         let Some(identity) = &self.identity else {
             return Ok(None);
@@ -254,7 +255,7 @@ fn ssl_connector(mode: TlsMode, material: Material) -> Result<SslConnector, Erro
     for root in material.roots {
         roots.add_cert(root)?;
     }
-    // As in Java, a certificate that is trusted itself needs nobody to vouch for it.
+    // As in Java, a directly trusted certificate does not need a chain to a root.
     roots.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
     builder.set_cert_store(roots.build());
     if let Some(identity) = &material.identity {
@@ -267,7 +268,7 @@ fn ssl_connector(mode: TlsMode, material: Material) -> Result<SslConnector, Erro
     Ok(builder.build())
 }
 
-/// Whether an error of a connection is about a certificate: then waiting helps nobody.
+/// Whether a connection failed certificate verification, which retrying cannot fix.
 pub(crate) fn is_about_certificates(error: &(dyn std::error::Error + 'static)) -> bool {
     let stack = error_of_tls(error);
     stack.is_some_and(|stack| {
@@ -276,7 +277,7 @@ pub(crate) fn is_about_certificates(error: &(dyn std::error::Error + 'static)) -
     })
 }
 
-/// What OpenSSL said, if it is the cause of an error.
+/// Returns the OpenSSL error in the source chain, if any.
 pub(crate) fn error_of_tls<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e ErrorStack> {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
     causes.find_map(|error| error.downcast_ref())

@@ -1,4 +1,4 @@
-//! From the types of the databases, seen as JDBC types, to the types of fields: which target a column has.
+//! Maps database column types, expressed as JDBC types, to Connect field types.
 
 use crate::keys::choices::{Granularity, NumericMapping};
 
@@ -22,7 +22,7 @@ pub(crate) enum SqlType {
     Timestamp,
 }
 
-/// Size of a decimal column.
+/// The precision and scale of a decimal column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Digits {
     Fixed {
@@ -38,17 +38,17 @@ pub(crate) enum Digits {
 pub(crate) struct Column {
     /// The label: the alias if there is one.
     pub(crate) name: String,
-    /// Of an array, the type of its elements.
+    /// The column's type, or the element type for an array.
     pub(crate) sql_type: SqlType,
-    /// How deep arrays lie in each other; 0 for a single value.
+    /// The number of array dimensions; 0 for a scalar.
     pub(crate) dimensions: u8,
-    /// Null may come, or nobody knows.
+    /// Whether the column is nullable, or its nullability is unknown.
     pub(crate) optional: bool,
-    /// An `INT32` field becomes `INT64` once a number does not fit: SQLite's integers know no size.
+    /// Whether an `INT32` field widens to `INT64` once a value does not fit. SQLite's integers have no fixed size.
     pub(crate) grows: bool,
 }
 
-/// What a column becomes.
+/// The Connect type that a column maps to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Boolean,
@@ -67,11 +67,11 @@ pub(crate) enum Target {
     Date,
     Time,
     Timestamp,
-    /// Elements of this kind, or nulls.
+    /// An array with nullable elements of this type.
     Array(Box<Target>),
 }
 
-/// Why a value cannot become its target. No variant holds the value.
+/// Why a value cannot be converted to its target type. No variant contains the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FieldError {
     #[error("holds a number that is too large for its type")]
@@ -80,26 +80,26 @@ pub(crate) enum FieldError {
     Unfit(&'static str),
 }
 
-/// How types are mapped: what the configuration says of it.
+/// The configured type mapping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TypeMapping {
     pub(crate) numeric: NumericMapping,
-    /// Whether `numeric` is for `DECIMAL` columns too.
+    /// Whether `numeric` also applies to `DECIMAL` columns.
     pub(crate) decimal_like_numeric: bool,
     pub(crate) granularity: Granularity,
-    /// Whether decimal schemas tell the precision.
+    /// Whether decimal schemas include the precision parameter.
     pub(crate) precision_parameter: bool,
 }
 
-/// The scale for numbers of any scale, as Java's connector has it.
+/// The scale used for columns without a fixed scale, as in the Java connector.
 const SCALE_OF_ANY: i32 = 127;
 /// The most digits that fit a 64-bit integer.
 const MOST_INTEGER_DIGITS: u32 = 18;
-/// Below this scale `best_fit` leaves a number alone.
+/// `best_fit` does not map numbers with a smaller scale than this.
 const LEAST_SCALE: i32 = -84;
 
 impl TypeMapping {
-    /// What a column becomes: every one becomes something.
+    /// Returns the Connect type for a column. Every column type has one.
     pub(crate) fn target_of(&self, column: &Column) -> Target {
         let element = self.target(column.sql_type);
         (0..column.dimensions).fold(element, |inner, _| Target::Array(Box::new(inner)))
@@ -127,7 +127,7 @@ impl TypeMapping {
 
     fn numeric_target(&self, digits: Digits) -> Target {
         let Digits::Fixed { precision, scale } = digits else {
-            // Java's connector makes INT8 of these under `best_fit`, which loses nearly every number.
+            // Under `best_fit` the Java connector maps these to INT8, which cannot hold most values.
             return match self.numeric {
                 NumericMapping::BestFitEagerDouble => Target::Float64,
                 NumericMapping::None | NumericMapping::PrecisionOnly | NumericMapping::BestFit => {

@@ -1,4 +1,5 @@
-//! JDBC URLs: `jdbc:mysql://host:3306/db?user=…`. They may hold passwords, so nothing here prints one as it was given.
+//! Parses JDBC URLs such as `jdbc:mysql://host:3306/db?user=…`. URLs may contain passwords, so they are never printed
+//! verbatim.
 
 use std::fmt;
 
@@ -8,7 +9,7 @@ use towpath_connect::hosts::{self, ForbiddenHost};
 
 use crate::database::Database;
 
-/// Every form that is understood, for messages.
+/// The supported URL formats, for messages.
 pub(crate) const SUPPORTED: &str = "`jdbc:mysql://HOST:PORT/DATABASE`, `jdbc:mariadb://HOST:PORT/DATABASE`, \
      `jdbc:postgresql://HOST:PORT/DATABASE` and `jdbc:sqlite:/PATH/FILE`";
 
@@ -16,7 +17,7 @@ pub(crate) const SUPPORTED: &str = "`jdbc:mysql://HOST:PORT/DATABASE`, `jdbc:mar
 pub(crate) const USE_JAVA: &str = "for SQL Server, Oracle, DB2 and other databases, run the Java connector: put it and \
      the JDBC driver in one folder on the worker's `plugin.path`, and set `java.host` to `shared` in this configuration";
 
-/// Why a URL is no good. No variant holds more of the URL than the name of the database and of a host.
+/// Why a URL is invalid. Variants contain at most the database type or a host name from the URL.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UrlError {
     #[error("`connection.url` is not set; use {SUPPORTED}")]
@@ -50,11 +51,11 @@ pub(crate) struct Host {
     pub(crate) port: u16,
 }
 
-/// A URL in its parts.
+/// A parsed JDBC URL.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct JdbcUrl {
     pub(crate) database: Database,
-    /// Whether the URL says `mariadb`, whose driver has other defaults.
+    /// Whether the scheme is `mariadb`. That driver has different defaults.
     pub(crate) is_mariadb: bool,
     /// Tried in this order; empty for SQLite.
     pub(crate) hosts: Vec<Host>,
@@ -85,7 +86,7 @@ impl JdbcUrl {
     }
 }
 
-/// Hosts and database; never a user, a password or a parameter.
+/// Formats only the hosts and the database, never the user, password or parameters.
 impl fmt::Display for JdbcUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.name.as_deref().unwrap_or_default();
@@ -116,7 +117,7 @@ fn strip_prefix_ignoring_case<'a>(text: &'a str, prefix: &str) -> Option<&'a str
 }
 
 fn parse_mysql(rest: &str, is_mariadb: bool) -> Result<JdbcUrl, UrlError> {
-    // The names of strategies over several hosts (`replication:`, `loadbalance:`); here they are tried in order.
+    // Ignore multi-host strategies (`replication:`, `loadbalance:`). Hosts are always tried in order.
     let (_, rest) = rest.split_once("//").ok_or(UrlError::NoHost)?;
     let mut url = parse_network(Database::MySql, rest, 3306)?;
     url.is_mariadb = is_mariadb;
@@ -222,7 +223,7 @@ fn parse_parameters(query: &str) -> Result<Vec<(String, String)>, UrlError> {
         .collect()
 }
 
-/// As `java.net.URLDecoder`: a plus is a blank.
+/// Decodes like `java.net.URLDecoder`, where `+` is a space.
 fn decode(text: &str) -> Result<String, UrlError> {
     let with_blanks = text.replace('+', " ");
     percent_decode_str(&with_blanks)

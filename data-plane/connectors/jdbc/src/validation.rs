@@ -1,5 +1,4 @@
-//! What `validate` finds beyond single keys: keys against each other, and whether the database can be reached and
-//! understands the query.
+//! The source's `validate`: cross-key checks, a connection test and a check of the custom query.
 
 use std::time::Duration;
 
@@ -15,10 +14,10 @@ use crate::session;
 use crate::settings;
 use crate::settings::checks::Problem;
 
-/// The whole conversation with the database; whoever asks for a validation waits for it.
+/// The total timeout for the database checks, during which the validation request waits.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Adds what is wrong to the results of the keys.
+/// Adds validation errors to the results.
 pub(crate) async fn validate(flavour: Flavour, config: &ConfigMap, results: &mut [KeyResult]) {
     let definition = keys::definition(flavour);
     let Some(parsed) = compare(&definition, config, results, settings::problems) else {
@@ -29,7 +28,7 @@ pub(crate) async fn validate(flavour: Flavour, config: &ConfigMap, results: &mut
     }
 }
 
-/// Adds what is wrong with several keys together. `None`: nothing can be read.
+/// Adds cross-key errors to the results. Returns `None` if the configuration cannot be parsed.
 pub(crate) fn compare(
     definition: &ConfigDef,
     config: &ConfigMap,
@@ -40,7 +39,7 @@ pub(crate) fn compare(
     let wrong = results.iter().filter(|result| !result.errors.is_empty());
     let left_out: Vec<String> = wrong.map(|result| result.name.clone()).collect();
     for (key, message) in problems(&parsed, config) {
-        // A key that is wrong by itself was left out above; that it is missing now is no news.
+        // Individually invalid keys were removed above, so do not also report them as missing.
         if !left_out.iter().any(|name| name == key) {
             add(results, key, message);
         }
@@ -48,7 +47,7 @@ pub(crate) fn compare(
     Some(parsed)
 }
 
-/// Whether nothing is wrong with the connection's keys.
+/// Whether all connection keys are valid.
 pub(crate) fn can_connect(results: &[KeyResult]) -> bool {
     let is_wrong = |result: &KeyResult| {
         let concerns_connection =
@@ -64,7 +63,7 @@ pub(crate) fn add(results: &mut [KeyResult], key: &str, message: String) {
     }
 }
 
-/// The configuration without the keys that are wrong by themselves.
+/// Parses the configuration without the keys that are individually invalid.
 fn parse_what_is_right(
     definition: &ConfigDef,
     config: &ConfigMap,

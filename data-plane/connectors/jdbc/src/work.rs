@@ -1,4 +1,4 @@
-//! One read of a table or query: from where it was left to where nobody can add rows any more.
+//! One read of a table or query, from the last position up to the point where no open transaction can still add rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use crate::settings::{InitialTimestamp, Settings};
 use crate::statement::{self, Range};
 use crate::table::TableId;
 
-/// How long the database may take to tell its time or describe a table.
+/// The timeout for fetching the database's time or a table's description.
 const METADATA_DEADLINE: Duration = Duration::from_secs(60);
 
-/// A table, or the query, and how far it was read.
+/// The read state of one table or of the custom query.
 #[derive(Debug)]
 pub(crate) struct Reading {
     /// `None` for the query.
@@ -34,14 +34,14 @@ pub(crate) struct Reading {
     pub(crate) route: Arc<Route>,
     position: Position,
     memory: SchemaMemory,
-    /// Known once the table was looked at.
+    /// Set once the cursor columns have been resolved.
     cursor: Option<Cursor>,
     fence: Fence,
-    /// The database does not tell who is writing, which was said.
+    /// Whether the warning that open transactions cannot be detected was logged.
     is_blind: bool,
-    /// When to look at it next; `None`: it was not read yet.
+    /// When the next read is due; `None` before the first read.
     pub(crate) due: Option<Instant>,
-    /// Attempts in a row that the database could not run.
+    /// The number of consecutive transient statement failures.
     pub(crate) failures: u32,
 }
 
@@ -61,7 +61,7 @@ impl Reading {
     }
 }
 
-/// What one task reads, apart from the connection it reads by.
+/// A task's read state, apart from its connection.
 pub(crate) struct Work {
     pub(crate) settings: Arc<Settings>,
     pub(crate) readings: Vec<Reading>,
@@ -72,9 +72,9 @@ pub(crate) struct Work {
 /// What to do with a range of rows.
 enum Plan {
     Read(Range),
-    /// There are more rows, for another read.
+    /// Read this range; more rows remain for another read.
     ReadPart(Range),
-    /// Nobody can say who may still add rows to this range, and why.
+    /// Read this range, although the check for open transactions failed with this error.
     ReadBlindly(Range, DbError),
     Wait(Duration),
     Nothing,
@@ -90,7 +90,7 @@ impl Work {
         }
     }
 
-    /// The one that is due first; of several the first by name.
+    /// Returns the index of the table that is due first. Ties are broken by name.
     pub(crate) fn next(&self) -> usize {
         let key = |index: &usize| {
             let reading = &self.readings[*index];
@@ -99,7 +99,7 @@ impl Work {
         (0..self.readings.len()).min_by_key(key).unwrap_or_default()
     }
 
-    /// Reads what is new. With a time, rows are left: then is the time to look again.
+    /// Reads the new rows. If rows remain, returns the delay before the next attempt.
     pub(crate) async fn read(
         &mut self,
         session: &mut dyn Session,
@@ -140,7 +140,7 @@ impl Work {
         }
         let (memory, delivered) = sink.into_parts();
         reading.memory = memory;
-        // After an error too: what was handed over is not read again.
+        // Advance even after an error, so that delivered rows are not read again.
         reading.position = delivered.unwrap_or(reading.position);
         match (result, blindness) {
             (Ok(()), Some(error)) => self.say_blind(index, error),
@@ -177,7 +177,7 @@ impl Work {
         Ok(reading.cursor.insert(cursor).clone())
     }
 
-    /// The database's clock less the delay. Rows from there on may still get siblings with the same timestamp.
+    /// Returns the database's time minus the configured delay. New rows may still appear with timestamps from then on.
     async fn upper_bound(
         &mut self,
         session: &mut dyn Session,
@@ -198,7 +198,7 @@ impl Work {
         Ok(now.truncated_to_millis().minus(progress.delay))
     }
 
-    /// Leaves out the rows that others may still come before.
+    /// Limits or postpones the read if open transactions may still add rows to the range.
     async fn plan(
         &mut self,
         session: &mut dyn Session,
@@ -225,7 +225,7 @@ impl Work {
         };
         let ahead = match session.ahead(&upcoming).await {
             Ok(ahead) => ahead,
-            // If the table or the query is to blame, the read itself says it better.
+            // If the table or the query is at fault, the read itself gives a better error.
             Err(error @ DbError::Statement(_)) => return Ok(Plan::ReadBlindly(range, error)),
             Err(error) => return Err(error),
         };
@@ -258,8 +258,8 @@ impl Work {
         );
     }
 
-    /// A column that cannot be compared is an error of the statement for the database. A look at the columns alone says
-    /// what is wrong with it.
+    /// Tries to improve a statement error. An unsuitable cursor column makes the statement fail, and reading only the
+    /// column metadata gives a more specific error.
     async fn explain(
         &self,
         session: &mut dyn Session,

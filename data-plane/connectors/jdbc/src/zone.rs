@@ -1,4 +1,4 @@
-//! `db.timezone`: which point in time a wall clock in the database means, and back, as Java's calendars see it.
+//! `db.timezone`: converts between the database's local times and instants, as Java's calendars do.
 
 use std::str::FromStr;
 
@@ -10,14 +10,14 @@ use crate::moment::{Moment, Wall};
 /// A time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Zone {
-    /// Always this many seconds east of Greenwich.
+    /// A fixed offset in seconds east of UTC.
     Fixed(i32),
     Named(Tz),
 }
 
 pub(crate) const UTC: Zone = Zone::Fixed(0);
 
-/// What Java's short ids stand for.
+/// Java's short zone IDs and their meanings.
 const SHORT_IDS: [(&str, &str); 28] = [
     ("ACT", "Australia/Darwin"),
     ("AET", "Australia/Sydney"),
@@ -50,7 +50,7 @@ const SHORT_IDS: [(&str, &str); 28] = [
 ];
 
 impl Zone {
-    /// A Java zone id: a region, a short id, or an offset such as `+02:00`, `UTC+2` or `GMT-03:30`.
+    /// Parses a Java zone ID: a region, a short ID, or an offset such as `+02:00`, `UTC+2` or `GMT-03:30`.
     pub(crate) fn parse(id: &str) -> Option<Self> {
         let id = id.trim();
         let id = SHORT_IDS
@@ -69,8 +69,8 @@ impl Zone {
             .or_else(|| Tz::from_str(id).ok().map(Self::Named))
     }
 
-    /// The point in time that a wall clock in this zone means. A time that the clock skips is taken as if it had not
-    /// been put forward yet; of one that comes twice the second is taken.
+    /// Converts a local time to an instant. A time in a DST gap uses the offset before the gap; an ambiguous time
+    /// resolves to the later instant.
     pub(crate) fn moment(self, wall: Wall) -> Moment {
         let offset = match self {
             Self::Fixed(offset) => offset,
@@ -79,8 +79,8 @@ impl Zone {
         Moment::new(wall.0.seconds() - i64::from(offset), i64::from(wall.0.nanos()))
     }
 
-    /// What a wall clock shows at the end of a read. While it shows an hour that comes twice, that is the beginning of
-    /// the hour: rows of the second time would come between those of the first, where nobody looks again.
+    /// Converts a read's upper bound to local time. During a repeated DST hour, it returns the start of that hour,
+    /// because rows from the second pass would otherwise sort among rows already read and be missed.
     pub(crate) fn wall_end(self, end: Moment) -> Wall {
         const MINUTE: i64 = 60;
         let wall = self.wall(end);
@@ -90,7 +90,7 @@ impl Zone {
         if !is_repeated(zone, wall) {
             return wall;
         }
-        // Clocks are put back at whole minutes.
+        // Clock changes happen on whole minutes.
         let mut begin = Wall(Moment::new(wall.0.seconds().div_euclid(MINUTE) * MINUTE, 0));
         loop {
             let before = Wall(Moment::new(begin.0.seconds() - MINUTE, 0));
@@ -101,7 +101,7 @@ impl Zone {
         }
     }
 
-    /// What a wall clock in this zone shows.
+    /// Converts an instant to local time in this zone.
     pub(crate) fn wall(self, moment: Moment) -> Wall {
         let offset = match self {
             Self::Fixed(offset) => offset,
@@ -116,12 +116,12 @@ impl Zone {
     }
 }
 
-/// Calendars of the library end some 260,000 years from now, beyond what the databases hold.
+/// Returns `None` outside chrono's range of about 260,000 years, which exceeds what the databases store.
 fn naive(moment: Moment) -> Option<NaiveDateTime> {
     DateTime::from_timestamp(moment.seconds(), 0).map(|utc| utc.naive_utc())
 }
 
-/// Whether the clock shows this time twice.
+/// Whether this local time is ambiguous.
 fn is_repeated(zone: Tz, wall: Wall) -> bool {
     let found = naive(wall.0).map(|local| zone.offset_from_local_datetime(&local));
     matches!(found, Some(MappedLocalTime::Ambiguous(..)))
@@ -138,7 +138,7 @@ fn local_offset(zone: Tz, wall: Wall) -> i32 {
     offset.fix().local_minus_utc()
 }
 
-/// `+2`, `+02`, `+0200`, `+02:00`, `+02:00:00`.
+/// Parses an offset in the form `+2`, `+02`, `+0200`, `+02:00` or `+02:00:00`.
 fn parse_offset(text: &str) -> Option<i32> {
     let (sign, rest) = match text.strip_prefix('-') {
         Some(rest) => (-1, rest),

@@ -2,19 +2,19 @@
 
 use crate::moment::Calendar;
 
-/// A choice by its words.
+/// An enum that is parsed from a configuration value.
 pub(crate) trait Choice: Copy + 'static {
-    /// The words and what they stand for; the first is the default.
+    /// The accepted values and their variants; the first is the default.
     const CHOICES: &'static [(&'static str, Self)];
 
-    /// The choice of a word in any case.
+    /// Parses a value, ignoring case.
     fn of(word: &str) -> Option<Self> {
         let found = Self::CHOICES.iter().find(|(w, _)| w.eq_ignore_ascii_case(word));
         found.map(|(_, choice)| *choice)
     }
 }
 
-/// The words that a form offers.
+/// Builds the list of recommended values for a key.
 pub(crate) fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|&word| word.to_owned()).collect()
 }
@@ -133,7 +133,7 @@ impl Choice for Isolation {
 }
 
 impl Isolation {
-    /// The words of standard SQL; `None` leaves the server's own.
+    /// The standard SQL name of the level; `None` keeps the server's default.
     pub(crate) fn sql(self) -> Option<&'static str> {
         match self {
             Self::Default | Self::SqlServerSnapshot => None,

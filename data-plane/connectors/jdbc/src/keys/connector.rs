@@ -1,4 +1,4 @@
-//! Keys of the group Connector: pace, sizes, topics, times; and what the connector writes for its tasks.
+//! Keys of the Connector group (polling, batch sizes, topics, time handling), and the internal keys for tasks.
 
 use towpath_connect::Width;
 use towpath_connect::config_def::{ConfigKey, Validator};

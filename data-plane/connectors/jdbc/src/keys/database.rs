@@ -1,4 +1,4 @@
-//! Keys of the group Database: how to connect, which tables, how numbers and dates are mapped.
+//! Keys of the Database group: the connection, table selection, and number and date mapping.
 
 use towpath_connect::Width;
 use towpath_connect::config_def::{ConfigKey, Validator};

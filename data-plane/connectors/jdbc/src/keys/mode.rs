@@ -1,4 +1,4 @@
-//! Keys of the group Mode: how rows that are new or changed are told from others.
+//! Keys of the Mode group: how new and changed rows are detected.
 
 use towpath_connect::Width;
 use towpath_connect::config_def::{ConfigKey, Validator};

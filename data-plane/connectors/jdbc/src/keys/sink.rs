@@ -1,4 +1,4 @@
-//! The keys of the sinks, in the groups that forms show.
+//! The sink connectors' configuration keys, in their UI groups.
 
 use towpath_connect::config_def::{ConfigKey, ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, Width};
@@ -25,9 +25,9 @@ pub(crate) const HOLDLOCK: &str = "mssql.use.merge.holdlock";
 pub(crate) const MAX_RETRIES: &str = "max.retries";
 pub(crate) const RETRY_BACKOFF: &str = "retry.backoff.ms";
 pub(crate) const TRIM_LOG: &str = "trim.sensitive.log";
-/// Not of Java's connectors, which never write a record exactly once unless its row has a key.
+/// A Towpath extension. The Java connectors can avoid duplicates only for rows that have a key.
 pub(crate) const OFFSETS_TABLE: &str = "offsets.table";
-/// Not a key of the Java connectors, which do not understand change events.
+/// A Towpath extension. The Java connectors do not understand change events.
 pub(crate) const UNWRAP_EVENTS: &str = "change.events.unwrap";
 
 const INSERT_MODES: &[&str] = &["insert", "upsert", "update"];
@@ -35,7 +35,7 @@ const AIVEN_INSERT_MODES: &[&str] = &["insert", "multi", "upsert", "update"];
 const PK_MODES: &[&str] = &["none", "kafka", "record_key", "record_value"];
 const SINK_TABLE_TYPES: [&str; 3] = ["TABLE", "PARTITIONED TABLE", "VIEW"];
 
-/// The keys that a sink of this flavour knows.
+/// Returns the sink connector's keys for this flavour.
 pub(crate) fn sink_definition(flavour: Flavour) -> ConfigDef {
     let groups = [
         in_group("Connection", connection(flavour)),

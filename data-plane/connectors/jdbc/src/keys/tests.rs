@@ -1,4 +1,4 @@
-//! The table of keys, and the checks on single values.
+//! Tests for the key definitions and their validators.
 
 use towpath_connect::config_def::{ConfigType, Default};
 

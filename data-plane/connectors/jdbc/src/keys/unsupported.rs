@@ -46,7 +46,7 @@ pub(super) fn declare_for_sink(definition: ConfigDef, flavour: Flavour) -> Confi
         )
 }
 
-/// The URL and the driver properties, even if other keys are invalid.
+/// Parses the URL and the driver properties, even if other keys are invalid.
 fn connection(config: &ConfigMap) -> Option<Connection> {
     let parsed = ConfigDef::new()
         .define(ConfigKey::string(URL))

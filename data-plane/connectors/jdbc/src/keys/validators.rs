@@ -1,4 +1,4 @@
-//! Checks on single values that know more than `ConfigDef` does.
+//! Custom validators for single values, beyond those built into `ConfigDef`.
 
 use towpath_connect::config_def::{ConfigValue, invalid};
 
@@ -7,7 +7,7 @@ use crate::database::Database;
 use crate::url::{JdbcUrl, USE_JAVA};
 use crate::zone::Zone;
 
-/// Kafka's limit for the name of a topic.
+/// Kafka's maximum topic name length.
 const MOST_TOPIC_CHARS: usize = 249;
 
 pub(super) const NUMERIC_MAPPINGS: &[&str] = &["none", "precision_only", "best_fit", "best_fit_eager_double"];
@@ -26,10 +26,10 @@ const DIALECTS: [&str; 11] = [
     "VerticaDatabaseDialect",
 ];
 
-/// The message leaves the value out: a URL may hold a password.
+/// Validates the JDBC URL. The message omits the value, because a URL may contain a password.
 pub(super) fn url(_key: &str, value: &ConfigValue) -> Result<(), String> {
     match value {
-        // That it is missing is said with what else the keys say together.
+        // A missing URL is reported by the cross-key checks.
         ConfigValue::String(url) if url.is_empty() => Ok(()),
         ConfigValue::String(url) => JdbcUrl::parse(url).map(drop).map_err(|error| error.to_string()),
         _ => Ok(()),
@@ -99,7 +99,7 @@ pub(super) fn topic_prefix(key: &str, value: &ConfigValue) -> Result<(), String>
     Ok(())
 }
 
-/// Each entry is `regex:[a|b]`, or `regex:a`.
+/// Checks that each entry has the form `regex:[a|b]` or `regex:a`.
 pub(super) fn column_mapping(key: &str, value: &ConfigValue) -> Result<(), String> {
     match value {
         ConfigValue::List(entries) => entries.iter().try_for_each(|entry| {
@@ -111,7 +111,7 @@ pub(super) fn column_mapping(key: &str, value: &ConfigValue) -> Result<(), Strin
     }
 }
 
-/// Every item is a regular expression.
+/// Checks that each item is a valid regular expression.
 pub(super) fn patterns(key: &str, value: &ConfigValue) -> Result<(), String> {
     match value {
         ConfigValue::List(items) => items.iter().try_for_each(|item| {

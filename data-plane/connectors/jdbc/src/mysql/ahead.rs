@@ -1,5 +1,5 @@
-//! Rows that open transactions have added. They can be seen by reading what is not committed, which takes no locks and no
-//! rights; which of them are committed, a look from outside tells.
+//! Finds rows inserted by open transactions, by comparing a READ UNCOMMITTED read with a normal one. This needs no
+//! locks and no extra privileges.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use crate::fence::{Ahead, Upcoming};
 
 use super::{MySqlSession, errors};
 
-/// So many rows are read at most before it is asked again who writes.
+/// The maximum number of rows to read before checking for open transactions again.
 const MOST_LOOKED_AT: usize = 1_000_000;
-/// So many numbers are compared one by one; what lies beyond them waits for the next read.
+/// The maximum number of IDs to compare individually. Later IDs wait for the next read.
 const MOST_COMPARED: usize = 10_000;
 
 pub(super) async fn ahead(session: &mut MySqlSession, upcoming: &Upcoming) -> Result<Ahead, DbError> {
@@ -21,13 +21,13 @@ pub(super) async fn ahead(session: &mut MySqlSession, upcoming: &Upcoming) -> Re
         return Ok(Ahead::default());
     };
     let rows = upcoming.rows(column, None);
-    // The first read of a large table should not begin with a look at all of it.
+    // Avoid a full scan before the first read of a large table.
     let source = if upcoming.is_table {
         format!("FROM (SELECT {column} {rows} ORDER BY {column} LIMIT {MOST_LOOKED_AT}) AS next_rows")
     } else {
         rows
     };
-    // How many rows there are, and the sum of their numbers, tell whether two looks saw the same.
+    // The row count and the sum of the IDs show whether two reads saw the same rows.
     let sum = format!("COUNT({column}), SUM({column})");
     let there = read(session, &format!("SELECT {sum}, MAX({column}) {source}")).await?;
     let [Some(count), total, Some(last)] = &there[..] else {
@@ -47,7 +47,7 @@ pub(super) async fn ahead(session: &mut MySqlSession, upcoming: &Upcoming) -> Re
     let numbers_in = |texts: Vec<Option<String>>| -> Result<Vec<i64>, DbError> {
         texts.iter().flatten().map(|text| number(text)).collect()
     };
-    // In this order, what is committed between the two is not missing.
+    // Read uncommitted rows first, so that a row committed between the two reads does not appear to be missing.
     let with_open = numbers_in(read_uncommitted(session, &numbers).await?)?;
     let there = numbers_in(read(session, &numbers).await?)?;
     Ok(compare(&with_open, &there, last))
@@ -68,7 +68,8 @@ fn number(text: &str) -> Result<i64, DbError> {
     })
 }
 
-/// Rows that are being deleted are only in the second list and do not count.
+/// Finds the IDs that are not committed yet. Rows that are being deleted appear only in the second list and are
+/// ignored.
 fn compare(with_open: &[i64], there: &[i64], last: i64) -> Ahead {
     let end = [with_open, there]
         .into_iter()
@@ -84,7 +85,7 @@ fn compare(with_open: &[i64], there: &[i64], last: i64) -> Ahead {
     let Some(first) = missing.first() else {
         return free(end, end < last);
     };
-    // What comes before the first missing row need not wait.
+    // Rows before the first uncommitted one can be read immediately.
     match known.range(..first).next_back() {
         Some(before) => free(*before, true),
         None => Ahead {
@@ -95,7 +96,7 @@ fn compare(with_open: &[i64], there: &[i64], last: i64) -> Ahead {
     }
 }
 
-/// The values of all rows, one after the other, as text.
+/// Runs a query and returns the values of all rows as one flat list of strings.
 async fn read(session: &mut MySqlSession, sql: &str) -> Result<Vec<Option<String>>, DbError> {
     let result: Result<Vec<Row>, _> = session.conn()?.query(sql).await;
     let rows = result.map_err(|error| errors::while_running(error, &session.shown))?;
@@ -106,7 +107,7 @@ async fn read(session: &mut MySqlSession, sql: &str) -> Result<Vec<Option<String
     Ok(rows.into_iter().flat_map(Row::unwrap).map(text).collect())
 }
 
-/// The level is that of the next statement alone.
+/// Like [`read`], but under READ UNCOMMITTED. The isolation level applies only to this statement.
 async fn read_uncommitted(session: &mut MySqlSession, sql: &str) -> Result<Vec<Option<String>>, DbError> {
     session
         .run("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED")

@@ -1,5 +1,6 @@
-//! TIMESTAMP columns hold points in time, but a session shows them on its own clock, which shows an hour twice when summer
-//! time ends. Where that clock is the one of `db.timezone`, tables are read with the session's clock in UTC.
+//! Session time zone handling. TIMESTAMP columns store instants, but a session returns them in its local time, which is
+//! ambiguous when daylight saving time ends. If the session's zone matches `db.timezone`, tables are therefore read
+//! with the session set to UTC.
 
 use std::collections::HashMap;
 
@@ -18,32 +19,33 @@ use crate::zone::{UTC, Zone};
 
 use super::{MySqlSession, errors};
 
-/// A view may compute with the session's clock, as may a column that is computed when it is read.
+/// Checks for a base table without virtual columns. Views and virtual columns may depend on the session's time zone.
 const IS_PLAIN: &str = "SELECT COUNT(*) FROM information_schema.tables t WHERE t.table_schema = COALESCE(?, DATABASE()) \
      AND t.table_name = ? AND t.table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') AND NOT EXISTS (SELECT 1 FROM \
      information_schema.columns c WHERE c.table_schema = t.table_schema AND c.table_name = t.table_name \
      AND c.extra LIKE '%VIRTUAL%')";
 
-/// What is known of a session's clock.
+/// Cached information about the session's time zone.
 #[derive(Debug, Default)]
 pub(super) struct Clocks {
-    /// The session's own zone, if its clock is that of `db.timezone`; `None`: not asked yet.
+    /// The session's original zone if it matches `db.timezone`. The outer `None` means not checked yet.
     own: Option<Option<String>>,
     is_utc: bool,
-    /// Whether the rows of a table hold nothing that depends on the session's clock but TIMESTAMP columns.
+    /// For each table, whether only its TIMESTAMP columns depend on the session's time zone.
     plain: HashMap<String, bool>,
 }
 
-/// How the times of a read are shown.
+/// The time zone in which a read returns its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shown {
-    /// All on a clock in `db.timezone`.
+    /// All values are local times in `db.timezone`.
     Local,
-    /// TIMESTAMP columns in UTC. The columns that tell new rows may be such or others.
+    /// TIMESTAMP columns are in UTC. `cursor` is true if the cursor columns are TIMESTAMP columns.
     Utc { cursor: bool },
 }
 
-/// Whether the session's clock shows what one in `db.timezone` does. Where no hour comes twice it does not matter.
+/// Whether the session's time zone matches `db.timezone`. Always `false` for a fixed offset, which has no ambiguous
+/// hour.
 pub(super) async fn agrees(session: &mut MySqlSession, zone: Zone) -> Result<bool, DbError> {
     if let (Zone::Fixed(_), _) | (_, Some(None)) = (zone, &session.clocks.own) {
         return Ok(false);
@@ -58,8 +60,8 @@ pub(super) async fn agrees(session: &mut MySqlSession, zone: Zone) -> Result<boo
     Ok(matches!(session.clocks.own, Some(Some(_))))
 }
 
-/// Whether the timestamp columns show a clock in `db.timezone`, so that "now" is the same point in time for them as for the
-/// server. Otherwise they show the session's clock, and "now" is what that one shows.
+/// Whether the timestamp columns hold local times in `db.timezone`, so that "now" is the server's current instant.
+/// Otherwise they are in the session's zone, and "now" is the session's local time.
 pub(super) async fn are_of_zone(
     session: &mut MySqlSession,
     zone: Zone,
@@ -69,7 +71,7 @@ pub(super) async fn are_of_zone(
     if agrees(session, zone).await? {
         return Ok(true);
     }
-    // The default says nothing of the columns, and most are filled by the server's own clock.
+    // UTC is the default, so it says nothing about the columns. Most are filled from the server's local time.
     if zone == UTC {
         return Ok(false);
     }
@@ -82,7 +84,8 @@ pub(super) async fn are_of_zone(
     Ok(!found.any(|index| is_moment(&columns[index])))
 }
 
-/// Compares the clocks in winter and summer of many years: names alone do not tell, and the server's may be `SYSTEM`.
+/// Builds a SQL condition that compares winter and summer offsets over many years. Comparing zone names is not enough,
+/// and the server's may be `SYSTEM`.
 fn same_clock(zone: Zone) -> String {
     let noons =
         (2000..2037).flat_map(|year| [1, 7].map(|month| days_from_civil(year, month, 15) * SECONDS_PER_DAY));
@@ -96,7 +99,7 @@ fn same_clock(zone: Zone) -> String {
     same.collect::<Vec<_>>().join(" AND ")
 }
 
-/// Sets the session's clock for a read.
+/// Sets the session's time zone for a read.
 pub(super) async fn set(
     session: &mut MySqlSession,
     statement: &Statement,
@@ -129,7 +132,7 @@ async fn is_plain(session: &mut MySqlSession, table: &str) -> Result<bool, DbErr
     if let Some(known) = session.clocks.plain.get(table) {
         return Ok(*known);
     }
-    // A name without quotes may mean anything.
+    // An unquoted name cannot be resolved reliably.
     let id = parse_list(table, Database::MySql).and_then(|tables| tables.into_iter().next());
     let is_plain = match id {
         Some(id) => {
@@ -143,7 +146,8 @@ async fn is_plain(session: &mut MySqlSession, table: &str) -> Result<bool, DbErr
     Ok(is_plain)
 }
 
-/// Columns of both kinds cannot be compared as one when their clocks differ.
+/// Chooses the zone for a read. A cursor that mixes TIMESTAMP and other columns needs them all in local time, or they
+/// could not be compared.
 fn shown(columns: &[Column], timestamps: &[String]) -> Shown {
     let names: Vec<_> = columns.iter().map(Column::name_str).collect();
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();

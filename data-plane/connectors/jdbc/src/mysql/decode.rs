@@ -1,4 +1,4 @@
-//! Values of a row from MySQL or MariaDB as values of fields.
+//! Converts MySQL and MariaDB row values to Connect values.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -14,7 +14,7 @@ use crate::types::{FieldError, Target};
 use super::metadata::{Kind, Wire};
 use super::options::{Behaviour, ZeroDates};
 
-/// A row whose values are taken out one by one.
+/// A result row. Each value can be taken only once.
 pub(super) struct MySqlRow<'a> {
     values: Vec<Option<Wired>>,
     kinds: &'a [Kind],
@@ -84,7 +84,7 @@ impl Row for MySqlRow<'_> {
     }
 }
 
-/// Bits as a number. Up to eight are a byte with a sign, as with the Java driver.
+/// Converts a BIT value to a number. Up to eight bits become a signed byte, as with the Java driver.
 fn bits(bytes: &[u8], target: &Target) -> Result<Value, FieldError> {
     if let (Target::Int8, [byte]) = (target, bytes) {
         return Ok(Value::Int8(byte.cast_signed()));
@@ -129,7 +129,7 @@ fn zero_date(zero_dates: ZeroDates, target: &Target, temporal: &Temporal) -> Res
     }
 }
 
-/// A date with time; `None` for zero dates and other values.
+/// Converts to a local date-time. Returns `None` for zero dates and for values of other types.
 pub(super) fn wall(value: &Wired) -> Option<Wall> {
     match *value {
         Wired::Date(year, month, day, hour, minute, second, micros) if month > 0 && day > 0 => {
@@ -147,7 +147,7 @@ pub(super) fn wall(value: &Wired) -> Option<Wall> {
     }
 }
 
-/// A wall clock as a value to bind, to the microsecond. Years that the database does not know become those at the ends.
+/// Converts a local date-time to a bind value with microsecond precision, clamped to the database's range of years.
 pub(super) fn wall_value(wall: Wall) -> Wired {
     let civil = wall.civil();
     let part = |n: u32| u8::try_from(n).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! TLS to MySQL and MariaDB: which of the many switches of their Java drivers are set, and the client's options for it.
+//! TLS for MySQL and MariaDB: interprets the Java drivers' many TLS properties and builds the client's TLS options.
 
 use mysql_async::{ClientIdentity, SslOpts};
 
@@ -7,8 +7,8 @@ use crate::properties::Properties;
 use crate::settings::Connection;
 use crate::tls::{self, TlsMode, TlsSettings};
 
-/// Where authorities are named, and the passwords of the stores that they are in: by MariaDB's driver, by MySQL's, and by
-/// Java itself.
+/// Pairs of properties for a CA location and its store password, as used by the MariaDB driver, the MySQL driver and
+/// Java.
 const AUTHORITIES: [(&str, &str); 5] = [
     ("serverSslCert", ""),
     ("sslrootcert", ""),
@@ -29,7 +29,7 @@ const KEYS: [(&str, &str); 4] = [
 pub(super) fn settings(connection: &Connection) -> Result<TlsSettings, DbError> {
     let properties = &connection.properties;
     let authority = tls::store(properties, &AUTHORITIES);
-    // A truststore alone does not make the drivers look at the server's certificate.
+    // A truststore alone does not make the drivers verify the server's certificate.
     let names_certificate = tls::store(properties, &AUTHORITIES[..2]).is_some();
     let mode = match properties.get("sslMode") {
         Some(word) => mode_of(word)?,
@@ -44,7 +44,7 @@ pub(super) fn settings(connection: &Connection) -> Result<TlsSettings, DbError> 
     })
 }
 
-/// The older switches of MySQL's driver. One that is off asks for nothing, but `useSSL`.
+/// Interprets the MySQL driver's legacy TLS flags. Except for `useSSL`, setting a flag to false requests nothing.
 fn mode_of_mysql(properties: &Properties, names_certificate: bool) -> TlsMode {
     let trusts = properties.flag("trustServerCertificate");
     let verifies = properties
@@ -60,7 +60,7 @@ fn mode_of_mysql(properties: &Properties, names_certificate: bool) -> TlsMode {
     }
 }
 
-/// The older switches of MariaDB's driver, which verifies all unless told otherwise.
+/// Interprets the MariaDB driver's legacy TLS flags. That driver does full verification by default.
 fn mode_of_mariadb(properties: &Properties, names_certificate: bool) -> TlsMode {
     let is_on = |name| properties.flag(name) == Some(true);
     let switch = properties.any_flag(&["useSSL", "ssl"]);

@@ -1,16 +1,16 @@
-//! What the client's and the server's errors mean.
+//! Classifies MySQL client and server errors.
 
 use mysql_async::{DriverError, Error, IoError};
 
 use crate::error::{BoxError, DbError};
 use crate::tls;
 
-/// An error before the connection could be used.
+/// Classifies an error that occurred while connecting.
 pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>) -> DbError {
     let database = database.to_owned();
     let advice = match &error {
         Error::Server(server) => match server.code {
-            // Access denied, in several words; a password is needed.
+            // Variants of "access denied", and "password required".
             1044 | 1045 | 1698 | 3118 | 4151 => Some(match user {
                 Some(user) => format!(
                     "it does not let user \"{user}\" in; check `connection.user` and `connection.password`"
@@ -49,7 +49,7 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
     }
 }
 
-/// What the account would have to be like.
+/// Explains how to change the account so that this client can authenticate.
 fn advice_on_login(error: &DriverError) -> String {
     let other = "let it have a password, as with `IDENTIFIED VIA ed25519` in MariaDB or `IDENTIFIED WITH \
                  caching_sha2_password` in MySQL";
@@ -74,7 +74,7 @@ fn advice_on_login(error: &DriverError) -> String {
     }
 }
 
-/// An error of a statement, or of the connection while it ran.
+/// Classifies an error that occurred while a statement was running.
 pub(super) fn while_running(error: Error, database: &str) -> DbError {
     match &error {
         Error::Server(server) if is_gone(server.code, &server.state) => lost(error, database),
@@ -91,36 +91,36 @@ pub(super) fn lost(error: Error, database: &str) -> DbError {
     }
 }
 
-/// The server ends, or has ended the connection.
+/// Whether the server is shutting down or has closed the connection.
 fn is_gone(code: u16, state: &str) -> bool {
     // Shutdown in progress, normal shutdown, aborted and killed connections, not available yet, idle too long.
     const CODES: [u16; 11] = [1053, 1077, 1079, 1152, 1184, 1927, 2006, 2013, 3168, 3169, 4031];
     CODES.contains(&code) || state.starts_with("08")
 }
 
-/// The same statement may work later.
+/// Whether the error is transient, so that the same statement may succeed later.
 fn is_passing(code: u16, state: &str) -> bool {
     const CODES: [&[u16]; 5] = [
-        // Disk, temporary files and tables, memory and threads are used up.
+        // Out of disk space, temporary files or tables, memory, or threads.
         &[1021, 1037, 1038, 1041, 1114, 1135, 1878],
-        // As are connections, statements, transactions, or what an account may do in an hour.
+        // Too many connections, statements or transactions, or an account's hourly limit was reached.
         &[1040, 1203, 1226, 1461, 1637],
-        // Locks: too long a wait, too many, a deadlock, one that was aborted or not waited for; a row that changed.
+        // Lock wait timeout, too many locks, deadlock, an aborted or NOWAIT lock, or a concurrently changed row.
         &[1020, 1205, 1206, 1213, 1689, 3572],
         // The statement was interrupted or took too long.
         &[1180, 1317, 1969, 3024],
-        // A table was changed meanwhile; a storage engine says that its trouble passes.
+        // The table definition changed, or the storage engine reported a temporary error.
         &[1297, 1412, 1615],
     ];
     is_gone(code, state) || CODES.iter().any(|codes| codes.contains(&code)) || state.starts_with("40")
 }
 
-/// The innermost error, which says it best.
+/// Returns the innermost error, which has the most specific message.
 fn cause(error: Error) -> BoxError {
     match error {
         Error::Server(server) => server.into(),
         Error::Io(IoError::Io(error)) => error.into(),
-        // Its causes say the same again.
+        // Drop the source chain, which only repeats the message.
         Error::Io(IoError::Tls(error)) => error.to_string().into(),
         Error::Driver(error) => error.into(),
         Error::Other(error) => error,

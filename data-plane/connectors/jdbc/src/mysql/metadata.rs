@@ -1,4 +1,4 @@
-//! Tables and columns of MySQL and MariaDB, and the types of a result's columns as the Java driver reports them.
+//! MySQL and MariaDB table and column metadata. Result column types are mapped as the Java driver reports them.
 
 use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::{Row, Value};
@@ -11,16 +11,16 @@ use crate::types::{Column, Digits, SqlType};
 use super::clocks;
 use super::options::Behaviour;
 
-/// The character set of bytes that are no text.
+/// The ID of the `binary` character set, which marks non-text columns.
 const BINARY_CHARSET: u16 = 63;
 
 const SYSTEM_DATABASES: [&str; 4] = ["mysql", "information_schema", "performance_schema", "sys"];
 
-/// Takes the database and the table.
+/// Lists a table's columns. Parameters: database, table.
 pub(super) const COLUMNS: &str = "SELECT column_name, is_nullable, extra FROM information_schema.columns \
      WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? ORDER BY ordinal_position";
 
-/// Where a value needs more than its wire form to be understood.
+/// Extra information needed to interpret a value's wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wire {
     Plain,
@@ -39,7 +39,8 @@ pub(super) struct Kind {
     pub(super) wire: Wire,
 }
 
-/// Without a pattern only the database of the URL is looked at, and those that the filter names plainly.
+/// Builds the query that lists tables. Without a pattern, it covers only the URL's database and the databases that the
+/// filter names literally.
 pub(super) fn tables_query(
     selection: &Selection,
     current: Option<&str>,
@@ -67,7 +68,7 @@ pub(super) fn text(row: &Row, index: usize) -> Option<String> {
     }
 }
 
-/// A row of [`tables_query`].
+/// Parses a row of [`tables_query`].
 pub(super) fn found_table(row: Row) -> Option<FoundTable> {
     let (database, name, kind) = (text(&row, 0)?, text(&row, 1)?, text(&row, 2)?);
     let is_system = SYSTEM_DATABASES
@@ -89,7 +90,7 @@ pub(super) fn found_table(row: Row) -> Option<FoundTable> {
     })
 }
 
-/// A row of [`COLUMNS`].
+/// Parses a row of [`COLUMNS`].
 pub(super) fn column_facts(row: Row) -> Option<ColumnFacts> {
     Some(ColumnFacts {
         name: text(&row, 0)?,
@@ -156,7 +157,7 @@ fn kind(column: &mysql_async::Column, behaviour: &Behaviour) -> Kind {
         | ColumnType::MYSQL_TYPE_MEDIUM_BLOB
         | ColumnType::MYSQL_TYPE_LONG_BLOB
         | ColumnType::MYSQL_TYPE_BLOB => text_or_bytes(column),
-        // A `NULL` in a query; the other two are never sent.
+        // A `NULL` literal in a query. The server never sends the other two types.
         ColumnType::MYSQL_TYPE_NULL | ColumnType::MYSQL_TYPE_TYPED_ARRAY | ColumnType::MYSQL_TYPE_UNKNOWN => {
             SqlType::Text
         }
@@ -164,8 +165,8 @@ fn kind(column: &mysql_async::Column, behaviour: &Behaviour) -> Kind {
     Kind { sql_type, wire }
 }
 
-/// The smallest type that holds so many bits as a number that is not negative; eight are one byte, as the Java driver has
-/// them.
+/// Returns the smallest type that holds `length` bits as a non-negative number. Up to eight bits map to one byte, as in
+/// the Java driver.
 fn bits(length: u32) -> SqlType {
     match length {
         0..=8 => SqlType::Bit,
@@ -187,7 +188,7 @@ fn text_or_bytes(column: &mysql_async::Column) -> SqlType {
     }
 }
 
-/// The length counts a sign, and a point if there are digits after it.
+/// Derives the precision from the column length, which includes the sign and any decimal point.
 fn digits(column: &mysql_async::Column, unsigned: bool) -> Digits {
     let scale = i32::from(column.decimals());
     let beside_digits = u32::from(scale > 0) + u32::from(!unsigned);

@@ -1,4 +1,4 @@
-//! The properties of the Java drivers for MySQL and MariaDB, and the client's options that follow from them.
+//! Translates the properties of the MySQL and MariaDB Java drivers to client options.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::zone::Zone;
 
 use super::encryption;
 
-/// How long a server may take to accept a connection.
+/// The default connection timeout.
 pub(crate) const CONNECT_DEADLINE: Duration = Duration::from_secs(15);
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
-/// Statements that a connection keeps prepared. The server notices by itself when their tables change. Without a cache
-/// none would ever be closed.
+/// The size of the prepared statement cache; without a cache, statements would never be closed. The server detects
+/// schema changes automatically.
 const PREPARED_STATEMENTS: usize = 32;
 
-/// Properties that are read here, and properties that tune a Java driver and mean nothing to this client.
+/// The known properties: first the supported ones, then those that only tune a Java driver and are silently ignored.
 pub(crate) const KNOWN: [&[&str]; 2] = [
     &[
         "sslMode",
@@ -103,23 +103,23 @@ pub(crate) const KNOWN: [&[&str]; 2] = [
     ],
 ];
 
-/// What becomes of `0000-00-00`.
+/// How to handle the zero date `0000-00-00`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ZeroDates {
     Refuse,
     Null,
-    /// The first day of the year 1.
+    /// Convert it to 0001-01-01.
     Round,
 }
 
-/// Properties that change how rows and tables are seen.
+/// Driver properties that affect type mapping and table discovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Behaviour {
     pub(crate) tiny_int_1_is_bit: bool,
     pub(crate) transformed_bit_is_boolean: bool,
     pub(crate) year_is_date: bool,
     pub(crate) zero_dates: ZeroDates,
-    /// Without `catalog.pattern` only the database of the URL is looked at.
+    /// Without `catalog.pattern`, search only the URL's database.
     pub(crate) only_current_database: bool,
 }
 
@@ -142,7 +142,7 @@ impl Behaviour {
     }
 }
 
-/// Whether the properties can be used.
+/// Validates the connection properties.
 pub(crate) fn check(connection: &Connection) -> Result<(), DbError> {
     encryption::settings(connection)?;
     session_statements(connection).map(drop)
@@ -166,35 +166,35 @@ pub(crate) async fn opts(connection: &Connection, host: &Host) -> Result<Opts, D
         .user(connection.user.as_deref())
         .pass(password)
         .db_name(connection.url.name.as_deref())
-        // The client runs them from the last to the first.
+        // The client runs init statements in reverse order.
         .init(
             session_statements(connection)?
                 .into_iter()
                 .rev()
                 .collect::<Vec<_>>(),
         )
-        // A socket of the same machine would be another account for the server.
+        // Over a Unix socket, the server would authenticate a different account.
         .prefer_socket(false)
         .tcp_keepalive(Some(TCP_KEEPALIVE))
         .stmt_cache_size(PREPARED_STATEMENTS)
         .compression(is_compressed.then(Compression::default))
-        // Some logins send the password as it is. Then nobody else may read it.
+        // Some authentication plugins send the password in cleartext, so allow them only over TLS.
         .enable_cleartext_plugin(ssl.is_some())
         .ssl_opts(ssl);
     Ok(builder.into())
 }
 
-/// How long the server may take to accept a connection.
+/// The connection timeout.
 pub(crate) fn connect_deadline(connection: &Connection) -> Duration {
     millis(connection, "connectTimeout").unwrap_or(CONNECT_DEADLINE)
 }
 
-/// How long the server may be silent while an answer is waited for; `None`: as long as the connection lives.
+/// The timeout for each server response; `None` means no timeout.
 pub(crate) fn patience(connection: &Connection) -> Option<Duration> {
     millis(connection, "socketTimeout")
 }
 
-/// For the drivers, 0 is no limit.
+/// Reads a timeout property. As in the Java drivers, 0 means no limit.
 fn millis(connection: &Connection, name: &str) -> Option<Duration> {
     connection
         .properties
@@ -202,7 +202,7 @@ fn millis(connection: &Connection, name: &str) -> Option<Duration> {
         .filter(|limit| !limit.is_zero())
 }
 
-/// What is set for the session: `sessionVariables`, and the time zone if it is to be forced.
+/// Builds the statements that initialize a session: `sessionVariables`, and the time zone if one is forced.
 fn session_statements(connection: &Connection) -> Result<Vec<String>, DbError> {
     let mut statements = Vec::new();
     let variables = connection.properties.get("sessionVariables").unwrap_or_default();
@@ -213,7 +213,7 @@ fn session_statements(connection: &Connection) -> Result<Vec<String>, DbError> {
     let Some((property, zone)) = forced_zone(connection) else {
         return Ok(statements);
     };
-    // Names are known to the server only if somebody has loaded them.
+    // Use an offset where possible: the server knows zone names only if its time zone tables are loaded.
     let zone = match Zone::parse(zone) {
         Some(Zone::Fixed(seconds)) => {
             let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.unsigned_abs() / 60);
@@ -231,7 +231,7 @@ fn session_statements(connection: &Connection) -> Result<Vec<String>, DbError> {
     Ok(statements)
 }
 
-/// The zone that the session is to have, and the property that says so.
+/// Returns the property that forces a session time zone, and that zone.
 fn forced_zone(connection: &Connection) -> Option<(&'static str, &str)> {
     const KEPT: [&str; 6] = ["", "LOCAL", "SERVER", "AUTO", "DISABLE", "DISABLED"];
     let properties = &connection.properties;
@@ -246,7 +246,8 @@ fn forced_zone(connection: &Connection) -> Option<(&'static str, &str)> {
     of_mariadb.or_else(|| named(&["connectionTimeZone", "serverTimezone"]).filter(|_| is_forced))
 }
 
-/// A time zone that has no effect. For the Java drivers too, since the connector reads times by `db.timezone`.
+/// Returns a warning if a time zone property has no effect. It has none with the Java drivers either, since the
+/// connector interprets times in `db.timezone`.
 pub(crate) fn remark(connection: &Connection, db_timezone: Zone) -> Option<String> {
     const SERVERS_OWN: [&str; 5] = ["", "LOCAL", "SERVER", "DISABLE", "DISABLED"];
     if forced_zone(connection).is_some() {
@@ -266,7 +267,7 @@ pub(crate) fn remark(connection: &Connection, db_timezone: Zone) -> Option<Strin
     ))
 }
 
-/// The parts between commas and semicolons that are not in quotes.
+/// Splits at commas and semicolons outside quotes.
 fn split_outside_quotes(text: &str) -> impl Iterator<Item = &str> {
     let mut quote = None;
     let parts = text.split(move |c: char| match (quote, c) {

@@ -1,25 +1,25 @@
-//! What a session relies on, whatever the server's defaults and its `init_connect` say.
+//! Session settings that the connector needs, regardless of the server's defaults and `init_connect`.
 
 use crate::keys::choices::Isolation;
 use crate::properties::Properties;
 
-/// Without it the first read opens a transaction that never ends: each later read would see the tables as they were then,
-/// and `ALTER TABLE` would wait.
+/// Without autocommit, the first read would open a transaction that never ends. Later reads would see a stale snapshot,
+/// and `ALTER TABLE` would block.
 pub(super) const AUTOCOMMIT: &str = "SET autocommit = 1";
 
-/// The server gives up on a client that takes no rows for a minute; a paused task may take longer.
+/// By default, the server drops a client that reads no rows for a minute. A paused task may take longer.
 const WRITE_TIMEOUT_SECONDS: u32 = 3600;
 
-/// Further statements. A server that does not know one of them has no such limit, so an error of theirs does not matter.
+/// Returns optional setup statements. Their errors can be ignored: a server that lacks a variable has no such limit.
 pub(super) fn statements(isolation: Isolation, properties: &Properties) -> Vec<String> {
     let mut statements = vec![
-        // Old servers are told to ignore what the client says of its character set at first.
+        // Old servers may be configured to ignore the character set in the client's handshake.
         "SET character_set_client = utf8mb4, character_set_results = utf8mb4".to_owned(),
         format!("SET SESSION net_write_timeout = {WRITE_TIMEOUT_SECONDS}"),
     ];
     if isolation == Isolation::Default {
-        // Each read is a transaction of its own, so all levels are the same but the one that shows rows which may be taken
-        // back.
+        // Each read is its own transaction, so all levels are equivalent except READ UNCOMMITTED, which would return
+        // rows that may be rolled back.
         statements.push("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ".to_owned());
     }
     let by_user = properties
@@ -27,9 +27,10 @@ pub(super) fn statements(isolation: Isolation, properties: &Properties) -> Vec<S
         .unwrap_or_default()
         .to_ascii_lowercase();
     let limits = [
-        // Rows beyond the limit would be missing without a word.
+        // Rows beyond this limit would be dropped silently.
         ("sql_select_limit", "18446744073709551615"),
-        // A read lasts as long as its rows are taken. The first is MariaDB's, the second MySQL's.
+        // A read lasts as long as the task takes to consume its rows. The first variable is MariaDB's, the second
+        // MySQL's.
         ("max_statement_time", "0"),
         ("max_execution_time", "0"),
     ];

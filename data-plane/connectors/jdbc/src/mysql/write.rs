@@ -1,5 +1,5 @@
-//! Writing to MySQL and MariaDB: statements with their values in them, many to a request and without preparation. The server
-//! executes the rows of an `INSERT` one by one and in order, so inserts and upserts can share a statement.
+//! Writes to MySQL and MariaDB with unprepared statements that contain their values, many per request. The server
+//! executes the rows of an `INSERT` one by one and in order, so consecutive inserts or upserts can share a statement.
 
 mod catalog;
 mod literals;
@@ -20,23 +20,24 @@ use crate::table::TableId;
 use literals::Literals;
 use repeated_hour::RepeatedHours;
 
-/// As Java's drivers do. Without it, a value that does not fit is cut and not refused.
+/// Enables strict mode, as the Java drivers do. Otherwise a value that does not fit is truncated instead of rejected.
 const BE_STRICT: &str = "SET sql_mode = CONCAT(@@session.sql_mode, ',STRICT_TRANS_TABLES')";
 
-/// The longest text of a statement; longer ones are no faster.
+/// The maximum statement length. Longer statements are no faster.
 const MOST_BYTES: usize = 4 << 20;
-/// A request of this length gets no further statement: the server allocates the rest of the text again for each one.
+/// No statement is added to a request of this length, because the server reallocates the remaining text for each
+/// statement.
 const MOST_SCRIPT_BYTES: usize = 64 << 10;
-/// What a packet holds beside the text.
+/// Space reserved for packet overhead.
 const PACKET_MARGIN: usize = 1024;
 /// Far below the server's limit of 4,096 columns in a result.
 const SLOTS_PER_QUERY: usize = 1000;
 
-/// A connection that writes.
+/// A MySQL or MariaDB connection for the sink.
 pub(crate) struct MySqlStore {
     session: MySqlSession,
     literals: Literals,
-    /// The longest text that the server takes.
+    /// The maximum request length that the server accepts.
     most_bytes: usize,
     /// Without strict mode, a null for a NOT NULL column is rejected only in a statement with a single row.
     is_strict: bool,
@@ -48,7 +49,7 @@ pub(crate) struct MySqlStore {
 #[derive(Default)]
 struct Request<'p> {
     sql: String,
-    /// What ends the last statement, if more rows can be added to it.
+    /// The suffix that will close the last statement, while rows can still be added to it.
     open_end: Option<String>,
     /// The table of the first statement.
     table: Option<&'p TableId>,
@@ -267,7 +268,7 @@ impl MySqlStore {
     }
 }
 
-/// What stands around the rows of a statement.
+/// The SQL text before and after the rows of a statement.
 struct Shape {
     begin: String,
     end: String,

@@ -1,16 +1,17 @@
-//! Who may still add rows before those that are there: transactions that hold a writer's lock on the same tables. The lock
-//! is taken before a row gets its number and given back after the row can be seen.
+//! Finds transactions that may still commit rows before the visible ones: those that hold a write lock on the same
+//! tables. The lock is acquired before a row gets its ID and released after the row becomes visible.
 
 use crate::error::DbError;
 use crate::fence::{Ahead, Upcoming};
 
 use super::PostgresSession;
 
-/// More new rows than this are not counted to find out whether one is missing.
+/// The gap check is skipped if there are more new IDs than this.
 const MOST_COUNTED: i64 = 1_000_000;
 
-/// The statement itself holds locks on what it reads, through views and queries too, which tells the tables. System tables
-/// and indexes have writers of other kinds. A standby does not know who holds locks elsewhere, only who is at work.
+/// Lists concurrent writers. The statement's own locks identify the tables that it reads, even through views and
+/// subqueries. System tables and indexes are excluded, since they have unrelated writers. A standby cannot see the
+/// primary's locks, so it lists all active transactions instead.
 const WRITERS: &str = "CASE WHEN pg_catalog.pg_is_in_recovery() \
      THEN ARRAY(SELECT pg_catalog.txid_snapshot_xip(pg_catalog.txid_current_snapshot())::text) \
      ELSE ARRAY(SELECT DISTINCT other.virtualtransaction::text FROM pg_catalog.pg_locks own \
@@ -19,7 +20,8 @@ const WRITERS: &str = "CASE WHEN pg_catalog.pg_is_in_recovery() \
      WHERE own.pid = pg_catalog.pg_backend_pid() AND other.pid IS DISTINCT FROM own.pid \
      AND other.mode = 'RowExclusiveLock' AND other.granted AND c.relkind IN ('r', 'p') AND c.oid >= 16384) END";
 
-/// The writers are looked at after the rows: one statement sees what was committed when it began.
+/// Returns the last committed ID and the open writers. The writers are observed after the rows, because a statement
+/// sees a snapshot from when it began.
 pub(super) async fn ahead(session: &PostgresSession, upcoming: &Upcoming) -> Result<Ahead, DbError> {
     let Some(column) = &upcoming.column else {
         let sql = format!(
@@ -53,7 +55,7 @@ pub(super) async fn ahead(session: &PostgresSession, upcoming: &Upcoming) -> Res
     Ok(ahead)
 }
 
-/// Whether every number is there, so that writers can only change rows or add later ones.
+/// Whether the IDs up to `last` have no gaps, so that writers can only update rows or add later ones.
 async fn is_complete(
     session: &PostgresSession,
     upcoming: &Upcoming,

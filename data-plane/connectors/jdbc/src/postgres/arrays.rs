@@ -1,4 +1,4 @@
-//! The binary form of arrays: their dimensions, then all elements in a row.
+//! Decodes the binary array format: the dimensions, followed by all elements in sequence.
 
 use towpath_connect::Value;
 
@@ -6,14 +6,14 @@ use crate::types::{FieldError, Target};
 
 const BROKEN: FieldError = FieldError::Unfit("an array that cannot be read");
 
-/// The array as lists in lists. `element` reads the bytes of one element.
+/// Decodes an array into nested lists. `element` decodes one element.
 pub(super) fn decode(
     mut bytes: &[u8],
     target: &Target,
     element: impl Fn(&[u8], &Target) -> Result<Value, FieldError>,
 ) -> Result<Value, FieldError> {
     let dimensions = number(&mut bytes)?;
-    // Whether there are nulls, and the type of the elements: both are seen anyway.
+    // Skip the has-nulls flag and the element type, which are not needed.
     let _ = (number(&mut bytes)?, number(&mut bytes)?);
     if dimensions == 0 {
         return Ok(Value::Array(Vec::new()));

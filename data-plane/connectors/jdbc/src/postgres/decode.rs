@@ -1,4 +1,4 @@
-//! Values of a row from PostgreSQL as values of fields, and values to bind.
+//! Converts PostgreSQL row values to Connect values, and encodes bind parameters.
 
 use std::error::Error;
 
@@ -17,11 +17,11 @@ use crate::types::{FieldError, Target};
 use super::shape::Kind;
 use super::{arrays, numeric};
 
-/// 2000-01-01, from which the server counts, in days and seconds since 1970-01-01.
+/// PostgreSQL's epoch, 2000-01-01, in days and in seconds since 1970-01-01.
 pub(super) const EPOCH_DAYS: i64 = 10_957;
 pub(super) const EPOCH_SECONDS: i64 = EPOCH_DAYS * SECONDS_PER_DAY;
 const MICROS_PER_DAY: i64 = SECONDS_PER_DAY * 1_000_000;
-/// What the Java driver makes of `infinity` and `-infinity`, in milliseconds.
+/// The Java driver's values for `infinity` and `-infinity`, in milliseconds.
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
 
@@ -38,7 +38,6 @@ impl<'a> FromSql<'a> for Raw<'a> {
     }
 }
 
-/// A row of a result.
 pub(super) struct PgRow<'a> {
     row: &'a tokio_postgres::Row,
     kinds: &'a [Kind],
@@ -87,7 +86,7 @@ impl Row for PgRow<'_> {
     }
 }
 
-/// A value that is no array.
+/// Decodes a scalar value.
 fn single(bytes: &[u8], kind: Kind, target: &Target, temporal: &Temporal) -> Result<Value, FieldError> {
     match kind {
         Kind::Bool => Ok(Value::Boolean(bytes.first() == Some(&1))),
@@ -129,7 +128,7 @@ fn text(bytes: &[u8]) -> Result<Value, FieldError> {
     Ok(Value::String(ByteString::from(text)))
 }
 
-/// A count, then the bits from the highest on.
+/// Decodes a bit string: a length, followed by the bits, most significant first.
 fn bits(bytes: &[u8], length: u32, target: &Target) -> Result<Value, FieldError> {
     let bits = bytes.get(4..).unwrap_or_default();
     let first = bits.first().copied().unwrap_or_default();
@@ -152,7 +151,7 @@ fn uuid(bytes: [u8; 16]) -> String {
     out
 }
 
-/// Days since 1970-01-01. The infinite ones become the first and last day that a Connect date can be.
+/// Decodes a date as days since 1970-01-01. Infinite dates become the minimum and maximum Connect dates.
 fn days(bytes: &[u8]) -> Result<i64, FieldError> {
     Ok(match i32::from_be_bytes(fixed(bytes)?) {
         i32::MAX => i64::from(i32::MAX),
@@ -176,7 +175,7 @@ fn is_infinite(moment: Moment) -> bool {
     matches!(moment.millis(), INFINITY | MINUS_INFINITY)
 }
 
-/// The same time in UTC; the zone is lost, as it is with the Java driver.
+/// Converts a `timetz` to UTC. The zone is lost, as it is with the Java driver.
 fn time_with_zone(bytes: &[u8]) -> Result<Value, FieldError> {
     let (time, west) = bytes.split_at_checked(8).ok_or(FieldError::Unfit("no time"))?;
     let west = i64::from(i32::from_be_bytes(fixed(west)?)) * 1_000_000;
@@ -184,13 +183,13 @@ fn time_with_zone(bytes: &[u8]) -> Result<Value, FieldError> {
     Ok(Value::Instant(micros / 1000))
 }
 
-/// The server's clock: the only column of a row.
+/// Decodes the server's current time from a single-column row.
 pub(super) fn clock(row: &tokio_postgres::Row) -> Option<Moment> {
     let raw: Raw<'_> = row.try_get(0).ok()?;
     timestamp(raw.0).ok()
 }
 
-/// A value in the type that the server wants for its place.
+/// A bind parameter, encoded in the type that the server expects.
 #[derive(Debug)]
 pub(super) enum Bound {
     Integer(i64),
@@ -200,7 +199,7 @@ pub(super) enum Bound {
     Days(i32),
 }
 
-/// The values for a statement's places. Points in time are compared as values of type `moments`.
+/// Encodes a statement's parameters. Instants are bound as values of type `moments`.
 pub(super) fn bound(binds: &[Bind], moments: &Type, temporal: &Temporal) -> Vec<(Bound, Type)> {
     let micros = |moment: Moment| moment.micros().saturating_sub(EPOCH_SECONDS * 1_000_000);
     let moment_of = |moment: Moment, wall: Wall| match *moments {

@@ -1,11 +1,11 @@
-//! What the client's and the server's errors mean.
+//! Classifies PostgreSQL client and server errors.
 
 use tokio_postgres::Error;
 
 use crate::error::{BoxError, DbError};
 use crate::tls;
 
-/// An error before the connection could be used.
+/// Classifies an error that occurred while connecting.
 pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>) -> DbError {
     let database = database.to_owned();
     let advice = match error.code().map(tokio_postgres::error::SqlState::code) {
@@ -34,7 +34,7 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
         None => advice_on_client(&error),
     };
     let source: BoxError = match std::error::Error::source(&error) {
-        // The causes of this cause say the same again.
+        // Drop the rest of the source chain, which only repeats the message.
         Some(cause) if tls::error_of_tls(&error).is_some() => cause.to_string().into(),
         _ => error.into(),
     };
@@ -53,7 +53,7 @@ fn is_of_pooler(error: &Error) -> bool {
     told.is_some_and(|told| told.message().starts_with("unsupported startup parameter"))
 }
 
-/// The client has no code for these, only their words.
+/// Returns advice for client-side errors. They have no error code, so the message is matched.
 fn advice_on_client(error: &Error) -> Option<String> {
     let mut words = error.to_string();
     let mut next = std::error::Error::source(error);
@@ -77,11 +77,11 @@ fn advice_on_client(error: &Error) -> Option<String> {
     None
 }
 
-/// An error of a statement, or of the connection while it ran.
+/// Classifies an error that occurred while a statement was running.
 pub(super) fn while_running(error: Error, database: &str) -> DbError {
     match error.code().map(tokio_postgres::error::SqlState::code) {
         Some(state) if is_gone(state) => lost(error, database),
-        // The table was changed after the statement was prepared: a new connection prepares it anew.
+        // The table changed after the statement was prepared. Reconnecting prepares it again.
         Some("0A000") if has_cached_plan(&error) => lost(error, database),
         Some(state) if is_passing(state) => DbError::Busy(error.into()),
         Some(_) => DbError::Statement(error.into()),
@@ -102,27 +102,28 @@ pub(super) fn lost(error: Error, database: &str) -> DbError {
     }
 }
 
-/// The connection is of no more use, and another one may be.
+/// Whether the connection is unusable, but a new one may work.
 fn is_gone(state: &str) -> bool {
     state.starts_with("08")
-        // The server ends, starts, or has ended it, also after limits on the time of a transaction or without one.
+        // The server is stopping or starting, or it closed the connection, possibly after a transaction or idle
+        // timeout.
         || matches!(state, "57P01" | "57P02" | "57P03" | "57P05" | "25P03" | "25P04")
-        // It is in a transaction that failed, or a pooler put another in its place, which knows other statements.
+        // The transaction has failed, or a pooler switched to a connection with different prepared statements.
         || matches!(state, "25P02" | "26000" | "42P05")
 }
 
-/// The same statement may work later.
+/// Whether the error is transient, so that the same statement may succeed later.
 fn is_passing(state: &str) -> bool {
-    // A file that is not there does not come back by itself.
+    // A missing file is permanent.
     let is_missing_file = state == "58P01";
-    // Conflicts of transactions, resources, locks and states, trouble of the system.
+    // Transaction conflicts, insufficient resources, locks and object states, and system errors.
     let is_of_class = ["40", "53", "55", "58"]
         .iter()
         .any(|class| state.starts_with(class));
     (is_of_class && !is_missing_file)
-        // An interrupted statement, an operator at work, a snapshot that is too old.
+        // Operator intervention, a cancelled statement, or a snapshot that is too old.
         || matches!(state, "57000" | "57014" | "72000")
-        // A foreign server: no memory, no answer, no connection. Others say that its tables or options are wrong.
+        // Foreign server errors for memory, replies and connections. The other codes mean invalid tables or options.
         || matches!(state, "HV000" | "HV001" | "HV00L" | "HV00M" | "HV00N")
 }
 

@@ -1,17 +1,17 @@
-//! Tables and columns of PostgreSQL.
+//! PostgreSQL table and column metadata.
 
 use tokio_postgres::Row;
 
 use crate::session::{ColumnFacts, FoundTable};
 use crate::table::TableId;
 
-/// Takes a pattern for the schema. Temporary tables of other sessions cannot be read.
+/// Lists tables. Parameter: a schema pattern. Temporary tables are excluded, since other sessions cannot read them.
 pub(super) const TABLES: &str = "SELECT n.nspname::text, c.relname::text, c.relkind::text FROM pg_catalog.pg_class c \
      JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
      WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND n.nspname LIKE $1::text \
      AND n.nspname NOT LIKE 'pg\\_toast%' AND n.nspname NOT LIKE 'pg\\_temp%'";
 
-/// Takes the schema and the table; without a schema the search path says which table is meant.
+/// Lists a table's columns. Parameters: schema, table. Without a schema, the search path resolves the table.
 pub(super) const COLUMNS: &str = "SELECT a.attname::text, a.attnotnull, \
      a.attidentity::text <> '' OR COALESCE(pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%', false) \
      FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid \
@@ -20,7 +20,7 @@ pub(super) const COLUMNS: &str = "SELECT a.attname::text, a.attnotnull, \
      WHERE c.relname = $2::text AND a.attnum > 0 AND NOT a.attisdropped \
      AND (n.nspname = $1::text OR ($1::text IS NULL AND pg_table_is_visible(c.oid))) ORDER BY a.attnum";
 
-/// A row of [`TABLES`].
+/// Parses a row of [`TABLES`].
 pub(super) fn found_table(row: &Row) -> Option<FoundTable> {
     let schema: String = row.try_get(0).ok()?;
     let name: String = row.try_get(1).ok()?;
@@ -45,7 +45,7 @@ pub(super) fn found_table(row: &Row) -> Option<FoundTable> {
     })
 }
 
-/// A row of [`COLUMNS`].
+/// Parses a row of [`COLUMNS`].
 pub(super) fn column_facts(row: &Row) -> Option<ColumnFacts> {
     let not_null: bool = row.try_get(1).ok()?;
     Some(ColumnFacts {

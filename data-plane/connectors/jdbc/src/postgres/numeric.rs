@@ -1,4 +1,4 @@
-//! The binary form of `numeric`: digits to the base 10,000.
+//! Decodes the binary `numeric` format, which uses base-10,000 digits.
 
 use num_bigint::BigInt;
 use towpath_connect::Decimal;
@@ -8,12 +8,11 @@ use crate::types::FieldError;
 const HEADER: usize = 8;
 const POSITIVE: u16 = 0x0000;
 const NEGATIVE: u16 = 0x4000;
-/// Decimal digits in one digit of the wire.
+/// The number of decimal digits in one base-10,000 digit (a group).
 const GROUP: i32 = 4;
-/// So many groups fit 64 bits.
+/// The maximum number of groups that fit in 64 bits.
 const MOST_SMALL_GROUPS: usize = 4;
 
-/// The number of these bytes.
 pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
     let broken = FieldError::Unfit("no number");
     let (header, digits) = bytes.split_at_checked(HEADER).ok_or(broken)?;
@@ -38,11 +37,11 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
     } else {
         groups.fold(BigInt::ZERO, |sum, group| sum * 10_000u32 + u32::from(group))
     };
-    // The last group stands this many digits behind the point.
+    // The number of groups after the decimal point.
     let groups_behind_point = i32::try_from(count).map_err(|_| broken)? - 1 - weight;
     let unscaled = if sign == NEGATIVE { -magnitude } else { magnitude };
     let exact = Decimal::new(unscaled, groups_behind_point * GROUP);
-    // Groups may hold zeros beyond the scale, or lack those up to it.
+    // The groups may have trailing zeros beyond the display scale, or omit zeros within it.
     crate::number::rescaled(exact, shown_scale)
 }
 

@@ -1,4 +1,4 @@
-//! The properties of the Java driver for PostgreSQL, and the client's options that follow from them.
+//! Translates the properties of the PostgreSQL Java driver to client options.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use crate::error::DbError;
 use crate::settings::Connection;
 use crate::tls::{self, TlsMode, TlsSettings};
 
-/// How long a server may take to accept a connection.
+/// The default connection timeout.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(15);
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// Properties that are read here, and properties that tune a Java driver and mean nothing to this client.
+/// The known properties: first the supported ones, then those that only tune a Java driver and are silently ignored.
 pub(crate) const KNOWN: [&[&str]; 2] = [
     &[
         "ssl",
@@ -70,8 +70,8 @@ pub(crate) const KNOWN: [&[&str]; 2] = [
     ],
 ];
 
-/// Where authorities are named, and the passwords of the stores that they are in. The argument is that of the factory which
-/// trusts a single certificate.
+/// Pairs of properties for a CA location and its store password. `sslfactoryarg` is the argument of the SSL factory
+/// that trusts a single certificate.
 const AUTHORITIES: [(&str, &str); 3] = [
     ("sslrootcert", ""),
     ("sslfactoryarg", ""),
@@ -82,7 +82,7 @@ const KEYS: [(&str, &str); 2] = [
     ("javax.net.ssl.keyStore", "javax.net.ssl.keyStorePassword"),
 ];
 
-/// Whether the properties can be used.
+/// Validates the connection properties.
 pub(crate) fn check(connection: &Connection) -> Result<(), DbError> {
     tls(connection)?;
     servers(connection)?;
@@ -128,7 +128,7 @@ fn mode_of(word: &str) -> Result<TlsMode, DbError> {
     })
 }
 
-/// Which of several servers is wanted, and what will do if there is none.
+/// Parses `targetServerType` into the preferred kind of server and an optional fallback.
 pub(crate) fn servers(
     connection: &Connection,
 ) -> Result<(TargetSessionAttrs, Option<TargetSessionAttrs>), DbError> {
@@ -149,7 +149,7 @@ pub(crate) fn servers(
     })
 }
 
-/// An encryption that is asked for and not there.
+/// Returns a warning if GSS encryption is required, since it is not supported.
 pub(crate) fn remark(connection: &Connection) -> Option<String> {
     let word = connection.properties.get("gssEncMode")?;
     word.eq_ignore_ascii_case("require").then(|| {
@@ -172,20 +172,20 @@ fn channel_binding(connection: &Connection) -> Result<ChannelBinding, DbError> {
     })
 }
 
-/// How long the server may be silent while an answer is waited for; `None`: as long as the connection lives.
+/// The timeout for each server response; `None` means no timeout.
 pub(crate) fn patience(connection: &Connection) -> Option<Duration> {
     let limit = connection.properties.seconds("socketTimeout");
     limit.filter(|limit| !limit.is_zero())
 }
 
-/// The client's options; hosts are tried in their order, or in any if the load is to be balanced.
+/// Builds the client configuration. Hosts are tried in order, or randomly with `loadBalanceHosts`.
 pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, DbError> {
     let properties = &connection.properties;
     let mut config = Config::new();
     for host in &connection.url.hosts {
         config.host(host.name.as_str()).port(host.port);
     }
-    // Without a user it is the account that runs the process, and without a database the one named as the user.
+    // The user defaults to the process's account, and the database defaults to the user name.
     if let Some(user) = &connection.user {
         config.user(user);
     }
@@ -226,7 +226,7 @@ fn connect_timeout(connection: &Connection) -> Duration {
         .unwrap_or(CONNECT_DEADLINE)
 }
 
-/// `options`, and the search path of `currentSchema`.
+/// Combines the `options` property with the search path from `currentSchema`.
 fn server_options(connection: &Connection) -> Option<String> {
     let properties = &connection.properties;
     let mut options: Vec<String> = properties.get("options").map(str::to_owned).into_iter().collect();

@@ -1,5 +1,5 @@
-//! What a statement returns, found out before it runs. So it needs no name on the server, where a pooler such as PgBouncer
-//! may give each transaction another connection; and values of types that only the server understands come as text.
+//! Determines a statement's result columns before running it. The statement can then be unnamed, as poolers such as
+//! PgBouncer require, and columns of types that the client cannot decode can be cast to text.
 
 use tokio_postgres::types::{Kind as TypeKind, Type};
 use tokio_postgres::{Column as Prepared, Row};
@@ -7,7 +7,8 @@ use tokio_postgres::{Column as Prepared, Row};
 use crate::error::DbError;
 use crate::types::{Column, Digits, SqlType};
 
-/// Takes the table as the statement calls it. Columns of a domain are described by the type below it, as results do.
+/// Parameter: the table name as written in the statement. Domain columns are described by their base type, as in query
+/// results.
 pub(super) const OF_TABLE: &str = "WITH RECURSIVE described AS (\
      SELECT attnum, attname, attnotnull, attndims, atttypid, atttypmod FROM pg_catalog.pg_attribute \
      WHERE attrelid = $1::text::regclass AND attnum > 0 AND NOT attisdropped \
@@ -18,18 +19,18 @@ pub(super) const OF_TABLE: &str = "WITH RECURSIVE described AS (\
      d.attndims::int4 FROM described d JOIN pg_catalog.pg_type t ON t.oid = d.atttypid \
      WHERE t.typtype <> 'd' ORDER BY d.attnum";
 
-/// Takes the object ids of tables.
+/// Parameter: an array of table OIDs.
 pub(super) const ORIGINS: &str = "SELECT attrelid, attnum, attnotnull, attndims::int4 FROM pg_catalog.pg_attribute \
      WHERE attrelid = ANY($1) AND attnum > 0";
 
-/// Deeper ones cannot be: the server's limit.
+/// PostgreSQL's limit on array dimensions.
 const MOST_DIMENSIONS: i32 = 6;
 
-/// How the bytes of a value, or of an element of an array, are to be read.
+/// How to decode a value or an array element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Bool,
-    /// This many bits.
+    /// A bit string of this length.
     Bits(u32),
     Int2,
     Int4,
@@ -61,7 +62,7 @@ pub(super) struct Described {
     dimensions: i32,
 }
 
-/// What the table says of a column that comes from one.
+/// Catalog information for a result column that comes directly from a table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     table: u32,
@@ -71,7 +72,7 @@ pub(super) struct Origin {
 }
 
 impl Described {
-    /// A row of [`OF_TABLE`].
+    /// Parses a row of [`OF_TABLE`].
     pub(super) fn of_row(row: &Row) -> Result<Self, tokio_postgres::Error> {
         Ok(Self {
             name: row.try_get(0)?,
@@ -84,7 +85,7 @@ impl Described {
         })
     }
 
-    /// A column of a prepared statement. One that comes from no table may be null.
+    /// Describes a column of a prepared statement. A column that does not come from a table is nullable.
     pub(super) fn of_prepared(column: &Prepared, origins: &[Origin]) -> Self {
         let origin = column.table_oid().zip(column.column_id());
         let origin = origins
@@ -103,7 +104,7 @@ impl Described {
 }
 
 impl Origin {
-    /// A row of [`ORIGINS`].
+    /// Parses a row of [`ORIGINS`].
     pub(super) fn of_row(row: &Row) -> Result<Self, tokio_postgres::Error> {
         Ok(Self {
             table: row.try_get(0)?,
@@ -114,12 +115,12 @@ impl Origin {
     }
 }
 
-/// The columns of a result, and how their values come.
+/// The columns of a result and how to decode them.
 #[derive(Debug)]
 pub(super) struct Shape {
     pub(super) columns: Vec<Column>,
     pub(super) kinds: Vec<Kind>,
-    /// What the server has to make of a column first, with a question mark for its name.
+    /// The cast expression that each column needs, if any, with `?` standing for the column name.
     casts: Vec<Option<&'static str>>,
     described: Vec<Described>,
 }
@@ -149,8 +150,8 @@ impl Shape {
         shape
     }
 
-    /// The statement with its columns in types that can be read here. The order of the rows stays: the server sorts the
-    /// inner ones and has no reason to move them again.
+    /// Wraps the statement to cast its columns to decodable types. Row order is preserved, because the server sorts in
+    /// the inner query and has no reason to reorder afterwards.
     pub(super) fn statement(&self, sql: &str) -> String {
         if self.casts.iter().all(Option::is_none) {
             return sql.to_owned();
@@ -158,7 +159,7 @@ impl Shape {
         let names: Vec<String> = (0..self.casts.len()).map(|index| format!("c{index}")).collect();
         let cast = |(name, cast): (&String, &Option<&str>)| cast.unwrap_or("?").replace('?', name);
         let selected: Vec<String> = names.iter().zip(&self.casts).map(cast).collect();
-        // A comment at the end must not swallow the parenthesis.
+        // The newline keeps a trailing line comment from swallowing the parenthesis.
         format!(
             "SELECT {} FROM ({sql}\n) AS cast_rows({})",
             selected.join(", "),
@@ -166,14 +167,14 @@ impl Shape {
         )
     }
 
-    /// The type that the first of these columns which is not null is compared as.
+    /// Returns the type of `COALESCE` over these columns, which is the widest of their types.
     pub(super) fn moment_type(&self, columns: &[String]) -> Result<Type, DbError> {
         let names: Vec<&str> = self.described.iter().map(|column| column.name.as_str()).collect();
         let mut widest = 0;
         let ranked = [Type::DATE, Type::TIMESTAMP, Type::TIMESTAMPTZ];
         for name in columns {
             let Some(index) = crate::rows::find_name(&names, name) else {
-                continue; // The sink says so, in better words.
+                continue; // `RowSink` reports the missing column with a better message.
             };
             let column = &self.described[index];
             let rank = ranked.iter().position(|kind| kind.oid() == column.type_id);
@@ -200,7 +201,7 @@ fn reading(column: &Described) -> Reading {
         TypeKind::Array(element) if column.is_array => element,
         _ => known,
     });
-    // How many digits a sum of money has behind the point, only the server knows.
+    // Only the server knows the scale of `money`.
     if single == Some(&Type::MONEY) {
         return Reading {
             sql_type: SqlType::Double,
@@ -226,7 +227,8 @@ fn reading(column: &Described) -> Reading {
     }
 }
 
-/// Text as everybody knows it. A cast would add `/32` to the address of a single host.
+/// Returns the expression that converts a column to its usual text form. For `inet`, a plain cast would append `/32` to
+/// a host address.
 fn as_text(kind: Option<&Type>, is_array: bool) -> &'static str {
     match (kind == Some(&Type::INET), is_array) {
         (true, false) => "textin(inet_out(?))",
@@ -236,7 +238,7 @@ fn as_text(kind: Option<&Type>, is_array: bool) -> &'static str {
     }
 }
 
-/// `None`: the bytes are not understood here.
+/// Maps a PostgreSQL type. Returns `None` if its binary format is not supported.
 fn types(kind: &Type, modifier: i32) -> Option<(SqlType, Kind)> {
     Some(match *kind {
         Type::BOOL => (SqlType::Boolean, Kind::Bool),
@@ -273,7 +275,7 @@ fn bits(modifier: i32) -> (SqlType, Kind) {
     (sql_type, Kind::Bits(length))
 }
 
-/// The modifier holds precision and scale, four too large; the scale has eleven bits with a sign.
+/// Decodes a `numeric` type modifier: precision and scale packed together, plus 4. The scale is a signed 11-bit number.
 fn digits(modifier: i32) -> Digits {
     const HEADER: i32 = 4;
     if modifier < HEADER {

@@ -1,6 +1,6 @@
-//! Writing to PostgreSQL: a statement takes all its rows as one array for each column, however many there are. What has a
-//! binary form that fits the column goes in that, everything else as text that the server reads as it reads constants, so
-//! columns of any type can be filled.
+//! Writes to PostgreSQL. A statement receives any number of rows as one array per column. Values whose binary format
+//! matches the column are sent in binary. All others are sent as text that the server parses like a literal, so columns
+//! of any type can be written.
 
 mod arrays;
 mod catalog;
@@ -78,7 +78,7 @@ impl Store for PostgresSession {
         Ok(())
     }
 
-    /// Asks for each value alone whether it fits its column.
+    /// Finds the column that caused a rejection by testing each value of the row separately.
     async fn blame(&mut self, step: &Step, row: usize) -> Result<Option<String>, DbError> {
         for (index, target) in step.target.columns.iter().enumerate() {
             if is_too_long(&step.row(row)[index], &target.declared) {
@@ -128,7 +128,8 @@ impl PostgresSession {
     }
 }
 
-/// The rows of each statement for a part. Rows share a statement only if the result is that of one statement for each.
+/// Splits a part's rows into statements. Rows share a statement only if the result is the same as with one statement
+/// per row.
 fn split(part: &Part) -> Vec<Range<usize>> {
     let (step, rows) = (&part.step, part.rows.clone());
     let target = &step.target;
@@ -165,7 +166,7 @@ fn column(step: &Step, index: usize, wire: Wire, rows: Range<usize>) -> Column {
     column
 }
 
-/// A cast would cut the text short instead of refusing it.
+/// Whether the text exceeds the column's length. This is checked here because a cast would truncate instead of failing.
 fn is_too_long(cell: &Cell, declared: &str) -> bool {
     let is_text = declared.starts_with("character");
     let most = declared
@@ -177,7 +178,7 @@ fn is_too_long(cell: &Cell, declared: &str) -> bool {
     }
 }
 
-/// The statement for any number of rows, `r`, whose columns are `c0`, `c1` and so on.
+/// Builds a statement for any number of rows, which it reads from the relation `r` with columns `c0`, `c1` and so on.
 fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
     let table = target.table.quoted(Database::Postgres);
     let name = |index: usize| Database::Postgres.quoted(&target.columns[index].name);
@@ -190,7 +191,7 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
     let (mut places, mut labels) = (String::new(), String::new());
     for index in 0..wires.len() {
         let comma = if index == 0 { "" } else { "," };
-        // Writing to a string cannot go wrong.
+        // Writing to a `String` cannot fail.
         write!(places, "{comma}${}", index + 1).ok();
         write!(labels, "{comma}c{index}").ok();
     }

@@ -1,4 +1,4 @@
-//! The columns that tell new rows: found in a result, read, and used to name a row in an error.
+//! Cursor columns: finds them in a result, reads their values, and uses them to identify a row in error messages.
 
 use towpath_connect::Value;
 
@@ -8,7 +8,7 @@ use crate::schema::Field;
 use crate::types::{FieldError, Target};
 use crate::zone::Zone;
 
-/// A name as given, or else the only one that differs by case alone.
+/// Finds an exact match, or else a unique case-insensitive match.
 pub(crate) fn find_name(names: &[&str], wanted: &str) -> Option<usize> {
     if let Some(index) = names.iter().position(|name| *name == wanted) {
         return Some(index);
@@ -52,12 +52,12 @@ pub(super) fn incrementing_value(value: &Value) -> Result<i64, FieldError> {
     }))
 }
 
-/// Stands behind the name of a column.
+/// Identifies a row by its ID, as text that follows a column name in an error.
 pub(super) fn by_number(field: &Field, number: i64) -> String {
     format!(" of the row with \"{}\" {number}", field.name)
 }
 
-/// Stands behind the name of a column. The time is what a clock in `zone` shows.
+/// Identifies a row by its timestamp in `zone`, as text that follows a column name in an error.
 pub(super) fn by_time(columns: &[String], moment: Moment, zone: Zone) -> String {
     let at = zone.wall(moment).civil();
     let fraction = match at.nanos {

@@ -1,4 +1,5 @@
-//! Dates and times as fields have them: by `db.timezone`, `timestamp.granularity` and `date.calendar.system`.
+//! Converts dates and times to Connect values according to `db.timezone`, `timestamp.granularity` and
+//! `date.calendar.system`.
 
 use towpath_connect::Value;
 use towpath_connect::data::logical::MILLIS_PER_DAY;
@@ -10,7 +11,7 @@ use crate::zone::Zone;
 
 const NANOS_PER_DAY: i64 = MILLIS_PER_DAY * 1_000_000;
 
-/// How dates and times are read.
+/// The settings for converting dates and times.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Temporal {
     pub(crate) zone: Zone,
@@ -19,12 +20,12 @@ pub(crate) struct Temporal {
 }
 
 impl Temporal {
-    /// A date, given as days since 1970-01-01.
+    /// Converts a date, given as days since 1970-01-01.
     pub(crate) fn date(&self, days: i64) -> Value {
         Value::Instant(self.calendar.millis_of_day(days))
     }
 
-    /// A time of day on a clock in the zone; the date of such a clock is 1970-01-01.
+    /// Converts a local time of day, using the zone's offset on 1970-01-01.
     pub(crate) fn time(&self, nanos_of_day: i64) -> Result<Value, FieldError> {
         if !(0..NANOS_PER_DAY).contains(&nanos_of_day) {
             return Err(FieldError::Unfit("a time that is no time of a day"));
@@ -33,7 +34,7 @@ impl Temporal {
         Ok(Value::Instant(moment.millis().rem_euclid(MILLIS_PER_DAY)))
     }
 
-    /// The value of a date and time without zone, for a target that is a date or a timestamp.
+    /// Converts a local date-time to a date or timestamp target.
     pub(crate) fn wall(&self, wall: Wall, target: &Target) -> Result<Value, FieldError> {
         match target {
             Target::Date => Ok(self.date(wall.0.seconds().div_euclid(86_400))),
@@ -41,7 +42,7 @@ impl Temporal {
         }
     }
 
-    /// A point in time that is not read by the zone.
+    /// Converts an instant to the configured granularity.
     pub(crate) fn timestamp(&self, moment: Moment) -> Result<Value, FieldError> {
         let text = |text: String| Value::string(text);
         Ok(match self.granularity {
@@ -58,7 +59,7 @@ impl Temporal {
         })
     }
 
-    /// `2024-02-29T23:59:58.123456` in the zone.
+    /// Formats an instant as local time in the zone, such as `2024-02-29T23:59:58.123456`.
     fn iso(&self, moment: Moment, digits: usize) -> String {
         let civil = self.zone.wall(moment).civil();
         let mut text = format!(

@@ -1,4 +1,4 @@
-//! Rows in, batches out, without a database.
+//! Tests the conversion of rows to batches, without a database.
 
 use towpath_connect::{ConfigMap, OffsetMap};
 

@@ -1,5 +1,5 @@
-//! What several keys say together and cannot all mean. Checks on single keys are in their definitions; what only the
-//! database can answer is in `validation.rs`.
+//! Validation across several keys. Single-key checks are in the key definitions, and checks that need the database are
+//! in `validation.rs`.
 
 use towpath_connect::{ConfigMap, ParsedConfig, Password};
 
@@ -9,10 +9,10 @@ use crate::keys::{self};
 use crate::settings;
 use crate::url::JdbcUrl;
 
-/// A key and what is wrong with its value.
+/// A key and its validation error.
 pub(crate) type Problem = (&'static str, String);
 
-/// All problems.
+/// Returns all cross-key validation errors.
 pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<Problem> {
     let mut problems = Vec::new();
     filters(parsed, &mut problems);
@@ -29,7 +29,7 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<Problem
     problems
 }
 
-/// How the database is reached.
+/// Validates the connection keys.
 pub(crate) fn of_connection(parsed: &ParsedConfig, config: &ConfigMap, problems: &mut Vec<Problem>) {
     let provider = parsed.string(keys::CREDENTIALS_PROVIDER);
     if !provider.is_empty() && !provider.ends_with(".DefaultJdbcCredentialsProvider") {

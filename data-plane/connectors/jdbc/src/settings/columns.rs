@@ -1,4 +1,4 @@
-//! Which columns tell rows that are new: one choice for all tables, or one by patterns of table names.
+//! The configured cursor columns: either the same for all tables, or mapped by table name pattern.
 
 use crate::filter::TablePattern;
 use crate::table::TableId;
@@ -6,13 +6,13 @@ use crate::table::TableId;
 /// One entry of `timestamp.columns.mapping` or `incrementing.column.mapping`.
 #[derive(Clone, Debug)]
 pub(crate) struct MappingEntry {
-    /// As it was given.
+    /// The table pattern as configured.
     text: String,
     tables: TablePattern,
     columns: Vec<String>,
 }
 
-/// The columns of a purpose.
+/// The configured incrementing or timestamp columns.
 #[derive(Clone, Debug)]
 pub(crate) enum ColumnChoice {
     /// The same for all tables; may be empty.
@@ -24,7 +24,7 @@ pub(crate) enum ColumnChoice {
 }
 
 impl ColumnChoice {
-    /// The columns of a table; without a table (for a query) those for all.
+    /// Returns the columns for a table, or the default columns for a custom query (`None`).
     pub(crate) fn columns(&self, table: Option<&TableId>) -> Result<Vec<String>, String> {
         match (self, table) {
             (Self::Same(columns), _) => Ok(columns.clone()),
@@ -46,7 +46,7 @@ impl ColumnChoice {
         }
     }
 
-    /// The part of a mapping that these tables need, as the value of its key.
+    /// Returns the mapping entries that these tables need, formatted as a configuration value.
     pub(crate) fn mapping_for(&self, tables: &[TableId]) -> Option<String> {
         let Self::ByTable { entries, .. } = self else {
             return None;
@@ -59,7 +59,7 @@ impl ColumnChoice {
     }
 }
 
-/// Reads `regex:[a|b]` or `regex:a`.
+/// Parses `regex:[a|b]` or `regex:a`.
 pub(crate) fn parse_entry(entry: &str) -> Result<MappingEntry, String> {
     let shape = || format!("`{entry}` is not of the form `REGEX:[COLUMN|COLUMN]`");
     let (tables, columns) = entry.rsplit_once(':').ok_or_else(shape)?;

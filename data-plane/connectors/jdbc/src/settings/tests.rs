@@ -1,4 +1,4 @@
-//! Configurations as people have them, and those that cannot work.
+//! Tests with typical and invalid configurations.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! From records to steps: rows of one shape for one table go together as long as no row overtakes another of its table.
+//! Groups records into steps. Rows with the same table and columns share a step, as long as that preserves the order of
+//! writes to each table.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,23 +13,23 @@ use super::plan::{Plan, Refusal};
 use super::settings::{InsertMode, SinkSettings};
 use super::store::{Action, Step, Target};
 
-/// A record that is not written, and why; the words follow on "the record".
+/// A rejected record and the reason, which continues a sentence that begins with "the record".
 #[derive(Clone, Debug)]
 pub(crate) struct Refused {
     pub(crate) record: usize,
     pub(crate) problem: Refusal,
 }
 
-/// How far rows may be put together.
+/// The ordering that must be preserved when rows are grouped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Each table has its own order, and of rows with the same key only the last is written.
+    /// Order is preserved per table, and only the last row for each key is written.
     OfTables,
-    /// That of the records, and every one of them.
+    /// Every record is written, in the original order.
     OfRecords,
 }
 
-/// What a batch of records comes to.
+/// The write steps for a batch of records, and the records that were rejected.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pub(crate) steps: Vec<Step>,
@@ -36,7 +37,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// `records` are those to write, each with its index and plan.
+    /// Builds a batch from the records to write, each with its index and plan.
     pub(crate) fn new<'r>(
         records: impl Iterator<Item = (usize, &'r SinkRecord, &'r Result<Arc<Plan>, Refusal>)>,
         settings: &SinkSettings,
@@ -75,18 +76,18 @@ impl Batch {
     }
 }
 
-/// A batch on its way.
+/// A batch under construction.
 struct Filling<'s> {
     settings: &'s SinkSettings,
     order: Order,
     steps: Vec<Step>,
-    /// The last step of each table, or the first of its last pair.
+    /// For each table, the index of its last step, or of the first step of its last pair.
     last: HashMap<usize, Last>,
-    /// The first of each two steps that belong together: deletes, then the upserts that come after them.
+    /// The start index of each pair of steps: a delete step followed by an upsert step.
     pairs: Vec<usize>,
     /// The row that is being added.
     row: Vec<Cell>,
-    /// Targets without some of their columns. Rows share a statement only if they share the very same target.
+    /// Cached targets with some columns removed. Rows share a statement only if they share the same `Arc<Target>`.
     narrowed: HashMap<(*const Target, Vec<usize>), Arc<Target>>,
 }
 
@@ -118,7 +119,7 @@ impl Filling<'_> {
         let place = Place {
             record,
             row: change.row,
-            // In a change event, null is what the source's column holds.
+            // In a change event, null is the actual value of the source column.
             nulls_are_defaults: settings.fields.nulls_are_defaults && !plan.is_event,
         };
         self.row.clear();
@@ -129,7 +130,7 @@ impl Filling<'_> {
         let narrowed = self.drop_unchanged(target, action);
         let target = narrowed.as_ref().unwrap_or(target);
         if action == Action::Update && target.others().next().is_none() {
-            // There is nothing beside the key that could change.
+            // There are no non-key columns to update.
             return Ok(());
         }
         let step = self.step(target, action);
@@ -138,8 +139,8 @@ impl Filling<'_> {
         Ok(())
     }
 
-    /// Takes Debezium's placeholders out of the row, so that their columns keep their values. Returns the target for the
-    /// rest of the row, or `None` if there were none.
+    /// Removes Debezium's unavailable-value placeholders from the row, so that those columns keep their values. Returns
+    /// the target for the remaining columns, or `None` if there were no placeholders.
     fn drop_unchanged(&mut self, target: &Arc<Target>, action: Action) -> Option<Arc<Target>> {
         if !matches!(action, Action::Upsert | Action::Update) || !self.row.iter().any(change::is_unchanged) {
             return None;
@@ -166,7 +167,8 @@ impl Filling<'_> {
         }
     }
 
-    /// Rows with other keys may overtake each other, so that upserts and deletes that alternate are still two statements.
+    /// Returns the step for a row in a delete/upsert pair. Rows with different keys may be reordered, so alternating
+    /// upserts and deletes still need only two statements.
     fn in_pair(&mut self, target: &Arc<Target>, action: Action) -> usize {
         let offset = usize::from(action == Action::Upsert);
         if let Some(Last::Pair(first)) = self.last.get(&target.number) {
@@ -228,7 +230,8 @@ fn fill(
     Ok(())
 }
 
-/// A null in the key matches no row to update or delete. In a new row the database decides: it may generate the value.
+/// Checks for nulls in the key, which would match no row to update or delete. For a new row, the database decides,
+/// since it may generate the value.
 fn check_key(row: &[Cell], target: &Target, action: Action) -> Result<(), Refusal> {
     let finds_row = matches!(action, Action::Update | Action::Delete);
     let nulls = target.keys.iter().filter(|key| row[**key].is_null());
@@ -243,8 +246,8 @@ fn check_key(row: &[Cell], target: &Target, action: Action) -> Result<(), Refusa
     }
 }
 
-/// Of rows with the same key the last counts. They are sorted by it, so that two tasks that write the same rows wait for
-/// each other and not both at once.
+/// Keeps only the last operation for each key. Rows are sorted by key, so that two tasks that write the same rows do
+/// not deadlock.
 fn reduce(deletes: &mut Step, upserts: &mut Step) {
     let deleted: HashMap<Vec<u8>, usize> = ids(deletes)
         .into_iter()
@@ -264,7 +267,7 @@ fn reduce(deletes: &mut Step, upserts: &mut Step) {
     (deletes.is_reduced, upserts.is_reduced) = (true, true);
 }
 
-/// The key of each row as bytes, and the row.
+/// Returns each row's encoded key together with its index.
 fn ids(step: &Step) -> Vec<(Vec<u8>, usize)> {
     (0..step.len()).map(|row| (step.key_of(row), row)).collect()
 }
@@ -273,7 +276,7 @@ fn keep_last(step: &mut Step, mut rows: Vec<(Vec<u8>, usize)>) {
     if rows.len() == step.len() && rows.windows(2).all(|pair| pair[0].0 < pair[1].0) {
         return;
     }
-    // Later ones first, which are kept.
+    // Within a key, sort later rows first, so that `dedup_by` keeps them.
     rows.sort_unstable_by(|one, other| one.0.cmp(&other.0).then(other.1.cmp(&one.1)));
     rows.dedup_by(|later, kept| later.0 == kept.0);
     let width = step.target.columns.len();

@@ -1,4 +1,4 @@
-//! Values on their way to a column, whatever the database: what the client of each has to write.
+//! Database-independent column values, which each database's client encodes.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -6,7 +6,7 @@ use towpath_connect::Decimal;
 
 use crate::moment::{Moment, Wall};
 
-/// A value for a column. Times are already those of the configuration's zones and calendars.
+/// A value for a column. Times are already converted to the configured zone and calendar.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum Cell {
     #[default]
@@ -22,7 +22,7 @@ pub(crate) enum Cell {
     Date(i64),
     /// Nanoseconds since midnight.
     Time(i64),
-    /// A point in time, and what a clock in the database's zone shows then.
+    /// An instant, and the corresponding local time in the database's zone.
     Moment(Moment, Wall),
     Array(Vec<Cell>),
 }
@@ -32,7 +32,7 @@ impl Cell {
         matches!(self, Self::Null)
     }
 
-    /// Appends bytes that are the same for equal values and for no others of the same column.
+    /// Appends an encoding that is identical for two values of a column if and only if they are equal.
     pub(crate) fn identify(&self, out: &mut Vec<u8>) {
         let mut sized = |tag: u8, bytes: &[u8]| {
             out.push(tag);
@@ -42,7 +42,7 @@ impl Cell {
         match self {
             Self::Null => out.push(0),
             Self::Boolean(value) => sized(1, &[u8::from(*value)]),
-            // The sign bit is turned so that bytes sort as numbers do.
+            // Flip the sign bit so that the bytes sort in numeric order.
             Self::Integer(number) | Self::Date(number) | Self::Time(number) => {
                 sized(2, &(number.cast_unsigned() ^ (1 << 63)).to_be_bytes());
             }
@@ -60,7 +60,7 @@ impl Cell {
     }
 }
 
-/// What a field holds, from which a new column gets its type.
+/// The type of a field, which determines the SQL type of a new column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Boolean,
@@ -70,7 +70,7 @@ pub(crate) enum Kind {
     Int64,
     Float32,
     Float64,
-    /// With this many digits after the point; `None`: any number of them.
+    /// A decimal with the given scale; `None` means a variable scale.
     Decimal(Option<i32>),
     Text,
     /// Text that is JSON.
@@ -80,7 +80,7 @@ pub(crate) enum Kind {
     Bytes,
     Date,
     Time,
-    /// A date with time; `true`: finer than a millisecond.
+    /// A date and time. `is_fine` means sub-millisecond precision.
     Timestamp {
         is_fine: bool,
     },

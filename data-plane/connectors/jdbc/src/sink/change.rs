@@ -1,36 +1,36 @@
-//! What a record asks for: a row to write or to delete. Debezium's change events say so themselves; of other records the
-//! value, or that there is none, tells.
+//! Determines the operation for a record. Debezium change events state it explicitly; other records are writes, or
+//! deletes if they are tombstones.
 
 use towpath_connect::{ConnectRecord, SchemaRef, Struct, Type, Value};
 
 use super::cell::Cell;
 use super::settings::Fields;
 
-/// How the names of the schemas of change events end, and of no others.
+/// The schema name suffix that identifies a change event.
 const ENVELOPE: &str = ".Envelope";
-/// What Debezium sends for a large value of PostgreSQL that an update has not changed.
+/// Debezium's placeholder for a large (TOAST) PostgreSQL value that an update did not change.
 const UNCHANGED: &str = "__debezium_unavailable_value";
 
-/// What is to be done to the row.
+/// The operation to apply to the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Write,
     Delete,
-    /// All rows of the table.
+    /// Delete all rows of the table.
     Truncate,
-    /// A message that is about no row.
+    /// The event does not affect any row.
     Nothing,
 }
 
-/// What a record asks for.
+/// The operation and the row of one record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Change<'r> {
     pub(crate) operation: Operation,
-    /// After the change; of a deleted row, before it. `None` for a record without a value.
+    /// The row after the change, or before it for a delete. `None` for a tombstone.
     pub(crate) row: Option<&'r Value>,
 }
 
-/// The schema of a row that is within a change event.
+/// Returns the row schema if `schema` is a change event envelope.
 fn schema_in_event(schema: &SchemaRef) -> Option<&SchemaRef> {
     let is_event =
         schema.kind() == Type::Struct && schema.name().is_some_and(|name| name.ends_with(ENVELOPE));
@@ -38,15 +38,15 @@ fn schema_in_event(schema: &SchemaRef) -> Option<&SchemaRef> {
     schema.field("op").map(|_| &row.schema)
 }
 
-/// The schema of the row, if `schema` is that of a change event which is to be applied to its table. An event is written as an
-/// ordinary record if `fields.whitelist` selects fields of the envelope, such as `op`, and not of the row.
+/// Returns the row schema if `schema` is a change event that should be applied to its table. An event is written as an
+/// ordinary record if `fields.whitelist` selects envelope fields, such as `op`, rather than row fields.
 pub(crate) fn row_to_unwrap<'s>(schema: &'s SchemaRef, fields: &Fields) -> Option<&'s SchemaRef> {
     let row = schema_in_event(schema).filter(|_| fields.unwraps_events)?;
     let has_all = |schema: &SchemaRef| fields.wanted.iter().all(|name| schema.field(name).is_some());
     (has_all(row) || !has_all(schema)).then_some(row)
 }
 
-/// What the record asks for. `is_event`: its schema is that of a change event.
+/// Returns the record's change. `is_event` says whether the record has a change event schema.
 pub(crate) fn of_record(record: &ConnectRecord, is_event: bool) -> Change<'_> {
     let event = record.value.as_struct().filter(|_| is_event);
     match (event, &record.value) {
@@ -62,7 +62,7 @@ pub(crate) fn of_record(record: &ConnectRecord, is_event: bool) -> Change<'_> {
     }
 }
 
-/// Unlike other change events, a truncation has no key.
+/// Whether the record is a truncate event. Unlike other change events, these have no key.
 pub(crate) fn is_truncation(record: &ConnectRecord) -> bool {
     record.key.is_null()
         && record.value_schema.as_ref().and_then(schema_in_event).is_some()

@@ -10,7 +10,6 @@ use super::{offsets, validation};
 use crate::Flavour;
 use crate::connector::warn_of_unknown;
 
-/// A sink connector of one of the flavours.
 #[derive(Debug)]
 pub(crate) struct JdbcSinkConnector {
     flavour: Flavour,
@@ -29,7 +28,7 @@ impl JdbcSinkConnector {
 #[async_trait]
 impl SinkConnector for JdbcSinkConnector {
     async fn start(&mut self, _context: ConnectorContext, config: &ConfigMap) -> Result<()> {
-        // The database is not asked here: it may be away, and is waited for when there are records.
+        // Do not connect here. The database may be unavailable, and tasks wait for it once they have records.
         let settings = SinkSettings::parse(self.flavour, config)?;
         warn_of_unknown(&settings.connection, settings.clocks.zone);
         self.config = config.clone();

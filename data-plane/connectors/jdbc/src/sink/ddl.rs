@@ -1,4 +1,4 @@
-//! Statements that make tables and columns from the schema of records.
+//! Builds `CREATE TABLE` and `ALTER TABLE` statements from record schemas.
 
 use towpath_connect::Value;
 
@@ -12,13 +12,13 @@ use crate::error::DbError;
 use crate::sqlite::dates::DateClass;
 use crate::table::TableId;
 
-/// What all columns of a key may have together in MySQL, in characters.
+/// MySQL's limit on the total length of a key's columns, in characters.
 const MOST_KEY_CHARS: usize = 768;
-/// The default takes `a`, `A` and `á` for one key, and `utf8mb4_bin` still ignores trailing spaces. Only MariaDB reads the
-/// first comment, and only MySQL the second.
+/// A binary collation for text keys. The default treats `a`, `A` and `á` as equal, and `utf8mb4_bin` still ignores
+/// trailing spaces. Only MariaDB reads the first SQL comment, and only MySQL the second.
 const KEY_COLLATION: &str = "/*M! utf8mb4_nopad_bin */ /*!50700 utf8mb4_bin */";
 
-/// How columns are written for a database.
+/// Generates DDL for one database.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ddl<'s> {
     database: Database,
@@ -36,7 +36,7 @@ impl<'s> Ddl<'s> {
     }
 
     /// # Errors
-    /// Which field has no counterpart in this database.
+    /// Fails if the database has no column type for a field.
     pub(crate) fn create(&self, table: &TableId, layout: &Layout) -> Result<String, DbError> {
         let mut parts = Vec::new();
         for (index, field) in layout.fields.iter().enumerate() {
@@ -57,10 +57,10 @@ impl<'s> Ddl<'s> {
         ))
     }
 
-    /// One statement, or one for each column where the database takes no more.
+    /// Builds the statements that add columns: one in total, or one per column for SQLite.
     ///
     /// # Errors
-    /// Which field has no counterpart in this database.
+    /// Fails if the database has no column type for a field.
     pub(crate) fn add(&self, table: &TableId, fields: &[&Field]) -> Result<Vec<String>, DbError> {
         let has_default = |field: &Field| {
             field
@@ -94,7 +94,7 @@ impl<'s> Ddl<'s> {
         })
     }
 
-    /// `keys`: the column is one of so many of the key.
+    /// Builds a column definition. For a key column, `keys` is the number of columns in the key.
     fn column(&self, field: &Field, keys: Option<usize>) -> Result<String, DbError> {
         let sql_type = self.sql_type(&field.field_type.kind, keys).ok_or_else(|| {
             DbError::Missing(format!(
@@ -120,7 +120,7 @@ impl<'s> Ddl<'s> {
         }
     }
 
-    /// The default as the database writes it; `None` for values that are no constants there.
+    /// Formats a default as a SQL literal. Returns `None` if the database has no literal for the value.
     fn default(&self, field: &Field, value: &Value) -> Option<String> {
         let cell = field.field_type.cell(value, self.clocks).ok()?;
         let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
@@ -141,7 +141,8 @@ impl<'s> Ddl<'s> {
             Cell::Float32(_) | Cell::Float64(_) if is_postgres => quoted(&text::of_cell(&cell)?),
             Cell::Float32(_) | Cell::Float64(_) => return None,
             Cell::Decimal(number) => text::decimal(number),
-            // MySQL takes constants for long text in parentheses only. What a backslash means there depends on `sql_mode`.
+            // MySQL accepts defaults for long text only in parentheses. Backslashes need hex, since their meaning
+            // depends on `sql_mode`.
             Cell::Text(text) if self.database == Database::MySql && text.contains('\\') => {
                 format!("(CONVERT(UNHEX('{}') USING utf8mb4))", text::hex(text.as_bytes()))
             }
@@ -178,7 +179,7 @@ fn of_postgres(kind: &Kind) -> Option<String> {
 }
 
 fn of_mysql(kind: &Kind, keys: Option<usize>) -> Option<String> {
-    // An index needs a limit for the length.
+    // Indexed columns need a maximum length.
     let in_key = keys.map(|count| (MOST_KEY_CHARS / count.max(1)).min(255));
     let name = match (kind, in_key) {
         (Kind::Boolean | Kind::Int8, _) => "TINYINT",

@@ -1,4 +1,4 @@
-//! Structs, maps and arrays as JSON text, for columns that hold such.
+//! Serializes structs, maps and arrays for JSON columns.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use bytestring::ByteString;
 use towpath_connect::Value;
 use towpath_connect::data::java_text;
 
-/// The text of a value.
+/// Serializes a value as JSON.
 pub(crate) fn text(value: &Value) -> Result<ByteString, &'static str> {
     let mut out = String::new();
     append(&mut out, value)?;
@@ -14,7 +14,7 @@ pub(crate) fn text(value: &Value) -> Result<ByteString, &'static str> {
 }
 
 fn append(out: &mut String, value: &Value) -> Result<(), &'static str> {
-    // Writing to a string cannot go wrong.
+    // Writing to a `String` cannot fail.
     match value {
         Value::Null => out.push_str("null"),
         Value::Int8(number) => write!(out, "{number}").unwrap_or_default(),
@@ -28,7 +28,7 @@ fn append(out: &mut String, value: &Value) -> Result<(), &'static str> {
         Value::Boolean(value) => write!(out, "{value}").unwrap_or_default(),
         Value::String(text) => quote(out, text),
         Value::Bytes(bytes) => quote(out, &openssl::base64::encode_block(bytes)),
-        // As text no digit is lost, whoever reads it.
+        // A string keeps all digits, regardless of the JSON parser.
         Value::Decimal(number) => quote(out, &number.to_string()),
         Value::Array(elements) => {
             let mut before = '[';
@@ -66,7 +66,7 @@ fn member(out: &mut String, index: usize, name: &str, value: &Value) -> Result<(
     append(out, value)
 }
 
-/// The name of a member by the key of a map.
+/// Converts a map key to a JSON member name.
 fn name(key: &Value) -> Result<String, &'static str> {
     match key {
         Value::String(text) => Ok(text.to_string()),

@@ -1,4 +1,4 @@
-//! The columns that records of one schema have: which fields, in which order, from where, and which are the key.
+//! Maps a record schema to columns: their names, order and source fields, and the primary key.
 
 use towpath_connect::{Schema, SchemaRef, SinkRecord, Struct, Type, Value};
 
@@ -15,7 +15,7 @@ pub(crate) enum Origin {
     Topic,
     Partition,
     Offset,
-    /// The whole key or value, which is no struct.
+    /// The whole key or value, when it is not a struct.
     Key,
     Value,
     /// The field with this index.
@@ -29,7 +29,7 @@ pub(crate) struct Field {
     pub(crate) name: String,
     pub(crate) origin: Origin,
     pub(crate) field_type: FieldType,
-    /// What it is for Debezium, which counts for columns that can hold it.
+    /// The field's Debezium semantic type, used if the column can hold it.
     pub(crate) semantic: Option<FieldType>,
     pub(crate) is_optional: bool,
     pub(crate) default: Option<Value>,
@@ -43,7 +43,7 @@ pub(crate) struct Layout {
     pub(crate) keys: Vec<usize>,
 }
 
-/// The schemas of a record, as far as columns come from them.
+/// The record schemas that columns are derived from.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shapes<'s> {
     pub(crate) key: Option<&'s SchemaRef>,
@@ -67,7 +67,7 @@ impl Field {
 
 impl Layout {
     /// # Errors
-    /// Why these records have no columns, and what to do.
+    /// Explains why these records cannot be mapped to columns, and how to fix it.
     pub(crate) fn new(settings: &Fields, shapes: Shapes<'_>) -> Result<Self, String> {
         let keys = key_fields(settings, shapes)?;
         let values = value_fields(settings, shapes.row)?;
@@ -78,7 +78,7 @@ impl Layout {
         }
         for field in values {
             match is_key(&field) {
-                // A value of the same name is left out.
+                // The Kafka coordinate takes precedence over a value field with the same name.
                 Some(_) if settings.key_mode == KeyMode::Kafka => {}
                 Some(key) => fields.push(key.clone()),
                 None if settings.wanted.is_empty() || settings.wanted.contains(&field.name) => {
@@ -106,11 +106,11 @@ impl Layout {
         Ok(layout)
     }
 
-    /// Change events come from Debezium for sure, so its types count. The rows of others are in tables whose columns may
-    /// be plain numbers, as Java's connector has them.
+    /// Applies Debezium's semantic types, which is safe for change events. Other records may target tables that store
+    /// these fields as plain numbers, as the Java connector does.
     fn choose_types(&mut self) {
         for field in &mut self.fields {
-            // Tables that the sink creates hold these as numbers and bytes, so their column decides.
+            // Tables that the sink creates store durations and bits as numbers and bytes, so the column's type decides.
             let semantic = field
                 .semantic
                 .take_if(|semantic| !matches!(semantic.reading, Reading::Duration | Reading::Bits));
@@ -120,7 +120,7 @@ impl Layout {
         }
     }
 
-    /// The columns of the key alone, for a row that is deleted.
+    /// Returns a layout with only the key columns, for deletes.
     pub(crate) fn only_keys(&self) -> Self {
         Self {
             fields: self.keys.iter().map(|key| self.fields[*key].clone()).collect(),
@@ -128,14 +128,14 @@ impl Layout {
         }
     }
 
-    /// Names as PostgreSQL has them without quotes.
+    /// Lowercases the names, as PostgreSQL does for unquoted identifiers.
     pub(crate) fn fold_names(&mut self) {
         for field in &mut self.fields {
             field.name = field.name.to_lowercase();
         }
     }
 
-    /// For databases without arrays.
+    /// Writes arrays as JSON, for databases without array types.
     pub(crate) fn write_arrays_as_json(&mut self) {
         for field in &mut self.fields {
             if matches!(field.field_type.kind, Kind::Array(_)) {
@@ -268,7 +268,7 @@ fn value_fields(settings: &Fields, schema: Option<&SchemaRef>) -> Result<Vec<Fie
     }
 }
 
-/// A record and its row, from which cells are taken.
+/// A record and its row, from which cell values are read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place<'r> {
     pub(crate) record: &'r SinkRecord,
@@ -285,10 +285,10 @@ impl<'r> Place<'r> {
         inner.values().get(index)
     }
 
-    /// The cell of a column.
+    /// Returns the cell for a column.
     ///
     /// # Errors
-    /// Why there is none, as words behind the column.
+    /// Describes the invalid value, as text that follows the column name in a message.
     pub(crate) fn cell(
         &self,
         origin: Origin,

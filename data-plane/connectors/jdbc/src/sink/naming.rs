@@ -1,4 +1,4 @@
-//! Which table the records of a topic go to.
+//! Maps topics to table names.
 
 use super::settings::TableNames;
 use crate::database::Database;
@@ -6,14 +6,14 @@ use crate::table::TableId;
 
 const TOPIC: &str = "${topic}";
 
-/// Databases of SQLite that are always there.
+/// SQLite's built-in database names.
 const OF_SQLITE: [&str; 2] = ["main", "temp"];
 
 impl TableNames {
-    /// The table of a topic.
+    /// Returns the table for a topic.
     ///
     /// # Errors
-    /// What is wrong with its name and what to do.
+    /// Explains why the table name is invalid, and how to fix it.
     pub(crate) fn table(
         &self,
         topic: &str,
@@ -80,7 +80,7 @@ pub(crate) fn parse(name: &str, database: Database, current: Option<&str>) -> Re
         (Database::Sqlite, [container, name]) if OF_SQLITE.contains(container) => {
             Ok(table(Some(container), name))
         }
-        // There is nothing that a dot could lead into.
+        // SQLite has no other schemas, so the dots are part of the table name.
         (Database::Sqlite, _) => Ok(table(None, &parts.join("."))),
         (_, [container, name]) => Ok(table(Some(container), name)),
         (Database::Postgres, [catalog, container, name]) if current == Some(*catalog) => {

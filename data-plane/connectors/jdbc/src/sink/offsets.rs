@@ -1,6 +1,5 @@
-//! Offsets in the database, written in one transaction with the rows: whatever is lost or comes again, each record is
-//! written once. A row for each partition is locked while its records are written, so a task that was replaced and does
-//! not know it yet cannot write them a second time.
+//! Stores offsets in the database, in the same transaction as the rows, for exactly-once delivery. Each partition's
+//! offset row is locked while its records are written, so a zombie task cannot write them again.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -14,24 +13,24 @@ use super::store::{self, Store};
 use crate::database::Database;
 use crate::error::DbError;
 
-/// What stays as it is in names. The rest might mean something in a constant.
+/// The characters to percent-encode in names, so that the names are safe in SQL literals.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
-/// Stands for "nothing was written yet".
+/// The offset of a partition for which nothing has been written yet.
 const UNWRITTEN: i64 = -1;
 
-/// The table of offsets, as one connector uses it.
+/// One connector's view of the offsets table.
 #[derive(Debug)]
 pub(crate) struct Offsets {
     database: Database,
-    /// With quotes.
+    /// The quoted table name.
     table: String,
     connector: String,
-    /// The next offset of each partition, as this task knows it.
+    /// The next offset of each partition, as last seen by this task.
     positions: HashMap<TopicPartition, i64>,
 }
 
 impl Offsets {
-    /// `None`: none are asked for.
+    /// Returns `None` if `offsets.table` is not set.
     pub(crate) fn new(settings: &SinkSettings, connector: &str) -> Result<Option<Self>> {
         let Some(name) = &settings.offsets_table else {
             return Ok(None);
@@ -78,13 +77,14 @@ impl Offsets {
             self.table
         );
         match store.run(&sql).await {
-            // Two tasks at once are not always told apart by `IF NOT EXISTS`; if it is not there now, the next statement says so.
+            // `IF NOT EXISTS` can still fail when tasks race. If the table really is missing, the next statement
+            // reports it.
             Err(DbError::Row(_) | DbError::Statement(_)) | Ok(()) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// Makes a row for each partition, and tells where to go on.
+    /// Ensures that each partition has a row, and returns the stored offsets to resume from.
     pub(crate) async fn open(
         &mut self,
         store: &mut dyn Store,
@@ -101,7 +101,7 @@ impl Offsets {
             .collect())
     }
 
-    /// The statement that adds the rows that these partitions do not have yet.
+    /// Builds the statement that inserts the missing rows for these partitions.
     fn add_rows<'p>(&self, partitions: impl Iterator<Item = &'p TopicPartition>) -> String {
         let (insert, end) = match self.database {
             Database::MySql => ("INSERT IGNORE", ""),
@@ -114,7 +114,7 @@ impl Offsets {
             let comma = if index == 0 { "" } else { "," };
             let topic = utf8_percent_encode(&partition.topic, PLAIN);
             let (connector, number) = (&self.connector, partition.partition);
-            // Writing to a string cannot go wrong.
+            // Writing to a `String` cannot fail.
             write!(begin, "{comma}('{connector}','{topic}',{number},{UNWRITTEN})").ok();
         }
         begin + end
@@ -141,8 +141,8 @@ impl Offsets {
         Ok(found)
     }
 
-    /// Locks the rows of the records' partitions, and tells which records others have written, or this task itself in a
-    /// transaction whose end it did not hear of.
+    /// Locks the offset rows of the records' partitions. Returns the offsets that have advanced, either through another
+    /// task or through a commit by this task whose acknowledgement was lost.
     pub(crate) async fn lock(
         &self,
         store: &mut dyn Store,
@@ -160,17 +160,17 @@ impl Offsets {
         partitions.sort();
         partitions.dedup();
         let lock = match self.database {
-            // The whole file is locked.
+            // SQLite already locks the whole file.
             Database::Sqlite => "",
             Database::MySql | Database::Postgres => " FOR UPDATE",
         };
         let mut stored = self.read(store, &partitions, lock).await?;
-        // An offset that is no news does not say what was written: reading may have begun anew, in a topic that was made again.
+        // An offset that has not advanced must not filter records: consumption may have restarted in a recreated topic.
         stored.retain(|partition, next| *next > self.positions.get(partition).copied().unwrap_or(UNWRITTEN));
         Ok(stored)
     }
 
-    /// Stores where the records end.
+    /// Stores the next offset of each partition.
     pub(crate) async fn store(
         &self,
         store: &mut dyn Store,
@@ -190,7 +190,7 @@ impl Offsets {
         store.run(&statements.join(";")).await
     }
 
-    /// The transaction has ended.
+    /// Records the offsets after the transaction has committed.
     pub(crate) fn committed(&mut self, next: HashMap<TopicPartition, i64>) {
         self.positions.extend(next);
     }
@@ -200,7 +200,7 @@ fn is_of(record: &SinkRecord, partition: &TopicPartition) -> bool {
     record.original_partition() == partition.partition && *record.original_topic() == partition.topic
 }
 
-/// Whether the record was written before, by what [`Offsets::lock`] gave.
+/// Whether the record was already written, according to the result of [`Offsets::lock`].
 pub(crate) fn is_written(written: &HashMap<TopicPartition, i64>, record: &SinkRecord) -> bool {
     if written.is_empty() {
         return false;
@@ -209,7 +209,7 @@ pub(crate) fn is_written(written: &HashMap<TopicPartition, i64>, record: &SinkRe
     next.is_some_and(|(_, next)| record.original_offset() < *next)
 }
 
-/// One past the last record of each partition.
+/// Returns the offset after the last record of each partition.
 pub(crate) fn ends(
     records: &[SinkRecord],
     written: &HashMap<TopicPartition, i64>,
@@ -231,7 +231,7 @@ pub(crate) fn ends(
     ends
 }
 
-/// Follows a change of the consumer group's offsets that a user asks for.
+/// Applies a user's change of the consumer group offsets to the offsets table.
 pub(crate) async fn alter(
     settings: &SinkSettings,
     config: &ConfigMap,

@@ -1,4 +1,4 @@
-//! Where the records of one schema go, worked out once for all of them.
+//! Write plans: the target table and columns for a topic and schema, computed once and cached.
 
 use std::sync::Arc;
 
@@ -14,22 +14,22 @@ use crate::error::DbError;
 use crate::sqlite::dates::DateClass;
 use crate::table::TableId;
 
-/// More schemas than this are not kept.
+/// The maximum number of cached plans.
 const MOST_PLANS: usize = 1000;
 
-/// Where rows go.
+/// The write targets for records with one topic and schema.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// The records are change events.
+    /// Whether the records are change events.
     pub(crate) is_event: bool,
-    /// `None`: these records only delete.
+    /// The target for writes; `None` if these records only delete.
     pub(crate) rows: Option<Arc<Target>>,
-    /// The columns of the key alone; `None`: there is no key, or no table.
+    /// The target for deletes, with only the key columns; `None` if there is no key or no table.
     pub(crate) keys: Option<Arc<Target>>,
 }
 
 impl Plan {
-    /// Rows of a table that is not there are to be deleted.
+    /// Whether the records delete from a table that does not exist.
     fn has_no_table(&self) -> bool {
         self.rows.is_none() && self.keys.is_none()
     }
@@ -42,7 +42,7 @@ struct Entry {
     topic: Topic,
     key: Option<SchemaRef>,
     value: Option<SchemaRef>,
-    /// Records without a value may have the schema of others.
+    /// Part of the cache key, because tombstones may carry the same schema as other records.
     has_value: bool,
     truncates: bool,
     plan: Arc<Plan>,
@@ -61,16 +61,16 @@ impl Entry {
     }
 }
 
-/// The plans that were made.
+/// The plan cache.
 #[derive(Default)]
 pub(crate) struct Plans {
     entries: Vec<Entry>,
-    /// The one that was used last: records of one schema mostly come together.
+    /// The most recently used entry, since consecutive records usually share a schema.
     last: usize,
 }
 
 impl Plans {
-    /// Tables may have been changed.
+    /// Clears the cache, because tables may have changed.
     pub(crate) fn forget(&mut self) {
         self.entries.clear();
     }
@@ -87,8 +87,8 @@ impl Plans {
         Some(self.last)
     }
 
-    /// The plan for a record; makes its table ready if it is the first of its schema. What affects every record of the schema
-    /// is an error and not a refusal, so that `errors.tolerance` cannot skip a whole topic.
+    /// Returns the plan for a record, preparing its table on the first use of a schema. A problem that affects every
+    /// record of the schema is an error, not a rejection, so that `errors.tolerance` cannot skip a whole topic.
     pub(crate) async fn of(
         &mut self,
         record: &SinkRecord,
@@ -104,7 +104,7 @@ impl Plans {
             if !plan.has_no_table() {
                 return Ok(Ok(Arc::clone(plan)));
             }
-            // The table may have come with a record in between.
+            // Another record may have created the table in the meantime.
             self.entries.remove(index);
         }
         let plan = Arc::new(make(record, store, tables, settings).await?);
@@ -124,7 +124,7 @@ impl Plans {
     }
 }
 
-/// Tombstones and records without a key occur in topics whose other records are fine.
+/// Returns why a tombstone or keyless record is rejected. Such records occur in topics whose other records are fine.
 fn missing_part(record: &ConnectRecord, settings: &SinkSettings) -> Option<&'static str> {
     if record.value.is_null() && !settings.deletes {
         return Some(

@@ -1,4 +1,4 @@
-//! From values of records to cells: by the logical types of Kafka Connect and, where that is asked for, of Debezium.
+//! Converts record values to cells, using Kafka Connect's logical types and, where requested, Debezium's.
 
 use bytes::Bytes;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
@@ -11,16 +11,16 @@ use crate::zone::Zone;
 
 const NANOS_PER_DAY: i64 = MILLIS_PER_DAY * 1_000_000;
 
-/// By which clocks times are written.
+/// The time zone and calendar settings for writing dates and times.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clocks {
     pub(crate) zone: Zone,
-    /// Dates are those that a clock in `zone` shows at midnight in UTC, as Java's connector has it.
+    /// Whether a date is taken as the local date in `zone` at midnight UTC, as the Java connector does.
     pub(crate) shifts_dates: bool,
     pub(crate) calendar: Calendar,
 }
 
-/// What a number or text counts that stands for a time.
+/// The unit of a numeric time value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {
     Millis,
@@ -49,31 +49,31 @@ impl Unit {
 /// How a value becomes a cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// As it is.
+    /// No conversion.
     Plain,
     Json,
-    /// A map, for a column of PostgreSQL's `hstore`.
+    /// A map, for a PostgreSQL `hstore` column.
     Hstore,
     Date,
     Time,
     Timestamp,
-    /// A number, perhaps as text, that counts from 1970 in UTC.
+    /// An instant counted from the Unix epoch, as a number or numeric text.
     Epoch(Unit),
-    /// The same, but what it counts to is what a clock on the wall showed.
+    /// Like `Epoch`, but the value is a local date-time without a zone.
     WallEpoch(Unit),
     Days,
     TimeOfDay(Unit),
     /// Text such as `2024-02-29T23:59:58.5+01:00`.
     Zoned,
-    /// A struct of a scale and bytes.
+    /// Debezium's variable-scale decimal: a struct of a scale and bytes.
     ScaledDecimal,
-    /// Microseconds, for a column of intervals.
+    /// Microseconds, for an interval column.
     Duration,
-    /// Bytes with the lowest first, for MySQL's `BIT`.
+    /// Little-endian bytes, for MySQL's `BIT`.
     Bits,
 }
 
-/// A kind and how to get there.
+/// A cell type and the conversion that produces it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FieldType {
     pub(crate) kind: Kind,
@@ -85,17 +85,17 @@ impl FieldType {
         Self { kind, reading }
     }
 
-    /// Anything as JSON text.
+    /// The type that writes any value as JSON text.
     pub(crate) fn json() -> Self {
         Self::new(Kind::Json, Reading::Json)
     }
 
-    /// A map as the text of an `hstore`.
+    /// The type that writes a map as `hstore` text.
     pub(crate) fn hstore() -> Self {
         Self::new(Kind::Text, Reading::Hstore)
     }
 
-    /// What the type and the logical types of Kafka Connect say. Others count as what is below them.
+    /// Maps a Connect type or logical type. Unknown logical types are treated as their underlying type.
     pub(crate) fn of(schema: &Schema) -> Self {
         let plain = |kind| Self::new(kind, Reading::Plain);
         match schema.name() {
@@ -131,7 +131,7 @@ impl FieldType {
         }
     }
 
-    /// What Debezium's names of types say.
+    /// Maps a Debezium semantic type by its schema name.
     pub(crate) fn of_debezium(schema: &Schema) -> Option<Self> {
         let fine = Kind::Timestamp { is_fine: true };
         let (kind, reading) = match schema.name()? {
@@ -153,16 +153,16 @@ impl FieldType {
         Some(Self::new(kind, reading))
     }
 
-    /// The cell of a value.
+    /// Converts a value to a cell.
     ///
     /// # Errors
-    /// Why the value is none of its type, as words behind "holds".
+    /// Describes the invalid value, as text that follows "holds" in a message.
     pub(crate) fn cell(&self, value: &Value, clocks: &Clocks) -> Result<Cell, &'static str> {
         if let Some(word) = self.reading.infinity(value) {
             return Ok(Cell::Text(word.into()));
         }
         let cell = self.reading.cell(value, clocks)?;
-        // The clients write bytes by the kind, so a transform that gave a field another value must not get through.
+        // The clients encode cells by kind, so reject a value that a transform left inconsistent with its schema.
         let fits = match (&cell, &self.kind) {
             (Cell::Boolean(_), kind) => *kind == Kind::Boolean,
             (Cell::Integer(_), kind) => matches!(kind, Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64),
@@ -179,7 +179,7 @@ impl FieldType {
         }
     }
 
-    /// A number, or a number as text, that `timestamp.fields.list` names.
+    /// The type of a number or numeric string field that is listed in `timestamp.fields.list`.
     pub(crate) fn of_epoch(schema: &Schema, unit: Unit) -> Option<Self> {
         let is_number = matches!(schema.kind(), Type::Int64 | Type::String) && schema.name().is_none();
         is_number.then(|| Self::new(Kind::Timestamp { is_fine: true }, Reading::Epoch(unit)))
@@ -187,7 +187,7 @@ impl FieldType {
 }
 
 impl Reading {
-    /// PostgreSQL's word, if the value is what Debezium sends for an infinite timestamp.
+    /// Returns PostgreSQL's literal if the value is Debezium's encoding of an infinite timestamp.
     fn infinity(self, value: &Value) -> Option<&'static str> {
         match (self, value) {
             (Self::WallEpoch(_), Value::Int64(9_223_372_036_825_200_000)) => Some("infinity"),
@@ -276,7 +276,7 @@ fn number(value: &Value) -> Result<i64, &'static str> {
     number.ok_or("something that is no number of a time")
 }
 
-/// As hours, minutes and seconds: PostgreSQL takes a bare number for seconds.
+/// Formats a duration as hours, minutes and seconds, because PostgreSQL reads a bare number as seconds.
 fn interval(micros: i64) -> Cell {
     let sign = if micros < 0 { "-" } else { "" };
     let length = micros.unsigned_abs();
@@ -313,7 +313,7 @@ fn decimal(bytes: &Bytes, scale: i32) -> Option<Decimal> {
 }
 
 impl Clocks {
-    /// Days since 1970-01-01, as databases count them.
+    /// Converts a Connect date to days since 1970-01-01 in the proleptic Gregorian calendar that databases use.
     fn date(&self, millis: i64) -> i64 {
         let wall = if self.shifts_dates {
             self.zone.wall(Moment::from_millis(millis)).0.seconds()

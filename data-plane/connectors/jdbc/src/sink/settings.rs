@@ -1,4 +1,4 @@
-//! A sink's configuration, read once into types that cannot be wrong. The differences between the flavours end here.
+//! The sink's configuration, parsed once into validated types. Flavour differences are resolved here.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(crate) enum InsertMode {
 impl Choice for InsertMode {
     const CHOICES: &'static [(&'static str, Self)] = &[
         ("insert", Self::Insert),
-        // Aiven's word for several rows a statement, which all have here.
+        // Aiven's mode for multi-row statements, which needs no separate mode here.
         ("multi", Self::Insert),
         ("upsert", Self::Upsert),
         ("update", Self::Update),
@@ -53,15 +53,15 @@ impl Choice for KeyMode {
     ];
 }
 
-/// How the table of a topic is called.
+/// The settings that map topics to table names.
 #[derive(Clone, Debug)]
 pub(crate) struct TableNames {
     pub(crate) format: String,
-    /// Other characters than letters, digits and underscores are replaced.
+    /// Whether characters other than letters, digits and underscores are replaced.
     pub(crate) are_normalized: bool,
-    /// Tables by topic; if there are any, others are refused.
+    /// An explicit topic-to-table mapping. If it is not empty, unlisted topics are rejected.
     pub(crate) by_topic: HashMap<String, String>,
-    /// Names are in lower case where the database would have them so without quotes.
+    /// Whether names are lowercased, as the database would do for unquoted identifiers.
     pub(crate) are_folded: bool,
 }
 
@@ -70,25 +70,25 @@ pub(crate) struct TableNames {
 pub(crate) struct Fields {
     pub(crate) key_mode: KeyMode,
     pub(crate) keys: Vec<String>,
-    /// Beside the key; empty: all.
+    /// The non-key fields to write; empty means all.
     pub(crate) wanted: Vec<String>,
     pub(crate) timestamps: Vec<String>,
     pub(crate) timestamp_unit: Unit,
-    /// The column for values that are just text.
+    /// The column for plain string values.
     pub(crate) text_column: Option<String>,
     pub(crate) nulls_are_defaults: bool,
     /// Debezium's change events are applied to the table, not stored as they are.
     pub(crate) unwraps_events: bool,
 }
 
-/// Everything.
+/// All settings of a sink connector.
 #[derive(Clone, Debug)]
 pub(crate) struct SinkSettings {
     pub(crate) connection: Connection,
     pub(crate) mode: InsertMode,
     pub(crate) batch_rows: usize,
     pub(crate) deletes: bool,
-    /// In upper case.
+    /// JDBC table types, in upper case.
     pub(crate) table_types: Vec<String>,
     pub(crate) names: TableNames,
     pub(crate) fields: Fields,
@@ -97,13 +97,13 @@ pub(crate) struct SinkSettings {
     pub(crate) evolves: bool,
     pub(crate) max_retries: u32,
     pub(crate) retry_backoff: Duration,
-    /// Where offsets are kept beside the rows.
+    /// The table that stores offsets in the same transaction as the rows.
     pub(crate) offsets_table: Option<String>,
 }
 
 impl SinkSettings {
     /// # Errors
-    /// `Config` with every problem, one a line.
+    /// Returns a `Config` error that lists every problem, one per line.
     pub(crate) fn parse(flavour: Flavour, config: &ConfigMap) -> Result<Self> {
         let parsed = keys::sink_definition(flavour).parse(config)?;
         let connection = checked_connection(problems(&parsed, config), &parsed, config)?;
@@ -181,7 +181,7 @@ fn fields(flavour: Flavour, parsed: &ParsedConfig) -> Fields {
 }
 
 fn clocks(parsed: &ParsedConfig, config: &ConfigMap) -> Clocks {
-    // Java's default moves dates west of Greenwich by a day. Only who asks for that by name gets it.
+    // The Java default shifts dates by a day in zones west of UTC, so apply it only when it is set explicitly.
     let date_zone = config.get(keys::DATE_ZONE).unwrap_or_default().trim();
     Clocks {
         zone: Zone::parse(parsed.string(shared::TIMEZONE)).unwrap_or(UTC),
@@ -190,7 +190,7 @@ fn clocks(parsed: &ParsedConfig, config: &ConfigMap) -> Clocks {
     }
 }
 
-/// What several keys say together and cannot all mean.
+/// Returns all cross-key validation errors.
 pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<Problem> {
     let mut problems = Vec::new();
     checks::of_connection(parsed, config, &mut problems);

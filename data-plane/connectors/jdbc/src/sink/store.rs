@@ -1,4 +1,4 @@
-//! What the sink asks of a database, whichever it is, and what it gives it to write.
+//! The database-independent interface that the sink writes through, and the types that it passes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use crate::settings::Connection;
 use crate::table::TableId;
 use crate::{mysql, postgres, sqlite};
 
-/// A column as the table has it.
+/// A column as the catalog describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableColumn {
     pub(crate) name: String,
-    /// In the database's words, without a length.
+    /// The database's type name, without a length.
     pub(crate) sql_type: String,
-    /// The same with its length or precision, where that is of use.
+    /// The type name with its length or precision, if the database's store needs it.
     pub(crate) declared: String,
-    /// Two texts are equal for the database only if their bytes are.
+    /// Whether the column's collation treats strings as equal only if their bytes are equal.
     pub(crate) compares_bytes: bool,
     pub(crate) is_nullable: bool,
     pub(crate) fallback: Fallback,
@@ -53,14 +53,14 @@ pub(crate) enum Coupling {
     Referenced,
     /// Triggers, rules or versioning see each statement, so each record gets its own.
     PerRecord,
-    /// The storage engine has no transactions, so a batch must not be written on trial.
+    /// The storage engine has no transactions, so a batch must not be written optimistically.
     NoRollback,
 }
 
 /// A table as the catalog describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableFacts {
-    /// In JDBC's words.
+    /// The JDBC table type.
     pub(crate) kind: String,
     pub(crate) columns: Vec<TableColumn>,
     pub(crate) coupling: Coupling,
@@ -71,7 +71,7 @@ pub(crate) struct TableFacts {
 /// A column that is written.
 #[derive(Clone, Debug)]
 pub(crate) struct TargetColumn {
-    /// As the table has it.
+    /// The name as spelled in the table.
     pub(crate) name: String,
     pub(crate) sql_type: String,
     pub(crate) declared: String,
@@ -83,12 +83,13 @@ pub(crate) struct TargetColumn {
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) table: TableId,
-    /// Which table it is, counted from 0 by the task.
+    /// The task's zero-based ID for the table.
     pub(crate) number: usize,
     pub(crate) columns: Vec<TargetColumn>,
     /// Indexes of the key's columns.
     pub(crate) keys: Vec<usize>,
-    /// Rows with the same key are known here as surely as the database knows them, and other rows do not affect them.
+    /// Whether rows with different keys may be reordered. This requires that keys compare here exactly as in the
+    /// database, and that rows do not affect each other.
     pub(crate) can_reorder: bool,
     pub(crate) coupling: Coupling,
     /// Columns that need a value, have no default and are not among the records' fields.
@@ -100,7 +101,7 @@ impl Target {
         self.keys.contains(&index)
     }
 
-    /// The same without these columns, none of which is part of the key.
+    /// Returns a copy without the given columns, which must not be key columns.
     pub(crate) fn without(&self, left_out: &[usize]) -> Self {
         let kept = (0..self.columns.len()).filter(|index| !left_out.contains(index));
         let moved = |key: &usize| key - left_out.iter().filter(|index| *index < key).count();
@@ -113,33 +114,33 @@ impl Target {
         }
     }
 
-    /// The columns that are no part of the key.
+    /// The indexes of the non-key columns.
     pub(crate) fn others(&self) -> impl Iterator<Item = usize> {
         (0..self.columns.len()).filter(|index| !self.is_key(*index))
     }
 }
 
-/// What is done with rows.
+/// The kind of write statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Insert,
     Upsert,
     Update,
     Delete,
-    /// Takes no rows.
+    /// Deletes all rows, so it needs no values.
     Truncate,
 }
 
-/// Rows of one shape, for one table.
+/// Rows with the same target and action.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
     pub(crate) target: Arc<Target>,
     pub(crate) action: Action,
-    /// Row by row.
+    /// The cells of all rows, in row-major order.
     pub(crate) cells: Vec<Cell>,
     /// The index of each row's record in its batch.
     pub(crate) records: Vec<usize>,
-    /// No two rows have the same key.
+    /// Whether the rows were deduplicated by key.
     pub(crate) is_reduced: bool,
 }
 
@@ -158,7 +159,7 @@ impl Step {
         self.records.len()
     }
 
-    /// Bytes that are equal for rows with equal keys, and sort as the keys do.
+    /// Encodes a row's key as bytes that compare and sort like the key.
     pub(crate) fn key_of(&self, row: usize) -> Vec<u8> {
         let (mut id, cells) = (Vec::with_capacity(20), self.row(row));
         self.target
@@ -195,7 +196,7 @@ impl Part {
 /// A failed statement of the sink.
 #[derive(Debug)]
 pub(crate) struct WriteError {
-    /// `None` if the error is of no particular table, or the table is not known.
+    /// `None` if the error is not specific to a table, or the table is not known.
     pub(crate) table: Option<TableId>,
     pub(crate) error: DbError,
 }
@@ -206,35 +207,35 @@ impl From<DbError> for WriteError {
     }
 }
 
-/// A connection that writes. After an error whose remedy is to reconnect it is of no more use.
+/// A database connection for the sink. It must be discarded after an error whose remedy is to reconnect.
 #[async_trait]
 pub(crate) trait Store: Send {
-    /// What the table is; `None` when there is none.
+    /// Describes a table. Returns `None` if it does not exist.
     async fn describe(&mut self, table: &TableId) -> Result<Option<TableFacts>, DbError>;
 
-    /// Runs a statement that gives no rows.
+    /// Runs a statement that returns no rows.
     async fn run(&mut self, sql: &str) -> Result<(), DbError>;
 
-    /// The numbers and texts of the rows of a query, as text.
+    /// Runs a query and returns its numeric and text values as strings.
     async fn read(&mut self, sql: &str) -> Result<Vec<Vec<String>>, DbError>;
 
     /// Writes the parts in order, and stops at the first error: `DbError::Row` if a row caused it. The caller then has to
     /// roll back, since earlier rows may have been written.
     async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError>;
 
-    /// The column that the database refuses of this row, if it did not say so by itself.
+    /// Finds the column that caused this row's rejection, for errors that do not name one.
     async fn blame(&mut self, _step: &Step, _row: usize) -> Result<Option<String>, DbError> {
         Ok(None)
     }
 
-    /// Ends the connection.
+    /// Closes the connection.
     async fn close(self: Box<Self>);
 }
 
-/// How long a database may take from the first packet to a connection that can be used, all hosts together.
+/// The total timeout for opening a usable connection, across all hosts.
 const OPEN_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Opens a connection; gives up when no server answers in time.
+/// Opens a connection, with a timeout.
 pub(crate) async fn open(connection: &Connection) -> Result<Box<dyn Store>, DbError> {
     match timeout(OPEN_DEADLINE, open_of(connection)).await {
         Ok(result) => result,

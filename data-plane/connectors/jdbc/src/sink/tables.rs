@@ -1,4 +1,4 @@
-//! The tables that a task writes to: what they are, and how they come to have the columns that records need.
+//! Caches the descriptions of a task's target tables, and creates or evolves tables to fit the records.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,34 +14,34 @@ use super::store::{Coupling, Fallback, Store, TableColumn, TableFacts, Target, T
 use crate::error::{DbError, Remedy};
 use crate::table::TableId;
 
-/// Tasks that add the same column at the same time get in each other's way this often at most.
+/// The maximum number of `ALTER TABLE` attempts, which can fail when tasks add the same column concurrently.
 const ALTER_ATTEMPTS: usize = 3;
 
-/// What is known of tables.
+/// The cache of table descriptions.
 #[derive(Debug, Default)]
 pub(crate) struct Tables {
     known: HashMap<TableId, TableFacts>,
     numbers: HashMap<TableId, usize>,
-    /// A known table was found to be different.
+    /// Whether a cached table was found to have changed.
     has_changed: bool,
 }
 
-/// A table, and the columns that records need there.
+/// A table and the columns that records need in it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted<'w> {
     pub(crate) table: &'w TableId,
     pub(crate) layout: &'w Layout,
-    /// Rows are only to be deleted.
+    /// Whether the records only delete rows.
     pub(crate) for_deletes: bool,
 }
 
 impl Tables {
-    /// Tables may have been changed: they are looked at again.
+    /// Clears the cache, because tables may have changed.
     pub(crate) fn forget(&mut self) {
         self.known.clear();
     }
 
-    /// Whether a table has changed since the previous call, which outdates the targets made before.
+    /// Returns whether a table has changed since the previous call, which invalidates earlier targets.
     pub(crate) fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
@@ -62,8 +62,8 @@ impl Tables {
         Ok(true)
     }
 
-    /// The table with all columns of the layout, made as far as the configuration allows it. `None`: only rows of a table
-    /// that is not there are to be deleted.
+    /// Returns the target for a layout, creating or evolving the table if the configuration allows it. Returns `None`
+    /// if the records only delete from a table that does not exist.
     pub(crate) async fn target(
         &mut self,
         store: &mut dyn Store,
@@ -120,7 +120,7 @@ async fn create(
     }
     let sql = Ddl::new(settings).create(table, layout)?;
     let created = store.run(&sql).await;
-    // Another task may have been quicker.
+    // Another task may have created the table first.
     let facts = match &created {
         Err(error) if error.remedy() == Remedy::Reconnect => None,
         _ => store.describe(table).await?,
@@ -156,7 +156,7 @@ async fn add_columns(
     let ddl = Ddl::new(settings);
     let mut last_error = None;
     for _ in 0..ALTER_ATTEMPTS {
-        // What was known may be old.
+        // The cached description may be stale.
         let Some(facts) = store.describe(table).await? else {
             break;
         };
@@ -225,7 +225,7 @@ fn names(fields: &[&Field]) -> String {
     names.join(", ")
 }
 
-/// The column of this name; one that differs in case counts if there is no other.
+/// Finds a column by its exact name, or else case-insensitively.
 fn find<'t>(facts: &'t TableFacts, name: &str) -> Option<&'t TableColumn> {
     let columns = &facts.columns;
     let exact = columns.iter().find(|column| column.name == name);
@@ -297,7 +297,8 @@ fn bind(table: &TableId, number: usize, facts: &TableFacts, layout: &Layout) -> 
     target.without(&target.others().filter(is_generated).collect::<Vec<_>>())
 }
 
-/// A number that Debezium calls a time is written as a time if the column holds times.
+/// Chooses a field's type for a column. For example, a Debezium time is written as a time only if the column has a time
+/// type.
 fn type_for(field: &Field, column: &TableColumn) -> FieldType {
     let sql_type = column.sql_type.to_ascii_lowercase();
     let holds_times = ["timestamp", "date", "time"]
@@ -327,7 +328,8 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
         .clone()
 }
 
-/// Whether PostgreSQL takes two values of this column for equal exactly if they are the same here. Nulls never are equal.
+/// Whether PostgreSQL considers two values of this column equal exactly when their cells are equal. Nullable columns do
+/// not qualify, because nulls are never equal.
 fn is_exact(kind: &Kind, column: &TableColumn) -> bool {
     let types: &[&str] = match kind {
         Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 => &["smallint", "integer", "bigint"],

@@ -1,4 +1,4 @@
-//! The sink task: each `put` is one transaction. What is written is written when `put` returns.
+//! The sink task. Each `put` is one transaction, which is committed before `put` returns.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::writer::{self, Failure, Pass};
 use crate::Flavour;
 use crate::error::{DbError, Remedy};
 
-/// How often a batch is rewritten at once because one of its tables was altered.
+/// How often a batch is rewritten immediately because one of its tables was altered.
 const MAX_REWRITES: usize = 3;
 
 /// The plan of each record of a batch.
@@ -36,17 +36,17 @@ pub(crate) struct JdbcSinkTask {
 struct Started {
     settings: SinkSettings,
     context: SinkTaskContext,
-    /// `None`: there is no connection at the moment.
+    /// `None` while disconnected.
     store: Option<Box<dyn Store>>,
     tables: Tables,
     plans: Plans,
     offsets: Option<Offsets>,
-    /// Records of the batch that were reported before it had to be written again.
+    /// The records of this batch that were already reported as errors, so that a retry skips them.
     reported: HashSet<(Topic, i32, i64)>,
-    /// How many of those were reported before this call of `put`, so that Kafka has their dead letters.
+    /// How many of `reported` were reported before this call to `put`, so that their dead letters are already in Kafka.
     reported_earlier: usize,
     retries: Retries,
-    /// The database was reached once, so that it is there.
+    /// Whether a connection has ever succeeded, which shows that the database exists.
     has_connected: bool,
 }
 
@@ -58,8 +58,8 @@ struct Retries {
 }
 
 impl Retries {
-    /// The runtime may retry sooner than `retry.backoff.ms`. Users size the two keys to bridge a period, so that period has
-    /// to be over too.
+    /// Whether another retry is allowed. The runtime may retry sooner than `retry.backoff.ms`, and users choose that
+    /// key and `max.retries` to cover a period of time, so retries continue until that period has also elapsed.
     fn are_left(&self, settings: &SinkSettings) -> bool {
         let period = settings.retry_backoff.saturating_mul(settings.max_retries);
         self.count < settings.max_retries || self.first.is_some_and(|first| first.elapsed() < period)
@@ -74,14 +74,14 @@ impl Retries {
 #[derive(Clone, Copy, Debug)]
 struct Attempt {
     pass: Pass,
-    /// `max.retries` is not used up.
+    /// Whether `max.retries` allows another retry.
     can_retry: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Committed,
-    /// A table is no longer as it was planned for. The transaction is still open.
+    /// A table has changed since the plan was made. The transaction is still open.
     Outdated,
 }
 
@@ -132,11 +132,12 @@ impl SinkTask for JdbcSinkTask {
             return Ok(());
         }
         task.reported_earlier = task.reported.len();
-        // A connection that was idle may have been closed meanwhile, which is no outage.
+        // An idle connection may have been closed, so reconnect once before treating the error as an outage.
         let was_connected = task.store.is_some();
         let can_retry = task.retries.are_left(&task.settings);
         let mut written = task.write(records, can_retry).await;
-        // After a refusal, a second attempt would skip the record even if it was not tolerated.
+        // Do not repeat the write after a rejection: the second attempt would skip the record even if it was not
+        // tolerated.
         if was_connected && task.store.is_none() && !matches!(written, Err(Failure::Refused(_))) {
             written = task.write(records, can_retry).await;
         }
@@ -162,7 +163,7 @@ impl SinkTask for JdbcSinkTask {
 }
 
 impl Started {
-    /// Goes on where the database says that this connector was, if it keeps offsets.
+    /// Seeks to the offsets stored in the database, if `offsets.table` is set.
     async fn find_positions(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let Some(offsets) = &mut self.offsets else {
             return Ok(());
@@ -178,7 +179,7 @@ impl Started {
                     let attempt = "could not ask where the topics were left";
                     match opened {
                         Ok(store) => store,
-                        // A host that was never found may be a mistake.
+                        // A host that has never resolved may be a typo, so do not retry.
                         Err(error @ DbError::NotFound { .. }) if !self.has_connected => {
                             return Err(ConnectorError::external(attempt).with_source(error));
                         }
@@ -191,7 +192,7 @@ impl Started {
                     self.store = Some(store);
                     break found;
                 }
-                // It may have been idle for too long.
+                // The connection may have been closed while idle.
                 Err(error) if error.remedy() == Remedy::Reconnect && attempts.next().is_some() => {}
                 Err(error) => return Err(error.during("could not read the table that `offsets.table` names")),
             }
@@ -202,7 +203,7 @@ impl Started {
         Ok(())
     }
 
-    /// Writes all records, or none. A connection that was lost is given up.
+    /// Writes all records or none. A lost connection is discarded.
     async fn write(&mut self, records: &[SinkRecord], can_retry: bool) -> Result<(), Failure> {
         let mut store = match self.store.take() {
             Some(store) => store,
@@ -257,7 +258,7 @@ impl Started {
                 },
             }
             store.run("ROLLBACK").await?;
-            // Also after a rejected row: no record is to be refused for a column type that the table no longer has.
+            // Refresh after a rejected row too, so that no record is rejected because of an outdated column type.
             self.forget_tables();
         }
     }
@@ -354,7 +355,8 @@ impl Started {
         let Some(offsets) = &mut self.offsets else {
             return Ok(store.run("COMMIT").await?);
         };
-        // A restart continues at the stored offset, so that must not pass a record whose dead letter can still be lost.
+        // A restart resumes at the stored offset, so the offset must not pass a record whose dead letter can still be
+        // lost.
         if self.context.keeps_reports() && self.reported.len() > self.reported_earlier {
             self.context.timeout(Duration::ZERO);
             return Err(Failure::Refused(ConnectorError::retriable(
@@ -424,7 +426,7 @@ fn place(record: &SinkRecord) -> (Topic, i32, i64) {
     )
 }
 
-/// Once, however often its batch is written.
+/// Reports a rejected record, at most once even if its batch is retried.
 fn refuse(
     context: &SinkTaskContext,
     reported: &mut HashSet<(Topic, i32, i64)>,

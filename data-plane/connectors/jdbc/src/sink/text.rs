@@ -1,4 +1,4 @@
-//! Cells as text that databases read, whatever the type of the column.
+//! Formats cells as text that databases can parse for any column type.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use crate::moment::{Moment, SECONDS_PER_DAY, Wall};
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// All digits, without an exponent: with one, MySQL would make a floating-point number of it.
+/// Formats a decimal without an exponent, because MySQL would parse one with an exponent as a float.
 pub(crate) fn decimal(number: &Decimal) -> String {
     const MOST_ZEROS: i32 = 1000;
     let text = number.to_string();
@@ -25,7 +25,7 @@ pub(crate) fn decimal(number: &Decimal) -> String {
     format!("{sign}0.{digits:0>scale$}")
 }
 
-/// `2024-02-29`, `23:59:58.123` or both; `None` for what is no date or time.
+/// Formats a cell as `2024-02-29`, `23:59:58.123` or both. Returns `None` if it is not a date or time.
 pub(crate) fn of_time(cell: &Cell) -> Option<String> {
     let mut out = String::new();
     match cell {
@@ -47,11 +47,11 @@ pub(crate) fn of_time(cell: &Cell) -> Option<String> {
 
 fn date(out: &mut String, wall: Wall) {
     let civil = wall.civil();
-    // Writing to a string cannot go wrong.
+    // Writing to a `String` cannot fail.
     write!(out, "{:04}-{:02}-{:02}", civil.year, civil.month, civil.day).ok();
 }
 
-/// To the microsecond, which is all that databases keep.
+/// Appends a time of day with up to microsecond precision, the most that the databases store.
 fn time(out: &mut String, nanos: i64) {
     let seconds = nanos / NANOS_PER_SECOND;
     let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
@@ -77,7 +77,7 @@ pub(crate) fn epoch_millis(cell: &Cell) -> Option<i64> {
     }
 }
 
-/// A cell as PostgreSQL reads it for any type of column; `None` for a null.
+/// Formats a cell as PostgreSQL input text. Returns `None` for null.
 pub(crate) fn of_cell(cell: &Cell) -> Option<String> {
     Some(match cell {
         Cell::Null => return None,
@@ -109,7 +109,7 @@ fn array(cells: &[Cell]) -> String {
     format!("{{{}}}", elements.collect::<Vec<_>>().join(","))
 }
 
-/// A cell inside an array or `hstore` of PostgreSQL.
+/// Formats a cell as an element of a PostgreSQL array or `hstore`.
 pub(crate) fn element(cell: &Cell) -> String {
     match of_cell(cell) {
         Some(text) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")),

@@ -1,4 +1,4 @@
-//! What `validate` finds beyond single keys: keys against each other, and whether the database can be reached.
+//! The sink's `validate`: cross-key checks and a connection test.
 
 use tokio::time::timeout;
 use towpath_connect::ConfigMap;
@@ -14,13 +14,13 @@ use crate::settings::connection;
 use crate::validation::{DEADLINE, add, can_connect, compare};
 use crate::{session, url};
 
-/// Adds what is wrong to the results of the keys.
+/// Adds validation errors to the results.
 pub(crate) async fn validate(flavour: Flavour, config: &ConfigMap, results: &mut [KeyResult]) {
     let definition = sink::sink_definition(flavour);
     let Some(parsed) = compare(&definition, config, results, settings::problems) else {
         return;
     };
-    // A file of SQLite is made by the first record, if it is not there.
+    // Skip the connection test for SQLite: a missing file is created when the first record arrives.
     let is_file =
         url::JdbcUrl::parse(parsed.string(keys::URL)).is_ok_and(|url| url.database == Database::Sqlite);
     let Some(connection) = connection(&parsed, config).filter(|_| !is_file && can_connect(results)) else {

@@ -1,5 +1,5 @@
-//! Writes the steps of a batch. After a rejected row the batch is written again, and each step is bisected until the rejected
-//! rows stand alone, so that all others can be written.
+//! Writes the steps of a batch. If a row is rejected, the batch is written again and each step is bisected to isolate
+//! the rejected rows, so that all other rows can be written.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use crate::database::Database;
 use crate::error::{DbError, RowError};
 use crate::zone::Zone;
 
-/// What ended a write.
+/// The reason that a write was aborted.
 #[derive(Debug)]
 pub(crate) enum Failure {
     Db(WriteError),
-    /// A record is refused, and the user does not tolerate that, or its dead letter has to be written first.
+    /// A record was rejected, and either errors are not tolerated or its dead letter has to be written first.
     Refused(ConnectorError),
 }
 
@@ -70,7 +70,7 @@ pub(crate) async fn begin(
     pass: Pass,
 ) -> Result<(), DbError> {
     match database {
-        // Readers that become writers would be refused instead of waiting.
+        // Take the write lock now. Upgrading a read lock later would fail instead of waiting.
         Database::Sqlite => return store.run("BEGIN IMMEDIATE").await,
         Database::MySql => return store.run("BEGIN").await,
         Database::Postgres => {}
@@ -106,8 +106,8 @@ pub(crate) async fn write(store: &mut dyn Store, steps: Vec<Step>, most_rows: us
     Ok(store.write(&parts).await?)
 }
 
-/// Writes all rows that the database accepts, and passes the others to `refuse`, which may end the write. While `can_retry`
-/// is set, a retriable rejection ends it too.
+/// Writes all rows that the database accepts and passes the others to `refuse`, which may abort the write. If
+/// `can_retry` is set, a retriable rejection aborts it too.
 pub(crate) async fn write_isolating(
     store: &mut dyn Store,
     steps: Vec<Step>,
@@ -154,7 +154,8 @@ pub(crate) async fn write_isolating(
 
 /// Writes the part, or undoes it and returns why one of its rows was rejected.
 async fn try_part(store: &mut dyn Store, part: &Part) -> Result<Option<RowError>, WriteError> {
-    // A savepoint would undo nothing there, and MySQL with GTIDs rejects a write to such a table after one.
+    // Without transactions a savepoint would undo nothing, and MySQL with GTIDs rejects writes to such a table after
+    // one.
     let has_savepoint = part.step.target.coupling != Coupling::NoRollback;
     if has_savepoint {
         store.run("SAVEPOINT part").await?;

@@ -1,4 +1,5 @@
-//! How the sink stores dates and times in SQLite, which has no type for them: the Java driver's property `date_class`.
+//! How the sink stores dates and times in SQLite, which has no such types. The Java driver's `date_class` property
+//! selects the format.
 
 use rusqlite::types::Value as Wired;
 
@@ -31,7 +32,7 @@ impl DateClass {
         }
     }
 
-    /// The value for a date or time; `None` for other cells.
+    /// Converts a date or time cell to its stored value. Returns `None` for other cells.
     pub(super) fn value(self, cell: &Cell) -> Option<Wired> {
         let millis = text::epoch_millis(cell)?;
         Some(match (self, cell) {
@@ -43,7 +44,7 @@ impl DateClass {
         })
     }
 
-    /// The same value as a constant of SQL.
+    /// Formats the stored value as a SQL literal.
     pub(crate) fn literal(self, cell: &Cell) -> Option<String> {
         match self.value(cell)? {
             Wired::Integer(number) => Some(number.to_string()),

@@ -1,5 +1,5 @@
-//! Values of a row from SQLite as values of fields. A column holds what was put in, whatever its declaration says, so
-//! each value is looked at; one that cannot be what the declaration promises is an error and never becomes another.
+//! Converts SQLite row values to Connect values. SQLite does not enforce column types, so each value is checked. A
+//! value that does not fit the declared type is an error and is never silently changed.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -17,7 +17,7 @@ pub(super) const MILLIS_PER_DAY: f64 = 86_400_000.0;
 /// 1970-01-01T00:00:00Z as a Julian day.
 pub(super) const EPOCH_JULIAN_DAY: f64 = 2_440_587.5;
 
-/// What an integer in a column for times counts: the driver's property `date_precision`.
+/// The unit of integers in time columns, from the driver property `date_precision`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Precision {
     Seconds,
@@ -35,7 +35,6 @@ impl Precision {
     }
 }
 
-/// A row of a result.
 pub(super) struct SqliteRow<'a, 'r> {
     row: &'a rusqlite::Row<'r>,
     precision: Precision,
@@ -103,12 +102,12 @@ fn plain(value: ValueRef<'_>, target: &Target) -> Result<Value, FieldError> {
     }
 }
 
-/// A binary fraction is rounded to the digits of a decimal column; for an integer column it must be whole.
+/// Converts a REAL. It is rounded to the scale of a decimal column, and must be a whole number for an integer column.
 fn of_real(number: f64, target: &Target) -> Result<Value, FieldError> {
     let text = match target {
         Target::Decimal { scale, .. } => {
             let digits = usize::try_from(*scale).unwrap_or_default();
-            // Through the shortest text that means this number: 19.99 is not 19.989999….
+            // Round the shortest decimal representation, so that 19.99 is not treated as 19.989999….
             rounded(&number.to_string(), digits)
         }
         _ => number.to_string(),
@@ -119,7 +118,7 @@ fn of_real(number: f64, target: &Target) -> Result<Value, FieldError> {
     number::encode(number, target)
 }
 
-/// Rounds plain digits half up (away from zero).
+/// Rounds a decimal string half up (away from zero).
 fn rounded(text: &str, digits: usize) -> String {
     let Some((whole, fraction)) = text.split_once('.') else {
         return text.to_owned();
@@ -144,7 +143,7 @@ enum Stamp {
     Moment(Moment),
 }
 
-/// The point in time that a value means.
+/// Converts a stored value to an instant.
 pub(super) fn moment(
     value: ValueRef<'_>,
     temporal: &Temporal,
@@ -177,7 +176,8 @@ fn stamp(value: ValueRef<'_>, precision: Precision) -> Result<Option<Stamp>, Fie
     }))
 }
 
-/// `2024-02-29`, with ` 12:30`, `T12:30:00` or `T12:30:00.123456`, and `Z` or `+02:00` after a time.
+/// Parses a date (`2024-02-29`), an optional time (` 12:30`, `T12:30:00` or `T12:30:00.123456`) and, after a time, an
+/// optional zone (`Z` or `+02:00`).
 fn parse(text: &str) -> Option<Stamp> {
     let text = text.trim();
     let (date, rest) = text.split_at_checked(10)?;
@@ -228,7 +228,7 @@ fn digits(text: &str, count: usize) -> Option<u32> {
     all_digits.then(|| text.parse().ok()).flatten()
 }
 
-/// The digits after the point; those beyond the ninth are cut off.
+/// Parses a fractional second as nanoseconds, truncating after nine digits.
 fn nanos(fraction: &str) -> Option<u32> {
     if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;

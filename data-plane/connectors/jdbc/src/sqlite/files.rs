@@ -1,5 +1,5 @@
-//! Connections to SQLite files, shared by all tasks of this process that read the same file. Each connection knows the
-//! schema of the whole file, so thousands of tasks with one of their own would fill the memory and use up the open files.
+//! Connection pools for SQLite files, shared by all tasks in this process. Each connection holds the file's whole
+//! schema, so one connection for each of thousands of tasks would exhaust memory and file descriptors.
 
 use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;
@@ -12,9 +12,10 @@ use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::RecvError};
 use tokio::time::timeout;
 
-/// Connections that stay open while nobody reads.
+/// The maximum number of idle connections per file.
 const MOST_FREE: usize = 4;
-/// So many read at a time. One whose rows are not taken may last, so after a while it does not count any more.
+/// The maximum number of concurrent reads per file. A read can stall under backpressure, so it stops counting after
+/// `LONG_READ`.
 const MOST_BUSY: usize = 8;
 const LONG_READ: Duration = Duration::from_secs(1);
 
@@ -22,14 +23,14 @@ const LONG_READ: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FileOptions {
     pub(super) path: PathBuf,
-    /// Device and inode: another file may be put in this one's place.
+    /// The device and inode, which detect that the file was replaced.
     pub(super) identity: Option<(u64, u64)>,
-    /// How long a writer's lock is waited for.
+    /// How long to wait for a writer's lock.
     pub(super) patience: Duration,
     pub(super) reads_uncommitted: bool,
 }
 
-/// The connections to a file.
+/// The connection pool for one file.
 #[derive(Debug)]
 pub(super) struct File {
     options: FileOptions,
@@ -37,17 +38,17 @@ pub(super) struct File {
     turns: Semaphore,
 }
 
-/// The files that are in use. Tasks are made one by one and know nothing of each other, so what they share can belong to
-/// the process only. A std mutex: never held across an await.
+/// The pools in use. This is a global because tasks are created independently and have no shared owner. The std mutex
+/// is never held across an await.
 static FILES: LazyLock<Mutex<HashMap<FileOptions, Weak<File>>>> = LazyLock::new(Mutex::default);
 
-/// What becomes of a piece of work that is not wanted any more.
+/// The state of a session's blocking work, used to cancel it.
 #[derive(Default)]
 pub(super) enum Progress {
     #[default]
     Idle,
     Busy(InterruptHandle),
-    /// The session was closed: nothing begins.
+    /// The session was closed, so no new work may start.
     Closed,
 }
 
@@ -71,7 +72,7 @@ impl File {
         &self.options
     }
 
-    /// Waits while many read, then begins work and waits for its answer.
+    /// Waits for a read slot, then starts the work and waits for its result.
     pub(super) async fn in_turn<T>(
         &self,
         begin: impl FnOnce() -> oneshot::Receiver<T>,
@@ -85,10 +86,10 @@ impl File {
         answer.await
     }
 
-    /// Runs work on a connection. `None`: it is not wanted any more.
+    /// Runs `work` on a pooled connection. Returns `None` if the session was closed.
     ///
     /// # Errors
-    /// When the file cannot be opened.
+    /// Fails if the file cannot be opened.
     pub(super) fn lend<T>(
         &self,
         progress: &Mutex<Progress>,
@@ -118,7 +119,7 @@ impl File {
         Ok(Some(result))
     }
 
-    /// Closes what nobody uses, since it may be broken.
+    /// Closes the idle connections, since they may be broken.
     pub(super) fn forget(&self) {
         let free = std::mem::take(&mut *lock(&self.free));
         drop(free);
@@ -134,8 +135,8 @@ pub(super) fn identity(path: &Path) -> Option<(u64, u64)> {
     Some((metadata.dev(), metadata.ino()))
 }
 
-/// The file may be written to by others, in WAL mode too, so it is opened for writing and then nothing is written: a
-/// connection for reading only could not use the index of the WAL that readers and writers share.
+/// Opens the file read-write, but with `query_only`. Other processes may write to it in WAL mode, and a read-only
+/// connection could not use the shared WAL index.
 fn open(options: &FileOptions) -> rusqlite::Result<Db> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let db = Db::open_with_flags(&options.path, flags)?;
@@ -144,7 +145,7 @@ fn open(options: &FileOptions) -> rusqlite::Result<Db> {
     if options.reads_uncommitted {
         db.pragma_update(None, "read_uncommitted", true)?;
     }
-    // Only now the file is looked at, though not yet at all its tables.
+    // Force SQLite to read the file header, without loading the whole schema.
     db.query_row("PRAGMA schema_version", [], |_| Ok(()))?;
     Ok(db)
 }

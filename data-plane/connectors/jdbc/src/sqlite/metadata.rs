@@ -1,4 +1,4 @@
-//! Tables and columns of SQLite, and the types of a result's columns by their declarations.
+//! SQLite table and column metadata. Result column types are derived from their declarations.
 
 use rusqlite::types::Type;
 use rusqlite::{Connection as Db, Row, Statement};
@@ -7,7 +7,7 @@ use crate::session::{ColumnFacts, FoundTable};
 use crate::table::TableId;
 use crate::types::{Column, Digits, SqlType};
 
-/// Tables and views, without those of SQLite itself.
+/// Lists tables and views, excluding SQLite's internal ones.
 pub(super) fn tables(db: &Db) -> rusqlite::Result<Vec<FoundTable>> {
     let mut statement = db.prepare(
         "SELECT name, upper(type) FROM sqlite_master WHERE type IN ('table', 'view') \
@@ -25,7 +25,7 @@ pub(super) fn tables(db: &Db) -> rusqlite::Result<Vec<FoundTable>> {
     rows.collect()
 }
 
-/// A column that stands for the row id counts as auto-increment.
+/// Lists a table's columns. A rowid alias counts as auto-increment.
 pub(super) fn table_columns(db: &Db, table: &str) -> rusqlite::Result<Vec<ColumnFacts>> {
     let mut statement = db.prepare(
         "SELECT name, \"notnull\", pk, upper(type) = 'INTEGER' AND pk = 1 \
@@ -43,7 +43,8 @@ pub(super) fn table_columns(db: &Db, table: &str) -> rusqlite::Result<Vec<Column
     rows.collect()
 }
 
-/// The columns of a result. What a declaration does not say, as in an expression, the value of the first row says.
+/// Describes the columns of a result. If a column has no declared type, as for an expression, the type of its value in
+/// the first row is used.
 pub(super) fn columns(first: &Row<'_>) -> Vec<Column> {
     let statement: &Statement<'_> = first.as_ref();
     let described = statement
@@ -68,7 +69,8 @@ pub(super) fn columns(first: &Row<'_>) -> Vec<Column> {
     described.collect()
 }
 
-/// The Java driver calls a type unsigned unless it is INTEGER, so these come out one size wider.
+/// Maps a declared type. The Java driver reports small integer types other than INTEGER as unsigned, so they map to the
+/// next wider type.
 fn declared(declaration: &str) -> Option<SqlType> {
     let (name, size) = declaration.split_once('(').unwrap_or((declaration, ""));
     Some(match name.trim().to_ascii_uppercase().as_str() {
@@ -86,14 +88,14 @@ fn declared(declaration: &str) -> Option<SqlType> {
         | "NVARCHAR" | "TEXT" | "CLOB" => SqlType::Text,
         "BLOB" | "BINARY" | "VARBINARY" => SqlType::Binary,
         "DATE" => SqlType::Date,
-        // For the Java driver a DATETIME is a date, and its time is lost.
+        // The Java driver instead treats DATETIME as a date and loses the time.
         "DATETIME" | "TIMESTAMP" => SqlType::Timestamp,
         _ => return None,
     })
 }
 
-/// For declarations that mean nothing to SQLite, such as JSON. A null says nothing of the values after it; text can hold them
-/// all, but where the name has a part that makes SQLite prefer another type.
+/// Infers the type for an unknown declaration, such as JSON, from the first value. If that is null, the type is text,
+/// which can hold any later value, unless the name implies another SQLite type affinity.
 fn preferred(declaration: &str, first: Type) -> SqlType {
     let name = declaration.to_ascii_uppercase();
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
@@ -117,7 +119,7 @@ fn stored(value: Type) -> SqlType {
     }
 }
 
-/// `10,2)`, `10)` or nothing.
+/// Parses the text after the opening parenthesis: `10,2)`, `10)` or an empty string.
 fn digits(size: &str) -> Digits {
     let size = size.trim_end().trim_end_matches(')');
     let mut parts = size.split(',').map(str::trim);

@@ -15,7 +15,7 @@ const PRAGMAS: [(&str, &[&str]); 2] = [
     ),
 ];
 
-/// Properties that are not applied, and the values that ask for what the sink does anyway.
+/// Properties that are not applied, with the values that match the sink's fixed behaviour.
 const FIXED: [(&str, &[&str]); 3] = [
     ("transaction_mode", &["IMMEDIATE"]),
     ("locking_mode", &["NORMAL"]),
@@ -56,7 +56,8 @@ pub(crate) fn ignored(properties: &Properties) -> Vec<(&'static str, String)> {
     ignored.map(|(name, values)| (*name, values.join(", "))).collect()
 }
 
-/// The supported `date_string_format`, if times are written as text and the properties ask for another.
+/// Returns the supported `date_string_format` if times are written as text and the properties request a different
+/// format.
 pub(crate) fn substituted_date_format(properties: &Properties) -> Option<&'static str> {
     let is_other = properties
         .get("date_string_format")

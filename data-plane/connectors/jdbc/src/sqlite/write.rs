@@ -1,5 +1,5 @@
-//! Writing to a SQLite file: one prepared statement, row by row, which is its fastest way. The library blocks, so the
-//! connection goes to a thread for blocking work with each piece of it, and comes back with the answer.
+//! Writes to a SQLite file with one prepared statement, row by row, which is fastest for SQLite. The library is
+//! blocking, so the connection moves to the blocking thread pool for each operation.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,9 +28,9 @@ const DESCRIBE: &str = "SELECT c.name, upper(c.type), \
      c.dflt_value IS NOT NULL, NOT c.`notnull` \
      FROM pragma_table_xinfo(?1) c WHERE c.hidden <> 1 ORDER BY c.cid";
 
-/// A connection that writes.
+/// A SQLite connection for the sink.
 pub(crate) struct SqliteStore {
-    /// `None` while a thread has it, and after that if the thread panicked.
+    /// `None` while a blocking thread has the connection, and afterwards if that thread panicked.
     db: Option<Db>,
     work: JoinSet<()>,
     dates: DateClass,
@@ -38,7 +38,7 @@ pub(crate) struct SqliteStore {
 }
 
 impl SqliteStore {
-    /// Creates the file if it is not there, as Java's driver does.
+    /// Opens the file, creating it if necessary, as the Java driver does.
     pub(crate) async fn open(connection: &Connection) -> Result<Self, DbError> {
         let path = PathBuf::from(connection.url.name.clone().unwrap_or_default());
         let patience = connection
@@ -71,7 +71,7 @@ impl SqliteStore {
         let (answer, answered) = oneshot::channel();
         self.work.spawn_blocking(move || {
             let done = work(&db);
-            // Nobody waits any more if the task is being ended.
+            // The send fails only if the task is stopping.
             answer.send((db, done)).ok();
         });
         let (db, done) = answered.await.map_err(|error| lost(&self.shown, error.into()))?;
@@ -108,7 +108,7 @@ fn lost(shown: &str, source: crate::error::BoxError) -> DbError {
     }
 }
 
-/// The library names columns and constraints, and no values.
+/// Classifies a write error. SQLite's messages are safe to show: they name columns and constraints, but no values.
 fn while_writing(error: rusqlite::Error, shown: &str) -> DbError {
     let code = error.sqlite_error_code();
     if !matches!(
@@ -163,7 +163,8 @@ impl Store for SqliteStore {
             Ok((!columns.is_empty()).then_some(TableFacts {
                 kind,
                 columns,
-                // One statement for each record is the fastest way here, so the catalog need not show that more is safe.
+                // One statement per record is fastest for SQLite, so there is no need to check whether batching is
+                // safe.
                 coupling: Coupling::PerRecord,
                 has_single_key: false,
             }))
@@ -206,7 +207,7 @@ impl Store for SqliteStore {
 
     async fn close(mut self: Box<Self>) {
         if let Some(db) = self.db.take() {
-            // The last one writes a checkpoint of the WAL, which blocks.
+            // Closing the last connection checkpoints the WAL, which blocks.
             self.work.spawn_blocking(move || drop(db));
         }
         let ended = async { while self.work.join_next().await.is_some() {} };
@@ -227,7 +228,7 @@ fn write_part(db: &Db, part: &Part, dates: DateClass) -> rusqlite::Result<()> {
     Ok(())
 }
 
-/// The statement for a row, and the columns in the order of its places.
+/// Returns the statement for one row, and the column indexes in placeholder order.
 fn statement(target: &Target, action: Action) -> (String, Vec<usize>) {
     let table = target.table.quoted(Database::Sqlite);
     let name = |index: &usize| Database::Sqlite.quoted(&target.columns[*index].name);
@@ -279,7 +280,7 @@ fn wired(cell: &Cell, dates: DateClass) -> Wired {
         Cell::Text(text) => Wired::Text(text.to_string()),
         Cell::Bytes(bytes) => Wired::Blob(bytes.to_vec()),
         Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => dates.value(cell).unwrap_or(Wired::Null),
-        // The column makes a number of it where that loses nothing.
+        // The column's type affinity converts the text to a number if that is lossless.
         Cell::Decimal(_) | Cell::Array(_) => text::of_cell(cell).map_or(Wired::Null, Wired::Text),
     }
 }

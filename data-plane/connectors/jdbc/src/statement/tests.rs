@@ -1,4 +1,4 @@
-//! The conditions of the contract, word for word.
+//! Tests the exact SQL that is generated for each mode.
 
 use super::*;
 use crate::Flavour;

@@ -1,4 +1,4 @@
-//! Each row is a URL as people write it.
+//! Tests URL parsing with typical and invalid URLs.
 
 use super::*;
 

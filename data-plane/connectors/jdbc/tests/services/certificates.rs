@@ -1,4 +1,4 @@
-//! Certificates made for a test, of the kinds that people have, and stores to keep them in.
+//! Generates test certificates of the kinds found in practice, and key stores for them.
 
 use openssl::asn1::Asn1Time;
 use openssl::bn::BigNum;
@@ -18,12 +18,12 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// A certificate of version 1, which has no alternative names, nor does it say what it is for.
+    /// Creates a version 1 certificate, which has no subject alternative names and no key usage.
     pub(crate) fn signed_by(issuer: &Identity, name: &str) -> Self {
         make(name, Some(issuer), false)
     }
 
-    /// As PostgreSQL's manual makes them: an authority that is its own server.
+    /// Creates a self-signed CA certificate that is also the server certificate, as in PostgreSQL's manual.
     pub(crate) fn self_signed(name: &str) -> Self {
         make(name, None, true)
     }
@@ -49,7 +49,8 @@ impl Identity {
         store.build2(password).unwrap().to_der().unwrap()
     }
 
-    /// A truststore as keytool of Java 8 writes it, without the hash at its end, which only counts with a password.
+    /// Builds a truststore in the format of Java 8's keytool. The trailing hash is left blank, since it is checked only
+    /// with a password.
     pub(crate) fn jks(&self) -> Vec<u8> {
         let certificate = self.certificate.to_der().unwrap();
         let length = u32::try_from(certificate.len()).unwrap();

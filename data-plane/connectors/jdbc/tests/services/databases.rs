@@ -1,4 +1,4 @@
-//! Databases of a test's own on the shared servers, and SQLite files.
+//! Per-test databases on the shared servers, and temporary SQLite files.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -12,7 +12,7 @@ use towpath_testkit::{Service, Services};
 
 static NUMBER: AtomicUsize = AtomicUsize::new(0);
 
-/// A name that no other test has, in this run or in one beside it.
+/// Returns a name that is unique across tests, including concurrent test runs.
 fn unique_name() -> String {
     format!(
         "jdbc_{}_{}",
@@ -70,7 +70,7 @@ impl MariaDb {
         conn.query_first(sql).await.unwrap()
     }
 
-    /// A connection of its own, which may hold a transaction open.
+    /// Opens a separate connection, which can hold a transaction open.
     pub(crate) async fn writer(&self) -> Conn {
         self.pool.get_conn().await.unwrap()
     }
@@ -79,7 +79,7 @@ impl MariaDb {
         self.url_with("")
     }
 
-    /// The URL with user and password, and more parameters, as in `&useSSL=false`.
+    /// The URL with credentials and extra parameters, such as `&useSSL=false`.
     pub(crate) fn url_with(&self, parameters: &str) -> String {
         let Database {
             host,
@@ -93,7 +93,7 @@ impl MariaDb {
         )
     }
 
-    /// The number of a connection that reads, if one does.
+    /// Returns the ID of a connection that is executing a statement that contains `text`, if any.
     pub(crate) async fn reading_connection(&self, text: &str) -> Option<i64> {
         self.number(&format!(
             "SELECT id FROM information_schema.processlist WHERE db = '{}' AND command = 'Execute' \
@@ -133,7 +133,7 @@ impl Postgres {
         Self::create_on(services.postgres()).await
     }
 
-    /// Only the superuser may make some of them.
+    /// Creates a database with extensions. Some of them can be created only by the superuser.
     pub(crate) async fn create_with_extensions(extensions: &[&str]) -> Self {
         let db = Self::create().await;
         let superuser = Database {
@@ -158,7 +158,7 @@ impl Postgres {
         Self::open_on(server, &name).await
     }
 
-    /// A database that is there.
+    /// Connects to an existing database.
     pub(crate) async fn open_on(server: Database, name: &str) -> Self {
         let (client, connection) = connect(&server, name).await;
         Self {
@@ -176,7 +176,7 @@ impl Postgres {
             .unwrap_or_else(|error| panic!("{sql}: {error:?}"));
     }
 
-    /// A connection of its own, which may hold a transaction open.
+    /// Opens a separate connection, which can hold a transaction open.
     pub(crate) async fn writer(&self) -> (Client, JoinSet<()>) {
         connect(&self.server, &self.name).await
     }
@@ -228,7 +228,7 @@ impl Sqlite {
     }
 }
 
-/// For tests that do the same on each database.
+/// Any of the databases, for tests that run on all of them.
 pub(crate) enum AnyDatabase {
     Postgres(Postgres),
     MariaDb(MariaDb),

@@ -1,4 +1,4 @@
-//! Which tables are found, how they are dealt out to tasks, and that the list is watched.
+//! Tests table discovery, the assignment of tables to tasks, and table monitoring.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,7 +9,7 @@ use towpath_testkit::{wait_until, wait_until_eq};
 use crate::databases::{MariaDb, Postgres, Sqlite};
 use crate::pipeline::{CONFLUENT, DEADLINE, Pipeline, config, ids};
 
-/// What each task is given.
+/// Returns each task's `tables` value.
 async fn dealt_out(config: &ConfigMap, most: usize) -> Vec<String> {
     let mut pipeline = Pipeline::start_connector(CONFLUENT, config, &Arc::default())
         .await

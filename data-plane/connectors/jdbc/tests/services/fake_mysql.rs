@@ -1,5 +1,5 @@
-//! The first words of a MySQL server, for logins and certificates that the real one of the tests is not set up for. It
-//! speaks with one client, asks it to log in by some plugin, and lets nobody in.
+//! A fake MySQL server that implements only the handshake, for authentication plugins and certificates that the real
+//! test server lacks. It accepts one client, requests a given plugin, and rejects every login.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -11,17 +11,17 @@ use openssl::x509::store::X509StoreBuilder;
 use crate::certificates::Identity;
 
 const TLS: u32 = 0x800;
-/// Passwords are hashed, plugins are named, the protocol is that of MySQL 4.1 and later.
+/// Capability flags: hashed passwords, named authentication plugins and the 4.1 protocol.
 const CAPABILITIES: u32 = 0x0008_a201;
 const SALT: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz012345";
 
-/// What a client said.
+/// The data that the client sent during the handshake.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Heard {
     pub(crate) is_encrypted: bool,
-    /// Whose certificate it has shown.
+    /// The subject of the client's certificate.
     pub(crate) certificate: Option<String>,
-    /// Its answers to the plugin.
+    /// The client's responses to the authentication plugin.
     pub(crate) answers: Vec<Vec<u8>>,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct FakeMySql {
 }
 
 impl FakeMySql {
-    /// With an identity it speaks TLS. After the plugin's salt it sends what `more` holds.
+    /// Starts the server, with TLS if `identity` is set. The packets in `more` are sent after the plugin's salt.
     pub(crate) fn start(
         identity: Option<&Identity>,
         plugin: &'static str,
@@ -42,21 +42,21 @@ impl FakeMySql {
         let port = listener.local_addr().unwrap().port();
         let talk = std::thread::spawn(move || {
             let (stream, _) = listener.accept().unwrap();
-            // A client that does not like what it sees is gone at any point.
+            // The client may disconnect at any point if it rejects the server.
             talk(stream, acceptor.as_ref(), plugin, more).ok()
         });
         Self { port, talk }
     }
 
-    /// `None` if the client left before it had answered.
+    /// Returns what the client sent, or `None` if it disconnected before responding.
     pub(crate) async fn heard(self) -> Option<Heard> {
-        // The client may still be saying good-bye on this thread.
+        // Do not block this thread: the client may still need it to disconnect.
         let talk = tokio::task::spawn_blocking(|| self.talk.join().unwrap());
         talk.await.unwrap()
     }
 }
 
-/// Clients may show a certificate of the same authority.
+/// Builds a TLS acceptor. Clients may present a certificate from the same CA.
 fn acceptor(identity: &Identity) -> SslAcceptor {
     let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
     acceptor.set_certificate(&identity.certificate).unwrap();

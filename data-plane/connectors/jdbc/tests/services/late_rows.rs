@@ -1,4 +1,4 @@
-//! Transactions that end in another order than they began in: no row of theirs may be passed by.
+//! Tests that no rows are skipped when transactions commit out of order.
 
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
@@ -119,7 +119,7 @@ async fn a_number_that_nobody_will_use_holds_nothing_up() {
         undone.run("ROLLBACK").await;
         db.run(INSERT).await;
         assert_eq!(ids(&pipeline.take(1).await), [3]);
-        // Neither does one who changes rows that are there.
+        // A transaction that only updates existing rows does not delay reads either.
         let _changes = db.begin("UPDATE orders SET v = 'y' WHERE id = 1").await;
         db.run(INSERT).await;
         assert_eq!(ids(&pipeline.take(1).await), [4]);

@@ -1,4 +1,4 @@
-//! How MySQL and MariaDB are logged in to, and whose certificates are trusted, against a server that only greets.
+//! Tests MySQL and MariaDB authentication and certificate verification against a handshake-only server.
 
 use towpath_connect::error::Chain;
 
@@ -6,7 +6,7 @@ use crate::certificates::Identity;
 use crate::fake_mysql::{FakeMySql, Heard};
 use crate::pipeline::{CONFLUENT, Pipeline, config};
 
-/// What the server heard, and how the connector failed.
+/// Returns what the server received and the connector's error.
 async fn log_in(server: FakeMySql, scheme: &str, parameters: &str) -> (Option<Heard>, String) {
     let url = format!(
         "jdbc:{scheme}://localhost:{}/db?user=app&password=secret&{parameters}",

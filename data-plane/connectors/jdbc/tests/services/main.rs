@@ -1,5 +1,5 @@
-//! The connectors against real databases, driven through the traits as the runtime drives it. Each test has a database
-//! of its own, so they run side by side; tests that break a server have the server to themselves.
+//! Tests the connectors against real databases, through the plugin traits. Each test has its own database, so tests run
+//! in parallel; tests that disrupt a server get their own server.
 
 #[cfg(test)]
 mod certificates;

@@ -101,7 +101,7 @@ async fn timestamp_reads_changed_rows_and_loses_none_of_one_time() {
     assert!(pipeline.idle().await.is_empty());
     pipeline.stop().await;
 
-    // As if only the first of two records of one time had been acknowledged.
+    // Simulate that only the first of two records with the same timestamp was acknowledged.
     let partition = records[0].source_partition.as_deref().unwrap();
     offsets.store(partition, records[0].source_offset.as_ref().unwrap());
     let mut pipeline = Pipeline::resume(&config, &offsets).await;

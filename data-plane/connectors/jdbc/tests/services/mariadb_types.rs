@@ -1,4 +1,4 @@
-//! The type table of MySQL and MariaDB, value by value.
+//! Tests the type mapping for MySQL and MariaDB.
 
 use bytes::Bytes;
 use towpath_connect::Value;
@@ -16,7 +16,7 @@ fn bytes(bytes: &'static [u8]) -> Value {
 
 const DAY: i64 = 86_400_000;
 
-/// Declaration, literal, shape and value of a column.
+/// A column's SQL type, a SQL literal, and the expected schema and value.
 type Typed = (&'static str, &'static str, &'static str, Value);
 
 fn numbers() -> Vec<Typed> {

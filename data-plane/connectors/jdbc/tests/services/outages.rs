@@ -1,4 +1,4 @@
-//! A database that is killed in the middle of a read, and comes back.
+//! Tests recovery when the database is killed during a read and restarted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ async fn see_all(pipeline: &mut Pipeline, seen: &mut BTreeSet<i64>, last: i64) {
     assert_eq!(seen.last(), Some(&last));
 }
 
-/// Takes a few batches, so that the rest of the result is still on its way.
+/// Takes a few batches, leaving the rest of the result in flight.
 async fn see_some(pipeline: &mut Pipeline, seen: &mut BTreeSet<i64>) {
     pipeline
         .poll_until("the first rows", |records| {
@@ -53,7 +53,7 @@ async fn see_some(pipeline: &mut Pipeline, seen: &mut BTreeSet<i64>) {
     );
 }
 
-/// Polls while the database is away: once it was told, each poll without rows must tell it.
+/// Polls while the database is down. Once the outage is reported, every poll without rows must report it.
 async fn see_outage(pipeline: &mut Pipeline, seen: &mut BTreeSet<i64>) {
     let end = Instant::now() + DEADLINE;
     let mut in_a_row = 0;
@@ -74,7 +74,7 @@ async fn see_outage(pipeline: &mut Pipeline, seen: &mut BTreeSet<i64>) {
     }
 }
 
-/// Polls on, and expects not to hear of an outage.
+/// Keeps polling and asserts that no outage is reported.
 async fn see_no_outage(pipeline: &mut Pipeline) {
     pipeline.outages.clear();
     pipeline.idle().await;

@@ -1,4 +1,4 @@
-//! A connector and its tasks with everything around them in memory: what the runtime does, as far as a test needs it.
+//! An in-memory stand-in for the runtime that runs a source connector and its tasks.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ use towpath_connect::{
 pub(crate) const CONFLUENT: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
 pub(crate) const AIVEN: &str = "io.aiven.connect.jdbc.JdbcSourceConnector";
 
-/// Long enough for a busy machine; nothing waits this long when all is well.
+/// Generous enough for a busy machine. Passing tests never wait this long.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(180);
 
 /// Stored offsets.
@@ -54,7 +54,7 @@ impl OffsetReader for Offsets {
     }
 }
 
-/// What the connector said.
+/// The events that the connector raised.
 #[derive(Default)]
 pub(crate) struct Events {
     pub(crate) reconfigurations: AtomicUsize,
@@ -71,7 +71,7 @@ impl ConnectorEvents for Events {
     }
 }
 
-/// A configuration of the Confluent flavour in mode bulk that polls often, changed by the entries.
+/// Builds a Confluent `bulk` mode configuration with a short poll interval, overridden by `entries`.
 pub(crate) fn config(url: &str, entries: &[(&str, &str)]) -> ConfigMap {
     let mut config: ConfigMap = [
         ("connection.url", url),
@@ -106,12 +106,12 @@ pub(crate) struct Pipeline {
     pub(crate) events: Arc<Events>,
     pub(crate) offsets: Arc<Offsets>,
     pub(crate) tasks: Vec<Box<dyn SourceTask>>,
-    /// Retriable errors of polls, in words.
+    /// The messages of retriable poll errors.
     pub(crate) outages: Vec<String>,
 }
 
 impl Pipeline {
-    /// Starts the connector alone.
+    /// Starts the connector without its tasks.
     pub(crate) async fn start_connector(
         class: &str,
         config: &ConfigMap,
@@ -133,7 +133,7 @@ impl Pipeline {
         })
     }
 
-    /// Starts the connector and one task, with what was stored before.
+    /// Starts the connector and one task with previously stored offsets.
     pub(crate) async fn resume(config: &ConfigMap, offsets: &Arc<Offsets>) -> Self {
         Self::resume_class(CONFLUENT, config, offsets).await
     }
@@ -148,7 +148,7 @@ impl Pipeline {
         Self::resume(config, &Arc::default()).await
     }
 
-    /// Starts the tasks anew as the connector deals them out.
+    /// Restarts the tasks with the connector's current task configurations.
     pub(crate) async fn start_tasks(&mut self, most: usize) -> Result<()> {
         self.stop_tasks().await;
         for (index, config) in (0..).zip(self.connector.task_configs(most).await?) {
@@ -161,7 +161,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// One round of polls. Offsets are stored at once, as if the records were acknowledged.
+    /// Polls each task once. Offsets are stored immediately, as if the records were acknowledged.
     pub(crate) async fn poll(&mut self) -> Result<Vec<SourceRecord>> {
         let mut records = Vec::new();
         for task in &mut self.tasks {
@@ -181,7 +181,7 @@ impl Pipeline {
         Ok(records)
     }
 
-    /// Polls until there are this many records, and no more.
+    /// Polls until `count` records have arrived, and asserts that there are no more.
     pub(crate) async fn take(&mut self, count: usize) -> Vec<SourceRecord> {
         let taken = self.take_at_least(count).await;
         assert_eq!(taken.len(), count, "no more records than expected");
@@ -201,7 +201,7 @@ impl Pipeline {
         taken
     }
 
-    /// Polls until the look at the new records says that all is there.
+    /// Polls and passes new records to `look` until it returns `Ok`.
     pub(crate) async fn poll_until(
         &mut self,
         what: &str,
@@ -232,7 +232,7 @@ impl Pipeline {
         panic!("waited {DEADLINE:?} for a task to fail, in vain");
     }
 
-    /// Polls through some whole reads of the tables and returns what came.
+    /// Polls long enough for several full reads and returns any records.
     pub(crate) async fn idle(&mut self) -> Vec<SourceRecord> {
         let mut records = Vec::new();
         for _ in 0..10 {
@@ -278,7 +278,7 @@ pub(crate) fn carried(records: &[SourceRecord]) -> Vec<String> {
     records.iter().map(json).collect()
 }
 
-/// What a field is: type, name of the logical type, whether it may be null.
+/// Describes a field's schema: its type, logical type name and optionality.
 pub(crate) fn shape(record: &SourceRecord, name: &str) -> String {
     let schema = &value(record).schema().field(name).unwrap().schema;
     let logical = schema

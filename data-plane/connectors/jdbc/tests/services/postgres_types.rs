@@ -1,4 +1,4 @@
-//! The type table of PostgreSQL, value by value.
+//! Tests the type mapping for PostgreSQL.
 
 use bytes::Bytes;
 use towpath_connect::{Decimal, Value};
@@ -16,7 +16,7 @@ fn bytes(bytes: &'static [u8]) -> Value {
     Value::Bytes(Bytes::from_static(bytes))
 }
 
-/// Declaration, literal, shape and value of a column.
+/// A column's SQL type, a SQL literal, and the expected schema and value.
 type Typed = (&'static str, &'static str, &'static str, Value);
 
 fn numbers() -> Vec<Typed> {
@@ -161,7 +161,7 @@ async fn every_type_becomes_what_the_contract_says() {
     }
 }
 
-/// A pooler gives each transaction another connection, where a statement that was prepared before does not exist.
+/// A pooler may run each transaction on a different connection, where earlier prepared statements do not exist.
 #[tokio::test]
 async fn no_statement_is_left_on_the_server_between_transactions() {
     let db = Postgres::create().await;
@@ -201,7 +201,7 @@ fn arrays() -> Vec<Typed> {
             "ARRAY?",
             list([ints(&[1, 2]), ints(&[3, 4])]),
         ),
-        // The server lets a column hold other dimensions than were declared.
+        // PostgreSQL does not enforce the declared number of dimensions.
         ("INT[]", "'{{1,2},{3,4}}'", "ARRAY?", Value::Null),
         ("TEXT[]", "'{}'", "ARRAY?", texts(&[])),
         ("VARCHAR(5)[]", "'{x,\"a,b\"}'", "ARRAY?", texts(&["x", "a,b"])),

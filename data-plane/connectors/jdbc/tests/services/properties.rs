@@ -1,4 +1,4 @@
-//! Properties of the drivers that show in a conversation with a real server.
+//! Tests driver properties whose effect is visible only with a real server.
 
 use towpath_connect::Value;
 
@@ -11,7 +11,7 @@ async fn the_time_zone_of_a_mariadb_url_is_that_of_the_session() {
     db.run("CREATE TABLE t (at TIMESTAMP)").await;
     db.run("SET time_zone = '+00:00'; INSERT INTO t VALUES ('2024-02-29 12:00:00')")
         .await;
-    // Without it, the session would have this zone, as if it were the server's.
+    // Simulate a server whose default zone is +05:00.
     let url = db.url_with("&sessionVariables=time_zone='%2B05:00'");
     let noon = 1_709_208_000_000;
     for (scheme, zone, expected) in [

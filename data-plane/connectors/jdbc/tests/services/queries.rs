@@ -1,4 +1,4 @@
-//! Queries of every form in incremental modes: each row is read once, and reading goes on.
+//! Tests custom queries in incremental modes: each row is read once, and later rows are picked up.
 
 use towpath_connect::error::Chain;
 
@@ -8,7 +8,7 @@ use crate::pipeline::{Pipeline, config, ids};
 const TABLE: &str = "CREATE TABLE orders (id INTEGER PRIMARY KEY, amount INTEGER)";
 const ROWS: &str = "INSERT INTO orders VALUES (1, 5), (2, 50), (3, 7), (4, 8)";
 
-/// Reads the four rows, and one that comes later.
+/// Asserts that the query reads the four initial rows and one inserted later.
 async fn reads_all(url: &str, query: &str, insert: impl AsyncFn(&str)) {
     let entries = [
         ("mode", "incrementing"),

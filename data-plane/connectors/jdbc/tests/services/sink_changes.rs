@@ -1,4 +1,4 @@
-//! A batch leaves a table as its records would have, one by one.
+//! Tests that writing a batch has the same result as applying its records one by one.
 
 use std::sync::Arc;
 
@@ -134,7 +134,7 @@ async fn change_events_bring_truncations_nulls_and_infinity() {
     assert_eq!(db.text(POSTGRES_ROWS).await.unwrap(), "(0,,infinity)");
 }
 
-/// Puts one row into `t` whose `name` has this type of Debezium's.
+/// Writes one row to `t` whose `name` field has the given Debezium type.
 async fn put_typed(url: &str, kind: Type, type_name: &'static str, value: Value) {
     let schema = SchemaBuilder::new_struct()
         .field("id", Schema::required(Type::Int32))

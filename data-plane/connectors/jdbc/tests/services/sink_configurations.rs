@@ -1,4 +1,4 @@
-//! Configurations as people write them. No database is contacted.
+//! Tests typical sink configurations, without connecting to a database.
 
 use towpath_connect::ConfigMap;
 use towpath_testkit::conformance;

@@ -98,7 +98,7 @@ impl Change {
     }
 }
 
-/// Shared by all records, as a converter's cache shares them.
+/// The schemas that all records share, as they would through a converter's cache.
 struct Schemas {
     key: SchemaRef,
     wide_key: SchemaRef,

@@ -1,4 +1,4 @@
-//! The sink on MariaDB and SQLite, where they differ.
+//! Sink tests specific to MariaDB and SQLite.
 
 use towpath_connect::error::Chain;
 use towpath_connect::{ErrorKind, Value};

@@ -1,4 +1,4 @@
-//! Databases that go away or get in the way of a sink, and offsets that are kept beside the rows.
+//! Tests the sink with unavailable or busy databases, and with `offsets.table`.
 
 use mysql_async::prelude::Queryable;
 use towpath_connect::{ErrorKind, TopicPartition, TopicPartitionOffsets, Value};
@@ -74,7 +74,7 @@ fn partition() -> TopicPartition {
     }
 }
 
-/// Writes ten records, loses the task before their offset is committed, and gives all of them to the next.
+/// Writes ten records, drops the task before their offset is committed, and redelivers them to a new task.
 async fn write_twice(url: &str) {
     let entries = [("offsets.table", "kafka_offsets")];
     let mut sink = Sink::start(url, &entries).await;

@@ -19,7 +19,7 @@ fn built(builder: SchemaBuilder) -> SchemaRef {
     builder.build().unwrap()
 }
 
-/// `id`, and `v` with this schema.
+/// A struct schema with the fields `id` and `v`, where `v` has the given schema.
 fn with_value(schema: SchemaRef) -> SchemaRef {
     built(
         SchemaBuilder::new_struct()

@@ -1,4 +1,4 @@
-//! A sink task driven as the runtime drives it, and records for it.
+//! Runs a sink task as the runtime would, and builds test records.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub(crate) struct Sink {
 }
 
 impl Sink {
-    /// Tolerates bad records.
+    /// Starts a task that tolerates bad records.
     pub(crate) async fn start(url: &str, entries: &[(&str, &str)]) -> Self {
         Self::start_class(CONFLUENT, url, entries, true).await
     }
@@ -75,7 +75,7 @@ impl Sink {
         }
     }
 
-    /// Puts the records again until they are taken.
+    /// Retries `put` until it succeeds.
     pub(crate) async fn put(&mut self, records: &[SinkRecord]) {
         let end = Instant::now() + DEADLINE;
         while let Err(error) = self.task.put(records).await {
@@ -91,7 +91,7 @@ impl Sink {
         self.task.put(records).await
     }
 
-    /// The offsets of the records that were reported since the last look, and why.
+    /// Returns the offset and error of each record reported since the previous call.
     pub(crate) fn reported(&self) -> Vec<(i64, String)> {
         let reported = self.context.take_outgoing().reported;
         let place = |record: towpath_connect::report::ReportedRecord| {
@@ -100,7 +100,7 @@ impl Sink {
         reported.into_iter().map(place).collect()
     }
 
-    /// Records with a struct `{id}` for a key and rows of this schema.
+    /// Builds records with an `{id}` struct key and values of this schema.
     pub(crate) fn rows(&mut self, topic: &str, schema: &SchemaRef, rows: &[Vec<Value>]) -> Vec<SinkRecord> {
         let topic: Topic = topic.into();
         let records = rows.iter().map(|values| {
@@ -112,7 +112,6 @@ impl Sink {
         records.collect()
     }
 
-    /// Records without a value.
     pub(crate) fn tombstones(&mut self, topic: &str, ids: &[i32]) -> Vec<SinkRecord> {
         let topic: Topic = topic.into();
         let records = ids.iter().map(|id| {
@@ -128,7 +127,7 @@ impl Sink {
     }
 }
 
-/// `{id}`.
+/// Builds the key struct `{id}`.
 pub(crate) fn key(id: i32) -> Struct {
     let keys = SchemaBuilder::new_struct()
         .field("id", Schema::required(Type::Int32))
@@ -146,7 +145,7 @@ fn record(topic: &Topic, id: &Value, schema: Option<SchemaRef>, value: Value) ->
     record
 }
 
-/// `id` and `name`, which may be null.
+/// A schema with a required `id` and an optional `name`.
 pub(crate) fn names() -> SchemaRef {
     SchemaBuilder::new_struct()
         .field("id", Schema::required(Type::Int32))
@@ -159,7 +158,7 @@ pub(crate) fn name(id: i32, name: &str) -> Vec<Value> {
     vec![Value::Int32(id), Value::from(name)]
 }
 
-/// A field of each type that columns are made for.
+/// A schema and values with one field of each type that `auto.create` supports.
 pub(crate) fn everything() -> (SchemaRef, Vec<Value>) {
     let fields = [
         ("id", Schema::required(Type::Int32), Value::Int32(1)),

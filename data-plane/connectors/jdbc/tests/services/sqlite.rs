@@ -1,4 +1,4 @@
-//! SQLite: modes, types by declaration, and files that change under the reader.
+//! Tests the SQLite source: modes, declared types, and files that change while being read.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::pipeline::{CONFLUENT, Offsets, Pipeline, carried, config, field, ids,
 
 const DAY: i64 = 86_400_000;
 
-/// Declaration, literal, shape and value of a column.
+/// A column's SQL type, a SQL literal, and the expected schema and value.
 type Typed = (&'static str, &'static str, &'static str, Value);
 
 fn numbers() -> Vec<Typed> {
@@ -251,7 +251,7 @@ async fn a_file_that_is_put_in_the_place_of_another_is_opened_anew() {
     pipeline.stop().await;
 }
 
-/// Each connection would know the schema of the whole file, and take a place among the files that a process may open.
+/// Each connection holds the schema of the whole file and uses a file descriptor.
 #[tokio::test]
 async fn thousands_of_tasks_share_few_connections() {
     const TABLES: usize = 3000;
@@ -289,7 +289,7 @@ async fn thousands_of_tasks_share_few_connections() {
     seen.sort_unstable();
     assert!((0..).take(TABLES).eq(seen));
     let path = db.folder.path().join("test.db").canonicalize().unwrap();
-    // Only Linux tells it in this way.
+    // `/proc/self/fd` exists only on Linux.
     if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
         let targets = files.filter_map(|file| file.ok()?.path().read_link().ok());
         assert!(targets.filter(|target| *target == path).count() < 40);

@@ -1,5 +1,5 @@
-//! Large results: they come in order and in batches, a reader that is not polled holds up the server instead of filling
-//! memory, and stopping in the middle does not wait for the rest.
+//! Tests large results: rows arrive in order and in batches, an unpolled reader applies backpressure to the server, and
+//! stopping does not drain the remaining rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::pipeline::{DEADLINE, Pipeline, config, field};
 const ROWS: usize = 1_000_000;
 const BATCH: usize = 2000;
 
-/// A million rows of some 200 bytes.
+/// Builds a query for a million rows of about 200 bytes.
 fn query(source: &str) -> String {
     format!("SELECT n AS id, {source}")
 }
@@ -35,7 +35,7 @@ async fn start(url: &str, query: &str) -> Pipeline {
     Pipeline::start(&config(url, &entries)).await
 }
 
-/// Every row, in order, in batches of at most the configured size; all with one schema.
+/// Asserts that all rows arrive in order, share one schema, and respect the batch size.
 async fn read_all(pipeline: &mut Pipeline) {
     let mut next = 1i64;
     let mut schema = None;
@@ -68,7 +68,7 @@ async fn a_million_rows_of_mariadb_are_streamed() {
         "REPEAT('x', 200) AS text FROM (SELECT seq AS n FROM seq_1_to_{ROWS}) s"
     ));
     let mut pipeline = start(&db.url(), &query).await;
-    // Nobody polls yet: the server must come to wait for us.
+    // The task is not polled yet, so the server must eventually block on sending.
     let blocked = || async {
         db.number(&format!(
             "SELECT id FROM information_schema.processlist WHERE db = '{}' AND state = 'Writing to net'",

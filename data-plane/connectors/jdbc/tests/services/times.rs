@@ -1,4 +1,4 @@
-//! Where reading by time begins and ends.
+//! Tests the lower and upper bounds of timestamp mode.
 
 use chrono::{Offset, TimeZone};
 use towpath_connect::Value;
@@ -54,7 +54,7 @@ async fn the_smallest_numbers_are_read_too() {
     pipeline.stop().await;
 }
 
-/// The last Sunday of October 2024 in Berlin: clocks show the hour from 02:00 on twice, and 03:00 is 02:00 UTC.
+/// On the last Sunday of October 2024, the hour from 02:00 occurs twice in Berlin, and 03:00 is 02:00 UTC.
 #[tokio::test]
 async fn an_hour_that_comes_twice_is_read_when_it_is_over() {
     let db = MariaDb::create().await;
@@ -62,7 +62,7 @@ async fn an_hour_that_comes_twice_is_read_when_it_is_over() {
         .await;
     db.run("INSERT INTO t VALUES (1, '2024-10-27 01:59:00'), (2, '2024-10-27 02:50:00')")
         .await;
-    // A server whose clock stands still.
+    // Freeze the server's clock.
     let at = |utc: i64, offset: &str| {
         let variables = format!("&sessionVariables=time_zone='%2B{offset}',timestamp={utc}");
         let zone = ("db.timezone", "Europe/Berlin");
@@ -77,7 +77,7 @@ async fn an_hour_that_comes_twice_is_read_when_it_is_over() {
         assert!(seen.is_empty() || seen == [1], "{seen:?}");
         pipeline.stop().await;
     }
-    // The second time is earlier on the clock than a row of the first.
+    // This row, from the second pass of the hour, has an earlier local time than a row from the first pass.
     db.run("INSERT INTO t VALUES (3, '2024-10-27 02:10:00')").await;
     let mut pipeline = Pipeline::resume(&at(change + hour + 60, "01:00"), &offsets).await;
     assert_eq!(ids(&pipeline.take(2).await), [3, 2]);
@@ -99,8 +99,8 @@ async fn a_server_without_autocommit_shows_new_rows_and_is_not_blocked() {
     pipeline.stop().await;
 }
 
-/// The server's clock stands still at noon UTC, and rows lie a day and a minute before it and a minute after it, as the
-/// clock that their column is filled by shows it.
+/// The server's clock is frozen at noon UTC. The rows are a day before, a minute before and a minute after that, in the
+/// zone that their column is filled in.
 #[tokio::test]
 async fn now_is_the_same_moment_whatever_zone_the_server_and_the_columns_have() {
     let noon = 1_720_008_000;
@@ -108,10 +108,10 @@ async fn now_is_the_same_moment_whatever_zone_the_server_and_the_columns_have() 
         ("DATETIME", "Africa/Nairobi", "%2B00:00", "+03:00"),
         ("DATETIME", "America/Bogota", "%2B00:00", "-05:00"),
         ("DATETIME", "+03:00", "-02:00", "+03:00"),
-        // Points in time, which the server shows on its own clock.
+        // TIMESTAMP columns hold instants, which the server returns in its own zone.
         ("TIMESTAMP", "Africa/Nairobi", "%2B00:00", "+00:00"),
         ("TIMESTAMP", "America/Bogota", "%2B00:00", "+00:00"),
-        // Nobody set `db.timezone`, and the server fills the column.
+        // `db.timezone` has its default, and the server fills the column.
         ("DATETIME", "UTC", "%2B03:00", "+03:00"),
         ("DATETIME", "UTC", "-05:00", "-05:00"),
     ] {
@@ -133,7 +133,7 @@ async fn now_is_the_same_moment_whatever_zone_the_server_and_the_columns_have() 
     }
 }
 
-/// What a server needs to know of summer time in Berlin; only few have all zones loaded.
+/// Returns SQL that loads Berlin's DST rules, since few servers have the time zone tables loaded.
 pub(crate) fn zone_of_berlin() -> String {
     let offset = |seconds: i64| {
         let utc = chrono::DateTime::from_timestamp(seconds, 0).unwrap().naive_utc();
@@ -165,7 +165,7 @@ async fn a_point_in_time_stays_one_when_clocks_are_put_back() {
     db.run("CREATE TABLE t (id INT PRIMARY KEY, at TIMESTAMP NOT NULL, local DATETIME NOT NULL)")
         .await;
     db.run("CREATE VIEW v AS SELECT * FROM t").await;
-    // 02:30 in summer time, 02:10 and 02:50 after it, and 03:30.
+    // 02:30 in summer time, then 02:10, 02:50 and 03:30 in standard time.
     let change = 1_729_990_800;
     let seconds = [change - 1800, change + 600, change + 3000, change + 5400];
     for (id, at) in (1..).zip(seconds) {
@@ -190,7 +190,8 @@ async fn a_point_in_time_stays_one_when_clocks_are_put_back() {
         assert!(pipeline.idle().await.is_empty());
         pipeline.stop().await;
     }
-    // A view may use the session's clock, so it keeps it: no row is missing, but two times are one.
+    // A view may depend on the session's zone, so the zone is kept. No row is missed, but the repeated hour is
+    // ambiguous.
     let view = [("table.types", "VIEW")];
     let mut pipeline = Pipeline::start(&at(change + 9000, &view)).await;
     let mut seen = ids(&pipeline.take(4).await);

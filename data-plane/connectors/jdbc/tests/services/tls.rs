@@ -1,5 +1,4 @@
-//! TLS to a real server, with certificates made for these tests: they protect nothing. They are for `localhost` and no other
-//! name.
+//! Tests TLS with a real server. The certificates are test-only and valid only for `localhost`.
 
 use towpath_connect::error::Chain;
 use towpath_testkit::services::Database;
@@ -12,7 +11,7 @@ use crate::pipeline::{CONFLUENT, DEADLINE, Pipeline, config, field};
 const CERTIFICATE: &str = include_str!("tls/server.pem");
 const KEY: &str = include_str!("tls/server-key.pem");
 
-/// A server of this test's own that speaks TLS. Its superuser puts the files into the folder of its data.
+/// Starts a dedicated server with TLS. The superuser writes the certificate files to its data directory.
 async fn postgres_with_tls(services: &Services) -> Postgres {
     let superuser = Database {
         user: "postgres".to_owned(),
@@ -96,7 +95,7 @@ async fn a_server_is_trusted_as_far_as_the_mode_says() {
     old_certificates_are_trusted(&db).await;
 }
 
-/// As the server's manual makes them: without an alternative name, and some as their own authority.
+/// Checks certificates made as in the server's manual: without a subject alternative name, and some self-signed.
 async fn old_certificates_are_trusted(db: &Postgres) {
     let own_root = Identity::self_signed("localhost");
     let authority = Identity::self_signed("authority");

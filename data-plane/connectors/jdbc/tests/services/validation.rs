@@ -1,4 +1,4 @@
-//! What `validate` and a start say of a configuration that the database does not go along with.
+//! Tests the errors from `validate` and `start` for configurations that the database rejects.
 
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::error::Chain;
@@ -7,7 +7,7 @@ use towpath_connect::{ConfigMap, ErrorKind};
 use crate::databases::{MariaDb, Postgres, Sqlite};
 use crate::pipeline::{AIVEN, CONFLUENT, Pipeline, config, connector};
 
-/// Keys with their messages, as the REST API would answer.
+/// Returns keys and their error messages, as the REST API would.
 async fn messages_of(class: &str, config: &ConfigMap) -> Vec<(String, String)> {
     let plugin = towpath_jdbc::plugins()
         .into_iter()

@@ -1,7 +1,7 @@
-//! What `information_schema` says about a table that the sink writes to. It is read once for each table and batch.
+//! Reads a sink table's description from `information_schema`, once per table and batch.
 //!
-//! A user without privileges on them sees neither triggers nor the foreign keys that refer to a table. So no table is known to
-//! be independent, and rows are always written in the order of their records.
+//! Without the right privileges, a user sees neither triggers nor the foreign keys that reference a table. No table can
+//! therefore be assumed independent, and rows are always written in record order.
 
 use mysql_async::Row;
 
@@ -11,13 +11,13 @@ use crate::error::DbError;
 use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts};
 use crate::table::TableId;
 
-/// Takes the database and the table. There is no join, because MariaDB would open every table of the server for it.
+/// Parameters: database, table. There is no join, because MariaDB would open every table on the server for it.
 const COLUMNS: &str = "SELECT column_name, data_type, is_nullable, CASE WHEN extra LIKE '% GENERATED%' THEN 'generated' \
      WHEN extra LIKE '%auto_increment%' THEN 'sequence' WHEN column_default IS NULL THEN 'null' ELSE 'constant' END \
      FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? \
      ORDER BY ordinal_position";
 
-/// Takes the database and the table, twice.
+/// Parameters: database, table, database, table.
 const BEHAVIOR: &str = "SELECT table_type, engine, IF(EXISTS (SELECT 1 FROM information_schema.triggers \
      WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?), 'YES', 'NO') \
      FROM information_schema.tables WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ?";

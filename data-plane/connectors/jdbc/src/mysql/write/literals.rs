@@ -1,4 +1,4 @@
-//! Values as constants of MySQL's SQL.
+//! Formats values as MySQL literals.
 
 use std::fmt::Write as _;
 
@@ -10,10 +10,10 @@ use crate::sink::cell::{Cell, Kind};
 use crate::sink::store::TargetColumn;
 use crate::sink::text;
 
-/// The last second that a TIMESTAMP of every version can hold.
+/// The latest instant that a TIMESTAMP can hold in every server version.
 const LAST_TIMESTAMP: i64 = 2_147_483_647;
 
-/// How the session reads constants.
+/// The session settings that affect how literals are interpreted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Literals {
     pub(super) backslash_escapes: bool,
@@ -23,7 +23,7 @@ pub(super) struct Literals {
 
 impl Literals {
     pub(super) fn append(self, sql: &mut String, cell: &Cell, column: &TargetColumn) -> Result<(), DbError> {
-        // Writing to a string cannot go wrong.
+        // Writing to a `String` cannot fail.
         match cell {
             Cell::Null => sql.push_str("NULL"),
             Cell::Boolean(value) => append_number(sql, u8::from(*value), column),
@@ -35,7 +35,8 @@ impl Literals {
             Cell::Float64(number) if number.is_finite() && is_float(column) => {
                 write!(sql, "{number:e}").ok();
             }
-            // As Java's drivers send it: a decimal, which rounds half up, where a float would round half to even.
+            // Send a decimal literal, as the Java drivers do. It rounds half up, whereas a float would round half to
+            // even.
             Cell::Float32(number) if number.is_finite() => {
                 append_number(sql, java_text::float32(*number), column);
             }
@@ -63,7 +64,7 @@ impl Literals {
                 }
                 sql.push('\'');
             }
-            // A TIMESTAMP is a point in time, which the session shows on its own clock.
+            // A TIMESTAMP is an instant, but a text literal would be interpreted in the session's time zone.
             Cell::Moment(moment, _)
                 if column.sql_type == "timestamp"
                     && (self.preserves_instants || column.field_type.kind == Kind::Instant)
@@ -103,7 +104,8 @@ impl Literals {
     }
 }
 
-/// A number is quoted for a column of text, or MySQL would compare both as numbers: 7 would match `007`, and 0 `abc`.
+/// Appends a number, quoted if the column is text. Otherwise MySQL would compare numerically: 7 would match `007`, and
+/// 0 would match `abc`.
 fn append_number(sql: &mut String, number: impl std::fmt::Display, column: &TargetColumn) {
     let is_text = ["char", "text", "binary", "blob"]
         .iter()
@@ -112,7 +114,8 @@ fn append_number(sql: &mut String, number: impl std::fmt::Display, column: &Targ
     write!(sql, "{quote}{number}{quote}").ok();
 }
 
-/// The text as a numeric constant, made from the parsed number so that none of the text reaches the statement.
+/// Converts text to a numeric literal. The literal is built from the parsed number, so no raw text reaches the
+/// statement.
 fn exact_number(text: &str) -> Option<String> {
     let text = text.trim();
     if let Ok(integer) = text.parse::<i128>() {

@@ -1,11 +1,11 @@
-//! What the server says when it refuses rows, in words that hold none of their values.
+//! Describes why the server rejected a row, without exposing the row's values.
 
 use mysql_async::{Error, ServerError};
 
 use super::super::errors;
 use crate::error::{DbError, RowError};
 
-/// An error of a statement that writes.
+/// Classifies an error from a write statement.
 pub(super) fn while_writing(error: Error, database: &str) -> DbError {
     let Error::Server(told) = &error else {
         return errors::while_running(error, database);
@@ -14,13 +14,13 @@ pub(super) fn while_writing(error: Error, database: &str) -> DbError {
         return errors::while_running(error, database);
     };
     DbError::Row(RowError {
-        // Foreign keys, in both directions.
+        // Foreign key violations, for both missing parents and remaining children.
         is_retriable: matches!(told.code, 1216 | 1217 | 1451 | 1452),
         ..RowError::new(column(&told.message).as_deref(), problem)
     })
 }
 
-/// SQLSTATE classes that the server itself uses for other things than rows. Any other class comes from a `SIGNAL`.
+/// SQLSTATE classes that the server uses for errors unrelated to a row. An unrecognized class comes from a `SIGNAL`.
 const NON_ROW_CLASSES: [&str; 18] = [
     "08", "0A", "0K", "20", "21", "24", "25", "28", "2F", "35", "3D", "40", "42", "70", "HY", "OP", "S1",
     "XA",
@@ -56,7 +56,7 @@ fn problem(told: &ServerError) -> Option<&'static str> {
     })
 }
 
-/// The column that the message names at its end; values stand before it.
+/// Extracts the column name from the end of the message, because row values can appear earlier in it.
 fn column(message: &str) -> Option<String> {
     let (_, rest) = message
         .rsplit_once("olumn ")

@@ -1,31 +1,32 @@
 //! Finds TIMESTAMP values in the hour that the session's time zone repeats when daylight saving time ends.
 //!
-//! Every value passes through the session's local time, so both instants of such a time would be stored as the same one. Those
-//! rows are written with a fixed offset as the session's zone. Only the server knows its zone's rules, so it is asked.
+//! Every value is converted through the session's local time, so the two instants with the same local time would be
+//! stored as one. Such rows are written with a fixed offset as the session's zone. Only the server knows the rules of
+//! its zone, so it is queried.
 
 use std::collections::HashMap;
 
 use crate::sink::cell::Cell;
 use crate::sink::store::{Part, Step};
 
-/// Selects the offset that is in force now, which leaves `NOW()` in defaults and triggers unchanged.
+/// Switches the session to its current UTC offset, which leaves `NOW()` in defaults and triggers unchanged.
 pub(super) const FIX_OFFSET: &str = "SET @towpath_time_zone = @@session.time_zone; SET time_zone = \
      CONCAT(IF(NOW() < UTC_TIMESTAMP(), '', '+'), TIME_FORMAT(TIMEDIFF(NOW(), UTC_TIMESTAMP()), '%H:%i'))";
 pub(super) const RESTORE_ZONE: &str = "SET time_zone = @towpath_time_zone";
 
 /// Clocks change at multiples of a quarter of an hour.
 const SLOT_SECONDS: i64 = 900;
-/// About three years. The cache is emptied when it is larger.
+/// The cache is cleared above this many slots (about three years).
 const MAX_SLOTS: usize = 100_000;
 
-/// For each quarter of an hour that was looked up, whether the session's local time leads back to another instant.
+/// Caches, for each 15-minute slot, whether the session's local time converts back to a different instant.
 #[derive(Debug, Default)]
 pub(super) struct RepeatedHours {
     slots: HashMap<i64, bool>,
 }
 
 impl RepeatedHours {
-    /// The slots of these rows that have to be looked up.
+    /// Returns the slots of these rows that are not cached yet.
     pub(super) fn unknown_slots(&mut self, parts: &[Part]) -> Vec<i64> {
         if self.slots.len() > MAX_SLOTS {
             self.slots.clear();

@@ -1,4 +1,4 @@
-//! Which types are read, and which the server has to make text of.
+//! Tests which types are decoded directly and which are cast to text.
 
 use super::*;
 

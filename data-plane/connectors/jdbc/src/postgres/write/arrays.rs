@@ -1,4 +1,4 @@
-//! Columns of cells in the binary form of arrays.
+//! Encodes columns of cells in the binary array format.
 
 use std::error::Error;
 
@@ -12,7 +12,7 @@ use crate::sink::text;
 
 use super::super::decode::{EPOCH_DAYS, EPOCH_SECONDS};
 
-/// In which form a column's values go to the server.
+/// The format in which a column's values are sent to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wire {
     Bool,
@@ -90,7 +90,7 @@ impl Wire {
     }
 }
 
-/// One column of some rows.
+/// The values of one column for several rows, encoded as an array.
 #[derive(Debug)]
 pub(super) struct Column {
     wire: Wire,
@@ -101,7 +101,7 @@ impl Column {
     pub(super) fn new(wire: Wire, rows: usize) -> Self {
         const HEADER: usize = 20;
         let mut bytes = BytesMut::with_capacity(HEADER + rows * 12);
-        // One dimension, nulls may be there.
+        // Array header: one dimension, may contain nulls.
         bytes.put_i32(1);
         bytes.put_i32(1);
         bytes.put_u32(wire.element().oid());
@@ -165,7 +165,7 @@ fn moment(out: &mut BytesMut, moment: Moment) {
 }
 
 fn sized(out: &mut BytesMut, bytes: &[u8]) {
-    // The server takes no value of more than 1 GB.
+    // The server rejects values larger than 1 GB anyway.
     out.put_i32(i32::try_from(bytes.len()).unwrap_or(i32::MAX));
     out.put_slice(bytes);
 }

@@ -1,4 +1,4 @@
-//! What PostgreSQL's catalog says about a table that the sink writes to. It is read once for each table and batch.
+//! Reads a sink table's description from the PostgreSQL catalog, once per table and batch.
 
 use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
@@ -9,8 +9,8 @@ use crate::error::DbError;
 use crate::sink::store::{Coupling, Fallback, TableColumn, TableFacts};
 use crate::table::TableId;
 
-/// Takes the quoted name of the table. A column of a domain is described by the domain's base type: a cast to that leaves the
-/// domain's checks to the assignment. The first type name has no length, because a cast to a length would truncate text.
+/// Parameter: the quoted table name. A domain column is described by its base type, so that casting leaves the domain's
+/// checks to the assignment. The first type name has no length, because a cast to a length would truncate text.
 const COLUMNS: &str = "WITH RECURSIVE described AS (\
      SELECT a.attnum, a.attname, a.atttypid, a.atttypmod, a.attcollation, a.attnotnull, CASE \
      WHEN a.attidentity <> '' THEN 'sequence' WHEN NOT a.atthasdef THEN 'null' \
@@ -26,7 +26,7 @@ const COLUMNS: &str = "WITH RECURSIVE described AS (\
      WHERE l.oid = d.attcollation), true), NOT d.attnotnull, d.fallback \
      FROM described d JOIN pg_catalog.pg_type t ON t.oid = d.atttypid WHERE t.typtype <> 'd' ORDER BY d.attnum";
 
-/// Takes the quoted name of the table, and covers its partitions and child tables too. Foreign keys are found by their internal
+/// Parameter: the quoted table name. Partitions and child tables are included. Foreign keys are found by their internal
 /// triggers, since `pg_constraint` has no index on the referenced table. Bit 8 of `tgtype` stands for DELETE. Any
 /// publication in the database counts, because listing the published tables is too slow for each batch.
 const BEHAVIOR: &str = "WITH RECURSIVE tree AS (SELECT to_regclass($1)::oid AS id \

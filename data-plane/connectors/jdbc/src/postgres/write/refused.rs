@@ -1,4 +1,4 @@
-//! Tells a rejected row from a fault of the table, and describes it without the row's values.
+//! Distinguishes rejected rows from table-level errors, and describes them without exposing the row's values.
 
 use tokio_postgres::Error;
 use tokio_postgres::error::DbError as ServerError;
@@ -13,7 +13,7 @@ const NON_ROW_CLASSES: [&str; 27] = [
     "42", "53", "54", "55", "57", "58", "72", "F0", "HV", "XX",
 ];
 
-/// An error of a statement that writes. `action` is `None` for statements without rows, such as `COMMIT`.
+/// Classifies an error from a write statement. `action` is `None` for statements without rows, such as `COMMIT`.
 pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str) -> DbError {
     let Some(server) = error.as_db_error() else {
         return errors::while_running(error, database);
@@ -38,7 +38,7 @@ pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str
     }
 }
 
-/// What is wrong with the row; `None` if the error is not about one.
+/// Describes what is wrong with the row. Returns `None` if the error is not about a row.
 fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
     let state = server.code().code();
     let routine = server.routine().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What SQLite may hold in a column, against what the column was declared as.
+//! Tests the conversion of SQLite's stored values to the declared column types.
 
 use super::*;
 use crate::keys::choices::Granularity;
