@@ -1,4 +1,4 @@
-//! A cluster as kcctl sees it, over REST or gRPC, with the same answers from both.
+//! The cluster client. The REST and gRPC implementations return the same types.
 
 mod backup;
 mod diagnostics;
@@ -46,7 +46,7 @@ use patience::Patience;
 /// How long to wait for a connection; shorter than the timeout of a request.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Who asks, for the events of the cluster.
+/// Identifies kcctl as the client in the cluster's event log.
 const USER_AGENT: &str = concat!("kcctl/", env!("CARGO_PKG_VERSION"));
 
 fn in_millis(duration: Duration) -> u64 {
@@ -67,16 +67,16 @@ pub(crate) enum Change {
 pub(crate) struct NewConnector {
     pub(crate) name: String,
     pub(crate) config: ConnectorConfig,
-    /// The server's default when absent.
+    /// `None` uses the server's default.
     pub(crate) initial_state: Option<TargetState>,
 }
 
-/// A logger that is to log more or less.
+/// A request to change the level of a logger.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LevelChange<'a> {
     pub(crate) logger: &'a str,
     pub(crate) level: &'static str,
-    /// Of Kafka Connect's workers all, not only the one that answers.
+    /// Whether to change all Kafka Connect workers, not only the one that receives the request.
     pub(crate) is_for_all: bool,
 }
 
@@ -88,21 +88,22 @@ pub(crate) enum RestartTasks {
     Failed,
 }
 
-/// The requests that kcctl makes. Each is repeated while the cluster rebalances, and ends within the time that a
-/// request may take. They run on one thread, so their futures need not be `Send`.
+/// The requests that kcctl makes. Each is retried while the cluster rebalances, up to the request timeout. All requests
+/// run on one thread, so their futures need not be `Send`.
 #[async_trait(?Send)]
 pub(crate) trait Cluster: records::Records {
     async fn info(&self) -> Result<ServerInfo, ApiError>;
     async fn names(&self) -> Result<Vec<String>, ApiError>;
-    /// Of all connectors that have a status.
+    /// Returns the status of every connector that has one.
     async fn statuses(&self) -> Result<Vec<ConnectorStatus>, ApiError>;
     async fn connector(&self, name: &str) -> Result<ConnectorInfo, ApiError>;
-    /// Oldest first. The last one is the current configuration.
+    /// Returns the configuration revisions, oldest first. The last one is the current configuration.
     async fn history(&self, name: &str) -> Result<Vec<ConfigRevision>, ApiError>;
     async fn status(&self, name: &str) -> Result<ConnectorStatus, ApiError>;
-    /// `None` of a server that does not keep any, as Kafka Connect.
+    /// Returns `None` if the server keeps no diagnostics, as is the case for Kafka Connect.
     async fn diagnostics(&self, name: &str) -> Result<Option<Diagnostics>, ApiError>;
-    /// The settings of a stored connector that are not honored. Empty from Kafka Connect and from an older Towpath.
+    /// Returns the settings of a stored connector that are not honored. Kafka Connect and older Towpath versions report
+    /// none.
     async fn warnings(&self, name: &str) -> Result<Vec<ConfigWarning>, ApiError>;
     async fn events(&self, query: &EventQuery<'_>) -> Result<EventList, ApiError>;
     async fn task_configs(&self, name: &str) -> Result<Vec<TaskConfig>, ApiError>;
@@ -112,40 +113,40 @@ pub(crate) trait Cluster: records::Records {
     async fn alter_offsets(&self, name: &str, offsets: &Offsets) -> Result<String, ApiError>;
     async fn reset_offsets(&self, name: &str) -> Result<String, ApiError>;
     async fn create(&self, connector: &NewConnector) -> Result<(), ApiError>;
-    /// Says whether the connector is new.
+    /// Returns `true` if the connector was created, `false` if it was updated.
     async fn put_config(&self, name: &str, config: &ConnectorConfig) -> Result<bool, ApiError>;
-    /// A key without a value is removed.
+    /// Updates the keys in `patch`. A null value removes the key.
     async fn patch_config(&self, name: &str, patch: &ConnectorConfig) -> Result<(), ApiError>;
     async fn change(&self, name: &str, change: Change) -> Result<(), ApiError>;
-    /// The states afterwards, if tasks were asked for.
+    /// Returns the resulting status if tasks were included in the restart.
     async fn restart(&self, name: &str, tasks: RestartTasks) -> Result<Option<ConnectorStatus>, ApiError>;
     async fn restart_task(&self, name: &str, task: u32) -> Result<(), ApiError>;
     async fn plugins(&self) -> Result<Vec<Plugin>, ApiError>;
     /// The configuration keys of a plugin, as the server describes them.
     async fn plugin_keys(&self, name: &str) -> Result<Vec<Map<String, Value>>, ApiError>;
     async fn validate(&self, plugin: &str, config: &ConnectorConfig) -> Result<ConfigInfos, ApiError>;
-    /// By name, sorted.
     async fn loggers(&self) -> Result<BTreeMap<String, Logger>, ApiError>;
     async fn logger(&self, name: &str) -> Result<Logger, ApiError>;
-    /// The names of those that were changed; none if the scope is the cluster, as Kafka Connect does not say them then.
+    /// Returns the names of the changed loggers. The list is empty for cluster scope, where Kafka Connect does not
+    /// report them.
     async fn set_log_level(&self, change: LevelChange<'_>) -> Result<Vec<String>, ApiError>;
-    /// What the workers have logged about a connector.
+    /// Reads the workers' log lines for a connector.
     async fn logs(&self, query: LogQuery) -> Result<Box<dyn LogFeed + '_>, ApiError>;
-    /// How much every task and worker does.
+    /// Returns the throughput of every task and the resource usage of every worker.
     async fn load(&self) -> Result<Load, ApiError>;
     async fn workers(&self) -> Result<Vec<Worker>, ApiError>;
-    /// With what runs there.
+    /// Returns a worker and the connector instances and tasks that run on it.
     async fn worker(&self, name: &str) -> Result<(Worker, Vec<WorkerUnit>), ApiError>;
     async fn set_draining(&self, name: &str, draining: bool) -> Result<(), ApiError>;
     async fn members(&self) -> Result<Vec<Member>, ApiError>;
     async fn change_members(&self, change: MemberChange) -> Result<(), ApiError>;
-    /// Replaces the parts that `change` has, if any, and returns the cluster's identity.
+    /// Updates the fields that are set in `change`, if any, and returns the cluster's identity.
     async fn identity(&self, change: Identity) -> Result<Identity, ApiError>;
-    /// The state of the cluster, to be read to its end.
+    /// Starts streaming a backup of the cluster state. The caller must read it to the end.
     async fn backup(&self) -> Result<Backup, ApiError>;
 }
 
-/// A client of the target. REST connects with the first request, gRPC at once.
+/// Creates a client for `target`. REST connects on the first request; gRPC connects immediately.
 ///
 /// # Errors
 /// When the target cannot be reached.

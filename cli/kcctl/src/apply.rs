@@ -1,4 +1,4 @@
-//! `apply`: creates or updates connectors from documents, in their order, up to the first failure.
+//! `apply`: creates or updates connectors from documents, in order, stopping at the first failure.
 
 mod check;
 mod documents;
@@ -19,8 +19,8 @@ use crate::failure::{Failure, Progress};
 use crate::output::Outcomes;
 use documents::Document;
 
-/// Up to this many connectors are applied one after the other. If there are more, those that the server finds valid
-/// are applied concurrently.
+/// Up to this many connectors are applied sequentially. If there are more, the ones that pass validation are applied
+/// concurrently.
 const ONE_BY_ONE: usize = 16;
 
 pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), Failure> {
@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), F
     result
 }
 
-/// The connectors in these files, read as `apply` reads them. `name` is for a configuration that has none.
+/// Reads the connectors in `files` the same way as `apply`. `name` is used for a configuration without a name.
 pub(crate) fn read_connectors(files: &[PathBuf], name: Option<&str>) -> Result<Vec<NewConnector>, Failure> {
     let mut documents = documents::read(files)?;
     for document in documents.iter_mut().filter(|document| document.name.is_none()) {
@@ -57,7 +57,7 @@ pub(crate) fn read_connectors(files: &[PathBuf], name: Option<&str>) -> Result<V
     named(documents, name)
 }
 
-/// Every document with its name: its own, or the one given for the only document.
+/// Resolves the name of each document: its own name, or else `given`, which is only allowed for a single document.
 fn named(documents: Vec<Document>, given: Option<&str>) -> Result<Vec<NewConnector>, Failure> {
     let connector = |document: Document| {
         let Document {
@@ -87,11 +87,11 @@ enum Applied {
 struct Apply<'a> {
     session: &'a Session<'a>,
     connectors: &'a [NewConnector],
-    /// Connectors of the cluster when the command began, and those it made since.
+    /// The connectors that existed when the command started, plus those it has created since.
     existing: std::cell::RefCell<HashSet<String>>,
 }
 
-/// The outcome for one connector.
+/// The outcome for one connector, or `None` if it was not attempted.
 type Attempt = Option<Result<Applied, ApiError>>;
 
 impl<'a> Apply<'a> {
@@ -114,8 +114,8 @@ impl<'a> Apply<'a> {
         self.result(attempts).await
     }
 
-    /// How many of the first connectors may be applied in any order: names that come once, and configurations that the
-    /// server finds valid. The first that is not valid is applied in its turn, so that the server says what is wrong.
+    /// Returns how many of the leading connectors can be applied concurrently: names must be unique and configurations
+    /// must pass validation. The first invalid connector is applied sequentially, so that the server reports its error.
     async fn side_by_side(&self) -> usize {
         let mut names = HashSet::new();
         if self.connectors.len() <= ONE_BY_ONE || !self.connectors.iter().all(|one| names.insert(&one.name)) {
@@ -136,8 +136,8 @@ impl<'a> Apply<'a> {
         valid
     }
 
-    /// Applies the connectors up to `end` that have not had their attempt, so many at a time. After a failure those
-    /// under way are waited for, and no further one begins.
+    /// Applies the remaining connectors before index `end`, `at_a_time` concurrently. After a failure, waits for
+    /// in-flight requests and starts no new ones.
     async fn group(
         &self,
         attempts: &mut Vec<Attempt>,
@@ -178,7 +178,7 @@ impl<'a> Apply<'a> {
         let exists = self.existing.borrow().contains(&connector.name);
         if !exists {
             match cluster.create(connector).await {
-                // Somebody else made it in the meantime.
+                // Another client created the connector in the meantime, so update it instead.
                 Err(error) if error.already_exists() => {}
                 result => {
                     result?;
@@ -243,7 +243,7 @@ fn say(outcomes: &mut Outcomes<'_>, name: &str, applied: Applied) {
     outcomes.add(&sentence, json!({"name": name, "action": action}));
 }
 
-/// An unknown class is answered with those that there are.
+/// Adds the list of available connector classes to an unknown-class error.
 async fn explained(session: &Session<'_>, error: ApiError) -> Failure {
     if !error.names_unknown_class() {
         return error.into();

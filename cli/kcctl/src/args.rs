@@ -1,4 +1,4 @@
-//! The command line. `commands` carries it out.
+//! Command-line arguments. The `commands` module executes them.
 
 mod durations;
 mod events;
@@ -61,13 +61,13 @@ pub(crate) struct GlobalArgs {
     /// The cluster to use instead of a context's: http(s)://HOST:PORT (REST) or grpc(s)://HOST:PORT
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) cluster: Option<String>,
-    /// How long a request may take, retries included: 500ms, 10s, 2m
+    /// Timeout for each request, including retries: 500ms, 10s, 2m
     #[arg(long, global = true, value_name = "DURATION", default_value = "90s", value_parser = durations::parse)]
     pub(crate) timeout: Duration,
-    /// Print only what was asked for, and errors
+    /// Print only the requested output and errors
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
-    /// The file with the contexts [default: ~/.kcctl]
+    /// The file that stores the contexts [default: ~/.kcctl]
     #[arg(long, global = true, env = "KCCTL_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }
@@ -87,7 +87,7 @@ pub(crate) struct OutputArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Shows which cluster this is and its versions
+    /// Shows the cluster's URL, Kafka cluster ID and versions
     Info(OutputArgs),
     /// Sets or shows the contexts of this client
     #[command(subcommand, arg_required_else_help = true)]
@@ -98,29 +98,30 @@ pub(crate) enum Command {
     /// Shows connectors, a plugin or workers in detail
     #[command(subcommand, arg_required_else_help = true)]
     Describe(DescribeCommand),
-    /// Shows what has happened to connectors and workers, and who asked for it (Towpath only)
+    /// Shows connector and worker events, and who triggered them (Towpath only)
     Events(EventsArgs),
-    /// Shows what the workers have logged about a connector (Towpath only)
+    /// Shows the workers' log lines for a connector (Towpath only)
     Logs(LogsArgs),
     /// Shows the newest records in a connector's topics (Towpath only)
     Tap(TapArgs),
-    /// Sends a sink's dead letters to the topics they came from, where every consumer sees them (Towpath only)
+    /// Resends a sink's dead letters to their original topics, where every consumer sees them (Towpath only)
     Replay(ReplayArgs),
-    /// Shows how much connectors, tasks or workers do, and goes on showing it (Towpath only)
+    /// Shows a live view of connector, task or worker activity (Towpath only)
     ///
-    /// Keys: c, t and w choose connectors, tasks and workers, s another column to sort by, the arrows other lines, q ends.
+    /// Keys: c, t and w switch to connectors, tasks and workers; s changes the sort column; the arrow keys scroll; q
+    /// quits.
     Top(TopArgs),
     /// Creates or updates connectors from files or standard input
     Apply(ApplyArgs),
     /// Compares a connector's configuration with a file, or two of its revisions
     Diff(DiffArgs),
-    /// Lists the configurations that a connector has had (Towpath only)
+    /// Lists the configuration history of a connector (Towpath only)
     History(HistoryArgs),
     /// Restores an earlier configuration of a connector (Towpath only)
     Rollback(RollbackArgs),
-    /// Checks what a connector's transforms and converters make of records, without a cluster
+    /// Tests a connector's transforms and converters on sample records, without a cluster
     Test(TestArgs),
-    /// Changes single settings or offsets of connectors, or a log level
+    /// Changes individual settings or offsets of connectors, or a log level
     #[command(subcommand, arg_required_else_help = true)]
     Patch(PatchCommand),
     /// Removes the offsets of connectors
@@ -140,10 +141,10 @@ pub(crate) enum Command {
     Stop(StopCommand),
     /// Deletes connectors, or the offsets of connectors
     Delete(DeleteArgs),
-    /// Empties a worker, or lets it take units again (Towpath only)
+    /// Drains or undrains a worker (Towpath only)
     #[command(subcommand, arg_required_else_help = true)]
     Worker(WorkerCommand),
-    /// Shows and changes the nodes of the control plane, and saves its state (Towpath only)
+    /// Manages the nodes of the control plane, and backs up its state (Towpath only)
     #[command(subcommand, arg_required_else_help = true)]
     Cluster(MembersCommand),
     /// Moves the connectors of a live Kafka Connect cluster to Towpath, and back

@@ -1,4 +1,4 @@
-//! The commands.
+//! Dispatches the parsed command line to the command implementations.
 
 mod backup;
 mod config;
@@ -43,7 +43,7 @@ pub(crate) use history::HistoryError;
 pub(crate) use migrate::MigrateError;
 pub(crate) use test::TestError;
 
-/// Requests that run at the same time when their order does not matter.
+/// The number of concurrent requests when their order does not matter.
 pub(crate) const CONCURRENT_REQUESTS: usize = 16;
 
 /// The printer and the cluster that a command uses.
@@ -52,7 +52,7 @@ pub(crate) struct Session<'a> {
     pub(crate) cluster: Box<dyn Cluster>,
     /// The cluster's URL without credentials, for messages.
     pub(crate) url: String,
-    /// How long something that was begun is waited for.
+    /// How long to wait for an operation to complete.
     pub(crate) timeout: Duration,
 }
 

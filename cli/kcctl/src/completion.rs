@@ -1,5 +1,5 @@
-//! `completion`: a script for a shell. What is in the command line comes from clap; names of connectors, tasks,
-//! contexts and plugins are asked for when they are needed, with kcctl's hidden commands.
+//! `completion`: prints a shell completion script. clap generates the commands and options; the script looks up
+//! connector, task, context and plugin names on demand, using kcctl's hidden commands.
 
 use clap::{CommandFactory, ValueEnum};
 use clap_complete::shells;

@@ -1,4 +1,4 @@
-//! The file with the contexts, `~/.kcctl`. Members that kcctl does not know are kept when it is written.
+//! The contexts file, `~/.kcctl`. Unknown JSON fields are preserved when it is written.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ impl ContextsError {
     }
 }
 
-/// One context. No `Debug`: it may hold a password.
+/// One context. Does not implement `Debug` because it may hold a password.
 #[derive(Clone, Default)]
 pub(crate) struct Context {
     pub(crate) cluster: String,
@@ -67,7 +67,7 @@ pub(crate) struct Context {
     pub(crate) client_config: Vec<(String, String)>,
 }
 
-/// The whole file. No `Debug`: it may hold passwords.
+/// The contents of the file. Does not implement `Debug` because it may hold passwords.
 pub(crate) struct Contexts {
     path: PathBuf,
     /// `None` when there is no file yet.
@@ -76,7 +76,7 @@ pub(crate) struct Contexts {
 
 impl Contexts {
     /// # Errors
-    /// When the file is there, but cannot be read or is not a JSON object.
+    /// When the file exists but cannot be read or is not a JSON object.
     pub(crate) fn load(path: Option<PathBuf>) -> Result<Self, ContextsError> {
         let path = path
             .or_else(crate::config::default_contexts_file)
@@ -103,7 +103,7 @@ impl Contexts {
         self.members.as_ref()?.get(CURRENT)?.as_str()
     }
 
-    /// Names and clusters, in the order of the file.
+    /// Returns the name and cluster URL of each context, in file order.
     pub(crate) fn list(&self) -> Vec<(&str, &str)> {
         let members = self.members.iter().flatten();
         members
@@ -112,7 +112,7 @@ impl Contexts {
     }
 
     /// # Errors
-    /// When there is none of this name.
+    /// When there is no context with this name.
     pub(crate) fn get(&self, name: &str) -> Result<Context, ContextsError> {
         let found = self
             .members
@@ -141,10 +141,10 @@ impl Contexts {
         })
     }
 
-    /// The name of the context in use: the one asked for, or the current one.
+    /// Returns the name of the context to use: the requested one, or else the current one.
     ///
     /// # Errors
-    /// When none is asked for and the file names none.
+    /// When none is requested and the file has no current context.
     pub(crate) fn name_in_use<'a>(&'a self, asked_for: Option<&'a str>) -> Result<&'a str, ContextsError> {
         asked_for
             .or_else(|| self.current_name())
@@ -153,7 +153,7 @@ impl Contexts {
             })
     }
 
-    /// Adds or replaces a context, keeping members that kcctl does not know. The first context becomes the current one.
+    /// Adds or replaces a context, preserving unknown fields. The first context becomes the current one.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -172,7 +172,7 @@ impl Contexts {
         self.save()
     }
 
-    /// Says whether there is such a context.
+    /// Makes `name` the current context. Returns `false` if it does not exist.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -189,7 +189,7 @@ impl Contexts {
         Ok(true)
     }
 
-    /// Says whether there was such a context.
+    /// Removes a context. Returns `false` if it does not exist.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -206,7 +206,7 @@ impl Contexts {
         Ok(true)
     }
 
-    /// Replaces the file at once, so that a crash leaves the old one; a link to it stays a link.
+    /// Replaces the file atomically, so that a crash leaves the old version. Symbolic links are followed, not replaced.
     fn save(&self) -> Result<(), ContextsError> {
         let members = self.members.clone().unwrap_or_default();
         let text = crate::output::pretty_json(&Value::Object(members));
@@ -223,7 +223,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    // Readable for its owner only: the file may hold passwords.
+    // A temporary file is readable only by its owner, which matters because it may hold passwords.
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     file.write_all(text.as_bytes())?;
     if let Ok(metadata) = std::fs::metadata(path) {

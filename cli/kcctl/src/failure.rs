@@ -13,9 +13,9 @@ const SHOWN_NAMES: usize = 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
     Success = 0,
-    /// The command is fine, but did not succeed.
+    /// The command line is valid, but the command failed.
     Failure = 1,
-    /// The command line or one of its files is wrong.
+    /// The command line or one of its input files is invalid.
     Usage = 2,
 }
 
@@ -29,7 +29,7 @@ pub(crate) enum Failure {
     Migrate(#[from] MigrateError),
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// For `diff --exit-code`, where 1 means that there is a difference.
+    /// An error of `diff --exit-code`. It exits with 2, because 1 means that there is a difference.
     #[error(transparent)]
     NotCompared(Box<Failure>),
     #[error("the tests in `{}` cannot be run", .file.display())]
@@ -84,7 +84,7 @@ pub(crate) enum Failure {
     ConnectorNotFound { name: String, available: String },
     #[error("Specified class isn't a valid connector type. The following connector type(s) are available:")]
     UnknownClass { available: String },
-    /// One of several connectors failed; `progress` says what became of the others.
+    /// The operation failed for one connector. If several were selected, `progress` lists which ones were processed.
     #[error("connector \"{name}\" was not {past}")]
     NotDone {
         name: String,
@@ -93,10 +93,10 @@ pub(crate) enum Failure {
         #[source]
         source: Box<Failure>,
     },
-    /// `left` is a line for each unit that is still there.
+    /// `left` has one line for each unit that is still on the worker.
     #[error("worker \"{name}\" is not empty: {} cannot leave or did not leave in time", .left.len())]
     NotDrained { name: String, left: Vec<String> },
-    /// A client has no data directory to restore into.
+    /// kcctl cannot restore a backup, because it has no data directory.
     #[error("`{}` was not restored: that is done by a node of a new control plane, at its first start", .file.display())]
     RestoredElsewhere { file: std::path::PathBuf },
     #[error("no offset was changed: `{}` holds none", .file.display())]
@@ -121,7 +121,7 @@ pub(crate) enum Failure {
         #[source]
         source: std::io::Error,
     },
-    /// The columns of `top` depend on what it shows.
+    /// The columns that `top` can sort by depend on the view.
     #[error(
         "there is no such column to sort by: memory and cpu are there with `--workers`, lag and retries without"
     )]
@@ -130,12 +130,12 @@ pub(crate) enum Failure {
     Terminal(#[source] std::io::Error),
     #[error("standard output cannot be written")]
     Output(#[source] std::io::Error),
-    /// Everything has been printed already.
+    /// The error has already been printed; only the exit code remains to be set.
     #[error("the command did not succeed")]
     Reported,
 }
 
-/// Which connectors were done when one of several failed, and which were not.
+/// Which connectors had been processed when one of several failed, and which had not.
 #[derive(Debug)]
 pub(crate) struct Progress {
     pub(crate) done: Vec<String>,
@@ -143,7 +143,7 @@ pub(crate) struct Progress {
 }
 
 impl Failure {
-    /// Several connectors were handled in order, and the one at `index` failed.
+    /// Creates the error for a sequence of connectors in which the one at `index` failed.
     pub(crate) fn not_done(names: &[String], index: usize, past: &'static str, source: Self) -> Self {
         let (done, left) = names.split_at(index.min(names.len()));
         let progress = (names.len() > 1).then(|| Progress {
@@ -196,7 +196,7 @@ impl Failure {
         text
     }
 
-    /// Lines below the message: what the user may have meant, and which connectors were done.
+    /// Returns the lines to print below the message: the available alternatives, or which connectors were processed.
     pub(crate) fn details(&self) -> Vec<String> {
         match self {
             Self::ConnectorNotFound { available, .. } | Self::UnknownClass { available } => {

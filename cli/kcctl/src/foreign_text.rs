@@ -1,18 +1,18 @@
-//! Text that others wrote, on its way to a terminal: it must not move the cursor, change colours or look like other lines.
+//! Sanitizes untrusted text for the terminal, so that it cannot move the cursor, change colours or imitate other lines.
 
-/// Further lines are indented, and control characters are spelled out.
+/// Escapes control characters and indents continuation lines.
 pub(crate) fn harmless(text: &str) -> String {
     harmless_trace(text.trim_end())
         .replace('\t', "    ")
         .replace('\n', "\n    ")
 }
 
-/// The same on one line.
+/// Escapes control characters and joins all lines into one.
 pub(crate) fn harmless_line(text: &str) -> String {
     harmless(&text.replace(['\n', '\t'], " "))
 }
 
-/// For a stack trace: its lines and tabs stay as they are.
+/// Escapes control characters, but keeps the newlines and tabs of a stack trace.
 pub(crate) fn harmless_trace(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars().filter(|c| *c != '\r') {
@@ -25,7 +25,7 @@ pub(crate) fn harmless_trace(text: &str) -> String {
     out
 }
 
-/// Marks of the direction of writing, behind which text is shown in another order.
+/// Whether `c` is a bidirectional control character, which changes the display order of text.
 fn turns_text_around(c: char) -> bool {
     matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

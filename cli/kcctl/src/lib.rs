@@ -1,4 +1,4 @@
-//! `kcctl`: a command-line client that knows nothing but the public API.
+//! `kcctl`: a command-line client that uses only the public API.
 
 mod api;
 mod apply;
@@ -26,7 +26,7 @@ use failure::{Exit, Failure};
 use printer::Printer;
 use traces::CommandTrace;
 
-/// Is the program `kcctl`. To be called once, by `main`, whose exit code it returns.
+/// Runs the `kcctl` program and returns its exit code. Call it once, from `main`.
 pub fn run() -> ExitCode {
     let arguments = Cli::command().get_matches();
     let cli = match Cli::from_arg_matches(&arguments) {

@@ -1,4 +1,4 @@
-//! What `-o` chooses: tables and sentences, JSON, or YAML.
+//! The output formats of `-o`: tables and sentences, JSON, or YAML.
 
 mod java_json;
 
@@ -17,7 +17,7 @@ pub(crate) enum Format {
     Yaml,
 }
 
-/// Prints documents of one format, one after the other.
+/// Prints a sequence of JSON or YAML documents.
 #[derive(Debug)]
 pub(crate) struct Documents<'a> {
     printer: &'a Printer,
@@ -49,17 +49,18 @@ impl<'a> Documents<'a> {
     }
 }
 
-/// One document.
+/// Prints a single document.
 pub(crate) fn print(printer: &Printer, format: Format, document: &impl Serialize) {
     Documents::new(printer, format).print(document);
 }
 
-/// As JSON in the layout of `-o json`, for files.
+/// Formats `value` in the layout of `-o json`, for writing to a file.
 pub(crate) fn pretty_json(value: &Value) -> String {
     java_json::pretty(value)
 }
 
-/// What a command has done: a sentence at once for each thing, or one document with all of it at the end.
+/// Reports the results of a command. Table format prints a sentence per item immediately; JSON and YAML print one
+/// document at the end.
 #[derive(Debug)]
 pub(crate) struct Outcomes<'a> {
     printer: &'a Printer,
@@ -84,7 +85,7 @@ impl<'a> Outcomes<'a> {
         }
     }
 
-    /// To be called also when something went wrong on the way.
+    /// Prints the collected results. Call this even if the command failed partway.
     pub(crate) fn finish(self) {
         if self.format != Format::Table {
             print(self.printer, self.format, &self.done);
@@ -92,7 +93,8 @@ impl<'a> Outcomes<'a> {
     }
 }
 
-/// `serde_json` keeps numbers as their text, which only its own serializer understands.
+/// Converts JSON to YAML explicitly, because `serde_json` stores numbers as text that only its own serializer
+/// understands.
 fn yaml(value: Value) -> serde_yaml_ng::Value {
     use serde_yaml_ng::Value as Yaml;
     match value {

@@ -1,5 +1,5 @@
-//! The only place that writes to the terminal: data on standard output, everything else on standard error, and a line
-//! that says what is waited for when that takes long.
+//! All terminal output: data goes to standard output and everything else to standard error. A spinner shows what a slow
+//! command is waiting for.
 
 use std::convert::Infallible;
 use std::io::{self, IsTerminal, Write};
@@ -8,19 +8,19 @@ use std::time::{Duration, Instant};
 
 use crate::style::Style;
 
-/// Shorter waits are not shown.
+/// The spinner appears only after this delay.
 const PATIENCE: Duration = Duration::from_secs(1);
 const FRAME: Duration = Duration::from_millis(100);
 const FRAMES: [char; 4] = ['|', '/', '-', '\\'];
 const CLEAR_LINE: &str = "\r\u{1b}[K";
 
-/// Shared by everything that a command does.
+/// The output handle that all parts of a command share.
 #[derive(Debug)]
 pub(crate) struct Printer {
     quiet: bool,
     out: Style,
     err: Style,
-    /// Waiting is shown on a terminal only.
+    /// Whether the spinner is enabled. It is shown only on a terminal.
     shows_waiting: bool,
     /// A std mutex: never held across an await.
     live: Mutex<Live>,
@@ -34,12 +34,12 @@ struct Live {
     shown: bool,
     /// The first write error, except for a closed pipe.
     broken: Option<io::Error>,
-    /// Nobody reads standard output any more.
+    /// Whether the reader has closed standard output.
     is_closed: bool,
 }
 
 impl Printer {
-    /// `no_color` is what the environment says.
+    /// `no_color` comes from the `NO_COLOR` environment variable.
     pub(crate) fn new(quiet: bool, no_color: bool) -> Self {
         let err_is_terminal = io::stderr().is_terminal();
         Self {
@@ -63,7 +63,7 @@ impl Printer {
         self.out
     }
 
-    /// Data that was asked for.
+    /// Prints a line of requested data to standard output.
     pub(crate) fn line(&self, text: &str) {
         let mut live = self.live();
         live.clear();
@@ -77,13 +77,13 @@ impl Printer {
         }
     }
 
-    /// Whether what is printed comes to nobody, as behind `| head`.
+    /// Whether standard output can no longer be written, as after `| head` exits.
     pub(crate) fn is_closed(&self) -> bool {
         let live = self.live();
         live.is_closed || live.broken.is_some()
     }
 
-    /// Says that something was done.
+    /// Prints a confirmation message, unless `--quiet` is set.
     pub(crate) fn note(&self, text: &str) {
         if !self.quiet {
             self.line(text);
@@ -96,7 +96,7 @@ impl Printer {
         }
     }
 
-    /// An error, what belongs to it, and what to do.
+    /// Prints an error with its details and an optional hint.
     pub(crate) fn error(&self, message: &str, details: &[String], hint: Option<&str>) {
         self.to_stderr(&self.err.red(&format!("error: {message}")));
         details.iter().for_each(|details| self.to_stderr(details));
@@ -105,12 +105,12 @@ impl Printer {
         }
     }
 
-    /// Sets the text shown if the command takes long from here on.
+    /// Sets the spinner text. An empty text hides the spinner.
     pub(crate) fn waiting_for(&self, what: impl Into<String>) {
         self.live().waiting_for = what.into();
     }
 
-    /// Keeps the line about waiting up to date; runs beside a command until that is done.
+    /// Animates the spinner. Never returns; run it concurrently with the command.
     pub(crate) async fn animate(&self) -> Infallible {
         let mut frames = tokio::time::interval(FRAME);
         loop {
@@ -121,10 +121,10 @@ impl Printer {
         }
     }
 
-    /// Ends the line about waiting.
+    /// Clears the spinner.
     ///
     /// # Errors
-    /// When something could not be written to standard output.
+    /// When an earlier write to standard output failed.
     pub(crate) fn finish(&self) -> io::Result<()> {
         let mut live = self.live();
         live.clear();
@@ -133,7 +133,7 @@ impl Printer {
 
     fn to_stderr(&self, text: &str) {
         self.live().clear();
-        // Nobody is left to tell about it.
+        // There is nowhere to report a failed write to standard error.
         let _gone = write_to(&mut io::stderr(), &format!("{text}\n"));
     }
 
@@ -155,7 +155,7 @@ impl Live {
         self.shown = write_to(&mut io::stderr(), &line).is_ok();
     }
 
-    /// Called after output, which ends the current wait.
+    /// Erases the spinner and restarts its delay. Called for every line of output.
     fn clear(&mut self) {
         self.since = Instant::now();
         if std::mem::take(&mut self.shown) {

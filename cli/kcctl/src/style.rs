@@ -8,7 +8,7 @@ const BOLD: &str = "\u{1b}[37;1m";
 const HIGHLIGHT: &str = "\u{1b}[107m\u{1b}[30m\u{1b}[1m";
 const RESET: &str = "\u{1b}[0m";
 
-/// Paints for one stream: a terminal that wants colours, or not.
+/// Applies colours for one output stream, if they are enabled for it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Style {
     enabled: bool,
@@ -27,7 +27,7 @@ impl Style {
         self.paint(BOLD, text)
     }
 
-    /// A level of the log, all as wide as the longest.
+    /// Formats a log level, padded to the width of the longest.
     pub(crate) fn level(self, level: &str) -> String {
         let text = format!("{level:>5}");
         match level {
@@ -37,12 +37,12 @@ impl Style {
         }
     }
 
-    /// What a search found.
+    /// Highlights a search match.
     pub(crate) fn found(self, text: &str) -> String {
         self.paint(HIGHLIGHT, text)
     }
 
-    /// Paints every state, and every level of a logger, that a text names.
+    /// Colours every state and log level that occurs in `text`.
     pub(crate) fn states(self, text: &str) -> String {
         let paint = |word: &str| match word {
             "RUNNING" | "INFO" => self.paint(GREEN, word),

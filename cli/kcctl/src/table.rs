@@ -1,17 +1,17 @@
-//! Tables without borders, and the columns of keys and values that `describe` prints.
+//! Borderless tables, and the aligned key-value lists that `describe` prints.
 
 use crate::style::Style;
 
-/// The widest table, unless a single name is longer.
+/// The maximum table width, unless a single name is longer.
 const MAX_WIDTH: usize = 100;
-/// A cell that is wrapped keeps at least this width.
+/// The minimum width of a wrapped cell.
 const MIN_WRAPPED: usize = 20;
 const GAP: &str = "   ";
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Column {
     header: &'static str,
-    /// The texts of the column name states.
+    /// Whether the cells contain state names, which are coloured.
     states: bool,
 }
 
@@ -28,7 +28,7 @@ impl Column {
     }
 }
 
-/// The last column is wrapped between words when the table would be too wide.
+/// Renders a table. If it would be too wide, the last column is wrapped between words.
 pub(crate) fn render(columns: &[Column], rows: &[Vec<String>], style: Style) -> String {
     let mut widths: Vec<usize> = columns.iter().map(|column| width(column.header)).collect();
     for row in rows {
@@ -37,7 +37,7 @@ pub(crate) fn render(columns: &[Column], rows: &[Vec<String>], style: Style) -> 
         }
     }
     let last = columns.len().saturating_sub(1);
-    // Every line starts with a blank.
+    // Every line starts with a space.
     let others: usize = widths
         .iter()
         .take(last)
@@ -83,7 +83,7 @@ fn line(cells: &[String], widths: &[usize], paint: impl Fn(usize, &str) -> Strin
     out.trim_end().to_owned()
 }
 
-/// Breaks at blanks, but keeps `0: RUNNING` together; a longer word stays whole.
+/// Wraps at spaces, but keeps entries such as `0: RUNNING` together. Long words are not split.
 fn wrap(text: &str, room: usize) -> Vec<String> {
     if width(text) <= room {
         return vec![text.to_owned()];
@@ -106,7 +106,7 @@ fn width(text: &str) -> usize {
     text.chars().count()
 }
 
-/// Lines `key:  value`, the values below each other. A value that is `None` leaves the key alone on its line.
+/// A list of `key:  value` lines with aligned values. A key without a value is printed as a heading.
 #[derive(Debug, Default)]
 pub(crate) struct Pairs {
     entries: Vec<(String, Option<String>)>,

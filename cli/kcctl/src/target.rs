@@ -1,4 +1,4 @@
-//! Which cluster a command talks to, and as whom.
+//! Determines the cluster that a command connects to, and the credentials it uses.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,12 +23,12 @@ pub(crate) enum Protocol {
 
 pub(crate) struct Target {
     pub(crate) protocol: Protocol,
-    /// Without credentials: it is shown.
+    /// The cluster URL with credentials removed, because it appears in output.
     pub(crate) url: Url,
-    /// As the user wrote it, again without credentials.
+    /// The URL as text for messages, also without credentials.
     pub(crate) shown: String,
     pub(crate) authorization: Option<HeaderValue>,
-    /// Set for `grpcs`, and for `https` with certificates of its own.
+    /// Set for `grpcs`, and for `https` with custom certificates.
     pub(crate) tls: Option<Tls>,
 }
 
@@ -55,8 +55,8 @@ impl TargetError {
 }
 
 impl Target {
-    /// `--cluster` before `--context` before the current context before the default. A password goes only where its
-    /// context says, so with `--cluster` only the credentials in the URL count.
+    /// Chooses the cluster, in order of precedence: `--cluster`, `--context`, the current context, the default. A
+    /// context's password is sent only to that context's cluster, so `--cluster` uses only the credentials in its URL.
     pub(crate) fn choose(global: &GlobalArgs, printer: &Printer) -> Result<Self, TargetError> {
         if let Some(url) = &global.cluster {
             return Self::parse(url);
@@ -101,7 +101,7 @@ impl Target {
         } else {
             format!("http://{text}")
         };
-        // What is shown of a URL that cannot be read must not hold its password either.
+        // Strip credentials even from an unparsable URL, because the error message quotes it.
         let shown = with_scheme
             .rsplit_once('@')
             .map_or(text.to_owned(), |(_, host)| format!("…@{host}"));
@@ -195,7 +195,7 @@ fn sensitive(text: String) -> HeaderValue {
     value
 }
 
-/// The warning when no context was ever set.
+/// The warning printed when no context has been defined.
 pub(crate) fn no_context() -> String {
     format!(
         "No configuration context has been defined, using {DEFAULT_CLUSTER} by default. Run 'kcctl config set-context \
@@ -227,7 +227,7 @@ mod tests {
     fn credentials_of_a_url_are_used_and_not_shown() {
         for url in ["http://me:p%40ss@host:8083", "grpc://me:p%40ss@host:7083"] {
             let target = parsed(url);
-            // me:p@ss
+            // Base64 of `me:p@ss`.
             assert_eq!(target.authorization.unwrap(), "Basic bWU6cEBzcw==");
             assert!(
                 !target.shown.contains("me") && !target.url.as_str().contains("p%40ss"),

@@ -1,5 +1,5 @@
-//! The trace of a command, which the cluster goes on with: exported if the environment names a collector. Nothing about it
-//! keeps a command from being carried out.
+//! The OpenTelemetry trace of a command, which the cluster continues. It is exported if the environment names a
+//! collector. Tracing errors never make a command fail.
 
 use std::time::Duration;
 
@@ -10,18 +10,18 @@ use crate::config;
 use crate::failure::Exit;
 use crate::printer::Printer;
 
-/// How long a user may have to wait for a collector after the command is done.
+/// How long to wait for the collector after the command has finished.
 const DEADLINE: Duration = Duration::from_secs(1);
 
-/// A command under way, from its begin until [`CommandTrace::end`].
+/// The trace of a running command, until [`CommandTrace::end`].
 pub(crate) struct CommandTrace {
     traces: Traces,
     pub(crate) operation: Operation,
 }
 
 impl CommandTrace {
-    /// `None` for commands that do nothing in the cluster: a shell that completes a name does not wait for a collector, and
-    /// what is shown for hours would be a trace without an end.
+    /// Returns `None` for commands that are not traced: local commands and shell completion, which must not wait for a
+    /// collector, and commands that can stream for hours.
     pub(crate) fn begin(arguments: &ArgMatches, printer: &Printer) -> Option<Self> {
         let mut names = vec!["kcctl"];
         let mut inner = arguments;

@@ -16,7 +16,7 @@ impl Version {
         Self { major, minor }
     }
 
-    /// `4.3.1`, `4.0.0-SNAPSHOT`, `7.5.1-ccs`.
+    /// Parses a version such as `4.3.1`, `4.0.0-SNAPSHOT` or `7.5.1-ccs`.
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('.');
         let digits = |part: &str| part.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
@@ -33,7 +33,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// Something that needs a minimum server version.
+/// A feature that needs a minimum server version.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Feature {
     pub(crate) what: &'static str,

@@ -9,11 +9,11 @@ use towpath_wire::v1::members_client::MembersClient;
 use super::ApiError;
 use super::grpc::Grpc;
 
-/// A file that comes in parts.
+/// A backup file that is being streamed in parts.
 pub(crate) struct Backup {
     parts: Streaming<v1::BackupPart>,
     url: String,
-    /// For each part.
+    /// The timeout for receiving each part.
     timeout: Duration,
     received: u64,
     announced: Announced,
@@ -49,7 +49,7 @@ impl Grpc {
 }
 
 impl Backup {
-    /// `None` when nothing more comes.
+    /// Returns the next part, or `None` at the end of the stream.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, ApiError> {
         let next = tokio::time::timeout(self.timeout, self.parts.message()).await;
         let next = next.map_err(|_| ApiError::TimedOut {

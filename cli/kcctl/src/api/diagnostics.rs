@@ -1,4 +1,4 @@
-//! What workers know of a connector beyond its states, in the shape of Towpath's REST API.
+//! Connector diagnostics (recent failures, stalls and record errors), in the format of Towpath's REST API.
 
 use chrono::{DateTime, SecondsFormat};
 use serde::{Deserialize, Serialize};
@@ -12,18 +12,18 @@ pub(crate) struct Diagnostics {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct UnitDiagnostics {
-    /// `None`: the connector instance.
+    /// The task number, or `None` for the connector instance.
     pub(crate) task: Option<u32>,
-    /// Newest last.
+    /// Recent failures, oldest first.
     #[serde(default)]
     pub(crate) failures: Vec<UnitFailure>,
-    /// When it is started again by itself.
+    /// The time of the next automatic restart.
     pub(crate) next_start: Option<String>,
     pub(crate) stall: Option<Stall>,
-    /// Newest last.
+    /// Recent record errors, oldest first.
     #[serde(default)]
     pub(crate) record_errors: Vec<RecordError>,
-    /// All since the unit was started.
+    /// The total number of record errors since the unit started.
     #[serde(default)]
     pub(crate) record_error_count: u64,
 }
@@ -55,7 +55,7 @@ pub(crate) struct RecordError {
 }
 
 impl UnitDiagnostics {
-    /// Whether there is anything to tell.
+    /// Whether the unit has any failure, pending restart, stall or record error to report.
     pub(crate) fn has_news(&self) -> bool {
         !self.failures.is_empty()
             || self.next_start.is_some()
@@ -117,7 +117,7 @@ impl From<v1::RecordError> for RecordError {
     }
 }
 
-/// `2026-01-31T12:00:00.000Z`; `None` for a time that no calendar has.
+/// Formats a timestamp like `2026-01-31T12:00:00.000Z`. Returns `None` if it is out of range.
 pub(super) fn iso(time_ms: i64) -> Option<String> {
     let time = DateTime::from_timestamp_millis(time_ms)?;
     Some(time.to_rfc3339_opts(SecondsFormat::Millis, true))

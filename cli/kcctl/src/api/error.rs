@@ -1,4 +1,4 @@
-//! Errors of requests, the same for both protocols.
+//! Request errors, shared by the REST and gRPC clients.
 
 use std::time::Duration;
 
@@ -24,21 +24,21 @@ pub(crate) enum ApiError {
     Lost { url: String, cause: String },
     #[error("{url} does not answer as Kafka Connect does ({what})")]
     Foreign { url: String, what: String },
-    /// A method that came after the server's version.
+    /// The server is too old to implement the gRPC method.
     #[error("{url} does not answer as Kafka Connect does (it has no such gRPC method: {what})")]
     NoSuchMethod { url: String, what: String },
     #[error("it was told to stop, but has not stopped within {} ({tasks} task(s) left)", show_duration(*.after))]
     StillRunning { tasks: usize, after: Duration },
-    /// Something that the REST API of Kafka Connect has no request for.
+    /// The operation is not available over REST.
     #[error("{what} needs Towpath's gRPC API, but {url} is a REST API")]
     NeedsGrpc { url: String, what: &'static str },
-    /// Something that Kafka Connect does not have.
+    /// The feature exists only in Towpath, not in Kafka Connect.
     #[error("{what} is there with Towpath only, but {url} is plain Kafka Connect or an older Towpath")]
     NeedsTowpath { url: String, what: &'static str },
 }
 
 impl ApiError {
-    /// An answer with an error: status and message of the REST API.
+    /// Creates an error from the HTTP status and message of an error response.
     pub(crate) fn refused(status: u16, message: &str) -> Self {
         if status == 401 {
             return Self::Unauthorized;
@@ -65,7 +65,7 @@ impl ApiError {
         matches!(self, Self::Refused { status: 409, message } if message.ends_with(ALREADY_EXISTS))
     }
 
-    /// The request changed nothing because the cluster was rebalancing, and can be sent again.
+    /// Whether the request was rejected because the cluster is rebalancing. It had no effect and is safe to retry.
     pub(super) fn is_passing(&self) -> bool {
         match self {
             Self::Refused { status, message } => {
@@ -83,7 +83,7 @@ impl ApiError {
         }
     }
 
-    /// Whether the same request may work soon, because another node leads or the server comes back.
+    /// Whether the error may be transient, for example during a leader change or a server restart.
     pub(crate) fn may_pass(&self) -> bool {
         match self {
             Self::Refused { status, .. } => *status >= 500,

@@ -1,4 +1,4 @@
-//! What has happened to connectors and workers, in the shape of Towpath's REST API.
+//! Connector and worker events, in the format of Towpath's REST API.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use super::diagnostics::iso;
 use super::grpc::{Grpc, MAX_ANSWER_BYTES};
 use super::{ApiError, in_millis};
 
-/// Which events are wanted.
+/// Filters for listing events.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct EventQuery<'a> {
     pub(crate) connector: Option<&'a str>,
     pub(crate) task: Option<u32>,
     pub(crate) max_age: Option<Duration>,
-    /// Only newer ones.
+    /// Only return events with a higher number than this.
     pub(crate) after: u64,
-    /// How long the server is to wait for one.
+    /// How long the server waits for a new event (long polling).
     pub(crate) wait: Duration,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct EventList {
     pub(crate) events: Vec<Event>,
-    /// For the next query.
+    /// The cursor to pass as `after` in the next query.
     pub(crate) after: u64,
 }
 
@@ -35,9 +35,9 @@ pub(crate) struct Event {
     pub(crate) time: Option<String>,
     /// `CREATED`, `FAILED`, `WORKER_LOST`…
     pub(crate) kind: String,
-    /// `None` if it is about a worker.
+    /// `None` for a worker event.
     pub(crate) connector: Option<String>,
-    /// Ascending.
+    /// Task numbers in ascending order.
     pub(crate) tasks: Vec<u32>,
     pub(crate) worker: Option<String>,
     pub(crate) from_worker: Option<String>,
@@ -64,7 +64,7 @@ pub(crate) struct KeyChange {
 }
 
 impl EventQuery<'_> {
-    /// As the REST API takes it.
+    /// Returns the URL query string for the REST API.
     pub(super) fn parameters(&self) -> String {
         let mut text = format!("?after={}&wait_ms={}", self.after, in_millis(self.wait));
         if let Some(task) = self.task {

@@ -1,4 +1,4 @@
-//! The gRPC API of Towpath.
+//! The client for Towpath's gRPC API.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use crate::target::Target;
 
 mod convert;
 
-/// The list of thousands of connectors is larger than gRPC's default.
+/// A response that lists thousands of connectors exceeds gRPC's default message size limit.
 pub(super) const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 pub(super) struct Grpc {
@@ -72,7 +72,7 @@ impl Grpc {
         })
     }
 
-    /// For clients of other services on the same connection.
+    /// Returns the connection, for creating clients of other gRPC services.
     pub(super) fn channel(&self) -> TracedChannel {
         self.channel.clone()
     }
@@ -85,7 +85,7 @@ impl Grpc {
         self.patience.timeout()
     }
 
-    /// Sends a request, again while the cluster rebalances.
+    /// Sends a request, retrying while the cluster rebalances.
     pub(super) async fn ask<Q: Clone, A>(
         &self,
         message: Q,
@@ -240,7 +240,7 @@ impl Cluster for Grpc {
         match answer.await {
             Ok(answer) => Ok(answer.warnings.into_iter().map(Into::into).collect()),
             Err(ApiError::NoSuchMethod { .. }) => Ok(Vec::new()),
-            // An older Towpath forbids the methods that it does not know to all but admins.
+            // Older Towpath versions reject unknown methods as forbidden unless the caller is an admin.
             Err(error) if error.is_forbidden() => Ok(Vec::new()),
             Err(error) => Err(error),
         }

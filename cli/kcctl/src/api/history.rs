@@ -1,4 +1,4 @@
-//! The configurations that a connector has had, in the shape of Towpath's REST API.
+//! The configuration history of a connector, in the format of Towpath's REST API.
 
 use serde::{Deserialize, Serialize};
 use towpath_types::ConnectorConfig;

@@ -1,5 +1,5 @@
-//! The body of a request. A large one waits a moment behind its headers: a server that will not take it says so at once,
-//! and closes the connection. Who is writing then sees a broken connection and not the answer.
+//! Delays a large request body until shortly after its headers. A server that rejects the request responds immediately
+//! and closes the connection; a client that is still writing would see a broken connection instead of the response.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -10,9 +10,9 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use tokio::time::Sleep;
 
-/// Everybody takes so much.
+/// Every server accepts a body of this size, so it is sent without delay.
 const SMALL_BYTES: usize = 1024 * 1024;
-/// As long as curl waits.
+/// How long to wait for an early rejection. curl uses the same delay.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 pub(super) fn body(bytes: Vec<u8>) -> reqwest::Body {

@@ -1,4 +1,4 @@
-//! The nodes of the control plane. Only Towpath has them, over gRPC.
+//! Control plane membership. Available only from Towpath, over gRPC.
 
 use serde::Serialize;
 use towpath_wire::v1;
@@ -13,20 +13,20 @@ pub(crate) struct Member {
     pub(crate) peer_address: String,
     pub(crate) api_address: String,
     pub(crate) leader: bool,
-    /// One that does not vote is still catching up.
+    /// Whether the node is a voter. A non-voter is still catching up.
     pub(crate) votes: bool,
-    /// It does not answer the leader.
+    /// Whether the node has stopped responding to the leader.
     pub(crate) silent: bool,
 }
 
-/// What a worker must match to join the cluster. A part is `None` while it is unknown.
+/// The values that a worker must match to join the cluster. A field is `None` until it is known.
 #[derive(Debug, Serialize)]
 pub(crate) struct Identity {
     pub(crate) group_id: Option<String>,
     pub(crate) kafka_cluster_id: Option<String>,
 }
 
-/// A change of the group.
+/// A change to the control plane's membership.
 #[derive(Debug, Clone)]
 pub(crate) enum MemberChange {
     Add {
@@ -54,7 +54,7 @@ impl Grpc {
             group_id: change.group_id.unwrap_or_default(),
             kafka_cluster_id: change.kafka_cluster_id.unwrap_or_default(),
         };
-        // Reading needs fewer rights than a change.
+        // Reading the identity needs fewer permissions than setting it.
         let identity = if change == v1::ClusterIdentity::default() {
             self.ask(v1::GetIdentityRequest {}, async |r| {
                 MembersClient::new(self.channel()).get_identity(r).await

@@ -1,4 +1,4 @@
-//! What the cluster answers, in the shape of the REST API, which is also what `-o json` prints.
+//! Response types, in the format of the REST API. `-o json` prints the same format.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +96,7 @@ pub(crate) struct Plugin {
     pub(crate) implementation: Option<String>,
 }
 
-/// What a logger logs, and since when if it was changed.
+/// The level of a logger, and when it was last changed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Logger {
     pub(crate) level: String,
@@ -104,13 +104,13 @@ pub(crate) struct Logger {
     pub(crate) last_modified: Option<i64>,
 }
 
-/// The keys and errors in the answer to a validation.
+/// The response to a validation request: key definitions and errors.
 #[derive(Debug, Deserialize)]
 pub(crate) struct ConfigInfos {
     pub(crate) error_count: u64,
     #[serde(default)]
     configs: Vec<ConfigInfo>,
-    /// Empty from Kafka Connect and from an older Towpath.
+    /// Kafka Connect and older Towpath versions report no warnings.
     #[serde(default)]
     pub(crate) warnings: Vec<ConfigWarning>,
 }
@@ -150,7 +150,7 @@ impl ConfigInfos {
         .collect()
     }
 
-    /// Keys with errors, in the order of the answer.
+    /// Returns the keys that have errors, in response order.
     pub(crate) fn errors(&self) -> impl Iterator<Item = (&str, &[String])> {
         let values = self.configs.iter().filter_map(|config| config.value.as_ref());
         values.filter_map(|value| {

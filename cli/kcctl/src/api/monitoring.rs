@@ -1,4 +1,4 @@
-//! Log lines of connectors and what tasks and workers do, in the shape of Towpath's REST API. Kafka Connect has neither.
+//! Connector logs and task and worker metrics, in the format of Towpath's REST API. Kafka Connect offers neither.
 
 use std::time::Duration;
 
@@ -17,21 +17,21 @@ use super::grpc::{Grpc, MAX_ANSWER_BYTES};
 use super::rest::{ENCODED, NO_SUCH_PATH, Rest, connector_path};
 use super::{ApiError, in_millis};
 
-/// How long the REST API may wait for a line.
+/// How long a REST request waits for a new log line (long polling).
 const WAIT_MS: u32 = 5_000;
-/// Over gRPC something comes at least every ten seconds, if only to say that there is nothing new.
+/// The idle timeout of a gRPC log stream. The server sends a message, possibly empty, at least every ten seconds.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// Which lines are wanted.
+/// Filters for reading log lines.
 #[derive(Debug, Clone)]
 pub(crate) struct LogQuery {
     pub(crate) connector: String,
     pub(crate) task: Option<u32>,
-    /// Only so many of the newest.
+    /// Return at most this many of the newest lines.
     pub(crate) tail: Option<u32>,
     pub(crate) max_age: Option<Duration>,
     pub(crate) follow: bool,
-    /// What was read before, as [`LogLines::after`] said it.
+    /// The cursors to resume from, taken from [`LogLines::after`].
     pub(crate) after: Vec<String>,
 }
 
@@ -48,24 +48,25 @@ pub(crate) struct LogLine {
     pub(crate) time: Option<String>,
     pub(crate) level: String,
     pub(crate) worker: String,
-    /// `None`: the connector instance.
+    /// The task number, or `None` for the connector instance.
     pub(crate) task: Option<u32>,
     pub(crate) target: String,
     pub(crate) message: String,
     pub(crate) fields: Map<String, Value>,
 }
 
-/// A worker whose lines, or some of them, are not there.
+/// A worker whose log lines are partly or completely unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub(crate) struct MissingLines {
     pub(crate) worker: String,
     pub(crate) reason: String,
 }
 
-/// Lines as they come.
+/// A stream of log lines.
 #[async_trait(?Send)]
 pub(crate) trait LogFeed {
-    /// `None` when there are no more. New lines are waited for if the query says so; an answer may have none.
+    /// Returns the next batch, which may be empty, or `None` at the end. Waits for new lines if the query has `follow`
+    /// set.
     async fn next(&mut self) -> Result<Option<LogLines>, ApiError>;
 }
 
@@ -82,7 +83,7 @@ pub(crate) struct ConnectorLoad {
     pub(crate) kind: Option<String>,
     pub(crate) state: String,
     pub(crate) tasks: Vec<ConnectorTask>,
-    /// Of a sink without a running task.
+    /// The lag of a sink's committed offsets. Set when the sink has no running task.
     pub(crate) committed_lag: Option<u64>,
 }
 
@@ -91,18 +92,18 @@ pub(crate) struct ConnectorTask {
     pub(crate) task: u32,
     pub(crate) state: String,
     pub(crate) worker: String,
-    /// `None` if the worker did not say it.
+    /// `None` if the worker did not report the task's load.
     pub(crate) load: Option<TaskLoad>,
-    /// It is RUNNING, but waits for Kafka or for its own system.
+    /// The task is RUNNING, but is waiting for Kafka or for the external system.
     #[serde(default)]
     pub(crate) is_waiting: bool,
-    /// It is RUNNING, but has skipped every recent record.
+    /// The task is RUNNING, but has skipped every recent record.
     #[serde(default)]
     pub(crate) is_skipping: bool,
 }
 
 impl ConnectorTask {
-    /// As the page shows it.
+    /// Returns the state as the web UI displays it.
     pub(crate) fn shown_state(&self) -> &str {
         if self.is_waiting {
             "WAITING"
@@ -114,7 +115,7 @@ impl ConnectorTask {
     }
 }
 
-/// Totals since the worker runs the task, and rates of about the last minute.
+/// Totals since the task started on its worker, and rates over about the last minute.
 #[derive(Debug, Clone, Copy, Deserialize)]
 pub(crate) struct TaskLoad {
     pub(crate) records_in: u64,
@@ -132,7 +133,7 @@ pub(crate) struct WorkerLoad {
     pub(crate) version: String,
     pub(crate) state: Option<String>,
     pub(crate) units: u32,
-    /// `None` if the worker did not say it; `problem` says why.
+    /// `None` if the worker did not report its load; `problem` then has the reason.
     pub(crate) process: Option<ProcessLoad>,
     pub(crate) problem: Option<String>,
 }
@@ -147,7 +148,7 @@ pub(crate) struct ProcessLoad {
 struct RestLogs<'a> {
     rest: &'a Rest,
     query: LogQuery,
-    /// When the first answer came.
+    /// When the first response arrived.
     begun: Option<Instant>,
 }
 
@@ -170,7 +171,7 @@ impl Rest {
         })
     }
 
-    /// A path that is not there, unlike a connector that is not.
+    /// Maps a 404 for an unknown route to `NeedsTowpath`. A 404 for an unknown connector is returned unchanged.
     pub(super) fn unless_unknown(&self, error: ApiError, what: &'static str) -> ApiError {
         match error {
             ApiError::Refused { status: 404, message } if message == NO_SUCH_PATH => {
@@ -190,7 +191,8 @@ impl LogFeed for RestLogs<'_> {
             if !query.follow {
                 return Ok(None);
             }
-            // A worker that comes later has what it has logged meanwhile.
+            // Widen the query, so that a worker that appears later returns everything it has logged since the first
+            // request.
             query.tail = None;
             query.max_age = Some(query.max_age.unwrap_or_default() + begun.elapsed());
         }
@@ -285,7 +287,7 @@ pub(super) fn unless_unknown(error: ApiError, what: &'static str) -> ApiError {
     }
 }
 
-/// As the REST API writes it. The name of the worker may hold anything.
+/// Parses a REST log cursor, `LOG.SEQUENCE.WORKER`. The worker name may contain any character, including dots.
 fn position(text: &str) -> Option<v1::LogPosition> {
     let (log, rest) = text.split_once('.')?;
     let (sequence, worker) = rest.split_once('.')?;

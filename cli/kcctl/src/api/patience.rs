@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::ApiError;
 
-/// A cluster refuses requests for a while when it rebalances.
+/// The retry interval for requests that are rejected during a rebalance.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 const RETRY_FOR: Duration = Duration::from_secs(30);
 
@@ -29,7 +29,7 @@ impl Patience {
         self.timeout
     }
 
-    /// Runs `attempt`, again while the cluster rebalances.
+    /// Runs `attempt`, retrying while the cluster rebalances.
     pub(super) async fn run<T>(&self, attempt: impl AsyncFn() -> Result<T, ApiError>) -> Result<T, ApiError> {
         let start = Instant::now();
         loop {

@@ -1,4 +1,4 @@
-//! Records, dead letters and offsets by time. REST and gRPC carry the same messages.
+//! Requests for records, dead letters and offsets by timestamp. REST and gRPC use the same message types.
 
 use async_trait::async_trait;
 use serde::de::DeserializeOwned;

@@ -1,4 +1,4 @@
-//! The REST API of Kafka Connect; works against any server that has it.
+//! The client for the Kafka Connect REST API. Works with any server that implements it.
 
 use std::collections::BTreeMap;
 
@@ -34,12 +34,12 @@ pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
 
 const REFUSED_PATH: &str = "the server refused the request itself (HTTP 400): plain Kafka Connect takes no `/`, `%` or `\\` in a name";
 
-/// What Kafka Connect says of a path that it does not have.
+/// Kafka Connect's error message for an unknown route.
 pub(super) const NO_SUCH_PATH: &str = "HTTP 404 Not Found";
 
 pub(super) struct Rest {
     client: Client,
-    /// Without a slash at the end.
+    /// The base URL, without a trailing slash.
     base: String,
     authorization: Option<http::HeaderValue>,
     patience: Patience,
@@ -83,7 +83,7 @@ impl Rest {
 
     pub(super) fn new(target: &Target, patience: Patience) -> Result<Self, ApiError> {
         let base = target.url.as_str().trim_end_matches('/').to_owned();
-        // Proxies are for the internet; kcctl has always gone straight to its cluster.
+        // Ignore proxy settings: like the Java kcctl, always connect to the cluster directly.
         let mut client = Client::builder()
             .no_proxy()
             .user_agent(USER_AGENT)
@@ -319,7 +319,7 @@ impl Cluster for Rest {
     async fn patch_config(&self, name: &str, patch: &ConnectorConfig) -> Result<(), ApiError> {
         let path = connector_path(name, "/config");
         match self.send(Method::PATCH, &path, Some(&json!(patch))).await {
-            // A server before Kafka 3.8 has no such request.
+            // Kafka Connect before 3.8 does not support PATCH, so fall back to GET and PUT.
             Err(ApiError::Refused { status: 405, .. }) => {
                 let mut config: Map<String, Value> = self.get(&path).await?;
                 for (key, value) in patch.iter() {

@@ -9,7 +9,7 @@ use tonic::transport::{Channel, Error};
 use tower::Service;
 use towpath_telemetry::Operation;
 
-/// Each call is a span, whose context goes with it.
+/// A channel that creates a span for each call and propagates the trace context to the server.
 #[derive(Debug, Clone)]
 pub(super) struct TracedChannel(pub(super) Channel);
 

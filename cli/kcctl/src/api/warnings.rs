@@ -1,4 +1,4 @@
-//! Warnings about settings that are not honored, in the shape of Towpath's REST API.
+//! Warnings about settings that are not honored, in the format of Towpath's REST API.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ pub(crate) enum WarningKind {
     Unresolved,
     /// A setting that the connector inherits from the worker configuration.
     Worker,
-    /// Also stands for the kinds of a newer server.
+    /// Also used for unknown kinds from a newer server.
     #[serde(other)]
     Advisory,
 }

@@ -25,11 +25,11 @@ pub(crate) struct Worker {
 #[derive(Debug, Serialize)]
 pub(crate) struct WorkerUnit {
     pub(crate) connector: String,
-    /// Absent: the connector instance.
+    /// The task number, or `None` for the connector instance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) task: Option<u32>,
     pub(crate) state: String,
-    /// Why the unit cannot move although it should.
+    /// Why a pending move of the unit is blocked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) obstacle: Option<String>,
 }

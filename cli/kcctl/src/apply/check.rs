@@ -1,4 +1,4 @@
-//! Asks the server whether configurations are valid: for `--dry-run`, and before many are applied at once.
+//! Server-side validation of configurations, for `--dry-run` and before applying many connectors concurrently.
 
 use futures::{StreamExt, stream};
 use serde_json::{Map, Value, json};
@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::printer::Printer;
 
-/// The server wants a name before it validates the rest.
+/// A placeholder connector name. The server requires a name before it validates the other keys.
 const PLACEHOLDER: &str = "dummy-name";
 /// The start of Kafka Connect's message for client settings that cannot be parsed.
 const UNREADABLE: &str = "org.apache.kafka.common.config.ConfigException: ";
@@ -21,7 +21,7 @@ const UNREADABLE: &str = "org.apache.kafka.common.config.ConfigException: ";
 #[derive(Debug, Default)]
 struct Findings {
     count: u64,
-    /// By key; errors about no key have none.
+    /// Error messages grouped by key. The key is `None` for general errors.
     by_key: Vec<(Option<String>, Vec<String>)>,
     warnings: Vec<ConfigWarning>,
 }
@@ -35,7 +35,7 @@ pub(super) async fn is_valid(session: &Session<'_>, name: &str, config: &Connect
         .is_ok_and(|infos| infos.error_count == 0)
 }
 
-/// Validates every document and says of each what is wrong.
+/// Validates every document and prints its errors.
 pub(super) async fn dry_run(
     session: &Session<'_>,
     documents: &[Document],

@@ -1,4 +1,5 @@
-//! Documents with connectors: JSON or YAML, one or more a file, in files, directories or standard input.
+//! Reads connector documents from files, directories or standard input. A file holds one or more JSON or YAML
+//! documents.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ const STDIN: &str = "-";
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Document {
-    /// Where it comes from, for messages.
+    /// The source of the document, for error messages.
     pub(super) origin: String,
     pub(super) name: Option<String>,
     pub(super) config: ConnectorConfig,
@@ -78,7 +79,7 @@ pub(super) fn read(files: &[PathBuf]) -> Result<Vec<Document>, DocumentError> {
     Ok(documents)
 }
 
-/// One JSON document of a file, or of standard input.
+/// Reads one JSON document from a file or standard input.
 pub(crate) fn read_json<T: DeserializeOwned>(file: &Path) -> Result<T, DocumentError> {
     let (text, origin) = if file.as_os_str() == STDIN {
         (read_stdin()?, "standard input".to_owned())
@@ -103,7 +104,7 @@ fn read_file(path: &Path) -> Result<Vec<Document>, DocumentError> {
     parse(&text, &origin, is_yaml)
 }
 
-/// The text of a file, and what to call it in messages.
+/// Returns the contents of a file and a description of the file for error messages.
 fn read_text(path: &Path) -> Result<(String, String), DocumentError> {
     if !path.exists() {
         return Err(DocumentError::Missing(
@@ -118,7 +119,7 @@ fn read_text(path: &Path) -> Result<(String, String), DocumentError> {
     Ok((text, origin))
 }
 
-/// The files of a directory itself, by name.
+/// Lists the JSON and YAML files in `directory` (not recursively), sorted by name.
 fn files_of(directory: &Path) -> Result<Vec<PathBuf>, DocumentError> {
     let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let origin = format!("directory `{}`", directory.display());
@@ -139,7 +140,7 @@ fn files_of(directory: &Path) -> Result<Vec<PathBuf>, DocumentError> {
     Ok(files)
 }
 
-/// JSON begins with a brace or bracket, and may stand in a YAML file. Else it is YAML.
+/// Parses `text` as JSON if it starts with a brace or bracket, otherwise as YAML. A YAML file may also contain JSON.
 fn parse(text: &str, origin: &str, is_yaml: bool) -> Result<Vec<Document>, DocumentError> {
     let documents = if text.trim_start().starts_with(['{', '[']) {
         let json = parse_json(text, origin);
@@ -211,7 +212,7 @@ fn from_json(value: Value, origin: String) -> Result<Document, DocumentError> {
     named.document(origin)
 }
 
-/// The text of a value as it was written; `null` is none.
+/// Returns a scalar as the text that was written, or `None` for `null`.
 fn scalar(value: &Value, key: &str, origin: &str) -> Result<Option<String>, DocumentError> {
     match value {
         Value::Null => Ok(None),
@@ -225,7 +226,7 @@ fn scalar(value: &Value, key: &str, origin: &str) -> Result<Option<String>, Docu
     }
 }
 
-/// A connector with a name. Other members, as in the output of `describe`, are passed over.
+/// A document with `name` and `config`. Other fields, such as those in the output of `describe`, are ignored.
 #[derive(Debug, Default, Deserialize)]
 struct Named {
     #[serde(default)]
@@ -250,8 +251,8 @@ impl Named {
     }
 }
 
-/// Each document is read twice: once for its shape, and then as texts, because `1.50` and `yes` have to stay what they
-/// are in a configuration.
+/// Parses each document twice: first to detect its structure, then with all scalars as strings, so that values such as
+/// `1.50` and `yes` are preserved verbatim.
 fn parse_yaml(text: &str, origin: &str) -> Result<Vec<Document>, DocumentError> {
     let wrong = |source| DocumentError::Yaml {
         origin: origin.to_owned(),
@@ -312,7 +313,7 @@ fn origin_of(origin: &str, index: usize, several: bool) -> String {
 }
 
 impl Document {
-    /// Its name if it has one, else where it comes from.
+    /// Returns the connector name, or the document's origin if it has no name.
     pub(super) fn label(&self, given: Option<&str>) -> String {
         let name = self.name.as_deref().or(given).or_else(|| self.config.get("name"));
         name.unwrap_or(&self.origin).to_owned()

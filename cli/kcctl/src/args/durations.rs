@@ -1,4 +1,4 @@
-//! Durations as people write them.
+//! Parsing and formatting of human-readable durations.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use std::time::Duration;
 #[error("write a number with `ms`, `s`, `m` or `h`, for example `10s`; it must be more than zero")]
 pub(crate) struct NoDuration;
 
-/// `500ms`, `10s`, `2m`, `1h`; a number alone is seconds.
+/// Parses `500ms`, `10s`, `2m` or `1h`. A number without a unit means seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, NoDuration> {
     let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
     let number: u64 = digits.parse().map_err(|_| NoDuration)?;

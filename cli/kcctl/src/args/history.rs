@@ -20,16 +20,16 @@ pub(crate) struct HistoryArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct DiffArgs {
-    /// Name of the connector; with --file, which of the connectors in the files
+    /// Name of the connector; with --file, selects one connector from the files
     #[arg(value_name = "CONNECTOR NAME", required_unless_present = "files")]
     pub(crate) name: Option<String>,
     /// Show what `apply` would change: files, directories, or `-` for standard input
     #[arg(short, long = "file", num_args = 1.., value_name = "FILE", conflicts_with_all = ["from", "to"])]
     pub(crate) files: Vec<PathBuf>,
-    /// The old side [default: the revision before --to]
+    /// The revision to compare from [default: the revision before --to]
     #[arg(long, value_name = "REVISION")]
     pub(crate) from: Option<u64>,
-    /// The new side [default: the current revision]
+    /// The revision to compare to [default: the current revision]
     #[arg(long, value_name = "REVISION")]
     pub(crate) to: Option<u64>,
     /// Also show secrets

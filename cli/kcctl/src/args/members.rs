@@ -12,14 +12,16 @@ pub(crate) enum MembersCommand {
     /// Lists the nodes
     #[command(alias = "list")]
     Members(OutputArgs),
-    /// Takes a node into the group, and waits until it has caught up
+    /// Adds a node to the control plane and waits until it has caught up
     ///
-    /// The node has to run and to be in no group yet: started with `--join`, it asks by itself and this is not needed.
+    /// The node must be running and must not belong to a group yet. A node started with `--join` adds itself, so this
+    /// command is not needed for it.
     Add(AddArgs),
-    /// Takes a node out of the group, dead or alive
+    /// Removes a node from the control plane, whether or not it is running
     ///
-    /// It is refused if too many of those that remain do not answer: a group without a majority can take nobody in again. A node
-    /// that has lost its data is taken out when another one, with an empty data directory and a new number, has joined.
+    /// The request is rejected if too many of the remaining nodes are unreachable, because a group without a majority
+    /// cannot add nodes again. To replace a node that has lost its data, first add a node with an empty data directory
+    /// and a new number, then remove the old one.
     Remove {
         /// Number of the node
         #[arg(value_name = "NODE")]
@@ -27,24 +29,25 @@ pub(crate) enum MembersCommand {
     },
     /// Shows or changes the `group.id` and Kafka cluster id that workers must have
     ///
-    /// The first worker sets both, and workers with other values are refused. Change them when the cluster moves to another
-    /// Kafka or group on purpose. Connected workers that no longer match are disconnected and stop their tasks.
+    /// The first worker sets both, and workers with other values are rejected. Change them when you deliberately move
+    /// to another Kafka cluster or group. Connected workers that no longer match are disconnected and stop their tasks.
     Identity(IdentityArgs),
-    /// Saves the state of the whole cluster to a file, from which a new control plane can begin
+    /// Saves the cluster state to a file from which a new control plane can be restored
     ///
-    /// Connectors, their states, source offsets and logger levels are in it; configurations as they were submitted, with the
-    /// secrets in them. It is restored at the first start of a node with an empty data directory:
-    /// `towpath-control-plane --restore FILE`, and of several nodes at that of the one with the lowest number.
+    /// The backup contains connectors, their states, source offsets and logger levels. Configurations are stored as
+    /// submitted, including secrets. To restore it, start a node with an empty data directory for the first time with
+    /// `towpath-control-plane --restore FILE`. With several nodes, do this on the node with the lowest number.
     ///
-    /// This needs a majority of the nodes. Without one, stop a node and run `towpath-control-plane --export-backup FILE` there.
+    /// A backup needs a majority of the nodes. Without a majority, stop a node and run `towpath-control-plane
+    /// --export-backup FILE` on it.
     Backup {
-        /// The file; one that is there is replaced
+        /// The file to write; an existing file is replaced
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
-    /// Says how a new control plane begins with a backup: a node does that at its first start, not this client
+    /// Explains how to restore a backup; a control plane node does this on its first start, not kcctl
     Restore {
-        /// The file
+        /// The backup file
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
@@ -55,10 +58,10 @@ pub(crate) struct AddArgs {
     /// Number of the node
     #[arg(value_name = "NODE")]
     pub(crate) node: u64,
-    /// Where the other nodes reach it, host:port
+    /// Address at which the other nodes reach the node, host:port
     #[arg(value_name = "PEER ADDRESS")]
     pub(crate) peer_address: String,
-    /// Where clients and workers reach it, host:port
+    /// Address at which clients and workers reach the node, host:port
     #[arg(value_name = "GRPC ADDRESS")]
     pub(crate) api_address: String,
 }

@@ -9,7 +9,7 @@ use super::{OutputArgs, durations};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MigrateCommand {
-    /// Shows where each connector is, how Towpath would run it, and what is missing; changes nothing
+    /// Shows where each connector runs, how Towpath would run it, and what is missing; changes nothing
     Plan {
         #[command(flatten)]
         scope: MigrationScope,
@@ -24,7 +24,7 @@ pub(crate) enum MigrateCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct MigrationScope {
-    /// The connectors [default: all that Kafka Connect has]
+    /// The connectors [default: all connectors in Kafka Connect]
     #[arg(value_name = "NAME")]
     pub(crate) names: Vec<String>,
     /// The Kafka Connect cluster: http(s)://HOST:PORT, or the name of a context
@@ -40,10 +40,12 @@ pub(crate) struct MigrationScope {
 /// Differences that stop a move to Towpath unless the user confirms them.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct AcceptedRisks {
-    /// Move a connector even if Towpath's workers have another default converter, which may change the format of records
+    /// Move a connector even if Towpath's workers have a different default converter, which may change the record
+    /// format
     #[arg(long)]
     pub(crate) accept_other_converter: bool,
-    /// Move a connector even if Towpath uses a `${provider:…}` reference in its configuration as text
+    /// Move a connector even if Towpath cannot resolve a `${provider:…}` reference in its configuration and uses it
+    /// literally
     #[arg(long)]
     pub(crate) accept_unresolved: bool,
 }
@@ -52,10 +54,10 @@ pub(crate) struct AcceptedRisks {
 pub(crate) struct MoveArgs {
     #[command(flatten)]
     pub(crate) scope: MigrationScope,
-    /// How long a connector must run without trouble before it counts as moved
+    /// How long a connector must stay healthy before its move counts as complete
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = durations::parse)]
     pub(crate) watch: Duration,
-    /// Whose offsets a source goes back with, if they have changed in both clusters since the move
+    /// Which cluster's source offsets to use in a rollback, if they have changed in both clusters since the move
     #[arg(long, value_name = "CLUSTER", value_enum)]
     pub(crate) offsets_from: Option<OffsetsFrom>,
 }

@@ -9,7 +9,7 @@ use super::OutputArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ResetCommand {
-    /// Removes all offsets of stopped connectors: they begin anew when they are resumed
+    /// Removes all offsets of stopped connectors, so that they start over when resumed
     #[command(alias = "offset")]
     Offsets(ResetOffsetsArgs),
 }
@@ -32,22 +32,23 @@ pub(crate) struct PatchOffsetsArgs {
     /// A JSON file in the form that `kcctl get offsets` prints, or `-` for standard input; an offset of null removes it
     #[arg(short, long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// Of a sink: the topic whose offset changes
+    /// For a sink: the topic whose offset to change
     #[arg(long, value_name = "TOPIC", requires_all = ["kafka_partition", "kafka_offset"])]
     pub(crate) kafka_topic: Option<String>,
-    /// Of a sink: the partition of the topic
+    /// For a sink: the partition of the topic
     #[arg(long, value_name = "NUMBER", requires = "kafka_topic")]
     pub(crate) kafka_partition: Option<u32>,
-    /// Of a sink: the offset of the record that comes next
+    /// For a sink: the offset of the next record to read
     #[arg(long, value_name = "NUMBER", requires = "kafka_topic")]
     pub(crate) kafka_offset: Option<u64>,
-    /// Of a sink: move every partition to its first record at or after this time, such as 2026-03-01T08:00:00Z (Towpath only)
+    /// For a sink: move every partition to its first record at or after this time, such as 2026-03-01T08:00:00Z
+    /// (Towpath only)
     #[arg(long, value_name = "TIME", value_parser = epoch_millis, conflicts_with_all = ["kafka_partition", "kafka_offset", "source_offset"])]
     pub(crate) to_time: Option<i64>,
-    /// Of a source: the partition, a JSON object as `kcctl get offsets` prints it
+    /// For a source: the source partition, a JSON object as `kcctl get offsets` prints it
     #[arg(long, value_name = "JSON", requires = "source_offset", value_parser = object)]
     pub(crate) source_partition: Option<Value>,
-    /// Of a source: the new offset of the partition, a JSON object
+    /// For a source: the new offset of the partition, a JSON object
     #[arg(long, value_name = "JSON", requires = "source_partition", value_parser = object)]
     pub(crate) source_offset: Option<Value>,
     #[command(flatten)]

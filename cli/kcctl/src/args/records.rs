@@ -29,10 +29,10 @@ pub(crate) struct DeadLettersArgs {
     /// Name of the connector
     #[arg(value_name = "CONNECTOR NAME")]
     pub(crate) name: String,
-    /// Show this letter in full: PARTITION:OFFSET, as in the list
+    /// Show this dead letter in full: PARTITION:OFFSET, as in the list
     #[arg(conflicts_with_all = ["before", "limit"])]
     pub(crate) letter: Option<String>,
-    /// List the letters below this offset instead of the newest
+    /// List the dead letters before this offset instead of the newest
     #[arg(long, value_name = "OFFSET")]
     pub(crate) before: Option<i64>,
     /// How many offsets to read, at most 1000 [default: 1000]
@@ -47,28 +47,28 @@ pub(crate) struct ReplayArgs {
     /// Name of the sink connector
     #[arg(value_name = "CONNECTOR NAME")]
     pub(crate) name: String,
-    /// PARTITION:OFFSET, as `kcctl get dead-letters` lists them
+    /// Dead letters to replay: PARTITION:OFFSET, as `kcctl get dead-letters` lists them
     #[arg(value_name = "LETTER", required_unless_present = "cause")]
     pub(crate) letters: Vec<String>,
-    /// All letters of this cause, oldest first, even those that were sent before
+    /// Replay all dead letters with this cause, oldest first, including those already replayed
     #[arg(long, value_name = "ID", conflicts_with_all = ["letters", "key", "key_file", "value", "value_file"])]
     pub(crate) cause: Option<String>,
-    /// With --cause: only the letters below this offset
+    /// With --cause: only the dead letters before this offset
     #[arg(long, value_name = "OFFSET", conflicts_with = "letters")]
     pub(crate) before: Option<i64>,
-    /// With --cause: how many letters one request may have; lower it if they are large [default: 1000]
+    /// With --cause: maximum dead letters per request; lower it for large records [default: 1000]
     #[arg(long, value_name = "NUMBER", conflicts_with = "letters")]
     pub(crate) limit: Option<u32>,
-    /// Send one letter with the bytes of this text as its key
+    /// Replay one dead letter with this text as its key
     #[arg(long, value_name = "TEXT", value_parser = literal)]
     pub(crate) key: Option<String>,
-    /// Send one letter with the exact bytes of this file as its key
+    /// Replay one dead letter with the exact bytes of this file as its key
     #[arg(long, value_name = "FILE", conflicts_with = "key")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Send one letter with the bytes of this text as its value
+    /// Replay one dead letter with this text as its value
     #[arg(long, value_name = "TEXT", value_parser = literal)]
     pub(crate) value: Option<String>,
-    /// Send one letter with the exact bytes of this file as its value
+    /// Replay one dead letter with the exact bytes of this file as its value
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     pub(crate) value_file: Option<PathBuf>,
     #[command(flatten)]
@@ -87,7 +87,8 @@ enum Unlikely {
     Empty,
 }
 
-/// Refuses what was pasted from kcctl's display of binary data, and what an unset shell variable leaves.
+/// Rejects two likely mistakes: `base64:` text pasted from kcctl's output, and an empty string from an unset shell
+/// variable.
 fn literal(text: &str) -> Result<String, Unlikely> {
     if text.starts_with("base64:") {
         return Err(Unlikely::Encoded);

@@ -1,4 +1,4 @@
-//! The arguments of each verb.
+//! The arguments of each subcommand.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -12,18 +12,18 @@ use super::offsets::{PatchOffsetsArgs, ResetOffsetsArgs};
 use super::records::DeadLettersArgs;
 use super::workers::DescribeWorkerArgs;
 
-/// Which connectors a command is about.
+/// The connectors that a command applies to.
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Names of connectors
     #[arg(value_name = "CONNECTOR NAME", required = true)]
     pub(crate) names: Vec<String>,
-    /// Take the names as regular expressions, each for the whole name of a connector
+    /// Treat the names as regular expressions, each matching a whole connector name
     #[arg(short = 'e', long = "reg-exp")]
     pub(crate) patterns: bool,
 }
 
-/// The noun after `pause` and `resume`, and one of those after `delete`.
+/// The `connector` subcommand of `pause`, `resume` and `delete`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConnectorNoun {
     /// Acts on the given connectors
@@ -36,7 +36,7 @@ pub(crate) enum ConnectorNoun {
     },
 }
 
-/// The noun after `stop`.
+/// The subcommands of `stop`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum StopCommand {
     /// Stops the given connectors, and waits until their tasks have committed their offsets
@@ -48,14 +48,14 @@ pub(crate) enum StopCommand {
 pub(crate) struct StopArgs {
     #[command(flatten)]
     pub(crate) selection: Selection,
-    /// Do not wait for the tasks; `--timeout` says how long they are waited for
+    /// Do not wait for the tasks to stop; by default the command waits up to `--timeout`
     #[arg(long)]
     pub(crate) no_wait: bool,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
 
-/// What `delete` deletes. Names without a noun are accepted here for a better error message.
+/// Arguments of `delete`. Names without a subcommand are accepted here so that the error message can be more helpful.
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -79,7 +79,7 @@ pub(crate) enum DeleteNoun {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Makes or replaces a context
+    /// Creates or replaces a context
     SetContext(Box<SetContextArgs>),
     /// Lists the contexts
     GetContexts(OutputArgs),
@@ -91,15 +91,15 @@ pub(crate) enum ConfigCommand {
     RemoveContext { name: String },
 }
 
-/// `--cluster` is the global option.
+/// Arguments of `config set-context`. The cluster URL comes from the global `--cluster` option.
 #[derive(Debug, Args)]
 pub(crate) struct SetContextArgs {
     /// Name of the context
     pub(crate) name: String,
-    /// Kafka brokers, host:port with commas between
+    /// Kafka brokers, as a comma-separated list of host:port
     #[arg(long, default_value = "localhost:9092", value_name = "BROKERS")]
     pub(crate) bootstrap_servers: String,
-    /// Topic of the source offsets
+    /// The topic that stores source offsets
     #[arg(long, value_name = "TOPIC")]
     pub(crate) offset_topic: Option<String>,
     /// User for basic authentication
@@ -120,10 +120,10 @@ pub(crate) struct SetContextArgs {
     /// Client certificate in PEM
     #[arg(long, value_name = "FILE", value_parser = absolute)]
     pub(crate) client_cert: Option<String>,
-    /// Its private key, unless that is in the same file
+    /// Private key of the client certificate, unless it is in the same file
     #[arg(long, value_name = "FILE", value_parser = absolute, requires = "client_cert")]
     pub(crate) client_key: Option<String>,
-    /// Settings for Kafka clients, KEY=VALUE with commas between
+    /// Kafka client settings, as a comma-separated list of KEY=VALUE
     #[arg(short = 'o', long = "client-config", value_name = "SETTINGS")]
     pub(crate) client_config: Vec<String>,
     /// A properties file with settings for Kafka clients
@@ -131,7 +131,7 @@ pub(crate) struct SetContextArgs {
     pub(crate) client_config_file: Option<PathBuf>,
 }
 
-/// A context is used from any folder.
+/// Makes `path` absolute, because a context can be used from any working directory.
 fn absolute(path: &str) -> std::io::Result<String> {
     Ok(std::path::absolute(path)?.display().to_string())
 }
@@ -150,9 +150,9 @@ pub(crate) enum GetCommand {
     /// Lists a connector's dead letters by cause, or shows one (Towpath only)
     #[command(alias = "dead-letter")]
     DeadLetters(DeadLettersArgs),
-    /// Lists what the workers log
+    /// Lists the loggers and their levels
     Loggers(OutputArgs),
-    /// Shows what a logger logs
+    /// Shows the level of a logger
     Logger(LoggerArgs),
     /// Lists the workers with their states, labels and numbers of units (Towpath only)
     #[command(alias = "worker")]
@@ -161,7 +161,7 @@ pub(crate) enum GetCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct LoggerArgs {
-    /// Name of the logger; ALL for every one
+    /// Name of the logger, or ALL for all loggers
     #[arg(value_name = "LOGGER NAME")]
     pub(crate) name: String,
     #[command(flatten)]
@@ -257,7 +257,7 @@ pub(crate) struct ApplyArgs {
     /// Files (JSON or YAML, one or more documents each), directories of such files, or `-` for standard input
     #[arg(short, long = "file", required = true, num_args = 1.., value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Name of the connector, when the file does not say it
+    /// Name of the connector, if the file does not specify one
     #[arg(short, long)]
     pub(crate) name: Option<String>,
     /// Only validate the configurations
@@ -269,23 +269,23 @@ pub(crate) struct ApplyArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PatchCommand {
-    /// Changes single settings of connectors
+    /// Changes individual settings of connectors
     #[command(alias = "connectors")]
     Connector(PatchArgs),
     /// Changes offsets of a stopped connector
     #[command(alias = "offset")]
     Offsets(PatchOffsetsArgs),
-    /// Changes what the workers log, until they end
+    /// Changes a log level until the workers restart
     #[command(alias = "loggers")]
     Logger(PatchLoggerArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PatchLoggerArgs {
-    /// Name of the logger, or the beginning of several names; root for all
+    /// Name of the logger, or a prefix of several names; root for all loggers
     #[arg(value_name = "LOGGER NAME")]
     pub(crate) name: String,
-    /// What to log
+    /// The new log level
     #[arg(short, long, ignore_case = true)]
     pub(crate) level: LogLevel,
     /// Kafka Connect changes one worker, or with `cluster` all of them. Towpath always changes all
@@ -355,10 +355,10 @@ fn key_and_value(text: &str) -> Result<(String, String), NoKeyAndValue> {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RestartCommand {
-    /// Restarts connectors, and their tasks if asked
+    /// Restarts connectors, and optionally their tasks
     #[command(alias = "connectors")]
     Connector(RestartArgs),
-    /// Restarts single tasks
+    /// Restarts individual tasks
     #[command(alias = "tasks")]
     Task(RestartTaskArgs),
 }
@@ -390,7 +390,7 @@ pub(crate) struct RestartTaskArgs {
     pub(crate) output: OutputArgs,
 }
 
-/// A task as `connector/number`; the name of a connector may hold slashes too.
+/// A task written as `connector/number`. The connector name may itself contain slashes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TaskId {
     pub(crate) connector: String,

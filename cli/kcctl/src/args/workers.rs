@@ -8,12 +8,13 @@ use super::{OutputArgs, durations};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WorkerCommand {
-    /// Moves everything from a worker to others, and keeps it empty
+    /// Moves all connectors and tasks off a worker, and keeps it empty
     ///
-    /// Each unit is stopped, commits its offsets and is started elsewhere, one after the other. The worker stays empty until
-    /// `kcctl worker undrain`, or until its process is started anew. Ends with an error if something cannot go anywhere.
+    /// One at a time, each is stopped, commits its offsets and is started on another worker. The worker stays empty
+    /// until `kcctl worker undrain`, or until its process restarts. The command fails if no other worker can run one of
+    /// them.
     Drain(DrainArgs),
-    /// Lets a drained worker take units again
+    /// Lets a drained worker run connectors and tasks again
     Undrain(WorkerName),
 }
 
@@ -28,10 +29,10 @@ pub(crate) struct WorkerName {
 pub(crate) struct DrainArgs {
     #[command(flatten)]
     pub(crate) worker: WorkerName,
-    /// Do not wait until nothing runs there
+    /// Do not wait until the worker is empty
     #[arg(long)]
     pub(crate) no_wait: bool,
-    /// How long to wait until nothing runs there
+    /// How long to wait until the worker is empty
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = durations::parse, conflicts_with = "no_wait")]
     pub(crate) wait: Duration,
 }

@@ -8,7 +8,7 @@ use tempfile::NamedTempFile;
 use super::Session;
 use crate::failure::Failure;
 
-/// Under its name the file is there only when it is whole, and only its owner may read it: there are secrets in it.
+/// Writes a backup to `file` atomically. Only the owner can read the file, because it contains secrets.
 pub(super) async fn save(session: &Session<'_>, file: &Path) -> Result<(), Failure> {
     let unwritten = |source| Failure::BackupFile {
         file: file.to_owned(),

@@ -26,7 +26,7 @@ pub(super) fn run(printer: &Printer, global: &GlobalArgs, command: ConfigCommand
     }
 }
 
-/// Names on one line, for completion scripts.
+/// Prints the context names on one line, for completion scripts.
 pub(super) fn print_names(printer: &Printer, global: &GlobalArgs) -> Result<(), Failure> {
     let contexts = Contexts::load(global.config.clone())?;
     let names: Vec<&str> = contexts.list().iter().map(|(name, _)| *name).collect();
@@ -183,7 +183,7 @@ fn warn_if_none(printer: &Printer, contexts: &Contexts) {
     }
 }
 
-/// A URL may hold a password; what is no URL is shown as it is.
+/// Removes the user and password from a URL. Text that is not a valid URL is returned unchanged.
 fn without_credentials(cluster: &str) -> String {
     Target::parse(cluster).map_or_else(|_| cluster.to_owned(), |target| target.shown)
 }

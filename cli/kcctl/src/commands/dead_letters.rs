@@ -15,7 +15,7 @@ use crate::foreign_text::harmless_line;
 use crate::output::{self, Format, Outcomes};
 use crate::table::{self, Column};
 
-/// Of each cause in the table. `-o json` has all.
+/// The number of dead letters shown per cause in the table. `-o json` lists all.
 const SHOWN_LETTERS: usize = 3;
 
 pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result<(), Failure> {
@@ -92,7 +92,8 @@ pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(
     Ok(())
 }
 
-/// All letters of a cause. The oldest batch is first, or an old value of a key would overwrite a newer one.
+/// Returns all dead letters with cause `id`, in batches. The oldest batch is first, so that an old value of a key
+/// cannot overwrite a newer one.
 async fn batches_of(session: &Session<'_>, args: &ReplayArgs, id: &str) -> Result<Vec<Vec<String>>, Failure> {
     let mut page = v1::ListDeadLettersRequest {
         connector: args.name.clone(),
@@ -134,7 +135,7 @@ fn replacement(text: Option<&str>, file: Option<&Path>) -> Result<Option<v1::Rep
         }))
 }
 
-/// Warns of what the list leaves out.
+/// Lists dead letters, and warns if the list is incomplete.
 async fn list(
     session: &Session<'_>,
     request: v1::ListDeadLettersRequest,

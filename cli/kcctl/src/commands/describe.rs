@@ -16,18 +16,18 @@ use crate::output::{Documents, Format};
 use crate::style::Style;
 use crate::table::Pairs;
 
-/// A connector that was made a moment ago has no status yet.
+/// The state shown for a newly created connector that has no status yet.
 const NO_STATE: &str = "UNASSIGNED";
 
-/// All that is known about a connector.
+/// Everything that `describe` prints for one connector.
 struct Description {
     info: ConnectorInfo,
     status: Option<ConnectorStatus>,
-    /// `None` when they were not asked for.
+    /// `None` unless `--tasks-config` was given.
     task_configs: Option<Vec<TaskConfig>>,
     /// `None` when the server does not track topics.
     topics: Option<Vec<String>>,
-    /// Of units that have something to tell.
+    /// Only units with something to report are included.
     diagnostics: Vec<UnitDiagnostics>,
     warnings: Vec<ConfigWarning>,
 }
@@ -86,7 +86,7 @@ async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Desc
                 topics.sort();
                 Ok(Some(topics))
             }
-            // Tracking is switched off, or the server is older than Kafka 2.5.
+            // Topic tracking is disabled, or the server is older than Kafka 2.5.
             Err(error) if error.is_forbidden() || error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
@@ -117,7 +117,8 @@ async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Desc
     }
 }
 
-/// An error is for a warning: the rest of the description matters most when workers are in trouble.
+/// Fetches diagnostics. An error is returned alongside them, to be printed as a warning: the rest of the description
+/// matters most when workers are failing.
 async fn diagnostics(
     session: &Session<'_>,
     name: &str,
@@ -131,7 +132,7 @@ async fn diagnostics(
     })
 }
 
-/// An unknown name is answered with those that there are.
+/// Adds the list of existing connectors to a not-found error.
 async fn not_found(session: &Session<'_>, name: &str, error: ApiError) -> Failure {
     if !error.is_not_found() {
         return error.into();
@@ -146,7 +147,7 @@ async fn not_found(session: &Session<'_>, name: &str, error: ApiError) -> Failur
 }
 
 impl Description {
-    /// What kcctl has always printed as JSON, and after that what it has not.
+    /// Builds the JSON output: the fields that the Java kcctl prints, followed by the additional ones.
     fn document(&self) -> Map<String, Value> {
         let Value::Object(mut document) = json!(self.info) else {
             return Map::new();
@@ -221,7 +222,7 @@ impl Description {
     fn diagnosis(&self, task: Option<u32>, indent: &str) -> Vec<String> {
         let unit = self.diagnostics.iter().find(|unit| unit.task == task);
         let lines = unit.map_or_else(Vec::new, |unit| diagnosis::lines(unit, indent));
-        // Errors quote what is in records.
+        // Error messages can quote record contents, so sanitize them for the terminal.
         lines.iter().map(|line| harmless_trace(line)).collect()
     }
 
@@ -254,11 +255,11 @@ fn add_unit(pairs: &mut Pairs, indent: &str, unit: &UnitStatus, style: Style) {
 
 fn add_trace(pairs: &mut Pairs, indent: &str, unit: &UnitStatus) {
     match (&unit.trace, unit.state.as_str()) {
-        // Why nobody runs it.
+        // For an unassigned unit, the trace explains why no worker runs it.
         (Some(reason), NO_STATE) => {
             pairs.add(format!("{indent}Reason"), reason);
         }
-        // Why it is FAILED, or what it waits for in any other state.
+        // The trace is the error of a FAILED unit. In other states it says what the unit is waiting for.
         (Some(trace), _) => {
             pairs.add(
                 format!("{indent}Trace"),

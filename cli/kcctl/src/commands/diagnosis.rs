@@ -1,12 +1,11 @@
-//! The part of `describe connector` that says what went wrong lately: restarts, stalls, and records that could not be
-//! processed.
+//! The diagnostics section of `describe connector`: recent restarts, stalls, and records that could not be processed.
 
 use crate::api::{RecordError, UnitDiagnostics};
 
-/// Record errors that are listed; `-o json` has all.
+/// The maximum number of record errors listed. `-o json` lists all.
 const SHOWN_ERRORS: usize = 5;
 
-/// Lines for a unit, each with the indent in front. None if all is well.
+/// Returns the diagnostic lines for a unit, each prefixed with `indent`. A healthy unit has none.
 pub(super) fn lines(unit: &UnitDiagnostics, indent: &str) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(last) = unit.failures.last() {
@@ -38,7 +37,7 @@ pub(super) fn lines(unit: &UnitDiagnostics, indent: &str) -> Vec<String> {
     lines.iter().map(|line| format!("{indent}{line}")).collect()
 }
 
-/// `2026-01-31T12:00:00.000Z  orders-0@17  VALUE_CONVERTER  DEAD_LETTER: message (class)`.
+/// Formats a record error like `2026-01-31T12:00:00.000Z  orders-0@17  VALUE_CONVERTER  DEAD_LETTER: message (class)`.
 fn record_error(error: &RecordError) -> String {
     let time = error.time.as_deref().unwrap_or_default();
     let outcome = error.outcome.as_deref().unwrap_or("UNKNOWN");
@@ -55,7 +54,8 @@ fn record_error(error: &RecordError) -> String {
     )
 }
 
-/// Where the record was read: of sources a place in the source, if it is known.
+/// Formats where the record was read: the Kafka position for a sink, or the source partition and offset, if known, for
+/// a source.
 fn place(error: &RecordError) -> String {
     let topic = &error.topic;
     match (error.partition, error.offset, &error.source_partition) {
@@ -68,7 +68,8 @@ fn place(error: &RecordError) -> String {
     }
 }
 
-/// The innermost cause of a trace, without its class: what failed is said by the lines before it.
+/// Returns the message of the root cause of a trace, without the exception class. The preceding output already says
+/// what failed.
 fn cause(trace: &str) -> &str {
     let last = trace
         .lines()

@@ -40,7 +40,7 @@ pub(super) async fn run(session: &Session<'_>, args: &DiffArgs) -> Result<(), Fa
     Ok(())
 }
 
-/// Keys in the order of the new configuration, then those that are gone.
+/// Returns the changed keys in the order of the new configuration, followed by the removed keys.
 pub(super) fn changes(before: &ConnectorConfig, after: &ConnectorConfig) -> Vec<KeyChange> {
     let text = |config: &ConnectorConfig, key: &str| Some(config.entry(key)?.unwrap_or("null").to_owned());
     let gone = before.keys().filter(|key| !after.contains_key(key));
@@ -109,7 +109,7 @@ async fn with_cluster(
     if current.iter().any(|(_, value)| value == Some(HIDDEN)) {
         return Err(HistoryError::Hidden(name).into());
     }
-    // The server would add it.
+    // The server adds `name` on apply, so its absence is not a difference.
     if config.get("name").is_none() {
         config.insert("name", &name);
     }

@@ -1,4 +1,4 @@
-//! `events`: what has happened, who asked for it, and with `--follow` what happens.
+//! `events`: lists past events and who triggered them. With `--follow`, also streams new events.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use crate::foreign_text::harmless_line;
 use crate::output::{self, Documents, Format};
 use crate::style::Style;
 
-/// How long the server waits for something to happen before it is asked again.
+/// The long-polling timeout of each request.
 const WAIT: Duration = Duration::from_secs(20);
-/// Before a server that was lost is asked again. A new leader is there within a second.
+/// The delay before retrying after a lost connection. A new leader is elected within a second.
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(session: &Session<'_>, args: &EventsArgs) -> Result<(), Failure> {
@@ -36,7 +36,7 @@ pub(super) async fn run(session: &Session<'_>, args: &EventsArgs) -> Result<(), 
     Ok(())
 }
 
-/// Until nobody reads any more. A cluster that is away is waited for.
+/// Streams events until standard output is closed. Keeps retrying while the cluster is unavailable.
 async fn follow(session: &Session<'_>, mut query: EventQuery<'_>, format: Format) -> Result<(), Failure> {
     let (printer, mut width, mut is_lost) = (session.printer, 0, false);
     let mut documents = Documents::new(printer, format);
@@ -56,7 +56,7 @@ async fn follow(session: &Session<'_>, mut query: EventQuery<'_>, format: Format
         is_lost = false;
         match format {
             Format::Table => print_lines(session, &listed.events, &mut width),
-            // One document a line, as programs read a stream.
+            // Print JSON Lines, so that programs can read the stream.
             Format::Json => listed.events.iter().for_each(|event| {
                 let json = serde_json::to_string(event).expect("an event has a JSON form");
                 printer.line(&json);
@@ -65,13 +65,14 @@ async fn follow(session: &Session<'_>, mut query: EventQuery<'_>, format: Format
         }
         query.after = listed.after;
         query.wait = WAIT.min(session.timeout / 2);
-        // Nothing is to be said about waiting: events come when there are some.
+        // Suppress the progress message: waiting for events is normal here.
         printer.waiting_for("");
     }
     Ok(())
 }
 
-/// `width` is that of the names so far, so that what follows stands below what was there.
+/// Prints events as aligned lines. `width` is the widest subject so far, which keeps later batches aligned with earlier
+/// ones.
 fn print_lines(session: &Session<'_>, events: &[Event], width: &mut usize) {
     let subjects: Vec<String> = events.iter().map(subject).collect();
     let widest = subjects.iter().map(|subject| subject.chars().count()).max();
@@ -93,7 +94,7 @@ fn print_lines(session: &Session<'_>, events: &[Event], width: &mut usize) {
     }
 }
 
-/// `orders`, `orders/0`, `orders/0-2,5`, or the name of a worker.
+/// Formats the subject of an event: `orders`, `orders/0`, `orders/0-2,5`, or a worker name.
 fn subject(event: &Event) -> String {
     let name = event.connector.as_ref().or(event.worker.as_ref());
     let name = harmless_line(name.map_or("", String::as_str));
@@ -149,7 +150,7 @@ fn sentence(event: &Event, style: Style) -> String {
     text
 }
 
-/// `alice with kcctl/0.1.0 from 10.0.0.9`, as far as it is known.
+/// Formats a caller like `alice with kcctl/0.1.0 from 10.0.0.9`, omitting unknown parts.
 pub(super) fn caller(by: &Caller) -> String {
     let mut text = by.user.as_deref().map(harmless_line).unwrap_or_default();
     for (word, part) in [("with", &by.client), ("from", &by.address)] {

@@ -110,7 +110,7 @@ pub(crate) fn plugin_table(plugins: &[Plugin]) -> String {
     )
 }
 
-/// JSON unless asked otherwise: what is printed can be sent back to the server.
+/// Prints offsets, as JSON by default so that the output can be sent back to the server.
 pub(super) async fn offsets(session: &Session<'_>, args: &OffsetsArgs) -> Result<(), Failure> {
     require(session.cluster.as_ref(), READING_OFFSETS).await?;
     let format = args.output.output.unwrap_or(Format::Json);

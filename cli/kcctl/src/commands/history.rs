@@ -49,7 +49,7 @@ impl<'a> History<'a> {
         Ok(Self { name, revisions })
     }
 
-    /// Two revisions. `to` defaults to the current one, and `from` to the one before `to`.
+    /// Looks up two revisions. `to` defaults to the current one, and `from` to the one before `to`.
     pub(super) fn pair(
         &self,
         from: Option<u64>,
@@ -119,7 +119,7 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
     let history = History::of(session, name).await?;
     let [wanted, current] = history.pair(args.to, None)?;
     let revision = wanted.revision;
-    // Submitting the same configuration would restart the connector for nothing.
+    // Submitting an identical configuration would restart the connector needlessly.
     let (action, sentence) = if wanted.config == current.config {
         (
             "unchanged",

@@ -1,4 +1,4 @@
-//! `pause`, `resume`, `stop`, `delete` and `restart`: one connector after the other, up to the first failure.
+//! `pause`, `resume`, `stop`, `delete` and `restart`. Connectors are processed in order, stopping at the first failure.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::failure::Failure;
 use crate::output::Outcomes;
 use crate::version::{Feature, Version, require};
 
-/// A change with its words.
+/// A state change and the words that describe it in the output.
 #[derive(Clone, Copy)]
 pub(super) struct Verb {
     change: Change,
-    /// As a sentence begins with it.
+    /// The capitalized past tense, for the start of a sentence.
     past: &'static str,
-    /// As it stands within a sentence.
+    /// The lowercase past tense.
     word: &'static str,
 }
 
@@ -39,7 +39,7 @@ pub(super) const DELETE: Verb = Verb {
 };
 
 const STOPPING: Feature = Feature::new("Stopping connectors", Version::new(3, 5));
-/// How often a connector that stops is looked at.
+/// How often to poll the status of a stopping connector.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 const RESTARTING_TASKS: Feature = Feature {
@@ -61,7 +61,7 @@ pub(super) async fn change(session: &Session<'_>, verb: Verb, noun: ConnectorNou
     .await
 }
 
-/// All are told to stop before the first is waited for.
+/// Sends the stop request to all connectors before waiting for any of them.
 pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), Failure> {
     require(session.cluster.as_ref(), STOPPING).await?;
     let names = selection::names(session, &args.selection).await?;
@@ -87,20 +87,20 @@ pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), F
     refused
 }
 
-/// Until the tasks are gone, and what they committed can be read.
+/// Waits until the connector's tasks have stopped and their committed offsets can be read.
 pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(), ApiError> {
     let end = Instant::now() + session.timeout;
     loop {
         let status = match session.cluster.status(name).await {
             Ok(status) => status,
-            // It never ran.
+            // The connector has no status, so it never ran.
             Err(error) if error.is_not_found() => return Ok(()),
             Err(error) => return Err(error),
         };
         let connector = &status.connector;
         match (status.tasks.len(), connector.state.as_str()) {
             (0, "STOPPED" | "FAILED") => break,
-            // Nobody runs it, and the trace says why.
+            // No worker runs the connector; the trace has the reason.
             (0, "UNASSIGNED") if connector.trace.is_some() => return Ok(()),
             (tasks, _) if Instant::now() + LOOK_EVERY > end => {
                 return Err(ApiError::StillRunning {
@@ -111,7 +111,8 @@ pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(
             _ => sleep(LOOK_EVERY).await,
         }
     }
-    // Towpath shows no tasks while the last ones still commit, and answers this when they have.
+    // Towpath can report no tasks while the last ones are still committing. It answers an offsets request only after
+    // they finish.
     session.cluster.offsets(name).await.map(drop)
 }
 
@@ -165,7 +166,7 @@ pub(super) async fn restart_tasks(session: &Session<'_>, args: &RestartTaskArgs)
     Ok(result?)
 }
 
-/// What is printed of a connector that is done: a sentence, or an object.
+/// The output for one processed connector: a sentence for table format and an object for JSON or YAML.
 type Done = (String, Value);
 
 async fn one_by_one(

@@ -13,19 +13,19 @@ use crate::foreign_text::{harmless, harmless_line};
 use crate::output::{Documents, Format};
 use crate::style::Style;
 
-/// Before a connection that was lost is opened again. A new leader is there within a second.
+/// The delay before reconnecting after a lost connection. A new leader is elected within a second.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Where reading goes on after a lost connection, and what was said already.
+/// State that survives a reconnect: where to resume reading, and which warnings were already printed.
 struct Progress<'a> {
     session: &'a Session<'a>,
     args: &'a LogsArgs,
     begun: Instant,
     after: Vec<String>,
-    /// There was an answer.
+    /// Whether any response has been received.
     is_begun: bool,
     has_lines: bool,
-    /// By worker: why lines are missing.
+    /// The last reported reason for missing lines, by worker.
     warned: HashMap<String, String>,
 }
 
@@ -66,13 +66,13 @@ pub(super) async fn run(session: &Session<'_>, args: &LogsArgs) -> Result<(), Fa
 }
 
 impl Progress<'_> {
-    /// Until there are no more lines, nobody reads them any more, or the connection is lost.
+    /// Prints lines until the stream ends, standard output is closed, or the connection is lost.
     async fn read(&mut self, is_lost: &mut bool) -> Result<(), ApiError> {
         let mut feed = self.session.cluster.logs(self.query()).await?;
         while let Some(lines) = feed.next().await? {
             *is_lost = false;
             self.is_begun = true;
-            // Nothing more is to be said about waiting: lines come when there are some.
+            // Suppress the progress message: waiting for log lines is normal here.
             self.session.printer.waiting_for("");
             self.after.clone_from(&lines.after);
             self.show(lines);
@@ -89,7 +89,7 @@ impl Progress<'_> {
     }
 
     fn query(&self) -> LogQuery {
-        // What was not read of a worker before is what it has logged since.
+        // When resuming, read everything that a worker without a cursor has logged since the command started.
         let goes_on = !self.after.is_empty();
         let LogsArgs {
             name,
@@ -133,7 +133,7 @@ impl Progress<'_> {
                 let lines: Vec<String> = answer.lines.iter().map(text).collect();
                 printer.line(&lines.join("\n"));
             }
-            // One document a line, as programs read a stream.
+            // Print JSON Lines, so that programs can read the stream.
             Format::Json => {
                 let json = |line| serde_json::to_string(line).expect("a line of texts has a JSON form");
                 let lines: Vec<String> = answer.lines.iter().map(json).collect();
@@ -149,7 +149,8 @@ impl Progress<'_> {
     }
 }
 
-/// `2026-01-31T12:00:00.000Z  WARN w1:8083 orders/0 towpath_jdbc::source: it is away error=refused`
+/// Formats a log line like `2026-01-31T12:00:00.000Z  WARN w1:8083 orders/0 towpath_jdbc::source: cannot connect
+/// error=refused`.
 fn text(line: &LogLine, connector: &str, style: Style) -> String {
     let time = line.time.as_deref().unwrap_or_default();
     let unit = match line.task {

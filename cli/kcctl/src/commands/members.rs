@@ -15,7 +15,7 @@ pub(super) async fn run(session: &Session<'_>, command: MembersCommand) -> Resul
         MembersCommand::Add(args) => add(session, args).await,
         MembersCommand::Identity(args) => identity(session, args).await,
         MembersCommand::Backup { file } => backup::save(session, &file).await,
-        // It needs no cluster: `run` has seen to it.
+        // Already handled by `commands::run`, because it needs no cluster.
         MembersCommand::Restore { .. } => Ok(()),
         MembersCommand::Remove { node } => {
             let members = session.cluster.members().await?;

@@ -90,7 +90,7 @@ async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), Fa
         if let Err(failure) = handover.recover(entry, to).await {
             report(name, "could not be restored", failure);
         }
-        // The cause may affect every connector, so do not disturb the rest, unless it is older than the move.
+        // The cause may affect every connector, so stop here, unless this connector had already failed before the move.
         if to == Side::Towpath && !entry.had_failed {
             break;
         }

@@ -40,7 +40,8 @@ pub(super) async fn patch(session: &Session<'_>, args: &PatchOffsetsArgs) -> Res
     Ok(())
 }
 
-/// The command line has a file, or all options of a sink, or all of a source.
+/// Builds the offsets from the arguments: a file, the complete set of sink options, or the complete set of source
+/// options.
 fn new_offsets(args: &PatchOffsetsArgs) -> Result<Offsets, Failure> {
     if let Some(file) = &args.file {
         let offsets: Offsets = apply::read_json(file)?;
@@ -69,7 +70,7 @@ pub(super) async fn reset(session: &Session<'_>, args: &ResetOffsetsArgs) -> Res
     remove(session, args, |name, message| format!("{name}: {message}")).await
 }
 
-/// Says what the original `kcctl` says: the server's message alone.
+/// Like `reset`, but prints only the server's message, as the Java kcctl does.
 pub(super) async fn delete(session: &Session<'_>, args: &ResetOffsetsArgs) -> Result<(), Failure> {
     remove(session, args, |_, message| message.to_owned()).await
 }

@@ -16,7 +16,7 @@ const PLUGIN_KEYS: Feature = Feature::new("This command", Version::new(3, 2));
 /// A key of a plugin, as the server describes it.
 type Key = Map<String, Value>;
 
-/// What is searched, and for what.
+/// A search pattern and the fields it applies to.
 struct Search<'a> {
     pattern: &'a Regex,
     names: bool,
@@ -66,7 +66,7 @@ fn search(args: &DescribePluginArgs) -> Option<Search<'_>> {
 
 impl Search<'_> {
     fn finds(&self, key: &Key) -> bool {
-        // A pattern that gives up on a text, because it would take too long, does not match it.
+        // A pattern that exceeds the backtracking limit counts as not matching.
         let matches = |member| self.pattern.is_match(&text(key, member)).unwrap_or(false);
         (self.names && matches("name")) || (self.documentation && matches("documentation"))
     }

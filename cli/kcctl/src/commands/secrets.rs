@@ -1,4 +1,4 @@
-//! Which values `diff` and `history` hide unless they are asked to show secrets.
+//! Hides secret values in `diff` and `history`, unless `--show-secrets` is given.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ use crate::foreign_text::harmless_line;
 pub(super) struct Secrets(BTreeSet<String>);
 
 impl Secrets {
-    /// The keys that the connector's class declares as passwords, and those that look secret in any of `configs`.
+    /// Collects the keys that the connector class declares as passwords, and those that look like secrets in any of
+    /// `configs`.
     pub(super) async fn of(session: &Session<'_>, configs: &[&ConnectorConfig]) -> Self {
         let entries = || configs.iter().flat_map(|config| config.iter());
         let guessed = entries().filter(|(key, value)| is_secret(key, value.unwrap_or_default()));

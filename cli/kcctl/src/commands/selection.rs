@@ -1,4 +1,4 @@
-//! Which connectors are meant by names or patterns.
+//! Resolves connector names and patterns from the command line.
 
 use fancy_regex::Regex;
 
@@ -6,7 +6,8 @@ use super::Session;
 use crate::args::Selection;
 use crate::failure::Failure;
 
-/// The names, each once: as given, or of all connectors that a pattern matches as a whole.
+/// Returns the selected names without duplicates: the given names, or all connectors whose whole name matches a
+/// pattern.
 pub(super) async fn names(session: &Session<'_>, selection: &Selection) -> Result<Vec<String>, Failure> {
     if !selection.patterns {
         return Ok(each_once(&selection.names));
@@ -17,7 +18,7 @@ pub(super) async fn names(session: &Session<'_>, selection: &Selection) -> Resul
         .map(|pattern| whole(pattern))
         .collect::<Result<Vec<_>, _>>()?;
     let mut names = session.cluster.names().await?;
-    // A pattern that gives up on a name, because it would take too long, does not match it.
+    // A pattern that exceeds the backtracking limit counts as not matching.
     names.retain(|name| {
         patterns
             .iter()

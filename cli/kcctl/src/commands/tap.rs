@@ -12,9 +12,9 @@ use crate::foreign_text::{harmless, harmless_line};
 use crate::output::{Documents, Format};
 use crate::printer::Printer;
 
-/// Each request costs a worker a new connection to Kafka.
+/// The polling interval. Each request makes a worker open a new Kafka connection.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The most that a worker gives at a time.
+/// The maximum number of records that a worker returns per request.
 const FOLLOWED_RECORDS: u32 = 500;
 
 pub(super) const PARTIAL: &str =
@@ -57,7 +57,7 @@ pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), Fai
     }
 }
 
-/// Waits for a cluster that is away.
+/// Fetches the next records, retrying while the cluster is unavailable.
 async fn next(session: &Session<'_>, request: &v1::TapRequest) -> Result<v1::TappedRecords, Failure> {
     let mut has_warned = false;
     loop {

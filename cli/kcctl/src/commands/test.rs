@@ -1,5 +1,5 @@
-//! `test`: records in, records out. kcctl reads the files and compares; the worker program, which has the plugins, runs
-//! the records.
+//! `test`: runs sample records through a connector's transforms and converters. kcctl reads the test files and compares
+//! the results; the worker executable, which has the plugins, processes the records.
 
 mod compare;
 mod file;

@@ -1,4 +1,4 @@
-//! `top`.
+//! `top`: a live view of connector, task and worker activity.
 
 mod screen;
 #[cfg(test)]
@@ -24,11 +24,11 @@ use crate::foreign_text::harmless_line;
 use crate::output::{self, Format};
 use crate::style::Style;
 
-/// Above the table: what is shown of the cluster, an empty line and the headers.
+/// Lines above the rows: the cluster summary, a blank line and the column headers.
 const LINES_ABOVE: usize = 3;
-/// An empty line and the keys.
+/// Lines below the rows: a blank line and the key help.
 const LINES_BELOW: usize = 2;
-/// Between the two looks that a single table needs for its rates.
+/// The interval between the two samples from which a one-off table computes its rates.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Failure> {
@@ -44,7 +44,8 @@ pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Fai
     check_names(view, &load, &args.names)?;
     let format = args.output.output;
     if args.once || format.is_some() || !io::stdout().is_terminal() {
-        // The rates in one answer are those of a minute: too low after a start, and above zero after a stall.
+        // Take a second sample. The rates in a single response are one-minute averages, which are too low after a start
+        // and above zero after a stall.
         tokio::time::sleep(BETWEEN_LOOKS).await;
         let now = session.cluster.load().await?;
         let mut table = view.table(&now, Some(&load), &args.names);
@@ -52,7 +53,7 @@ pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Fai
         print(session, &table, format.unwrap_or_default());
         return Ok(());
     }
-    // From here on the screen says what is waited for.
+    // Suppress the progress message: the full-screen view shows its own status.
     session.printer.waiting_for("");
     let live = Live {
         url: session.url.clone(),
@@ -95,7 +96,7 @@ fn print(session: &Session<'_>, table: &view::Table, format: Format) {
     }
 }
 
-/// What is on the screen.
+/// The state of the interactive view.
 struct Live {
     url: String,
     view: View,
@@ -103,9 +104,9 @@ struct Live {
     names: Vec<String>,
     load: Load,
     before: Option<Load>,
-    /// Why there is no newer answer.
+    /// The error of the last request, if it failed.
     problem: Option<String>,
-    /// The first row that is shown.
+    /// The index of the first visible row.
     first_line: usize,
     style: Style,
 }
@@ -113,7 +114,7 @@ struct Live {
 type Answer<'a> = Pin<Box<dyn Future<Output = Result<Load, ApiError>> + 'a>>;
 
 impl Live {
-    /// Until a key or a signal ends it.
+    /// Runs the view until the user quits or the process receives SIGTERM.
     async fn run(mut self, session: &Session<'_>, interval: Duration) -> io::Result<()> {
         let mut terminated = signal(SignalKind::terminate())?;
         let _screen = Screen::open()?;
@@ -134,7 +135,7 @@ impl Live {
                             return Ok(());
                         }
                     }
-                    // Another size: everything is drawn anew.
+                    // For example a resize. The next iteration redraws the screen.
                     Some(Ok(_)) => {}
                     Some(Err(error)) => return Err(error),
                     None => return Ok(()),
@@ -158,7 +159,7 @@ impl Live {
         }
     }
 
-    /// Does what a key asks for; whether that is to end.
+    /// Handles a key press. Returns `true` if the user wants to quit.
     fn is_last(&mut self, key: KeyEvent) -> bool {
         let page = Screen::size().1.saturating_sub(LINES_ABOVE + LINES_BELOW).max(1);
         match key.code {
@@ -183,7 +184,7 @@ impl Live {
 
     fn show(&mut self, view: View) {
         if (self.view == View::Workers) != (view == View::Workers) {
-            // They were names of something else.
+            // The name filter does not carry over between workers and connectors.
             self.names.clear();
         }
         self.view = view;
@@ -193,7 +194,7 @@ impl Live {
         }
     }
 
-    /// As many as fit, none too wide.
+    /// Renders the screen, cropped to the terminal size.
     fn lines(&mut self, (columns, height): (usize, usize)) -> Vec<String> {
         let mut table = self.view.table(&self.load, self.before.as_ref(), &self.names);
         table.sort(self.sort);

@@ -5,7 +5,8 @@ use crate::api::ConfigWarning;
 use crate::foreign_text::harmless_line;
 
 impl Session<'_> {
-    /// The warnings of a stored connector. A failure to get them is printed, and does not fail the command.
+    /// Fetches the warnings of a stored connector. A failed request is printed as a warning and does not fail the
+    /// command.
     pub(crate) async fn warnings_of(&self, name: &str) -> Vec<ConfigWarning> {
         self.cluster.warnings(name).await.unwrap_or_else(|error| {
             let text = format!("could not check the settings of connector \"{name}\": {error}");

@@ -15,7 +15,7 @@ use crate::output::{self, Documents, Format};
 use crate::style::Style;
 use crate::table::{self, Column, Pairs};
 
-/// Between two looks at a worker that is being drained.
+/// How often to poll a draining worker.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 pub(super) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), Failure> {
@@ -47,7 +47,7 @@ fn worker_table(workers: &[Worker], style: Style) -> String {
     table::render(&columns, &workers.iter().map(row).collect::<Vec<_>>(), style)
 }
 
-/// As they are written in `worker.labels`.
+/// Formats the labels in the syntax of `worker.labels`.
 fn labels(worker: &Worker) -> String {
     let labels = worker
         .labels
@@ -127,7 +127,7 @@ async fn drain(session: &Session<'_>, args: &DrainArgs) -> Result<(), Failure> {
     loop {
         let left = match session.cluster.worker(name).await {
             Ok((_, units)) => units,
-            // It has stopped meanwhile, so nothing runs there.
+            // The worker has shut down in the meantime, so it is empty.
             Err(error) if error.is_not_found() && shown.is_some() => Vec::new(),
             Err(error) => return Err(error.into()),
         };

@@ -1,4 +1,5 @@
-//! Indented JSON in the layout that scripts around kcctl have always seen: `"name" : "value"`, lists on the line.
+//! Pretty-prints JSON in the layout of the Java kcctl, which existing scripts expect: `"name" : "value"`, with arrays
+//! kept inline.
 
 use std::io::{self, Write};
 

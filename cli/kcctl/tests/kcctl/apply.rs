@@ -9,7 +9,7 @@ fn document(name: &str) -> String {
     json!({"name": name, "config": {"connector.class": "X", "tasks.max": "1"}}).to_string()
 }
 
-/// Nobody is there yet, and everybody may be made.
+/// A server without connectors that accepts every create request.
 fn empty_server() -> RestServer {
     let server = RestServer::golden(&[2]);
     server.answer("POST /connectors", 201, "{}");
@@ -230,7 +230,7 @@ fn a_thousand_connectors_are_applied_side_by_side_and_told_in_order() {
     assert!((8..=16).contains(&at_once), "{at_once} at once");
 }
 
-/// Of forty documents the server finds the one at `invalid` not valid.
+/// Applies forty documents, of which the one at index `invalid` fails validation.
 fn one_invalid_of_forty(server: &RestServer, invalid: usize) -> (Kcctl, Output) {
     server.answer(
         "PUT /connector-plugins/X/config/validate",

@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::kcctl::Kcctl;
 use crate::rest_server::RestServer;
 
-/// What bash offers for a line; the last word is being written.
+/// Returns bash's completions for the last of `words`.
 fn bash_offers(kcctl: &Kcctl, words: &[&str]) -> Vec<String> {
     let script = kcctl.write("kcctl.bash", &kcctl.run(&["completion", "bash"]).stdout);
     let line = words.join(" ");

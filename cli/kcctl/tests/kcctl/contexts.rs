@@ -1,4 +1,4 @@
-//! `config`, and which cluster a command goes to.
+//! `config`, and how a command chooses its cluster.
 
 use serde_json::Value;
 

@@ -1,11 +1,11 @@
-//! What `describe` says of restarts, stalls and bad records.
+//! The output of `describe` for restarts, stalls and record errors.
 
 use towpath_wire::v1;
 
 use crate::kcctl::Kcctl;
 use crate::rest_server::RestServer;
 
-/// [`units`] as the REST API has them.
+/// The same data as [`units`], as a REST response.
 pub(crate) const REST: &str = r#"{"name":"snk","units":[
     {"task":null,"failures":[],"next_start":null,"stall":null,"record_errors":[],"record_error_count":0},
     {"task":0,"failures":[{"time":"2023-11-14T22:13:20.123Z","message":"a.B: it failed\nCaused by: a.C: the engine is away\n"}],

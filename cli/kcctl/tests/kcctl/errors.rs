@@ -1,11 +1,11 @@
-//! What goes wrong, and what is said about it.
+//! Error handling and error messages.
 
 use crate::kcctl::Kcctl;
 use crate::rest_server::RestServer;
 
 const OLD: &str = r#"{"version":"2.8.1","commit":"c","kafka_cluster_id":"k"}"#;
 
-/// An address that nobody listens at.
+/// Returns a URL on which nothing is listening.
 fn nobody(scheme: &str) -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("{scheme}://{}", listener.local_addr().unwrap())

@@ -35,7 +35,7 @@ const TEXT: &str = "\
 2023-11-14T22:15:00.000Z  orders/0      moved from w1:8083 to w2:8083: that worker is gone
 ";
 
-/// One event, and after it an error.
+/// Returns one event, then an error on the next request.
 #[tonic::async_trait]
 impl Events for Fake {
     async fn list(

@@ -1,4 +1,4 @@
-//! The gRPC services of a cluster, in memory, with the data of the recorded REST answers.
+//! A fake in-memory gRPC server, backed by the recorded REST responses.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -38,11 +38,11 @@ pub(crate) struct Fake {
 
 #[derive(Default)]
 struct State {
-    /// Made by `create` and `put_config`, beside `src` and `snk`.
+    /// Connectors added by `create` and `put_config`. `src` and `snk` always exist.
     made: BTreeSet<String>,
     asked: Vec<String>,
     authorization: Option<String>,
-    /// Changes that are still refused as during a conflicting change.
+    /// How many more changes to reject with a conflict error.
     refusals: usize,
 }
 
@@ -119,7 +119,7 @@ impl Fake {
         state.asked.push(what.to_owned());
     }
 
-    /// Of a change: whether it may be made.
+    /// Records a change request, and fails it if a conflict is pending or the connector is unknown.
     fn change<T>(&self, verb: &str, name: &str, request: &Request<T>, unknown: &str) -> Result<(), Status> {
         self.note(&format!("{verb} {name}"), request);
         let mut state = self.state.lock().unwrap();
@@ -139,7 +139,7 @@ impl Fake {
         ["src", "snk"].contains(&name) || self.state.lock().unwrap().made.contains(name)
     }
 
-    /// A recorded answer about `src` or `snk`.
+    /// Returns the recorded response for `src` or `snk`.
     fn recorded(&self, name: &str, lines: (usize, usize)) -> Result<Value, Status> {
         match name {
             "src" => Ok(recorded(lines.0).2),
@@ -209,7 +209,7 @@ impl Connectors for Fake {
         Ok(Response::new(v1::ConnectorDiagnostics { name, units }))
     }
 
-    /// As an older Towpath.
+    /// Unimplemented, as in an older Towpath.
     async fn get_warnings(&self, _request: Request<v1::GetWarningsRequest>) -> Answer<v1::ConfigWarnings> {
         Err(Status::unimplemented(""))
     }

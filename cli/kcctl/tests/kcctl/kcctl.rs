@@ -1,4 +1,4 @@
-//! The binary under test, with a home of its own.
+//! Runs the binary under test with its own temporary home directory.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use crate::rest_server::RestServer;
 
-/// What stands for the server's address in compared output.
+/// Replaces the server's address in the output that tests compare.
 pub(crate) const CLUSTER: &str = "http://CLUSTER";
 
 pub(crate) struct Kcctl {
@@ -22,7 +22,7 @@ pub(crate) struct Output {
 }
 
 impl Kcctl {
-    /// Without contexts, and without any cluster.
+    /// A kcctl with no contexts and no `--cluster` option.
     pub(crate) fn bare() -> Self {
         Self {
             home: tempfile::tempdir().unwrap(),
@@ -45,7 +45,7 @@ impl Kcctl {
         self.home.path().join(file)
     }
 
-    /// Writes a file beside `.kcctl`; says its path.
+    /// Writes a file into the home directory and returns its path.
     pub(crate) fn write(&self, file: &str, text: &str) -> String {
         let path = self.home(file);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -72,7 +72,7 @@ impl Kcctl {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        // A command that reads nothing may be gone already.
+        // A command that does not read standard input may have exited already.
         let _closed = child.stdin.take().unwrap().write_all(stdin.as_bytes());
         let output = child.wait_with_output().unwrap();
         Output {
@@ -94,7 +94,7 @@ impl Kcctl {
 }
 
 impl Output {
-    /// Exit code 0, nothing on standard error, and exactly this on standard output.
+    /// Asserts exit code 0, empty standard error, and exactly `stdout` on standard output.
     #[track_caller]
     pub(crate) fn succeeds(&self, stdout: &str) {
         assert_eq!(

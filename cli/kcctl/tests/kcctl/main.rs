@@ -1,5 +1,5 @@
-//! Runs the real binary against servers within the test: REST with the recorded answers of Kafka Connect 4.3.1, and
-//! gRPC with the same data. What it prints, and its exit codes, are compared as a whole.
+//! Runs the real binary against in-process fake servers: REST with responses recorded from Kafka Connect 4.3.1, and
+//! gRPC with the same data. Tests compare its complete output and exit code.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! The gRPC service of the group's members, in memory: four nodes, of which the first leads and the last is dead.
+//! A fake gRPC membership service with four nodes. The first is the leader and the last is down.
 
 use std::sync::Mutex;
 
@@ -25,7 +25,7 @@ impl Default for FakeMembers {
     }
 }
 
-/// What a backup consists of.
+/// The parts of the fake backup.
 pub(crate) const PARTS: [&[u8]; 3] = [b"the first line\n", b"and ", b"the rest"];
 
 type Part = Result<v1::BackupPart, Status>;
@@ -34,7 +34,7 @@ type Part = Result<v1::BackupPart, Status>;
 impl Members for FakeMembers {
     type BackupStream = Iter<std::vec::IntoIter<Part>>;
 
-    /// While there are only three nodes, the stream is cut off before the last part.
+    /// With only three nodes left, the stream ends before the last part.
     async fn backup(&self, _request: Request<v1::BackupRequest>) -> Answer<Self::BackupStream> {
         let count = self.0.lock().unwrap().len() - 1;
         let part = |data: &[u8]| {

@@ -1,4 +1,4 @@
-//! `migrate` in situations that real clusters cannot be put in at will. The end-to-end tests have the move itself.
+//! `migrate` in situations that are hard to reproduce with real clusters. The end-to-end tests cover the move itself.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ struct Clusters {
 }
 
 impl Clusters {
-    /// Each cluster reports its states in turn.
+    /// Each cluster reports the given states in sequence.
     fn new(connect: &[&str], towpath: &[&str]) -> Self {
         Self::with_password(connect, towpath, "secret")
     }
@@ -41,7 +41,8 @@ impl Clusters {
         }
     }
 
-    /// A connector that runs in Kafka Connect, with these results of its validation there and in Towpath.
+    /// A connector that runs in Kafka Connect. `there` and `here` are the validation responses of Kafka Connect and
+    /// Towpath.
     fn validating(there: &Value, here: &Value) -> Self {
         let connect = server(None, &["RUNNING"], "secret");
         let towpath = server(Some("0.1.0"), &["STOPPED"], "secret");
@@ -259,7 +260,7 @@ fn what_has_changed_in_kafka_connect_since_the_move_is_not_overwritten() {
     assert_eq!(output.code, 0, "{output:?}");
     assert_eq!(clusters.connect.changes(), [STOP, RESUME]);
 
-    // Kafka Connect's may be weeks old, so they are not taken without asking.
+    // Kafka Connect's offsets may be weeks old, so the user must choose explicitly.
     let clusters = moved(Clusters::new(&["STOPPED"], &["RUNNING", "STOPPED", "RUNNING"]));
     let output = clusters.migrate(&["rollback", "--watch=1ms"]);
     assert!(

@@ -1,5 +1,5 @@
-//! The gRPC service for logs and loads, in memory. Its log of `orders` breaks off twice when it is followed, as when another
-//! node leads; then the connector is deleted.
+//! A fake gRPC service for logs and load. When followed, the log stream of `orders` is interrupted twice, as in a
+//! leader change; then the connector is deleted.
 
 use tonic::{Request, Response, Status};
 use towpath_wire::v1;
@@ -20,7 +20,7 @@ impl FakeMonitoring {
     }
 }
 
-/// The line with this number.
+/// Returns the log line with this sequence number.
 fn line(sequence: u64) -> v1::LogLine {
     let field = |(name, value): (&str, &str)| v1::LogField {
         name: name.to_owned(),
@@ -43,7 +43,7 @@ fn line(sequence: u64) -> v1::LogLine {
     }
 }
 
-/// The lines up to this one that were not read yet.
+/// Returns the unread lines up to sequence number `last`.
 fn lines(read: &[v1::LogPosition], last: u64) -> v1::LogLines {
     let first = read.first().map_or(1, |position| position.sequence + 1);
     v1::LogLines {

@@ -1,4 +1,4 @@
-//! A small HTTP server that answers what it was told to, and remembers what it was asked.
+//! A small HTTP server that returns canned responses and records the requests it receives.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{BufRead, BufReader, Write};
@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// A longer body is refused when its length is read, as Towpath does it.
+/// Like Towpath, reject a longer body as soon as the headers have been read.
 const MAX_BODY_BYTES: usize = 10 * 1024 * 1024;
-/// How long a request waits for others beside it.
+/// How long a gated request waits for concurrent requests.
 const GATE_DEADLINE: Duration = Duration::from_secs(20);
 
 pub(crate) struct RestServer {
@@ -26,10 +26,10 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// By `METHOD /path?query`; the last answer is given again and again.
+    /// Responses by `METHOD /path?query`. The last one is repeated indefinitely.
     answers: HashMap<String, VecDeque<Answer>>,
     asked: Vec<Asked>,
-    /// Changes of connectors wait until so many of them are there at once.
+    /// Connector changes block until this many are in flight concurrently.
     gate: usize,
     in_flight: usize,
     most_in_flight: usize,
@@ -49,7 +49,7 @@ pub(crate) struct Asked {
     pub(crate) body: String,
 }
 
-/// Request and answer number `n` of the recorded ones.
+/// Returns the request, status and body of recorded exchange number `n`.
 pub(crate) fn recorded(n: usize) -> (String, u16, Value) {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/rest-4.3.1.jsonl");
     let text = std::fs::read_to_string(path).unwrap();
@@ -81,7 +81,7 @@ impl RestServer {
         Self { address, shared }
     }
 
-    /// With recorded answers, and the version of the server.
+    /// Starts a server with the given recorded responses, plus the one for the server version.
     pub(crate) fn golden(numbers: &[usize]) -> Self {
         let server = Self::start();
         for &n in [0].iter().chain(numbers) {
@@ -96,7 +96,7 @@ impl RestServer {
         server
     }
 
-    /// One more answer to a request.
+    /// Queues another response for `request`.
     pub(crate) fn answer(&self, request: &str, status: u16, body: &str) -> &Self {
         let answer = Answer {
             status,
@@ -113,7 +113,7 @@ impl RestServer {
         self
     }
 
-    /// Changes of connectors wait until so many of them are there at once.
+    /// Makes connector changes block until `at_once` of them are in flight concurrently.
     pub(crate) fn gate(&self, at_once: usize) {
         self.shared.state.lock().unwrap().gate = at_once;
     }
@@ -142,7 +142,7 @@ impl RestServer {
 impl Drop for RestServer {
     fn drop(&mut self) {
         self.shared.state.lock().unwrap().stopping = true;
-        // Wakes the thread that accepts.
+        // Wake up the accept thread.
         let _woken = TcpStream::connect(self.address);
     }
 }
@@ -156,7 +156,7 @@ impl Shared {
                 let body = r#"{"error_code":413,"message":"HTTP 413 Request Entity Too Large"}"#;
                 let length = body.len();
                 let text = format!("HTTP/1.1 413 -\r\nContent-Length: {length}\r\n\r\n{body}");
-                // Closing with unread bytes breaks the connection of who still writes.
+                // Closing with unread bytes resets the connection of a client that is still writing.
                 let _gone = writer.write_all(text.as_bytes());
                 return;
             }

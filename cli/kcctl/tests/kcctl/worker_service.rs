@@ -1,5 +1,5 @@
-//! The gRPC service of workers, in memory: `w1`, which empties itself by one unit a look while it drains, `w2`, whose
-//! last units cannot leave, and `w3`, which is idle.
+//! A fake gRPC worker service with three workers: `w1` loses one unit per poll while it drains, `w2` has a unit that
+//! cannot move, and `w3` is idle.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -58,7 +58,7 @@ impl FakeWorkers {
         })
     }
 
-    /// One less at each look while it drains; the last one is being stopped.
+    /// Returns the units of `w1`. While it drains, they are marked as stopping and each call returns one fewer.
     fn units(&self, draining: bool) -> Vec<v1::WorkerUnit> {
         let mut left = self.left.lock().unwrap();
         let units = [unit("orders", None), unit("orders", Some(0))];

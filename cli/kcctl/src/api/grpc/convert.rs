@@ -1,4 +1,4 @@
-//! From the messages of gRPC to the shapes of the REST API.
+//! Converts gRPC messages to the types of the REST API.
 
 use serde_json::Value;
 use towpath_types::{ConnectorKind, UnitState};

@@ -1,4 +1,4 @@
-//! What a document may look like.
+//! Tests for the accepted document formats.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Why a migration, or the move of one connector, cannot go on.
+//! Errors that stop a migration or the move of one connector.
 
 use std::path::PathBuf;
 

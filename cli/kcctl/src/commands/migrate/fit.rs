@@ -1,4 +1,4 @@
-//! How Towpath would run a configuration, judged by what both clusters say when they validate it.
+//! Determines how Towpath would run a configuration, by comparing the validation results of both clusters.
 
 use towpath_types::{ConnectorConfig, Implementation};
 
@@ -14,7 +14,7 @@ const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.conve
 
 pub(super) struct Fit {
     pub(super) implementation: Implementation,
-    /// A sentence for each setting that differs. Configured values are left out: they may be secrets.
+    /// A sentence for each setting that differs. Configured values are omitted because they may be secrets.
     pub(super) differences: Vec<String>,
 }
 
@@ -79,7 +79,8 @@ fn unresolved_reference(warning: &ConfigWarning) -> Option<String> {
     })
 }
 
-/// The converters that the connector takes from its worker, and that are other classes in the two clusters.
+/// Reports the converters that the connector inherits from its worker and whose classes differ between the two
+/// clusters.
 fn other_converters(config: &ConnectorConfig, there: &ConfigInfos, here: &ConfigInfos) -> Vec<String> {
     let (there, here) = (there.defaults(), here.defaults());
     let differs = |key: &str| {
@@ -96,7 +97,8 @@ fn other_converters(config: &ConnectorConfig, there: &ConfigInfos, here: &Config
     CONVERTERS.into_iter().filter_map(differs).collect()
 }
 
-/// A validation does not name the implementation. It is the native one if insisting on that gives the same answer.
+/// Determines the implementation, which a validation response does not name. It is native if forcing `java.host=none`
+/// gives the same result.
 async fn implementation(
     sides: &Sides<'_>,
     class: &str,
@@ -127,7 +129,7 @@ fn differences(
 ) -> Vec<String> {
     let has_warning = |key: &str| here.warnings.iter().any(|warning| warning.key == key);
     let here = here.defaults();
-    // Native plugins have versions of their own, which say nothing about those of the jars.
+    // Native plugins have their own version numbers, which are unrelated to those of the jars.
     let is_comparable = |key: &str| match key {
         "connector.plugin.version" => implementation == Implementation::Java,
         _ => !key.ends_with(".plugin.version"),

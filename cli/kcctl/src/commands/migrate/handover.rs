@@ -1,4 +1,4 @@
-//! The move of one connector, in either direction. Every step can be repeated, and the journal names the new owner before
+//! Moves one connector, in either direction. Every step is idempotent, and the journal records the new owner before
 //! that side is started. So after an interruption, old offsets are never copied over newer ones.
 
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) struct Handover<'a> {
     pub(super) watch: Duration,
     pub(super) offsets_from: Option<OffsetsFrom>,
     pub(super) accepted: AcceptedRisks,
-    /// Whether this command has found out where the connector is. Until then the journal may be out of date.
+    /// Whether this command has determined which cluster has the connector. Until then the journal may be out of date.
     pub(super) is_located: bool,
 }
 
@@ -29,7 +29,7 @@ impl Handover<'_> {
     pub(super) async fn move_to(&mut self, to: Side) -> Result<(), Failure> {
         let recorded = self.journal.get(self.name);
         let mut entry = place::locate(self.sides, self.name, recorded).await?;
-        // Somebody may have moved it by hand since.
+        // The connector may have been moved manually since the journal entry was written.
         if recorded.is_some_and(|recorded| {
             recorded.owner != entry.owner || recorded.is_finished != entry.is_finished
         }) {
@@ -54,7 +54,7 @@ impl Handover<'_> {
         Ok(())
     }
 
-    /// The entry of a move that failed after it had disturbed the connector.
+    /// Returns the journal entry if the move failed after it began stopping the connector, and so needs recovery.
     pub(super) fn to_recover(&self) -> Option<Entry> {
         self.journal.unfinished(self.name).filter(|_| self.is_located)
     }
@@ -65,8 +65,8 @@ impl Handover<'_> {
             return Ok(());
         }
         self.say(&format!("going back to {}", to.other()));
-        // Asking would leave it stopped in both clusters. This move has stopped it in Kafka Connect, so new offsets there
-        // come from a shared topic.
+        // Failing to ask the user would leave the connector stopped in both clusters. This move stopped it in Kafka
+        // Connect, so any new offsets there come from a shared offsets topic.
         self.offsets_from.get_or_insert(OffsetsFrom::Connect);
         if entry.owner == to {
             entry = self.change_owner(entry).await?;
@@ -74,7 +74,8 @@ impl Handover<'_> {
         self.start(entry).await
     }
 
-    /// Gives the other side a stopped connector with the same configuration, while the owner still runs. Returns its checksum.
+    /// Creates or updates a stopped copy of the connector on the other side while the owner is still running. Returns
+    /// the checksum of the configuration.
     async fn prepare(&mut self, entry: Entry) -> Result<u32, Failure> {
         let to = entry.owner.other();
         let configs = place::configs(self.sides, self.name, entry.owner, self.journal.get(self.name)).await?;
@@ -98,7 +99,7 @@ impl Handover<'_> {
             cluster.create(&connector).await?;
             return Ok(shared);
         };
-        // One that is only failed or unassigned could start at any time.
+        // Stop the copy explicitly: a failed or unassigned connector could start at any time.
         self.stop(to).await?;
         if other != configs.current {
             self.say(&format!("updating its configuration in {to}"));
@@ -152,7 +153,7 @@ impl Handover<'_> {
         Ok(())
     }
 
-    /// With `errors.tolerance=all`, a task that can process nothing still looks healthy.
+    /// Warns about record errors. With `errors.tolerance=all`, a task that skips every record still looks healthy.
     async fn warn_of_record_errors(&self, side: Side) {
         match self.sides.of(side).cluster.diagnostics(self.name).await {
             Ok(found) => {

@@ -1,5 +1,5 @@
-//! Records what the clusters cannot tell once a connector is stopped in both: where it ran last, and whether it should
-//! run. The file holds no configurations, and so no secrets.
+//! The migration journal. It records what the clusters cannot report once a connector is stopped in both: where it last
+//! ran, and whether it should run. The file holds no configurations, and so no secrets.
 
 use std::collections::BTreeMap;
 use std::fs::{File, TryLockError};
@@ -18,19 +18,21 @@ pub(super) struct Entry {
     pub(super) owner: Side,
     /// The connector's state before the move.
     pub(super) state: TargetState,
-    /// Some connectors run without tasks, so none can be expected after the move.
+    /// Whether the connector had tasks before the move. Some connectors run without any, and then none are expected
+    /// afterwards.
     pub(super) had_tasks: bool,
-    /// It had failed in Kafka Connect before the move, so it cannot be expected to run when it goes back.
+    /// Whether the connector had failed in Kafka Connect before the move. If so, it is not expected to run after a
+    /// rollback.
     #[serde(default)]
     pub(super) had_failed: bool,
     pub(super) is_finished: bool,
     /// Checksum of the configuration that both sides last had in common.
     pub(super) config: Option<u32>,
-    /// Checksum of a source's offsets as they were last handed over.
+    /// Checksum of a source's offsets when they were last copied between the clusters.
     pub(super) offsets: Option<u32>,
 }
 
-/// The same for any order of the items.
+/// Computes a checksum that is independent of the order of the items.
 pub(super) fn checksum(items: impl Iterator<Item = impl Serialize>) -> u32 {
     let each = items.map(|item| crc32fast::hash(&serde_json::to_vec(&item).unwrap_or_default()));
     each.fold(0, u32::wrapping_add)
@@ -46,7 +48,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// A missing file is an empty journal.
+    /// Reads the journal. A missing file is treated as an empty journal.
     pub(super) fn read(path: &Path, sides: &Sides<'_>) -> Result<Self, MigrateError> {
         let empty = Self {
             path: path.to_owned(),
@@ -89,7 +91,7 @@ impl Journal {
             .filter(|name| self.unfinished(name).is_some())
     }
 
-    /// Returns once the entry is on disk. After an error the previous entry still counts.
+    /// Returns once the entry is on disk. On error, the previous entry remains in effect.
     pub(super) fn record(&mut self, name: &str, entry: Entry) -> Result<(), MigrateError> {
         let before = self.connectors.clone();
         self.connectors.insert(name.to_owned(), entry);
@@ -110,7 +112,8 @@ impl Journal {
     }
 }
 
-/// Keeps other commands out until the result is dropped. The lock has its own file because saving replaces the journal.
+/// Locks the journal against other commands until the returned file is dropped. The lock is a separate file because
+/// saving replaces the journal.
 pub(super) fn lock(path: &Path) -> Result<File, MigrateError> {
     let file = File::create(path.with_added_extension("lock")).map_err(|error| unusable(path, error))?;
     match file.try_lock() {

@@ -1,5 +1,5 @@
-//! Copies the offsets of a connector that is stopped on both sides. The clusters often share an offsets topic, but no API
-//! says whether they do.
+//! Copies the offsets of a connector that is stopped on both sides. The clusters often share an offsets topic, but no
+//! API reports whether they do.
 
 use serde_json::Value;
 
@@ -11,7 +11,8 @@ use crate::args::OffsetsFrom;
 use crate::failure::Failure;
 use crate::foreign_text::harmless_line;
 
-/// Copies them to the entry's owner, and returns their checksum if there is something to recognize later.
+/// Copies the offsets to the entry's owner. Returns their checksum, for detecting later changes, or `None` for a sink
+/// and when the owner's offsets are kept.
 pub(super) async fn copy(
     sides: &Sides<'_>,
     name: &str,
@@ -28,8 +29,9 @@ pub(super) async fn copy(
     let present = destination.offsets(name).await?.offsets;
     let has_changed = |offsets: &[Offset]| entry.offsets.is_some_and(|left| left != checksum(offsets.iter()));
     if to == Side::Connect && has_changed(&present) && chosen != Some(OffsetsFrom::Towpath) {
-        // A shared topic is ahead of Towpath's API after a crash. A topic of its own is behind by everything since the
-        // connector last ran there, say by accident. Offsets cannot be compared, so only the user can tell which it is.
+        // Kafka Connect's offsets have changed, which has two explanations. With a shared topic, they can be ahead of
+        // Towpath's after a crash. With separate topics, the connector ran there again, perhaps by accident, and they
+        // may be far behind. Source offsets have no order, so only the user can decide.
         if chosen.is_none() && has_changed(&newest) && !newest.iter().all(|new| present.contains(new)) {
             return Err(MigrateError::OffsetsDiverged.into());
         }

@@ -1,4 +1,5 @@
-//! Finds out where a connector is. The clusters overrule the journal, because somebody may have stepped in by hand.
+//! Determines which cluster has a connector. The clusters take precedence over the journal, because an operator may
+//! have intervened.
 
 use towpath_types::{ConnectorConfig, TargetState};
 
@@ -8,10 +9,10 @@ use super::sides::{Side, Sides};
 use crate::api::{ApiError, ConnectorStatus};
 use crate::failure::Failure;
 
-/// What a user who may not edit a connector sees in place of its values.
+/// The placeholder that replaces configuration values for a user who may not edit the connector.
 const HIDDEN: &str = "[hidden]";
 
-/// The configuration to move, and that of the stopped connector on the other side.
+/// The configuration to move, and the configuration of the stopped copy on the other side.
 pub(super) struct Configs {
     pub(super) current: ConnectorConfig,
     pub(super) other: Option<ConnectorConfig>,
@@ -40,7 +41,8 @@ pub(super) async fn locate(sides: &Sides<'_>, name: &str, recorded: Option<Entry
         .as_ref()
         .is_some_and(|status| status.connector.state == "PAUSED");
     let is_moving = !is_paused && recorded.is_some_and(|entry| !entry.is_finished);
-    // During a move, and without a worker, the status does not show what the user wants.
+    // During a move, or while the connector is unassigned, its status does not reflect the intended state. Use the
+    // journal instead.
     let Some(status) = status.filter(|status| !is_moving && status.connector.state != "UNASSIGNED") else {
         return Ok(Entry {
             owner,
@@ -58,7 +60,8 @@ pub(super) async fn locate(sides: &Sides<'_>, name: &str, recorded: Option<Entry
     })
 }
 
-/// Fails if copying the owner's configuration would destroy something.
+/// Fetches both configurations. Fails if the owner's values are hidden, or if copying them would overwrite an unrelated
+/// connector or an edit.
 pub(super) async fn configs(
     sides: &Sides<'_>,
     name: &str,

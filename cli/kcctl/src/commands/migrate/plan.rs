@@ -1,4 +1,4 @@
-//! `migrate plan`: a line for each connector, with what `migrate run` would find.
+//! `migrate plan`: prints, for each connector, what `migrate run` would do and what would block it.
 
 use serde::Serialize;
 use towpath_types::{Implementation, TargetState};

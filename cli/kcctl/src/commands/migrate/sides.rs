@@ -64,7 +64,7 @@ impl<'a> Sides<'a> {
         let sides = Self { connect, towpath };
         let connect = sides.kafka_of(Side::Connect).await?;
         let towpath = sides.kafka_of(Side::Towpath).await?;
-        // Without workers Towpath may not know its Kafka, and a rollback must still work.
+        // Without workers, Towpath may not know its Kafka cluster id. A rollback must still work then.
         if connect != towpath && !towpath.is_empty() {
             return Err(MigrateError::OtherKafka { connect, towpath }.into());
         }
@@ -79,7 +79,7 @@ impl<'a> Sides<'a> {
         }
     }
 
-    /// The id of a side's Kafka cluster. Fails if the other runtime answers there.
+    /// Returns the Kafka cluster id of a side. Fails if Kafka Connect answers where Towpath is expected, or vice versa.
     async fn kafka_of(&self, expected: Side) -> Result<String, Failure> {
         let session = self.of(expected);
         let info = session.cluster.info().await?;

@@ -19,10 +19,10 @@ enum Health {
     Failed(String),
 }
 
-/// Returns once the connector has been in its target state for `period` without a break.
+/// Returns once the connector has been continuously in its target state for `period`.
 ///
 /// # Errors
-/// When a unit fails, or is in any other trouble after the session's timeout.
+/// When a unit fails, or is still unhealthy after the session's timeout.
 pub(super) async fn until_steady(
     session: &Session<'_>,
     name: &str,
@@ -81,7 +81,7 @@ fn health(status: &ConnectorStatus, entry: Entry) -> Health {
     Health::Good
 }
 
-/// The state with the messages of the trace, but not its stack frames.
+/// Describes a unit's state, with the messages of its trace but without the stack frames.
 fn trouble(what: &str, unit: &UnitStatus) -> String {
     let lines = unit.trace.iter().flat_map(|trace| trace.lines());
     lines

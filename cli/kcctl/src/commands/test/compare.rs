@@ -1,4 +1,4 @@
-//! Where the outcome of a case differs from what it expects.
+//! Compares the outcome of a test case with its expectation.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Map, Number, Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Map, Number, Value, json};
 use super::file::Case;
 use super::worker::{Kind, Outcome};
 
-/// One line for each difference. A case that expects nothing does not pass.
+/// Returns one line per difference. A case without an expectation fails.
 pub(super) fn problems(case: &Case, outcome: &Outcome, kind: Kind) -> Vec<String> {
     let expected = match (&case.out, &case.error) {
         (Some(Value::Object(parts)), None) if !parts.is_empty() => match outcome {
@@ -51,11 +51,11 @@ fn in_record(parts: &Map<String, Value>, record: &Value, kind: Kind) -> Vec<Stri
     parts.iter().flat_map(in_part).collect()
 }
 
-/// The bytes that a source sends, in the notation of the expectation: text, JSON or Base64.
+/// Converts the bytes that a source produced to the notation of the expected value: text, JSON or Base64.
 fn bytes_like(expected: &Value, actual: &Value) -> Value {
     match actual.as_str() {
         Some(text) if expected.get("$base64").is_some() => json!({"$base64": BASE64_STANDARD.encode(text)}),
-        // The four letters `null` are not a tombstone.
+        // Keep the text `null` as a string, so that it is not mistaken for a tombstone.
         Some(text) if !expected.is_string() && !expected.is_null() => {
             serde_json::from_str(text).unwrap_or_else(|_| actual.clone())
         }
@@ -110,7 +110,8 @@ fn differences(path: &str, expected: Option<&Value>, actual: Option<&Value>) -> 
     }
 }
 
-/// `1.50` is `1.5`. Digits are compared where possible, because a double cannot tell large ids apart.
+/// Compares numbers by value, so `1.50` equals `1.5`. Uses the decimal digits where possible, because a double cannot
+/// distinguish large ids.
 fn is_same(one: &Number, other: &Number) -> bool {
     let texts = [one.as_str(), other.as_str()];
     if texts.iter().any(|text| text.contains(['e', 'E'])) {

@@ -1,4 +1,4 @@
-//! A test file, and the files that it names.
+//! Reads a test file and the files that it references.
 
 use std::path::{Path, PathBuf};
 
@@ -58,7 +58,7 @@ impl TestFile {
         serde_json::from_value(json)
     }
 
-    /// Paths in the file are relative to `folder`.
+    /// Builds the request for the worker. Paths in the test file are relative to `folder`.
     pub(super) fn request(&self, folder: &Path) -> Result<Request<'_>, TestError> {
         let connector = self.connector.as_ref().map(|path| read_config(folder.join(path)));
         let mut config = connector.transpose()?.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Runs the worker program once, with JSON on its standard input and output. The other end is its module `dry_run`.
+//! Runs the worker executable once, exchanging JSON over its standard input and output. The worker's `dry_run` module
+//! implements the other side.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -30,7 +31,7 @@ pub(super) enum Kind {
 pub(super) struct Answer {
     pub(super) kind: Kind,
     pub(super) warnings: Vec<String>,
-    /// One for each record.
+    /// One outcome per input record.
     pub(super) outcomes: Vec<Outcome>,
 }
 

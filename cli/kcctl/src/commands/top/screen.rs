@@ -1,4 +1,4 @@
-//! A whole terminal for `top`, which is left as it was found, whatever ends the command.
+//! Full-screen terminal mode for `top`. The terminal is restored however the command ends.
 
 use std::io::{self, Write, stdout};
 
@@ -9,7 +9,7 @@ use crossterm::terminal::{
 };
 use crossterm::{execute, queue};
 
-/// Dropping it gives the terminal back.
+/// A guard that restores the terminal when dropped.
 pub(super) struct Screen;
 
 impl Screen {
@@ -20,13 +20,13 @@ impl Screen {
         Ok(screen)
     }
 
-    /// Columns and lines.
+    /// Returns the terminal size as (columns, lines).
     pub(super) fn size() -> (usize, usize) {
         let (columns, lines) = size().unwrap_or((80, 24));
         (columns.into(), lines.into())
     }
 
-    /// Writes over what was there, so that nothing flickers. Lines have to fit.
+    /// Draws over the previous frame without clearing it first, to avoid flicker. The lines must fit the terminal.
     pub(super) fn draw(lines: &[String]) -> io::Result<()> {
         let mut frame = Vec::new();
         queue!(frame, MoveTo(0, 0))?;
@@ -45,7 +45,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // A terminal that is gone needs nothing back.
+        // Ignore errors: a closed terminal does not need restoring.
         let _left = execute!(stdout(), Show, LeaveAlternateScreen).is_ok();
         let _cooked = disable_raw_mode().is_ok();
     }

@@ -1,9 +1,9 @@
-//! Rates between two answers, and how tables look.
+//! Tests for rate calculation and table rendering.
 
 use super::view::{Cell, View};
 use super::*;
 
-/// Two tasks of a sink on one worker, which has been up for so many seconds.
+/// A sample with two tasks of a sink on a worker that has been up for `uptime_s` seconds.
 fn load(uptime_s: u64, records: u64) -> Load {
     let task = |task| {
         serde_json::json!({"task": task, "state": "RUNNING", "worker": "w1:8083", "load": {

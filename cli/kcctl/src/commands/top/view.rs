@@ -1,4 +1,4 @@
-//! What `top` shows: the columns, their cells, and the rates between two answers.
+//! The tables of `top`: columns, cells, and rates computed from two samples.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,7 +8,7 @@ use crate::api::{ConnectorTask, Load, ProcessLoad, TaskLoad, WorkerLoad};
 use crate::args::SortBy;
 use crate::foreign_text::harmless_line;
 
-/// Answers that are closer than this say too little about a rate.
+/// Samples closer together than this do not give a meaningful rate.
 const MIN_BETWEEN_MS: u64 = 500;
 const GAP: &str = "  ";
 
@@ -21,22 +21,22 @@ pub(super) enum View {
 
 pub(super) struct Column {
     header: &'static str,
-    /// In `-o json`.
+    /// The field name in `-o json`.
     key: &'static str,
     sort: Option<SortBy>,
 }
 
-/// A cell without a number is one that nobody knows.
+/// A table cell. `None` means that the value is unknown.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Cell {
     Text(String),
-    /// How many tasks are in which state.
+    /// The number of tasks in each state.
     States(BTreeMap<String, usize>),
     Count(Option<u64>),
-    /// In a second.
+    /// A rate per second.
     Rate(Option<f64>),
     Bytes(Option<u64>),
-    /// Of one core.
+    /// A percentage of one CPU core.
     Percent(Option<f64>),
 }
 
@@ -82,7 +82,7 @@ const WORKERS: &[Column] = &[
     column("ERRORS", "errors", Some(SortBy::Errors)),
     column("MEMORY", "memory_bytes", Some(SortBy::Memory)),
     column("CPU", "cpu_percent", Some(SortBy::Cpu)),
-    // Only if there is one.
+    // This column is shown only if some worker has a problem.
     column("PROBLEM", "problem", None),
 ];
 
@@ -95,12 +95,13 @@ impl View {
         }
     }
 
-    /// What a view can be sorted by, in the order of its columns.
+    /// Returns the sort keys of this view, in column order.
     pub(super) fn orders(self) -> impl Iterator<Item = SortBy> {
         self.columns().iter().filter_map(|column| column.sort)
     }
 
-    /// `before` is an earlier answer: the rates are those since then, or of about the last minute without it.
+    /// Builds the table. Rates are computed since the earlier sample `before`; without it, they are the server's
+    /// averages over about the last minute.
     pub(super) fn table(self, load: &Load, before: Option<&Load>, names: &[String]) -> Table {
         let numbers = Numbers::between(load, before);
         let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
@@ -162,7 +163,7 @@ fn worker_row(load: &Load, numbers: &Numbers<'_>, worker: &WorkerLoad) -> Vec<Ce
         own.map(|task| numbers.of(&connector.name, task))
     });
     let sum = Sum::of(tasks);
-    // One that runs no task does nothing, which is not the same as saying nothing.
+    // A worker that responded but runs no tasks has a rate of 0, not an unknown rate.
     let idle = worker.process.is_some().then_some(0.0);
     vec![
         text(&worker.name),
@@ -182,7 +183,7 @@ fn text(text: &str) -> Cell {
     Cell::Text(text.to_owned())
 }
 
-/// Two answers, the newer one first if there are two.
+/// The current and the previous sample, indexed for computing rates.
 struct Numbers<'a> {
     processes: HashMap<&'a str, ProcessLoad>,
     earlier_processes: HashMap<&'a str, ProcessLoad>,
@@ -212,7 +213,7 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// With rates since the earlier answer, if the same run of the task was in it.
+    /// Returns a task's load, with rates since the previous sample if that sample has the same run of the task.
     fn of(&self, connector: &str, task: &ConnectorTask) -> Option<TaskLoad> {
         let now = task.load?;
         let since = || {
@@ -229,14 +230,15 @@ impl<'a> Numbers<'a> {
         Some(since().unwrap_or(now))
     }
 
-    /// By the worker's clock; `None` if it was started anew.
+    /// Returns the time between the samples by the worker's clock, or `None` if the worker restarted or the samples are
+    /// too close.
     fn seconds_between(&self, worker: &str) -> Option<f64> {
         let (now, before) = (self.processes.get(worker)?, self.earlier_processes.get(worker)?);
         let millis = now.uptime_ms.checked_sub(before.uptime_ms)?;
         (millis >= MIN_BETWEEN_MS).then(|| as_float(millis) / 1_000.0)
     }
 
-    /// Since the earlier answer, or since the worker was started.
+    /// Returns the CPU usage since the previous sample, or else since the worker started.
     fn cpu_percent(&self, worker: &str) -> Option<f64> {
         let now = self.processes.get(worker)?;
         let since = || {
@@ -253,7 +255,7 @@ fn as_float(number: u64) -> f64 {
     number as f64
 }
 
-/// Of several tasks; `None` where no worker has said anything.
+/// The totals of several tasks. A field is `None` if no worker reported a value.
 #[derive(Default)]
 struct Sum {
     in_per_second: Option<f64>,
@@ -290,7 +292,7 @@ impl Sum {
 }
 
 impl Table {
-    /// Numbers with the largest first, texts in their order; `false` if there is no such column.
+    /// Sorts numbers in descending and text in ascending order. Returns `false` if there is no such column.
     pub(super) fn sort(&mut self, by: SortBy) -> bool {
         let Some(index) = self.columns.iter().position(|column| column.sort == Some(by)) else {
             return false;
@@ -303,7 +305,7 @@ impl Table {
         true
     }
 
-    /// An object for each row.
+    /// Returns one JSON object per row.
     pub(super) fn documents(&self) -> Vec<Map<String, Value>> {
         let document = |row: &Vec<Cell>| {
             let members = self.columns.iter().zip(row);
@@ -314,7 +316,7 @@ impl Table {
         self.rows.iter().map(document).collect()
     }
 
-    /// The headers and a line for each row. Columns that hold nothing are left out.
+    /// Renders the header and one line per row. Empty columns are omitted.
     pub(super) fn lines(&self) -> Vec<String> {
         let cells: Vec<Vec<String>> = self
             .rows
@@ -364,7 +366,7 @@ impl Cell {
         !matches!(self, Self::Text(_) | Self::States(_))
     }
 
-    /// What nobody knows comes last.
+    /// Returns the sort value. Unknown values sort last.
     fn number(&self) -> f64 {
         match self {
             Self::Count(number) | Self::Bytes(number) => number.map(as_float),
@@ -403,7 +405,7 @@ impl Cell {
     }
 }
 
-/// Three digits say enough.
+/// Formats a rate with one decimal below 100, and none above.
 fn rate(number: f64) -> String {
     if number == 0.0 || number >= 100.0 {
         format!("{number:.0}")
