@@ -5,7 +5,7 @@ use towpath_types::TargetState;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
 
-/// Why a call did not work.
+/// A failed API call.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
     #[error("the control plane of this process cannot be reached")]
@@ -22,7 +22,7 @@ pub(crate) struct Api {
 
 impl Api {
     pub(crate) async fn connect(address: std::net::SocketAddr, dialer: &Dialer) -> Result<Self, ApiError> {
-        // Events of the cluster name who asked.
+        // The user agent identifies this client in the cluster's event log.
         let program = concat!("towpath/", env!("CARGO_PKG_VERSION"));
         let endpoint = dialer.endpoint(&address.to_string())?.user_agent(program)?;
         Ok(Self {
@@ -30,7 +30,6 @@ impl Api {
         })
     }
 
-    /// Creates a connector.
     pub(crate) async fn create(
         &self,
         name: &str,
@@ -50,10 +49,10 @@ impl Api {
         Ok(())
     }
 
-    /// Whether the connector instance is where it should be.
+    /// Whether the connector instance has reached its target state.
     ///
     /// # Errors
-    /// With its trace when it has failed.
+    /// When the instance has failed. The message includes its trace.
     pub(crate) async fn has_started(&self, name: &str) -> Result<bool, ApiError> {
         let Some(status) = self.status(name).await? else {
             return Ok(false);
@@ -75,7 +74,7 @@ impl Api {
         }
     }
 
-    /// The trace of the connector or of its first task that has failed.
+    /// Returns the trace of the connector if it has failed, or else of its first failed task.
     pub(crate) async fn failure(&self, name: &str) -> Result<Option<String>, ApiError> {
         let Some(status) = self.status(name).await? else {
             return Ok(None);
@@ -90,7 +89,7 @@ impl Api {
         Ok(units.filter_map(failed).next())
     }
 
-    /// `None` while no unit has reported.
+    /// Returns `None` until a unit has reported its state.
     async fn status(&self, name: &str) -> Result<Option<v1::ConnectorStatus>, ApiError> {
         let request = v1::GetConnectorStatusRequest {
             name: name.to_owned(),

@@ -1,4 +1,5 @@
-//! `towpath certs`: a certificate authority in a folder. Each certificate is one PEM file together with its key.
+//! `towpath certs`: a certificate authority (CA) stored in a directory. Each certificate is one PEM file that includes
+//! its key.
 
 use std::fs::Permissions;
 use std::io::{self, Write as _};
@@ -30,13 +31,13 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct CertsArgs {
-    /// The folder of the authority, which is created on first use
+    /// The directory of the certificate authority; created on first use
     #[arg(long, default_value = "certs", global = true)]
     dir: PathBuf,
-    /// Who gets a certificate: node:NAME, worker:ID (with * for any text) or user:NAME
+    /// The subjects to issue certificates for: node:NAME, worker:ID (* is a wildcard) or user:NAME
     #[arg(value_parser = subject, default_values = STARTER_SET)]
     names: Vec<Subject>,
-    /// Replace certificates that exist. The old ones stay valid unless you revoke them first
+    /// Replace existing certificates. The old ones stay valid unless you revoke them first
     #[arg(long)]
     renew: bool,
     #[command(flatten)]
@@ -47,8 +48,8 @@ pub(crate) struct CertsArgs {
 
 #[derive(Debug, Args)]
 struct Validity {
-    /// The host names and addresses of the nodes and workers, separated by commas [default: localhost,127.0.0.1; with
-    /// --renew, those of the old certificate]
+    /// Comma-separated host names and addresses of the nodes and workers [default: localhost,127.0.0.1; with --renew,
+    /// those of the old certificate]
     #[arg(long, value_delimiter = ',', value_parser = host)]
     hosts: Vec<String>,
     /// How long a certificate is valid
@@ -65,7 +66,7 @@ enum Command {
     },
     /// Prints a join token, which can be exchanged once for a certificate
     Token {
-        /// Who the certificate is for: node:NAME, worker:ID or user:NAME
+        /// The subject of the certificate: node:NAME, worker:ID or user:NAME
         #[arg(value_parser = subject)]
         name: Subject,
         /// How long the token can be used
@@ -74,7 +75,8 @@ enum Command {
         #[command(flatten)]
         validity: Validity,
     },
-    /// Makes a key on this machine, and exchanges a join token for its certificate. Needs only ca.pem in the folder
+    /// Generates a key on this machine and exchanges a join token for its certificate. Needs only ca.pem in the
+    /// directory
     Join(JoinArgs),
 }
 
@@ -82,7 +84,7 @@ enum Command {
 struct JoinArgs {
     /// The REST API of a node: https://HOST:PORT
     url: String,
-    /// From `towpath certs token`
+    /// The join token printed by `towpath certs token`
     #[arg(long, env = "TOWPATH_JOIN_TOKEN", hide_env_values = true)]
     token: String,
     /// The file for the certificate and key
@@ -185,7 +187,7 @@ fn issue(args: &CertsArgs, printer: &mut Printer) -> Result<(), CertsError> {
 }
 
 async fn join(dir: &Path, args: &JoinArgs) -> Result<(), CertsError> {
-    // The token works once, so find out first whether the certificate can be kept.
+    // The token is single-use, so first check that the output file can be written.
     temporary_beside(&args.out).map_err(|source| CertsError::Write(args.out.clone(), source))?;
     let tls = PemFiles {
         authorities: Some(in_folder(dir, CA)),
@@ -215,7 +217,7 @@ fn in_folder(dir: &Path, name: &str) -> PemFile {
     PemFile::new("--dir", dir.join(name))
 }
 
-/// Atomically, because running processes reload these files.
+/// Writes a file atomically, because running processes reload these files.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     let replace = || -> io::Result<()> {
         let mut file = temporary_beside(path)?;

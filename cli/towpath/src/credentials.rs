@@ -1,4 +1,4 @@
-//! `towpath credentials`: the hashes that go into an access file.
+//! `towpath credentials`: generates password and token hashes for an access file.
 
 use std::io::{self, IsTerminal as _};
 

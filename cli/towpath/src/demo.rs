@@ -1,4 +1,4 @@
-//! `towpath dev --demo`: a table that fills while one watches, a JDBC source, a topic, a file sink.
+//! `towpath dev --demo`: streams a growing SQLite table through a JDBC source and a topic into a file sink.
 
 mod lines;
 mod table;
@@ -17,29 +17,28 @@ use crate::printer::Printer;
 
 const SOURCE: &str = "demo-source";
 const SINK: &str = "demo-sink";
-/// The topic: the prefix and the name of the table.
+/// The demo topic: the topic prefix followed by the table name.
 pub(crate) const TOPIC: &str = "demo-articles";
-/// Rows written in one go.
+/// Rows inserted per transaction.
 const ROWS_PER_STEP: u64 = 500;
-/// Rows that may be under way: far less than the built-in broker keeps of a partition, so that it drops none.
+/// The maximum number of rows in flight. It is far below what the built-in broker retains per partition, so no record
+/// is dropped.
 const MAX_ROWS_AHEAD: u64 = 10_000;
-/// How often the table grows and the files are looked at.
+/// How often rows are inserted and the sink file is checked.
 const STEP: Duration = Duration::from_millis(50);
 /// How often progress is shown on a terminal, and how often in a log.
 const SHOW_EVERY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
-/// Without any progress for this long something is wrong.
+/// The demo fails if it makes no progress for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 
-/// What the demo is asked for.
 #[derive(Clone, Debug)]
 pub(crate) struct DemoOptions {
     pub(crate) rows: u64,
     pub(crate) exit_when_done: bool,
-    /// Where the database and the sink file are put.
+    /// The directory for the database and the sink file.
     pub(crate) folder: PathBuf,
 }
 
-/// Why the demo did not end well.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DemoError {
     #[error("`{}` is there already, from an earlier demo: remove it, or name another `--folder`", file.display())]
@@ -58,10 +57,10 @@ pub(crate) enum DemoError {
     Stopped { done: u64, rows: u64 },
 }
 
-/// What is shown of the topic.
+/// Provides the topic statistics for the progress line.
 #[async_trait::async_trait]
 pub(crate) trait TopicView: Send + Sync {
-    /// Records that the topic has had; `None` when it cannot be said now.
+    /// Returns the number of records written to the topic, or `None` if it is currently unavailable.
     async fn records(&self) -> Option<u64>;
 }
 
@@ -75,7 +74,7 @@ struct Demo<'a> {
     last_progress: Instant,
 }
 
-/// Runs the demo until all rows are through (with `exit_when_done`) or it is stopped.
+/// Runs the demo until it is stopped or, with `exit_when_done`, until all rows have reached the file.
 pub(crate) async fn run(
     options: DemoOptions,
     (api, topic): (&Api, &dyn TopicView),
@@ -107,7 +106,7 @@ pub(crate) async fn run(
     demo.follow(printer, &stop).await
 }
 
-/// The rows of another demo would be taken for this one's.
+/// Fails if files from an earlier demo exist, because their rows would be mistaken for new ones.
 fn check_unused(files: [&Path; 2]) -> Result<(), DemoError> {
     match files.into_iter().find(|file| file.exists()) {
         Some(file) => Err(DemoError::Used {

@@ -1,4 +1,4 @@
-//! `towpath dev`: everything in one process, nothing to set up.
+//! `towpath dev`: runs everything in one process, with no setup.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,28 +20,29 @@ use crate::printer::Printer;
 
 #[derive(Debug, Args)]
 pub(crate) struct DevArgs {
-    /// A Kafka cluster to use instead of the built-in broker in memory
+    /// A Kafka cluster to use instead of the built-in in-memory broker
     #[arg(long, value_name = "HOST:PORT,…")]
     bootstrap_servers: Option<String>,
-    /// Port of the REST API on 127.0.0.1; 0 for any free one
+    /// Port of the REST API on 127.0.0.1; 0 picks a free port
     #[arg(long, default_value_t = 8083)]
     rest_port: u16,
-    /// Port of the gRPC API on 127.0.0.1; 0 for any free one
+    /// Port of the gRPC API on 127.0.0.1; 0 picks a free port
     #[arg(long, default_value_t = 7083)]
     grpc_port: u16,
     /// Fill a SQLite table and move its rows through Kafka into a file
     #[arg(long)]
     demo: bool,
-    /// Rows of the demo's table
+    /// Number of rows in the demo table
     #[arg(long, default_value_t = 10_000, requires = "demo", value_parser = clap::value_parser!(u64).range(1..))]
     rows: u64,
-    /// End when all rows of the demo are in the file: 0 if each is there once and in order
+    /// Exit when all demo rows are in the file; the exit code is 0 if each appears once and in order
     #[arg(long, requires = "demo")]
     exit_when_done: bool,
-    /// Folder for the demo's table and file; a temporary one that is removed if not given
+    /// Directory for the demo's database and file [default: a temporary directory, removed on exit]
     #[arg(long, requires = "demo")]
     folder: Option<PathBuf>,
-    /// Keep writing test data: each quickstart, such as `orders` or `pageviews`, goes to a topic of its name
+    /// Continuously generate test data: each quickstart, such as `orders` or `pageviews`, goes to a topic of the same
+    /// name
     #[arg(long, value_name = "QUICKSTART,…", value_delimiter = ',')]
     datagen: Vec<String>,
 }
@@ -67,7 +68,7 @@ enum DevError {
 }
 
 impl DevArgs {
-    /// What is logged unless something else is wanted: the demo's own lines say how it goes.
+    /// Returns the default log levels. The demo logs only errors, because it prints its own progress.
     pub(crate) fn log_levels(&self) -> &'static str {
         if self.demo { "error" } else { "warn,towpath=info" }
     }
@@ -114,7 +115,7 @@ async fn run_until_stopped(
     outcome
 }
 
-/// The worker's properties, as a user would write them for a first try.
+/// Returns a minimal worker configuration, like one that a new user would write.
 pub(crate) fn worker_config(bootstrap_servers: &str) -> ConfigMap {
     [
         ("bootstrap.servers", bootstrap_servers),

@@ -1,4 +1,4 @@
-//! The broker: built in, or the user's.
+//! The Kafka broker: either the built-in one or the user's cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +10,9 @@ use towpath_runtime::clients::KafkaClients;
 
 use crate::demo::TopicView;
 
-/// How long a look at the topic may take.
+/// The timeout for fetching the topic's end offset.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Why there is no broker.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BrokerError {
     #[error("the built-in broker cannot be used")]
@@ -24,12 +23,13 @@ pub(crate) enum BrokerError {
 #[derive(Debug)]
 pub(crate) struct Broker {
     bootstrap_servers: String,
-    /// Alive as long as the process uses it.
+    /// Keeps the built-in broker running. `None` for an external cluster.
     built_in: Option<MockBroker>,
 }
 
 impl Broker {
-    /// The cluster at these addresses, or a built-in broker with these topics: it knows no request to create one.
+    /// Uses the cluster at `bootstrap_servers`, or else starts a built-in broker. `topics` are created up front,
+    /// because the built-in broker does not support CreateTopics.
     pub(crate) fn start(bootstrap_servers: Option<&str>, topics: &[&str]) -> Result<Self, BrokerError> {
         if let Some(servers) = bootstrap_servers {
             return Ok(Self {
@@ -55,13 +55,13 @@ impl Broker {
         self.built_in.is_some()
     }
 
-    /// Clients with a worker's settings.
+    /// Creates the Kafka client factory for a worker configuration.
     #[expect(clippy::unused_self, reason = "the broker has to be there")]
     pub(crate) fn clients(&self, config: &Arc<ConfigMap>) -> Arc<dyn KafkaClients> {
         Arc::new(RdKafkaClients::new(Arc::clone(config)))
     }
 
-    /// What the demo shows of its topic.
+    /// Returns a record counter for the demo's progress line.
     pub(crate) fn topic_view(&self, topic: &str) -> Watched {
         Watched(TopicWatcher::new(&self.bootstrap_servers, topic))
     }

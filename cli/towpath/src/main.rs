@@ -1,4 +1,5 @@
-//! `towpath`: both planes in one process. `dev` is for trying things out, `standalone` is what `connect-standalone` is.
+//! `towpath`: the control plane and a worker in one process. `dev` is for trying things out; `standalone` is the
+//! equivalent of `connect-standalone`.
 
 mod api;
 mod certs;
@@ -26,14 +27,14 @@ use crate::printer::Printer;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Kafka Connect without a JVM: both planes in one process.
+/// Kafka Connect without a JVM: control plane and worker in one process.
 #[derive(Debug, Parser)]
 #[command(name = "towpath", version)]
 struct Cli {
-    /// What is logged: a level, or levels by module
+    /// The log level, or a list of levels by module
     #[arg(long, env = "TOWPATH_LOG", global = true)]
     log: Option<LogLevels>,
-    /// The form of the log: `text`, or `json` for one object a line
+    /// The log format: `text`, or `json` for one object per line
     #[arg(long, env = "TOWPATH_LOG_FORMAT", global = true, default_value = "text")]
     log_format: LogFormat,
     #[command(subcommand)]
@@ -42,18 +43,19 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Everything in one process, no set-up: a broker in memory (or your own), control plane, worker, REST API
+    /// Runs everything in one process with no setup: an in-memory broker (or your own), control plane, worker and REST
+    /// API
     Dev(dev::DevArgs),
-    /// As connect-standalone: a worker's properties file and the files of its connectors
+    /// Runs like connect-standalone, from a worker properties file and connector files
     Standalone(standalone::StandaloneArgs),
-    /// Makes certificates for nodes, workers and users; without arguments, a set for trying TLS on this machine
+    /// Issues certificates for nodes, workers and users; without arguments, a set for trying TLS on this machine
     Certs(certs::CertsArgs),
-    /// Hashes passwords and makes tokens for an access file
+    /// Hashes passwords and generates tokens for an access file
     #[command(subcommand)]
     Credentials(credentials::CredentialsCommand),
 }
 
-/// How long the last traces may take.
+/// How long to wait for the final trace export on exit.
 const TRACES_DEADLINE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
@@ -99,9 +101,9 @@ fn main() -> ExitCode {
             Command::Credentials(command) => exit_code(credentials::run(command, &mut printer), &mut printer),
         }
     });
-    // What still waits for a broker that is away, inside librdkafka, does not hold up the end of the process.
+    // Do not wait for tasks that are blocked in librdkafka on an unreachable broker.
     runtime.shutdown_background();
-    // What could not be sent has been complained of.
+    // Ignore the result: export failures have already been logged.
     traces.end(TRACES_DEADLINE);
     code
 }
@@ -122,7 +124,7 @@ fn start_traces() -> Result<Traces, towpath_telemetry::TracesError> {
     })
 }
 
-/// The first signal asks for an orderly stop.
+/// Starts a graceful shutdown on the first SIGTERM or SIGINT.
 async fn stop_on_signal(stop: CancellationToken) {
     use tokio::signal::unix::{SignalKind, signal};
     let (Ok(mut terminate), Ok(mut interrupt)) =
@@ -135,7 +137,7 @@ async fn stop_on_signal(stop: CancellationToken) {
     stop.cancel();
 }
 
-/// An error with its causes, as the user sees it.
+/// Prints an error followed by its causes.
 fn print_error(printer: &mut Printer, error: &(dyn std::error::Error + 'static)) {
     let mut text = format!("error: {error}");
     let mut cause = error.source();
@@ -146,7 +148,7 @@ fn print_error(printer: &mut Printer, error: &(dyn std::error::Error + 'static))
     printer.error(&text);
 }
 
-/// Logs go to standard error.
+/// Sets up logging to standard error.
 fn init_log(levels: &LogLevels, format: LogFormat) -> Result<(), tracing_subscriber::filter::ParseError> {
     tracing_subscriber::registry()
         .with(towpath_worker::log_filter(levels)?)

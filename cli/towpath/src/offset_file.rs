@@ -1,5 +1,5 @@
-//! The offset file of `connect-standalone`, `offset.storage.file.filename`: the same bytes as Kafka Connect's, so that
-//! either can go on from the other's file. Unlike Java's it is replaced in one step, never half written.
+//! The offset file of `connect-standalone`, `offset.storage.file.filename`. The format is byte-compatible with Kafka
+//! Connect's, so either can resume from the other's file. Unlike Kafka Connect, Towpath replaces the file atomically.
 
 mod java_map;
 mod lock;
@@ -62,9 +62,9 @@ pub(crate) enum OffsetFileError {
 
 /// One entry of the file.
 struct Entry {
-    /// As first written: Java compares bytes.
+    /// The key exactly as first written, because Kafka Connect compares keys byte by byte.
     key: Vec<u8>,
-    /// The parsed key. A key that cannot be parsed is kept as it is.
+    /// The parsed key, or `None` if it cannot be parsed. Such an entry is preserved unchanged.
     meaning: Option<(ConnectorName, SourcePartition)>,
     /// `None` once the offset is deleted.
     value: Option<Vec<u8>>,
@@ -74,9 +74,9 @@ struct Entry {
 pub(crate) struct OffsetFile {
     file: PathBuf,
     entries: Vec<Entry>,
-    /// The entries have changed since they were read or written.
+    /// Whether the entries have changed since the file was last read or written.
     is_behind: bool,
-    /// Keeps other processes from the file while it is open. `None` where files cannot be locked.
+    /// Excludes other processes while the file is open. `None` if locking is not possible.
     lock: Option<File>,
 }
 
@@ -92,12 +92,12 @@ impl std::fmt::Debug for OffsetFile {
 }
 
 impl OffsetFile {
-    /// Opens the file for this process alone; one that is missing or empty holds no offsets.
+    /// Opens the file exclusively. A missing or empty file holds no offsets.
     ///
     /// # Errors
-    /// When another process has it open, or when it cannot be read or is something else.
+    /// When another process has it open, it cannot be read, or it is not an offset file.
     pub(crate) fn open(file: &Path) -> Result<Self, OffsetFileError> {
-        // Before it is read: who had it until now may have written it a moment ago.
+        // Lock before reading: the previous owner may have written the file a moment ago.
         let lock = lock::take(file)?;
         Ok(Self {
             lock,
@@ -142,10 +142,10 @@ impl OffsetFile {
         })
     }
 
-    /// All offsets that are in it.
+    /// Returns all offsets in the file.
     ///
     /// # Errors
-    /// When one cannot be read: a position that is lost is never taken for none.
+    /// When an offset cannot be parsed. A corrupt offset must never be treated as absent.
     fn offsets(&self) -> Result<Vec<(ConnectorName, SourcePartition, SourceOffset)>, OffsetFileError> {
         let mut offsets = Vec::new();
         for entry in &self.entries {
@@ -169,7 +169,8 @@ impl OffsetFile {
             let Some((_, partition)) = entry.meaning.as_ref().filter(|(name, _)| name == connector) else {
                 continue;
             };
-            // Two keys may mean the same and differ in bytes. Java finds the newest under either.
+            // Keys with different bytes can denote the same partition. Update all of them, so that Kafka Connect finds
+            // the newest offset under either.
             let offset = offsets.and_then(|offsets| offsets.get(partition));
             let value = offset.map(|offset| offset.as_str().as_bytes());
             new.remove(partition);
@@ -188,10 +189,10 @@ impl OffsetFile {
         }
     }
 
-    /// Writes everything that is not in the file yet, also what could not be written before.
+    /// Writes all unsaved changes, including those from an earlier failed write.
     ///
     /// # Errors
-    /// When it cannot be written; the file is what it was.
+    /// When the file cannot be written. It is then left unchanged.
     fn save(&mut self) -> Result<(), OffsetFileError> {
         if !self.is_behind {
             return Ok(());
@@ -214,19 +215,19 @@ impl OffsetFile {
         file.write_all(&bytes)?;
         file.sync_all()?;
         std::fs::rename(&new, &self.file)?;
-        // The new name is durable once its folder is.
+        // The rename is durable only after the directory is synced.
         let folder = self.file.parent().filter(|folder| !folder.as_os_str().is_empty());
         File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
     }
 }
 
-/// `["connector",{partition}]`; the partition may be null.
+/// Parses a key of the form `["connector",{partition}]`. The partition may be null.
 fn meaning_of(key: &[u8]) -> Option<(ConnectorName, SourcePartition)> {
     let (connector, partition) = serde_json::from_slice::<(ConnectorName, &RawValue)>(key).ok()?;
     Some((connector, SourcePartition::parse(partition.get()).ok()?))
 }
 
-/// Without blanks, as Java writes it.
+/// Serializes a key without whitespace, as Kafka Connect does.
 fn key_of(connector: &ConnectorName, partition: &SourcePartition) -> Vec<u8> {
     let partition: Value = serde_json::from_str(partition.as_str()).expect("a source partition is JSON");
     serde_json::to_vec(&(connector, partition)).expect("texts and JSON have a JSON form")

@@ -13,7 +13,6 @@ use towpath_worker::{RunningWorker, Worker, WorkerError, WorkerSettings};
 /// How long the worker may take to register.
 const REGISTRATION: Duration = Duration::from_secs(10);
 
-/// Why the planes cannot be started.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlanesError {
     #[error("the control plane cannot start")]
@@ -26,23 +25,22 @@ pub(crate) enum PlanesError {
     Tls(#[from] AuthorityError),
 }
 
-/// What to start.
 pub(crate) struct PlanesOptions {
     pub(crate) rest_listeners: Vec<(String, Protection)>,
     pub(crate) grpc_address: String,
     pub(crate) settings: WorkerSettings,
     pub(crate) clients: Arc<dyn KafkaClients>,
-    /// Of the control plane.
+    /// The control plane's storage.
     pub(crate) storage: Storage,
-    /// Whether `/health` says that the process is starting until [`Planes::started`] is called.
+    /// Whether `/health` reports the process as starting until [`Planes::started`] is called.
     pub(crate) reports_start: bool,
 }
 
-/// Both planes, running.
+/// A running control plane and worker.
 pub(crate) struct Planes {
     pub(crate) rest_address: SocketAddr,
     pub(crate) grpc_address: SocketAddr,
-    /// For `grpc_address`.
+    /// The dialer for connecting to `grpc_address`.
     pub(crate) dialer: Dialer,
     control_plane: Running,
     worker: RunningWorker,
@@ -59,7 +57,7 @@ impl Planes {
             .iter()
             .any(|(_, protection)| !protection.is_open())
         {
-            // Otherwise the gRPC port would be a way around the login for everyone on this machine.
+            // Secure the gRPC port too. Otherwise any local user could use it to bypass the REST login.
             let authority = Authority::generate()?;
             security.tls = Some(authority.in_process_tls(Subject::from_name("node:1"))?);
             dialer = Dialer::to_node(authority.in_process_tls(Subject::from_name("worker:*"))?);
@@ -75,7 +73,7 @@ impl Planes {
         };
         let control_plane = ControlPlane::start(config, stop_control_plane.clone()).await?;
         let (rest_address, grpc_address) = (control_plane.rest_address, control_plane.grpc_address);
-        // The REST API answers for the whole process.
+        // The control plane's REST API serves the whole process, so the worker needs no admin listener.
         options.settings.admin_listener = None;
         options.settings.control_plane_endpoints = vec![grpc_address.to_string()];
         let worker = Worker {
@@ -99,7 +97,7 @@ impl Planes {
         })
     }
 
-    /// The process has done everything that belongs to its start.
+    /// Marks startup as complete, so that `/health` reports the process as healthy.
     pub(crate) fn started(&self) {
         self.control_plane.started();
     }
@@ -120,7 +118,7 @@ mod tests {
     use super::*;
     use crate::kafka::Broker;
 
-    /// The first line of what `GET /health` answers.
+    /// Returns the status line of the response to `GET /health`.
     async fn health(address: SocketAddr) -> String {
         let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
         let request = b"GET /health HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n";

@@ -1,12 +1,12 @@
-//! The one place that writes to the terminal: data on standard output, everything else on standard error.
+//! All terminal output: data goes to standard output and everything else to standard error.
 
 use std::io::{IsTerminal, Write};
 
-/// Writes lines, and on a terminal one line that changes in place.
+/// Writes lines and, on a terminal, a progress line that updates in place.
 #[derive(Debug)]
 pub(crate) struct Printer {
     is_terminal: bool,
-    /// A changing line stands on the terminal and has to be ended before the next line.
+    /// Whether a progress line is displayed and must be terminated before the next line.
     live: bool,
 }
 
@@ -18,19 +18,19 @@ impl Printer {
         }
     }
 
-    /// A line on standard output.
+    /// Prints a line to standard output.
     pub(crate) fn line(&mut self, text: &str) {
         self.end_live();
         write_to(&mut std::io::stdout(), &format!("{text}\n"));
     }
 
-    /// A line on standard error.
+    /// Prints a line to standard error.
     pub(crate) fn error(&mut self, text: &str) {
         self.end_live();
         write_to(&mut std::io::stderr(), &format!("{text}\n"));
     }
 
-    /// Replaces the changing line; without a terminal a line of its own.
+    /// Replaces the progress line. If the output is not a terminal, prints a new line instead.
     pub(crate) fn live(&mut self, text: &str) {
         if self.is_terminal {
             write_to(&mut std::io::stdout(), &format!("\r\u{1b}[K{text}"));
@@ -40,7 +40,7 @@ impl Printer {
         }
     }
 
-    /// Whether a changing line is possible.
+    /// Whether standard output is a terminal, so that a line can be updated in place.
     pub(crate) fn is_terminal(&self) -> bool {
         self.is_terminal
     }
@@ -52,7 +52,7 @@ impl Printer {
     }
 }
 
-/// A terminal that is gone is no reason to stop the work.
+/// Writes `text`, ignoring errors: a closed terminal must not stop the process.
 fn write_to(out: &mut impl Write, text: &str) {
     let _gone = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

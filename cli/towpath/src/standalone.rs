@@ -1,5 +1,6 @@
-//! `towpath standalone worker.properties connector…`: as `connect-standalone`, with its files, its offset file, its REST
-//! API and its exit codes: 2 when the worker cannot be built, 3 when it or a connector cannot start.
+//! `towpath standalone worker.properties connector…`: the equivalent of `connect-standalone`, with the same
+//! configuration files, offset file, REST API and exit codes (2 if the worker cannot be created, 3 if it or a connector
+//! cannot start).
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -22,9 +23,9 @@ use crate::offset_file::{OffsetFile, OffsetFileError, OffsetFileStore};
 use crate::planes::{Planes, PlanesError, PlanesOptions};
 use crate::printer::Printer;
 
-/// How long a connector may take to start before its file counts as failed.
+/// How long a connector may take to start before it counts as failed.
 const CONNECTOR_START: Duration = Duration::from_secs(90);
-/// How often the state of a starting connector is looked at.
+/// How often to poll the state of a starting connector.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const EXIT_NOT_BUILT: u8 = 2;
 const EXIT_NOT_STARTED: u8 = 3;
@@ -136,14 +137,14 @@ fn rest_listeners(settings: &WorkerSettings) -> Vec<(String, Protection)> {
 fn address(listener: &Listener) -> String {
     let port = listener.port;
     match listener.host.as_str() {
-        // No host is the default interface; standalone stays on this machine unless told otherwise.
+        // An empty host means the default interface, which for standalone is loopback.
         "" => format!("127.0.0.1:{port}"),
         host if host.contains(':') => format!("[{host}]:{port}"),
         host => format!("{host}:{port}"),
     }
 }
 
-/// One after another; each is waited for.
+/// Creates the connectors in order, waiting for each to start.
 async fn create_all(planes: &Planes, files: &[PathBuf]) -> Result<(), StandaloneError> {
     let api = Api::connect(planes.grpc_address, &planes.dialer).await?;
     for file in files {

@@ -1,10 +1,10 @@
-//! Reads the demo's sink file as it grows and checks that each row is there once and in order.
+//! Reads the demo's sink file as it grows and checks that each row appears exactly once and in order.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// What is wrong with the sink file.
+/// A failed check of the sink file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinesError {
     #[error("the sink file {} cannot be read", file.display())]
@@ -23,12 +23,12 @@ pub(crate) enum LinesError {
     },
 }
 
-/// Follows the file.
+/// Tails and verifies the sink file.
 #[derive(Debug)]
 pub(crate) struct Lines {
     path: PathBuf,
     file: Option<File>,
-    /// The begin of a line whose end is not written yet.
+    /// The start of a line that is not completely written yet.
     rest: Vec<u8>,
     seen: u64,
 }
@@ -43,12 +43,12 @@ impl Lines {
         }
     }
 
-    /// Lines so far, all of them as they should be.
+    /// Returns the number of lines verified so far.
     pub(crate) fn seen(&self) -> u64 {
         self.seen
     }
 
-    /// Takes what was written since the last call.
+    /// Reads and verifies the lines written since the last call.
     pub(crate) fn follow(&mut self) -> Result<(), LinesError> {
         let failed = |source| LinesError::Read {
             file: self.path.clone(),

@@ -1,16 +1,16 @@
-//! The demo's table `articles` in SQLite, filled while one watches.
+//! The demo's SQLite table `articles`, which is filled while the demo runs.
 
 use std::path::Path;
 use std::time::Duration;
 
 use rusqlite::Connection;
 
-/// Name of the table, and so of the topic after its prefix.
+/// The table name, which is also the topic name after the prefix.
 pub(crate) const TABLE: &str = "articles";
-/// How long a write waits for a read of the source to end.
+/// How long a write waits for the source connector's read to finish.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The table and how many rows it has.
+/// The demo table and its row count.
 #[derive(Debug)]
 pub(crate) struct Table {
     connection: Connection,
@@ -22,7 +22,7 @@ impl Table {
     pub(crate) fn create(file: &Path) -> rusqlite::Result<Self> {
         let connection = Connection::open(file)?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
-        // With a write-ahead log the source reads while rows are written.
+        // The write-ahead log lets the source read while rows are being written.
         connection.pragma_update(None, "journal_mode", "WAL")?;
         connection.pragma_update(None, "synchronous", "NORMAL")?;
         connection.execute_batch(&format!(
@@ -37,12 +37,12 @@ impl Table {
         Ok(Self { connection, rows: 0 })
     }
 
-    /// The rows so far; their ids are 1 to this number.
+    /// Returns the number of rows so far. Their ids run from 1 to this number.
     pub(crate) fn rows(&self) -> u64 {
         self.rows
     }
 
-    /// Appends this many rows in one transaction.
+    /// Appends `count` rows in one transaction.
     pub(crate) fn insert(&mut self, count: u64) -> rusqlite::Result<()> {
         const AUTHORS: [Option<&str>; 4] = [Some("Ada Löwe"), Some("\"Q\" O'Neil"), None, Some("小林 😀")];
         let transaction = self.connection.transaction()?;

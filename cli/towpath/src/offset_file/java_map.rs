@@ -1,10 +1,10 @@
-//! The bytes of a Java-serialized `HashMap<byte[], byte[]>`: the form of the offset file of a standalone worker. Nothing
-//! else of Java's serialization is read.
+//! Reads and writes a Java-serialized `HashMap<byte[], byte[]>`, the format of a standalone worker's offset file. No
+//! other part of Java serialization is supported.
 
 /// One entry; a null value stands for a deleted offset.
 pub(super) type Entry = (Vec<u8>, Option<Vec<u8>>);
 
-/// Why bytes are no such map.
+/// The bytes are not a valid serialized map.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum JavaMapError {
     #[error("the file ends in the middle of an entry")]
@@ -48,7 +48,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Entry>, JavaMapError> {
     Ok(entries)
 }
 
-/// Writes keys and values so that Java reads them.
+/// Serializes the entries in a form that Java can read.
 pub(super) fn write<'a>(entries: impl ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> Vec<u8> {
     let size =
         u32::try_from(entries.len()).expect("offsets fit into memory, and so their number into 32 bits");

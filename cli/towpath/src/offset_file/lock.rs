@@ -1,4 +1,4 @@
-//! The lock that lets one process at a time use an offset file. It ends with the process, also when that crashes.
+//! The lock that restricts an offset file to one process at a time. It is released when the process exits or crashes.
 
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -7,12 +7,13 @@ use towpath_server::Chain;
 
 use super::OffsetFileError;
 
-/// Locks the file until what is returned is dropped. Where that is not possible, a warning says so and it is used unlocked.
+/// Locks the offset file until the returned handle is dropped. If locking is not possible, logs a warning and returns
+/// `None`.
 ///
 /// # Errors
-/// When another process has locked it.
+/// When another process holds the lock.
 pub(super) fn take(file: &Path) -> Result<Option<File>, OffsetFileError> {
-    // A file of its own, which stays: the offset file is replaced with every change, and a lock would go with the old one.
+    // Lock a separate, permanent file: the offset file is replaced on every change, which would lose a lock on it.
     let mut name = file.to_owned().into_os_string();
     name.push(".lock");
     let opened = File::options()

@@ -1,5 +1,5 @@
-//! The cluster state of `towpath standalone`: in memory, but for the source offsets, which outlive the process in the
-//! offset file. A change of them is answered once it is in the file.
+//! The cluster store of `towpath standalone`. State is kept in memory, except for source offsets, which are persisted
+//! in the offset file. An offset change is acknowledged only after it has been written.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -16,22 +16,22 @@ use super::{OffsetFile, OffsetFileError};
 
 #[derive(Debug)]
 pub(crate) struct OffsetFileStore {
-    /// Shared with the write that is in progress, which goes on when nobody waits for it any more.
+    /// Shared with the write in progress, which continues even if its caller is cancelled.
     kept: Arc<Kept>,
 }
 
 #[derive(Debug)]
 struct Kept {
     memory: MemoryStore,
-    /// A std mutex: held while the file is written, by threads that may block.
+    /// A std mutex, held during file writes on blocking threads.
     file: Mutex<OffsetFile>,
 }
 
 impl OffsetFileStore {
-    /// A cluster that begins with the offsets of the file.
+    /// Creates a store whose initial state has the offsets in `file`.
     ///
     /// # Errors
-    /// When an offset in the file cannot be read.
+    /// When an offset in the file cannot be parsed.
     pub(crate) fn new(file: OffsetFile) -> Result<Self, OffsetFileError> {
         let state = ClusterState::with_source_offsets(file.offsets()?);
         let kept = Arc::new(Kept {
@@ -48,10 +48,10 @@ impl OffsetFileStore {
             None => self.kept.memory.propose(command).await?,
         };
         if outcome.is_ok() && !concerned.is_empty() {
-            // Also when nothing has changed: it may be the second attempt of a change that could not be written.
+            // Save even if the state did not change: this may be the retry of a change whose write failed.
             self.save(concerned).await?;
         }
-        // Invariant 2: the offsets are durable here.
+        // The offsets are durable at this point, so the change can be acknowledged.
         Ok(outcome)
     }
 
@@ -68,7 +68,7 @@ impl OffsetFileStore {
 impl Kept {
     fn save(&self, connectors: &BTreeSet<ConnectorName>) -> Result<(), OffsetFileError> {
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        // Looked at under the lock of the file, so that nobody writes something older after something newer.
+        // Read the state while holding the file lock, so that older offsets are never written after newer ones.
         self.memory.read_local(|state| {
             for connector in connectors {
                 file.put(connector, state.source_offsets(connector.as_str()));
@@ -86,8 +86,8 @@ fn not_durable(error: &(dyn Error + 'static)) -> StoreError {
 
 #[async_trait]
 impl ClusterStore for OffsetFileStore {
-    /// A change of offsets that cannot be written is [`StoreError::NotDurable`]. It is in the state and waits for the next
-    /// change of offsets, of whatever connector, or for the shutdown.
+    /// Returns [`StoreError::NotDurable`] if an offset change cannot be written. The change stays in memory and is
+    /// written with the next offset change of any connector, or at shutdown.
     async fn propose(&self, command: Command) -> Result<Outcome, StoreError> {
         self.write(command, None).await
     }

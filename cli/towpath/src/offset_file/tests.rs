@@ -1,4 +1,4 @@
-//! What must stay true of the offset file and of the store on top of it.
+//! Tests for the offset file and the store built on it.
 
 use std::path::{Path, PathBuf};
 
@@ -38,7 +38,7 @@ impl Standalone {
         self.store.propose(command).await.unwrap().unwrap().detail
     }
 
-    /// A connector whose offsets may be altered.
+    /// Creates a stopped connector, whose offsets may be altered.
     async fn stopped(&self, name: &str) {
         self.must(put(name, TargetState::Stopped)).await;
     }
@@ -61,7 +61,7 @@ impl Standalone {
         std::fs::read(&self.file).unwrap()
     }
 
-    /// What a process that starts now begins with.
+    /// Returns the offsets that a newly started process would read.
     fn after_a_restart(&self) -> Vec<(String, String)> {
         let offsets = OffsetFile::read(&self.file).unwrap().offsets().unwrap();
         let offsets = offsets.into_iter();
@@ -111,7 +111,7 @@ fn java_file(entries: &[(&str, Option<&str>)]) -> Vec<u8> {
     java_map::write(entries.map(|(key, value)| (key.as_bytes(), value.map(str::as_bytes))))
 }
 
-/// A worker that runs task 0 of the connector: who it is, and the epoch of the run.
+/// Registers a worker that runs task 0 of the connector. Returns the worker's identity and the task's epoch.
 async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Epoch) {
     let from = Reporter {
         worker: "w1".into(),
@@ -339,7 +339,7 @@ async fn a_file_in_use_is_refused_until_its_user_is_gone() {
         "the offset file {} cannot be used: another process uses it",
         standalone.file.display()
     );
-    // The second time the file is another one than that which was opened.
+    // By the second attempt, a write has replaced the file that was originally opened.
     for attempt in ["before a change", "after a change"] {
         let error = open(&standalone.file).unwrap_err().to_string();
         assert!(error.starts_with(&refused_with), "{attempt}: {error}");
