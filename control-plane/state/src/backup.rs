@@ -1,5 +1,5 @@
-//! The state as a file: one line of JSON that says what follows, then the state in the form of a snapshot. Not for reading
-//! or writing files, and not for snapshots within a group, which have openraft's marks beside them.
+//! The backup file format: a one-line JSON header followed by the state in snapshot format. This module does no file
+//! I/O. Raft snapshots do not use it; they carry openraft's metadata instead.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -10,14 +10,14 @@ use crate::index::Index;
 use crate::persisted::DecodeError;
 use crate::{ClusterState, Unit};
 
-/// Of the first line, and of what follows it. This build reads this and older ones.
+/// The format version of the header and the body. This build reads this version and older ones.
 pub const BACKUP_VERSION: u32 = 1;
 
-/// No backup has a longer first line.
+/// The maximum length of the header line.
 const MAX_HEADER_BYTES: usize = 4_096;
 
-/// By how much the revision of a restored state is raised: more changes than a group makes in its life. Every epoch that
-/// the group gave out after the backup was made is smaller than all that come now.
+/// How much the revision of a restored state is raised: more changes than a cluster makes in its lifetime. All new
+/// epochs are then higher than any that the old cluster issued after the backup.
 const REVISIONS_BETWEEN_LIVES: u64 = 1 << 40;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -25,17 +25,17 @@ struct Header {
     towpath_backup: u32,
     revision: Revision,
     bytes: u64,
-    /// Of what follows the first line, in hexadecimal digits.
+    /// The checksum of everything after the header line, in hexadecimal.
     sha256: String,
 }
 
-/// What every version's first line has.
+/// The header field that every format version has.
 #[derive(Deserialize)]
 struct AnyHeader {
     towpath_backup: u32,
 }
 
-/// Why a file is no backup that this build can restore.
+/// Why a file cannot be restored as a backup by this build.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error(
@@ -60,7 +60,7 @@ pub enum BackupError {
 }
 
 impl ClusterState {
-    /// The content of a backup file. Configurations are in it as they were submitted, secrets included.
+    /// Returns the contents of a backup file. Configurations are included as submitted, with their secrets.
     pub fn to_backup(&self) -> Vec<u8> {
         let state = self.encode();
         let header = Header {
@@ -75,7 +75,7 @@ impl ClusterState {
         file
     }
 
-    /// The state as it was when the backup was made.
+    /// Verifies a backup file and returns the state that it holds.
     pub fn from_backup(file: &[u8]) -> Result<Self, BackupError> {
         let first = file.iter().take(MAX_HEADER_BYTES).position(|byte| *byte == b'\n');
         let (line, state) = file.split_at(first.ok_or(BackupError::NotABackup)?);
@@ -100,8 +100,9 @@ impl ClusterState {
         Self::decode(state).map_err(BackupError::State)
     }
 
-    /// The state that a new group begins with. What the old group's workers still run must not pass for what is wanted now:
-    /// no worker is known, nothing is assigned, and every epoch from now on is larger than any that they have heard of.
+    /// Prepares a restored state for a new cluster. Units still running on the old cluster's workers must not be
+    /// mistaken for current ones, so this removes all workers and assignments and raises every epoch above any that
+    /// they have seen.
     #[must_use]
     pub fn reborn(mut self) -> Self {
         let tables = &mut self.tables;
@@ -111,7 +112,7 @@ impl ClusterState {
         tables.leaving.clear();
         tables.drained.clear();
         for connector in tables.connectors.values_mut() {
-            // Another set, so that exactly-once tasks of the old group are fenced.
+            // Start a new task set, so that the old cluster's exactly-once tasks are fenced.
             connector.task_set = epoch;
             let tasks = connector.tasks.iter_mut().map(|task| &mut task.unit);
             for unit in std::iter::once(&mut connector.unit).chain(tasks) {

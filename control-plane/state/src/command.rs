@@ -1,4 +1,4 @@
-//! What can be asked of the state. A command holds everything its effect depends on, times and ids included.
+//! The commands that change the state. A command holds everything its effect depends on, including times and ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use crate::{ClusterIdentity, LoggerLevel, Plugin, SourceOffset, SourcePartition}
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
-    /// Creates the connector, or replaces the configuration of one that is there: its instance then starts anew, its
-    /// tasks when new task configurations arrive.
+    /// Creates a connector or replaces its configuration. On replacement the instance restarts immediately, and the
+    /// tasks restart when new task configurations arrive.
     PutConnector {
         name: ConnectorName,
         config: Arc<ConnectorConfig>,
         kind: ConnectorKind,
         expect: Expect,
-        /// Only for a connector that this command creates; an existing one keeps its target state.
+        /// Applies only if this command creates the connector. An existing one keeps its target state.
         initial_state: TargetState,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         implementation: Option<Implementation>,
     },
-    /// Source offsets stay, as Kafka Connect leaves them.
+    /// Deletes a connector. Its source offsets are kept, as in Kafka Connect.
     DeleteConnector {
         name: ConnectorName,
     },
@@ -40,13 +40,13 @@ pub enum Command {
         filter: RestartFilter,
     },
     RegisterWorker(Registration),
-    /// The worker's units become unassigned at once.
+    /// Removes a worker. Its units become unassigned immediately.
     RemoveWorker {
         from: Reporter,
         reason: RemovalReason,
     },
-    /// A draining worker gets no units, and those it has are moved to others a few at a time. It drains until it is told
-    /// to take units again, or its process ends.
+    /// A draining worker gets no new units, and its current ones are moved to other workers gradually. It drains until
+    /// it is undrained or its process exits.
     SetDraining {
         worker: WorkerId,
         draining: bool,
@@ -54,17 +54,19 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         process: Option<ProcessId>,
     },
-    /// Each entry counts only if the unit is wanted and free, and the worker takes units.
+    /// Assigns units. An entry is applied only if the unit exists and is free, and the worker is registered and not
+    /// draining.
     AssignUnits {
         assignments: Vec<Assignment>,
         /// See [`Command::set_identity`].
         #[serde(default, skip_serializing_if = "ClusterIdentity::is_unknown")]
         identity: ClusterIdentity,
     },
-    /// Each entry counts only if that worker holds the unit. It is to stop the unit and confirm.
+    /// Revokes units. An entry is applied only if that worker holds the unit. The worker must then stop the unit and
+    /// confirm.
     UnassignUnits {
         revocations: Vec<Revocation>,
-        /// These workers have had their share of the units since they joined.
+        /// Workers that have now received their share of the units since joining.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         settled: Vec<WorkerId>,
     },
@@ -75,7 +77,7 @@ pub enum Command {
     PutTaskConfigs {
         from: Reporter,
         connector: ConnectorName,
-        /// Of the connector instance that made these.
+        /// The epoch of the connector instance that generated the configurations.
         epoch: Epoch,
         configs: Vec<Arc<ConnectorConfig>>,
     },
@@ -86,13 +88,13 @@ pub enum Command {
     AlterOffsets {
         connector: ConnectorName,
         changes: Vec<OffsetChange>,
-        /// These topics of Kafka have been changed in the same way.
+        /// The Kafka offset topics to which the same change has been written.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         in_kafka: Vec<String>,
     },
     ResetOffsets {
         connector: ConnectorName,
-        /// These topics of Kafka have no offset of the connector any more.
+        /// The Kafka offset topics from which the connector's offsets have been removed.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         in_kafka: Vec<String>,
     },
@@ -100,7 +102,7 @@ pub enum Command {
         from: Reporter,
         topics: Vec<TaskTopics>,
     },
-    /// No error for an unknown connector.
+    /// Clears the active topics of a connector. An unknown connector is not an error.
     ResetTopics {
         connector: ConnectorName,
     },
@@ -109,7 +111,7 @@ pub enum Command {
         level: LoggerLevel,
         at_ms: u64,
     },
-    /// Refused the second time. Times are in seconds since 1970.
+    /// Marks a join token as used; a second use is rejected. Times are in seconds since the Unix epoch.
     UseJoinToken {
         id: String,
         expires_s: u64,
@@ -125,10 +127,10 @@ impl Command {
         }
     }
 
-    /// Replaces the parts of the cluster's identity that are given.
+    /// Replaces the given parts of the cluster's identity.
     ///
-    /// A node of an older version stops at a command that it does not know, so this is an empty assignment with a field that
-    /// such a node skips. No revision or outcome depends on the identity, so mixed versions agree on everything else.
+    /// An older node halts on an unknown command, so this is encoded as an empty assignment with an extra field, which
+    /// such a node ignores. No revision or outcome depends on the identity, so mixed versions agree on everything else.
     pub fn set_identity(identity: ClusterIdentity) -> Self {
         Self::AssignUnits {
             assignments: Vec::new(),
@@ -136,7 +138,8 @@ impl Command {
         }
     }
 
-    /// The connectors whose source offsets this may change: what a store that keeps offsets apart has to write.
+    /// Returns the connectors whose source offsets this command may change. A store that persists offsets separately
+    /// must write those.
     pub fn changes_offsets_of(&self) -> BTreeSet<&ConnectorName> {
         match self {
             Self::CommitOffsets { from: _, commits } => commits
@@ -164,13 +167,13 @@ impl Command {
     }
 }
 
-/// What must be true of a connector for a `PutConnector` to count.
+/// A precondition for `PutConnector`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Expect {
     Any,
     MustNotExist,
-    /// It exists and its configuration is the one of this revision: for changes computed from what was read.
+    /// The connector exists and its configuration has this revision. Used for read-modify-write updates.
     ConfigRevision(Revision),
 }
 
@@ -189,7 +192,7 @@ pub enum RestartFilter {
     OnlyFailed,
 }
 
-/// Who reports: only the current session of a worker is listened to.
+/// The sender of a report. Only a worker's current session is accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reporter {
     pub worker: WorkerId,
@@ -200,28 +203,28 @@ pub struct Reporter {
 pub struct Registration {
     pub worker: WorkerId,
     pub session: SessionId,
-    /// The session that this one goes on from, if the same process lost its connection. Absent after a restart.
+    /// The previous session, if the same process is reconnecting. `None` after a restart.
     pub resumes: Option<SessionId>,
-    /// Absent from workers that do not say it.
+    /// `None` for workers that do not report a process id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process: Option<ProcessId>,
     #[serde(default, skip_serializing_if = "Replaces::is_anyone")]
     pub replaces: Replaces,
-    /// Shown as `worker_id` in the status of units, `host:port` as a rule.
+    /// Shown as `worker_id` in the status of units, usually `host:port`.
     pub address: String,
-    /// Of the worker's build.
+    /// The worker's software version.
     pub version: String,
     pub labels: BTreeMap<String, String>,
     pub plugins: Vec<Plugin>,
     pub held: Vec<HeldUnit>,
 }
 
-/// The session that the worker had when it was last seen alive on this connection. If it has another one by the time that the
-/// registration is written, that one is newer, and this registration is refused.
+/// The session that the worker had when it was last seen alive on this connection. If it has a different session by the
+/// time the registration is applied, that session is newer and the registration is rejected.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Replaces {
-    /// For older workers, which cannot be asked whether they are still there: the last registration wins.
+    /// The last registration wins. Used for older workers, which do not support the liveness check.
     #[default]
     Anyone,
     Nobody,
@@ -242,7 +245,7 @@ impl Replaces {
     }
 }
 
-/// A unit that the worker still runs, or is still stopping, while it registers.
+/// A unit that the worker is still running or stopping when it registers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldUnit {
     pub unit: UnitId,
@@ -253,7 +256,7 @@ pub struct HeldUnit {
 #[serde(rename_all = "snake_case")]
 pub enum RemovalReason {
     LeaseExpired,
-    /// It said good-bye.
+    /// The worker shut down gracefully.
     Left,
 }
 
@@ -267,7 +270,7 @@ pub struct Assignment {
 pub struct Revocation {
     pub unit: UnitId,
     pub worker: WorkerId,
-    /// Who is meant to get the unit next.
+    /// The worker that should get the unit next.
     pub to: Option<WorkerId>,
 }
 
@@ -277,20 +280,21 @@ pub struct UnitReport {
     pub epoch: Epoch,
     pub state: UnitState,
     pub trace: Option<String>,
-    /// Of the connector's or task's class.
+    /// The plugin version of the connector or task class.
     pub version: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetCommit {
-    /// The task whose records these offsets stand for.
+    /// The task that commits these offsets.
     pub unit: UnitId,
     pub epoch: Epoch,
     pub offsets: Vec<OffsetChange>,
-    /// The topics of Kafka that have these offsets, too: the connector's own first.
+    /// The Kafka offset topics that also have these offsets, with the connector's own topic first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub in_kafka: Vec<String>,
-    /// They were written there without a transaction, so the task leaves no producer behind that has to be fenced.
+    /// Whether the offsets were written to Kafka without a transaction. If so, the task leaves no producer that needs
+    /// fencing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_transactions: bool,
 }
@@ -298,7 +302,7 @@ pub struct OffsetCommit {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetChange {
     pub partition: SourcePartition,
-    /// `None` forgets the partition.
+    /// `None` removes the partition's offset.
     pub offset: Option<SourceOffset>,
 }
 

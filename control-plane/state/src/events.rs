@@ -1,8 +1,9 @@
-//! What has happened to connectors and workers, and who asked for it. Events are made while the log is applied, and nothing
-//! else depends on them.
+//! The event log: what happened to connectors and workers, and who requested it. Events are derived while the Raft log
+//! is applied, and nothing else depends on them.
 //!
-//! They are kept within two limits, half of each for what somebody asked for and half for what the cluster did by itself, so
-//! that a bad night does not push out who changed what. The oldest go first, whether their connector still exists or not.
+//! Retention has two limits: events per connector and total bytes. Half of each is reserved for user actions, so a
+//! burst of failures cannot evict them. The oldest events are evicted first, whether or not their connector still
+//! exists.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,58 +13,60 @@ use towpath_types::{ConnectorName, Revision, TaskNumber};
 
 use crate::ClusterState;
 
-/// The most events that are kept of one connector. As many are kept about workers.
+/// The maximum number of events kept per connector. The same limit applies to all worker events together.
 pub const MAX_EVENTS_PER_CONNECTOR: usize = 100;
 
-/// The most bytes that all events may take, roughly as they are in memory and in a snapshot.
+/// The maximum total size of all events, approximating their size in memory and in a snapshot.
 pub const MAX_EVENT_BYTES: usize = 4 * 1024 * 1024;
 
-/// The tasks of one connector that do the same within this time share an event.
+/// Identical events for tasks of one connector are merged if they occur within this window.
 const TOGETHER_MS: u64 = 10_000;
-/// The most tasks that share one, so that none gets long.
+/// The maximum number of tasks in one merged event, which bounds its size.
 const MAX_TASKS: usize = 100;
-/// What an event takes beside its texts.
+/// The estimated size of an event without its strings.
 const FRAME_BYTES: usize = 200;
 
-/// What a command cannot say and `apply` cannot know. It stands beside the command in the log; only events and the
-/// history of configurations are made of it.
+/// Metadata stored next to a command in the Raft log: when it was proposed and by whom. It is used only for events and
+/// the configuration history.
 ///
-/// Entries of the log that have none make no events. Versions that do not know it skip it, and keep no events.
+/// Log entries without an origin produce no events. Older versions ignore it and keep no events.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// Milliseconds since 1970, by the clock of the node that wrote the command.
+    /// Milliseconds since the Unix epoch, by the clock of the node that proposed the command.
     pub at_ms: u64,
-    /// Absent if the cluster does it by itself.
+    /// `None` for commands that the cluster issues automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Arc<Caller>>,
-    /// What a `PutConnector` changes in a configuration that is there.
+    /// The changes that a `PutConnector` makes to an existing configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub difference: Option<Difference>,
-    /// A `PutConnector` keeps the configuration that it replaces. Not set while a node of an older version is a member.
+    /// Whether a `PutConnector` keeps the replaced configuration in the history. Not set while a node of an older
+    /// version is a member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_history: bool,
 }
 
-/// Who asked, as far as the request tells. Nothing of it is proven.
+/// The client that made a request, according to the request itself. The values are not verified.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Name and version of the program, as `kcctl/0.1.0`.
+    /// The client's name and version, such as `kcctl/0.1.0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
-    /// Where the request came from, without the port.
+    /// The client's address, without the port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
 }
 
-/// Secrets are masked by whoever makes it: the state does not know which keys have some.
+/// The difference between two configurations. The proposer must mask secrets, because the state does not know which
+/// keys hold them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
-    /// The configuration that it was computed from.
+    /// The revision of the configuration that the difference was computed against.
     pub from: Revision,
     pub changes: Vec<KeyChange>,
-    /// How many more keys have changed than are listed.
+    /// The number of changed keys omitted from `changes`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub more: u32,
 }
@@ -71,9 +74,9 @@ pub struct Difference {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyChange {
     pub key: String,
-    /// `None` if the key was not there.
+    /// `None` if the key was added.
     pub before: Option<String>,
-    /// `None` if the key is gone.
+    /// `None` if the key was removed.
     pub after: Option<String>,
 }
 
@@ -81,7 +84,7 @@ pub struct KeyChange {
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum EventKind {
     Created,
-    /// Its configuration was submitted again, perhaps without a difference.
+    /// The configuration was resubmitted, possibly unchanged.
     Changed,
     Deleted,
     Paused,
@@ -90,23 +93,23 @@ pub enum EventKind {
     Restarted,
     OffsetsAltered,
     OffsetsReset,
-    /// It runs, on the worker where it was last or on its first one.
+    /// A unit started for the first time, or on the same worker as before.
     Started,
-    /// It runs on another worker than before.
+    /// A unit started on a different worker than before.
     Moved,
     Failed,
-    /// A new process of a worker has registered.
+    /// A new worker process has registered.
     WorkerJoined,
-    /// It has stopped and said so.
+    /// A worker shut down gracefully.
     WorkerLeft,
-    /// Its process died, or it was silent for longer than its lease.
+    /// A worker's process died, or its lease expired.
     WorkerLost,
     WorkerDraining,
     WorkerUndrained,
 }
 
 impl EventKind {
-    /// As it is persisted, too.
+    /// Returns the name, which is the same as the serialized form.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Created => "CREATED",
@@ -129,7 +132,7 @@ impl EventKind {
         }
     }
 
-    /// Whether somebody asks for it; otherwise the cluster does it by itself.
+    /// Whether this kind of event is a user action, as opposed to one that the cluster triggers.
     fn is_asked_for(self) -> bool {
         match self {
             Self::Created
@@ -155,21 +158,21 @@ impl EventKind {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Higher than that of every event before. An event that happens again gets a new one.
+    /// A strictly increasing sequence number. A repeated event gets a new number.
     pub number: u64,
     pub kind: EventKind,
-    /// Milliseconds since 1970; of one that has happened more than once the last time.
+    /// Milliseconds since the Unix epoch. For a repeated event, the time of the latest occurrence.
     pub at_ms: u64,
-    /// Absent if it is about a worker.
+    /// `None` for a worker event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connector: Option<ConnectorName>,
-    /// Ascending. Empty if it is about the connector itself.
+    /// Task numbers in ascending order. Empty for an event about the connector itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tasks: Vec<TaskNumber>,
-    /// Where, as statuses show it.
+    /// The worker, in the form that statuses use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<Arc<str>>,
-    /// Where it ran before it was moved.
+    /// For a move, the worker on which the unit ran before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_worker: Option<Arc<str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -178,10 +181,10 @@ pub struct Event {
     pub by: Option<Arc<Caller>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<KeyChange>,
-    /// How many more keys have changed than are listed.
+    /// The number of changed keys omitted from `changes`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub more_changes: u32,
-    /// Set if it has happened more than once.
+    /// Set if the event has occurred more than once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeated: Option<Repeated>,
 }
@@ -237,7 +240,7 @@ impl Event {
             && self.tasks.is_empty() == other.tasks.is_empty()
     }
 
-    /// Whether the same person has done the same once more.
+    /// Whether this event repeats the `earlier` action by the same caller.
     fn is_asked_again(&self, earlier: &Self) -> bool {
         self.is_alike(earlier)
             && self.tasks == earlier.tasks
@@ -247,7 +250,7 @@ impl Event {
             && earlier.changes.is_empty()
     }
 
-    /// What this event, which is about one unit at most, has to do with an earlier one.
+    /// Returns how this event, which concerns at most one unit, can be merged with an earlier one.
     fn follows(&self, earlier: &Self) -> Option<Follows> {
         if !self.is_alike(earlier) {
             return None;
@@ -258,7 +261,7 @@ impl Event {
             .iter()
             .all(|task| earlier.tasks.binary_search(task).is_ok());
         if is_known && (is_same_reason || earlier.tasks.len() <= 1) {
-            // Messages often hold a time or an offset: the last one is as good as all of them.
+            // Messages often contain a time or an offset, so treat a different reason as a repeat and keep the latest.
             return Some(Follows::Again);
         }
         let is_close = self.at_ms.saturating_sub(earlier.at_ms) <= TOGETHER_MS;
@@ -266,7 +269,7 @@ impl Event {
         joins.then_some(Follows::Joins)
     }
 
-    /// Takes the place of an earlier event.
+    /// Merges an earlier event into this one, which replaces it.
     fn absorb(&mut self, earlier: &Self, how: Follows) {
         let (times, first_ms) = earlier
             .repeated
@@ -291,23 +294,23 @@ fn text_bytes(text: &Option<impl AsRef<str>>) -> usize {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Follows {
     Again,
-    /// Another task does what others have just done.
+    /// The same thing happened to another task shortly afterwards.
     Joins,
 }
 
-/// All events. Only they are persisted; the rest is found from them.
+/// The event log. Only the events are persisted; the indexes are rebuilt from them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Events {
     asked_for: Lane,
     by_itself: Lane,
 }
 
-/// Half of the room.
+/// One half of the event log: either user actions or automatic events.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Lane {
-    /// By number. Shared, because the state is copied for each snapshot.
+    /// Events by number. They are in an `Arc` because the state is cloned for each snapshot.
     events: BTreeMap<u64, Arc<Event>>,
-    /// The numbers of each connector's events, ascending; `None` for those about workers.
+    /// The event numbers of each connector, in ascending order. The key `None` holds worker events.
     of: BTreeMap<Option<ConnectorName>, VecDeque<u64>>,
     bytes: usize,
 }
@@ -317,14 +320,14 @@ impl Events {
         self.last() == 0
     }
 
-    /// The number of the newest event; 0 if there is none.
+    /// Returns the number of the newest event, or 0 if there is none.
     pub(crate) fn last(&self) -> u64 {
         self.asked_for.last().max(self.by_itself.last())
     }
 
     pub(crate) fn add(&mut self, mut event: Event) {
         event.number = self.last() + 1;
-        // What somebody has done since then is a reason to tell the same again.
+        // Do not merge across a user action: after one, a repeated event is reported separately.
         let asked_last = self.asked_for.newest_of(&event.connector);
         let lane = self.lane(event.kind);
         let earlier = if event.kind.is_asked_for() {
@@ -351,7 +354,7 @@ impl Events {
         }
     }
 
-    /// Ascending by number.
+    /// Returns all events, ordered by number.
     pub(crate) fn all(&self) -> Vec<&Arc<Event>> {
         in_order(
             self.asked_for
@@ -361,7 +364,7 @@ impl Events {
         )
     }
 
-    /// The same of one connector.
+    /// Returns the events of one connector, ordered by number.
     pub(crate) fn of(&self, connector: &ConnectorName) -> Vec<&Arc<Event>> {
         let connector = Some(connector.clone());
         in_order([&self.asked_for, &self.by_itself].into_iter().flat_map(|lane| {
@@ -386,7 +389,7 @@ impl Lane {
         self.of.get(connector)?.back().copied()
     }
 
-    /// The newest event of the connector that this one repeats or joins, if it is newer than `since`.
+    /// Finds the connector's newest event after number `since` with which `event` can be merged.
     fn followed_by(&self, event: &Event, since: u64) -> Option<(u64, Follows)> {
         let own = self.of.get(&event.connector)?.iter().rev();
         own.take_while(|number| **number > since)
@@ -439,17 +442,17 @@ impl<'de> Deserialize<'de> for Events {
 }
 
 impl ClusterState {
-    /// Oldest first.
+    /// Returns all events, oldest first.
     pub fn events(&self) -> Vec<Arc<Event>> {
         self.tables.events.all().into_iter().cloned().collect()
     }
 
-    /// Oldest first, also of a connector that is deleted.
+    /// Returns the events of a connector, oldest first. The connector may have been deleted.
     pub fn events_of(&self, connector: &ConnectorName) -> Vec<Arc<Event>> {
         self.tables.events.of(connector).into_iter().cloned().collect()
     }
 
-    /// The number of the newest event; 0 if there is none. It may grow without a new revision.
+    /// Returns the number of the newest event, or 0 if there is none. It can increase without a new revision.
     pub fn last_event(&self) -> u64 {
         self.tables.events.last()
     }

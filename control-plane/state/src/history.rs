@@ -9,23 +9,23 @@ use towpath_types::{ConnectorConfig, Revision};
 
 use crate::{Caller, Connector, Origin};
 
-/// How many earlier configurations a connector keeps.
+/// The maximum number of earlier configurations kept per connector.
 const MAX_EARLIER: usize = 10;
-/// The limit for their keys and values together.
+/// The maximum total size of the keys and values of the earlier configurations.
 const MAX_BYTES: usize = 256 * 1024;
 
-/// A configuration that a connector has or once had.
+/// A current or earlier configuration of a connector.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ConfigRevision {
     pub revision: Revision,
     pub config: Arc<ConnectorConfig>,
-    /// `None` if it was submitted while no history was kept.
+    /// `None` if the configuration was submitted while no history was kept.
     pub submission: Option<Submission>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Submission {
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub at_ms: u64,
     pub by: Option<Arc<Caller>>,
 }
@@ -33,13 +33,13 @@ pub struct Submission {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct History {
     current: Submission,
-    /// Oldest first, without gaps.
+    /// Earlier configurations, oldest first and without gaps.
     earlier: VecDeque<ConfigRevision>,
 }
 
 impl History {
-    /// The history once a new configuration follows `earlier`. A change that is not kept ends the history: with a gap in
-    /// it, a rollback would skip a configuration.
+    /// Returns the history after a new configuration has replaced `earlier`. A change that is not recorded clears the
+    /// history, because a gap would make a rollback skip a configuration.
     pub(crate) fn after(earlier: Vec<ConfigRevision>, origin: Option<&Origin>) -> Option<Arc<Self>> {
         let origin = origin.filter(|origin| origin.keeps_history)?;
         let mut earlier = VecDeque::from(earlier);
@@ -55,7 +55,7 @@ impl History {
 }
 
 impl Connector {
-    /// Oldest first. The last one is the current configuration.
+    /// Returns the configuration revisions, oldest first. The last one is the current configuration.
     pub fn revisions(&self) -> Vec<ConfigRevision> {
         let current = ConfigRevision {
             revision: self.config_revision,

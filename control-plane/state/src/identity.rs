@@ -1,8 +1,8 @@
-//! The identity of a cluster, which tells its workers from those of another cluster.
+//! The identity of a cluster, which distinguishes its workers from those of another cluster.
 
 use serde::{Deserialize, Serialize};
 
-/// A part is `None` while it is unknown.
+/// The values that a worker must match to join. A field is `None` until it is known.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterIdentity {
     /// `group.id` of the worker configuration.
@@ -18,7 +18,7 @@ impl ClusterIdentity {
         self.group_id.is_none() && self.kafka_cluster_id.is_none()
     }
 
-    /// Replaces the parts that `change` has and keeps the others.
+    /// Overwrites the fields that are set in `change` and keeps the others.
     pub(crate) fn update(&mut self, change: &Self) {
         self.group_id = change.group_id.clone().or(self.group_id.take());
         self.kafka_cluster_id = change.kafka_cluster_id.clone().or(self.kafka_cluster_id.take());

@@ -1,4 +1,5 @@
-//! The units that each worker holds or has to release, so that nobody has to search all units. Computed, never persisted.
+//! An index of the units that each worker holds or must release, which avoids scanning all units. It is derived, never
+//! persisted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,7 @@ pub(crate) struct Index {
 struct Shelf {
     held: BTreeSet<UnitId>,
     leaving: BTreeSet<UnitId>,
-    /// When what this worker is to be told last changed.
+    /// The revision at which this worker's assignment last changed.
     changed: Revision,
 }
 
@@ -66,7 +67,7 @@ impl Index {
         self.shelf(worker, at);
     }
 
-    /// For a change that every holder of a unit of this connector has to hear of.
+    /// Marks the assignment as changed for every worker that holds a unit of this connector.
     pub(crate) fn touch_holders(&mut self, connector: &Connector, at: Revision) {
         let units = std::iter::once(&connector.unit).chain(connector.tasks.iter().map(|task| &task.unit));
         for holder in units.filter_map(|unit| unit.holder.as_ref()) {
@@ -90,7 +91,7 @@ impl Index {
         self.shelf(worker, at).leaving.remove(unit);
     }
 
-    /// Returns what the worker held, and what it still had to release.
+    /// Returns the units that the worker held, and those it had yet to release.
     pub(crate) fn remove_worker(&mut self, worker: &WorkerId) -> (BTreeSet<UnitId>, BTreeSet<UnitId>) {
         let shelf = self.workers.remove(worker).unwrap_or_default();
         (shelf.held, shelf.leaving)

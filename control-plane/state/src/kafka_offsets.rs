@@ -1,4 +1,5 @@
-//! Where the newest offsets of a connector are, if it has kept some in Kafka. Not the offsets themselves.
+//! Tracks whether Kafka or the control plane has the newest source offsets of a connector. The offsets themselves are
+//! stored elsewhere.
 
 use std::collections::BTreeMap;
 
@@ -7,23 +8,24 @@ use towpath_types::{Epoch, TaskNumber};
 
 use crate::SourcePartition;
 
-/// Tasks write their offsets into topics of Kafka and send copies of them here. Kafka Connect does the same there, before a
-/// connector comes here and after it has gone back, so what is in Kafka counts. When only this node's group could be told of
-/// an offset, it is remembered that here is the newer one. What is in Kafka carries the epoch of the run that wrote it.
+/// Tasks write their offsets to Kafka topics and send copies to the control plane. Kafka Connect writes to the same
+/// topics before a migration and after a rollback, so Kafka normally takes precedence. An offset that reached only the
+/// control plane is marked as newer here. Offsets in Kafka carry the epoch of the run that wrote them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KafkaOffsets {
-    /// The topics that the last run has used: the connector's own first.
+    /// The offset topics that the last run used, with the connector's own topic first.
     pub topics: Vec<String>,
-    /// Tasks with numbers below this one have written there in transactions.
+    /// Tasks numbered below this value have written offsets to Kafka in transactions.
     pub tasks: u32,
-    /// Partitions whose offset, or the lack of one, was put here only, and in which run. What a run of a later epoch has
-    /// written to Kafka is newer again.
+    /// Partitions whose offset was set or removed only in the control plane, with the epoch of that change. An offset
+    /// that a later epoch wrote to Kafka supersedes it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub newer_here: BTreeMap<SourcePartition, Epoch>,
 }
 
 impl KafkaOffsets {
-    /// No run has kept offsets in Kafka before; these partitions have one here. Any run that writes to Kafka comes later.
+    /// Starts tracking when a connector first writes offsets to Kafka. The `kept` partitions exist only in the control
+    /// plane; they get epoch 0, so any run that writes to Kafka is newer.
     pub(crate) fn begin<'a>(kept: impl Iterator<Item = &'a SourcePartition>) -> Self {
         Self {
             newer_here: kept.map(|partition| (partition.clone(), Epoch(0))).collect(),

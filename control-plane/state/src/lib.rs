@@ -1,36 +1,36 @@
-//! The replicated state of the control plane, and the rules by which it changes. Pure: no clock, no input or output,
-//! no randomness, ordered maps only, so that every node that applies the same log holds the same state (invariant 6).
+//! The replicated state of the control plane, and the rules by which it changes. The crate is pure: no clock, no I/O, no
+//! randomness, and only ordered maps, so that every node that applies the same log holds the same state.
 //!
-//! # How it is used
+//! # Usage
 //!
 //! ```text
 //! propose(Command) ──log──▶ ClusterState::apply ──▶ Outcome = Result<Applied, Refusal>
-//! plan(&state, &LiveWorkers) ──▶ Vec<Command>       what is missing so that every unit runs where it should
-//! state.desired_units(worker), state.releases(worker)   the whole set that is sent to a worker
-//! state.{connector_info, status, task_status, list, topics, offsets, task_configs, …}   what the API shows
+//! plan(&state, &LiveWorkers) ──▶ Vec<Command>       the commands needed to run every unit where it should run
+//! state.desired_units(worker), state.releases(worker)   the complete assignment that is sent to a worker
+//! state.{connector_info, status, task_status, list, topics, offsets, task_configs, …}   API responses
 //! ```
 //!
-//! # Units, epochs, and who holds what
+//! # Units, epochs and ownership
 //!
-//! A unit is a connector instance or a task. At most one worker *holds* a unit ([`Holder`]). A worker that must let go
-//! (planned move, stop, delete, fewer tasks) moves into the list of the *leaving* and is told so by
-//! [`ClusterState::releases`]; until it reports the unit `UNASSIGNED`, or is removed, nobody else gets the unit
-//! (invariant 5). The [`Epoch`](towpath_types::Epoch) of a unit is the revision of the change that asked for its
-//! current run: assigning, restarting and editing raise it, pausing does not.
+//! A unit is a connector instance or a task. At most one worker *holds* a unit ([`Holder`]). When a unit is revoked (by a
+//! planned move, a stop, a deletion or a lower task count), it is marked as *leaving* and appears in the worker's
+//! [`ClusterState::releases`]. No other worker gets the unit until that worker reports it `UNASSIGNED` or is removed.
+//! The [`Epoch`](towpath_types::Epoch) of a unit is the revision of the change that requested its current run.
+//! Assigning, restarting and editing raise it; pausing does not.
 //!
-//! # What a worker's session has to do
+//! # What a worker session must do
 //!
-//! 1. `RegisterWorker` with a fresh session and `held`: every unit it still runs, with the epoch of that run. Units it
-//!    names keep running, the others start anew. `replaces` is the session that was there when the worker last showed
-//!    that it uses this connection: a registration that is written later than a newer one is refused, or what it says
-//!    would pass for the truth. Then it reports the states of what it runs once.
-//! 2. Run exactly `desired_units`: another epoch means stop the old run (its last offset commit is still accepted),
-//!    then start; a unit that is not in the set is stopped.
-//! 3. For each of `releases`: stop the unit if it runs, then report `UNASSIGNED` with the epoch of the release, even if
-//!    nothing was running. Repeat until the release is gone from the set.
-//! 4. A report of `UNASSIGNED` for a desired unit at its current epoch gives it back: it goes to any worker.
+//! 1. Send `RegisterWorker` with a new session and `held`: every unit that it still runs, with the epoch of that run. Those
+//!    units keep running, and the others restart. `replaces` is the session that was current when the worker was last seen
+//!    alive on this connection. A registration that is applied after a newer one is rejected, because its contents are
+//!    stale. After registering, report the state of every running unit once.
+//! 2. Run exactly `desired_units`. When the epoch changes, stop the old run (its last offset commit is still accepted) and
+//!    then start the new one. Stop any unit that is not in the set.
+//! 3. For each of `releases`, stop the unit if it is running, then report `UNASSIGNED` with the epoch of the release, even
+//!    if nothing was running. Repeat until the release disappears from the set.
+//! 4. To give a desired unit back, report `UNASSIGNED` at its current epoch. It can then be assigned to any worker.
 //!
-//! `ConfigDef`s of plugins are not replicated: they come with every registration and stay with the session.
+//! The `ConfigDef`s of plugins are not replicated: they arrive with every registration and are kept with the session.
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
@@ -74,5 +74,5 @@ pub use plan::{LiveWorkers, MAX_MOVES_IN_FLIGHT, MAX_UNITS_PER_COMMAND, Obstacle
 pub use query::{ConnectorInfo, ConnectorStatus, DesiredUnit, FenceOrder, Release};
 pub use state::ClusterState;
 
-/// The longest error trace that is kept of a unit; the rest is cut off.
+/// The maximum length of a unit's stored error trace. Longer traces are truncated.
 pub const MAX_TRACE_BYTES: usize = 32 * 1024;

@@ -1,4 +1,4 @@
-//! What the state is made of.
+//! The data types of the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,24 +17,25 @@ const JAVA_HOST: &str = "java.host";
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Connector {
-    /// Exactly what was submitted. Shared, because every unit's assignment carries it.
+    /// The configuration exactly as submitted. It is in an `Arc` because every unit's assignment carries it.
     pub config: Arc<ConnectorConfig>,
-    /// When `config` last got other entries.
+    /// The revision at which the entries of `config` last changed.
     pub config_revision: Revision,
     pub kind: ConnectorKind,
     pub target: TargetState,
     /// The connector instance.
     pub unit: Unit,
     pub tasks: Vec<Task>,
-    /// The `config_revision` that `tasks` were made from, if any were ever made.
+    /// The `config_revision` from which `tasks` were generated. `None` if there have never been any.
     pub tasks_made_from: Option<Revision>,
-    /// The first epoch of the present set of tasks: another one for each set.
+    /// Identifies the current task set by its first epoch.
     #[serde(default)]
     pub task_set: Epoch,
-    /// The most tasks that it ever had at a time: as many may still run somewhere that was cut off.
+    /// The highest task count that the connector has ever had. That many zombie tasks may still run on disconnected
+    /// workers.
     #[serde(default)]
     pub most_tasks: u32,
-    /// Active topics: what its tasks wrote to or read from.
+    /// The active topics: those that the connector's tasks have written to or read from.
     pub topics: BTreeSet<String>,
     /// Chosen when `config` was validated. `None` for other languages, and if an older release stored it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -52,8 +53,8 @@ impl Connector {
         self.implementation == Some(Implementation::Java)
     }
 
-    /// The configuration with the choice of Java spelled out. `config` itself stays as submitted: tools that compare it with
-    /// their own copy would otherwise submit it again and again.
+    /// Returns the configuration with `java.host` added if the connector runs in Java. `config` itself stays as
+    /// submitted, because tools that compare it with their own copy would otherwise resubmit it forever.
     pub fn config_for_workers(&self) -> Arc<ConnectorConfig> {
         let mut config = Arc::clone(&self.config);
         if self.runs_in_java() && !config.contains_key(JAVA_HOST) {
@@ -62,13 +63,14 @@ impl Connector {
         config
     }
 
-    /// The implementation that outlasts a change of the configuration. A choice made with `java.host` ends with that key.
+    /// Returns the implementation to keep across a configuration change. A choice made with `java.host` lasts only as
+    /// long as that key.
     pub fn kept_implementation(&self) -> Option<Implementation> {
         let kept = self.implementation.unwrap_or(Implementation::Native);
         (!self.config.contains_key(JAVA_HOST)).then_some(kept)
     }
 
-    /// What its workers' labels have to be, as configured.
+    /// Returns the `worker.selector` expression that a worker's labels must match.
     pub fn selector(&self) -> &str {
         self.config.get("worker.selector").unwrap_or_default().trim()
     }
@@ -82,10 +84,10 @@ pub struct Task {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Unit {
-    /// The run that is wanted.
+    /// The epoch of the desired run.
     pub epoch: Epoch,
     pub holder: Option<Holder>,
-    /// Where a planned move takes it, until it is assigned again.
+    /// The destination of a planned move, until the unit is assigned again.
     pub headed_for: Option<WorkerId>,
     /// `None` until a worker has reported.
     pub status: Option<UnitStatus>,
@@ -102,34 +104,34 @@ impl Unit {
     }
 }
 
-/// The worker that is to run a unit.
+/// The worker to which a unit is assigned.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
     pub worker: WorkerId,
     pub session: SessionId,
-    /// The oldest run whose offset commits still count: a run that is being replaced commits its last offsets before
-    /// the new one reports.
+    /// The oldest epoch whose offset commits are still accepted. A run that is being replaced commits its last offsets
+    /// before the new one reports.
     pub fence: Epoch,
 }
 
-/// A worker that has been told to let go of a unit and has not confirmed yet.
+/// A pending revocation: the worker has been asked to stop a unit and has not confirmed yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaving {
     pub worker: WorkerId,
     pub session: SessionId,
     pub fence: Epoch,
-    /// The last run that this worker was asked for.
+    /// The epoch of the last run assigned to this worker.
     pub last_run: Epoch,
-    /// Names this release; the worker confirms with it.
+    /// Identifies this revocation. The worker confirms with this epoch.
     pub release: Epoch,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitStatus {
     pub state: UnitState,
-    /// The address of the worker that reported last; it may be gone.
+    /// The address of the worker that last reported. That worker may no longer exist.
     pub worker_id: Arc<str>,
-    /// Of the class; unknown if the plugin could not be loaded.
+    /// The plugin version, or `None` if the plugin could not be loaded.
     pub version: Option<Arc<str>>,
     pub trace: Option<Arc<str>>,
 }
@@ -137,7 +139,7 @@ pub struct UnitStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Worker {
     pub session: SessionId,
-    /// Absent if the worker did not say it.
+    /// `None` if the worker did not report a process id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process: Option<ProcessId>,
     /// Shown as `worker_id` in the status of units.
@@ -146,8 +148,8 @@ pub struct Worker {
     pub labels: BTreeMap<String, String>,
     pub plugins: Vec<Plugin>,
     pub draining: bool,
-    /// It has had its share of the units since it joined, or since it last drained. From then on running units are moved
-    /// to it only if the counts are far apart.
+    /// Whether the worker has received its share of the units since it joined or last drained. After that, running
+    /// units are moved to it only to fix a large imbalance.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub settled: bool,
 }
@@ -189,11 +191,11 @@ impl Plugin {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoggerSetting {
     pub level: LoggerLevel,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub last_modified_ms: u64,
 }
 
-/// The levels that the REST API knows.
+/// The log levels that the REST API accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum LoggerLevel {

@@ -1,4 +1,4 @@
-//! Source partitions and offsets: JSON that only the connector understands, kept as the text it came in.
+//! Source partitions and offsets: JSON that is opaque to the runtime and is stored as its original text.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -7,10 +7,10 @@ use std::fmt::{self, Write as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Number, Value};
 
-/// Inserting under an equal partition keeps the text that was there first (contract/runtime-semantics.md section 12).
+/// Offsets by partition. As in Kafka Connect, inserting under an equal partition keeps the original text of the key.
 pub type SourceOffsets = BTreeMap<SourcePartition, SourceOffset>;
 
-/// What a text should have been.
+/// A text is not a valid source partition or offset.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonTextError {
     #[error("could not read a source {what}: it is not JSON")]
@@ -27,12 +27,12 @@ pub enum JsonTextError {
     },
 }
 
-/// A JSON object, or `null`. Two are equal when they mean the same: the order of members does not count.
+/// A JSON object, or `null`. Equality is by value, so the order of members is ignored.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct SourcePartition {
     text: Box<str>,
-    /// Members sorted, numbers in one form; `None` when the text is already so.
+    /// The text with members sorted and numbers normalized. `None` if `text` is already canonical.
     canonical: Option<Box<str>>,
 }
 
@@ -52,12 +52,12 @@ impl SourcePartition {
         })
     }
 
-    /// As it was first written.
+    /// Returns the original text.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// A task may use the null partition, but the API does not list it.
+    /// Whether this is the null partition, which a task may use but the API does not list.
     pub fn is_null(&self) -> bool {
         self.canonical() == "null"
     }
@@ -142,7 +142,7 @@ impl From<SourceOffset> for String {
     }
 }
 
-/// The size only: an offset can hold the value of a column.
+/// Prints only the size, because an offset can contain column values.
 impl fmt::Debug for SourceOffset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "offset of {} bytes", self.0.len())
@@ -201,7 +201,7 @@ fn write_canonical(value: &Value, out: &mut String) {
     }
 }
 
-/// An integer and a floating-point number are never the same: Java reads them as a Long and a Double.
+/// Keeps integers and floating-point numbers distinct, because Java reads them as `Long` and `Double`.
 fn write_canonical_number(number: &Number, out: &mut String) {
     let text = number.as_str();
     let written = if let Ok(integer) = text.parse::<i128>() {

@@ -1,15 +1,16 @@
-//! What came of a command.
+//! The results of commands.
 
 use serde::{Deserialize, Serialize};
 use towpath_types::{ConnectorName, Epoch, Revision, SessionId, TargetState, UnitId, WorkerId};
 
-/// A refusal changes nothing. Both sides are part of the log's result: the same on every node.
+/// The result of applying a command. A rejected command changes nothing. Both variants are deterministic, and so the
+/// same on every node.
 pub type Outcome = Result<Applied, Refusal>;
 
-/// The state is now as commanded.
+/// The result of an accepted command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
-    /// Of the state after the command; a command that changed nothing leaves it where it was.
+    /// The revision of the state after the command. It is unchanged if the command had no effect.
     pub revision: Revision,
     pub detail: Detail,
 }
@@ -19,26 +20,26 @@ pub struct Applied {
 pub enum Detail {
     #[default]
     Done,
-    /// `PutConnector` made a new one.
+    /// `PutConnector` created a new connector.
     Created,
     /// `PutConnector` replaced the configuration.
     Updated,
-    /// `RestartUnits`: what starts anew, perhaps nothing.
+    /// The units that `RestartUnits` restarts. May be empty.
     Restarting(Vec<UnitId>),
-    /// `PutTaskConfigs`: whether the tasks were replaced, so that all of them start anew.
+    /// `PutTaskConfigs` replaced the tasks, so all of them restart.
     TasksReplaced,
     TasksUnchanged,
-    /// Commands with many entries: these did not count, the others did.
+    /// These entries of a batch command were ignored as stale. The others were applied.
     PartlyStale(Vec<Stale>),
 }
 
-/// A report about a run that is over: somebody else has the unit, it was started anew, or it is gone.
+/// A report about an obsolete run: the unit has been reassigned, restarted or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stale {
     pub unit: UnitId,
-    /// As reported.
+    /// The epoch in the report.
     pub epoch: Epoch,
-    /// What the state holds; `None` if the unit does not exist.
+    /// The unit's current epoch, or `None` if the unit does not exist.
     pub current: Option<Epoch>,
 }
 
@@ -58,10 +59,10 @@ pub enum Refusal {
         connector: ConnectorName,
         current: Revision,
     },
-    /// Fencing: the worker has registered anew since, or was removed.
+    /// Fencing: the worker has since registered a new session, or was removed.
     #[error("session \"{session}\" of worker \"{worker}\" is over: register again")]
     SessionOver { worker: WorkerId, session: SessionId },
-    /// Fencing: another run of the unit has been asked for since, or another worker holds it.
+    /// Fencing: the unit has since been restarted, or another worker holds it.
     #[error("epoch {epoch} of unit \"{unit}\" is over")]
     EpochOver {
         unit: UnitId,

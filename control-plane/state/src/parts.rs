@@ -1,5 +1,5 @@
-//! Commands that are too long for one entry of the log come in parts. An entry of some megabytes would hold up whatever is
-//! written after it, and the heartbeats of the leader as well.
+//! Splits large commands across several Raft log entries. A single entry of several megabytes would delay all later
+//! entries and the leader's heartbeats.
 
 use std::sync::Arc;
 
@@ -8,40 +8,41 @@ use serde::{Deserialize, Serialize};
 use crate::persisted::{self, DecodeError};
 use crate::{ClusterState, Command};
 
-/// Other commands may come between the parts of one. The first part of another one ends it.
+/// One part of a split command. Ordinary commands may be interleaved with the parts, but the first part of another
+/// split command aborts this one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandPart {
-    /// The command that it belongs to: another id for each.
+    /// The unique id of the command that this part belongs to.
     of: Arc<str>,
-    /// From 0 on.
+    /// The index of this part, starting at 0.
     number: u32,
     is_last: bool,
-    /// Of the JSON form of the command.
+    /// A slice of the command's JSON.
     text: Arc<str>,
 }
 
-/// The parts so far.
+/// The parts of a split command that have been received so far.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Unfinished {
     of: Arc<str>,
     texts: Vec<Arc<str>>,
 }
 
-/// What a part has made.
+/// The result of adding a part.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Collected {
     /// More parts are to come.
     Unfinished,
-    /// To be applied now.
+    /// The command is complete and must be applied now.
     Whole(Box<Command>),
-    /// Nothing is left of a command that was given up.
+    /// The parts of an abandoned command were discarded.
     Dropped,
-    /// An earlier part is missing, because another command in parts has begun since: all have to be written again.
+    /// An earlier part is missing because another split command has started since. All parts must be proposed again.
     Missing,
 }
 
 impl CommandPart {
-    /// Each text has at most so many bytes, which must be four at least.
+    /// Splits `command` into parts of at most `bytes` bytes each. `bytes` must be at least 4.
     pub fn cut(command: &Command, id: &str, bytes: usize) -> Vec<Self> {
         let text = persisted::encode(command);
         let text = String::from_utf8(text).expect("JSON is UTF-8");
@@ -64,7 +65,7 @@ impl CommandPart {
         parts
     }
 
-    /// For a command that was begun and that nobody waits for any more: its parts are dropped.
+    /// Returns an empty part, which discards the parts of an abandoned command.
     pub fn none() -> Self {
         Self {
             of: "".into(),
@@ -76,8 +77,8 @@ impl CommandPart {
 }
 
 impl ClusterState {
-    /// Keeps a part until the last one is there. An error means that the command is of another version, or damaged: then
-    /// this node must not go on, because others may have understood it.
+    /// Buffers a part until the last one arrives. An error means that the command is corrupt or from another version.
+    /// This node must then halt, because other nodes may have applied the command.
     pub fn collect(&mut self, part: &CommandPart) -> Result<Collected, DecodeError> {
         if part.text.is_empty() {
             self.tables.unfinished = None;

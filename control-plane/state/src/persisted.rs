@@ -1,13 +1,14 @@
-//! How commands and snapshots are written: JSON in an envelope with a format version.
+//! The storage format of commands and snapshots: JSON in an envelope with a format version.
 //!
-//! JSON, because a node of another version must be able to skip members it does not know and to fill in those it
-//! misses, because configurations and offsets are JSON already, and because an operator can read it. It costs nothing
-//! that matters: an `fdatasync` takes longer than parsing a command, and a snapshot of 10,000 connectors is read once.
+//! JSON lets a node of another version skip unknown fields and default missing ones, configurations and offsets are
+//! JSON already, and operators can read it. The cost is negligible: an `fdatasync` takes longer than parsing a command,
+//! and a snapshot of 10,000 connectors is read only once.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// What this build writes. It reads this and older ones. A member that is added with a default needs no new version.
+/// The format version that this build writes. It reads this version and older ones. Adding a field with a default needs
+/// no new version.
 pub const FORMAT_VERSION: u32 = 1;
 
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +24,7 @@ pub struct DecodeError {
     source: serde_json::Error,
 }
 
-/// The envelope. The version comes first, so that a body of another version is refused before it is read.
+/// The envelope. The version comes first, so that an unsupported version is rejected before the body is parsed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Versioned<T> {
     version: FormatVersion,
@@ -39,7 +40,7 @@ impl<T> Versioned<T> {
     }
 }
 
-/// Always the version that this build writes.
+/// A marker that serializes as the format version of this build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FormatVersion;
 
@@ -70,7 +71,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], what: &'static str) -> R
     Ok(envelope.body)
 }
 
-/// A map whose keys are no texts, as a list of pairs.
+/// Serializes a map with non-string keys as a list of pairs.
 pub(crate) mod pairs {
     use std::collections::BTreeMap;
 

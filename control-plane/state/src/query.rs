@@ -1,4 +1,4 @@
-//! What the API shows, and what a worker is told.
+//! Read-only queries: API responses and worker assignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub struct ConnectorInfo<'a> {
     pub config_revision: Revision,
     pub kind: ConnectorKind,
     pub target: TargetState,
-    /// Numbered from 0.
+    /// The number of tasks. Tasks are numbered from 0.
     pub task_count: u32,
 }
 
@@ -34,33 +34,33 @@ pub struct ConnectorStatus<'a> {
     pub kind: ConnectorKind,
 }
 
-/// A unit that a worker is to run. Owned, so that it can be sent without holding on to the state.
+/// A unit that a worker must run. It owns its data, so it can be sent without borrowing the state.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DesiredUnit {
     pub unit: UnitId,
-    /// Another one than before: stop the old run, then start.
+    /// When the epoch changes, the worker stops the old run and then starts a new one.
     pub epoch: Epoch,
     pub kind: ConnectorKind,
-    /// The connector's, also for a task.
+    /// The connector configuration, even if the unit is a task.
     pub config: Arc<ConnectorConfig>,
     pub config_revision: Revision,
     pub target: TargetState,
-    /// For a task.
+    /// The task configuration, or `None` for a connector instance.
     pub task_config: Option<Arc<ConnectorConfig>>,
-    /// For a task of a source, until a task of the present set has run.
+    /// Set for a source task until any task of the current set has run.
     pub fence: Option<FenceOrder>,
 }
 
-/// Before tasks of a new set run, those that earlier sets left on workers that are cut off have to be kept from writing,
-/// if their system can do that.
+/// An order to fence zombie tasks. Before a new task set runs, tasks of earlier sets on disconnected workers must be
+/// prevented from writing, if their system supports that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FenceOrder {
     pub task_set: Epoch,
-    /// Tasks with numbers below this one.
+    /// Fence the tasks numbered below this value.
     pub below: u32,
 }
 
-/// A unit that a worker is to stop, and to confirm with this epoch.
+/// A unit that a worker must stop, and then confirm with this epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
     pub unit: UnitId,
@@ -68,7 +68,7 @@ pub struct Release {
 }
 
 impl ClusterState {
-    /// All connectors by name.
+    /// Returns the names of all connectors, sorted.
     pub fn list(&self) -> impl ExactSizeIterator<Item = &ConnectorName> {
         self.tables.connectors.keys()
     }
@@ -89,7 +89,7 @@ impl ClusterState {
         })
     }
 
-    /// `None` for an unknown connector and for one whose instance has not reported yet: there is no status of either.
+    /// Returns `None` if the connector is unknown or its instance has not reported yet.
     pub fn status(&self, name: &str) -> Option<ConnectorStatus<'_>> {
         let (name, connector) = self.tables.connectors.get_key_value(name)?;
         let tasks = (0..).map(TaskNumber).zip(&connector.tasks);
@@ -112,17 +112,18 @@ impl ClusterState {
             .as_ref()
     }
 
-    /// In the order of the task numbers.
+    /// Returns the task configurations, ordered by task number.
     pub fn task_configs(&self, name: &str) -> Option<impl ExactSizeIterator<Item = &Arc<ConnectorConfig>>> {
         Some(self.connector(name)?.tasks.iter().map(|task| &task.config))
     }
 
-    /// `None` for an unknown connector.
+    /// Returns the active topics, or `None` for an unknown connector.
     pub fn topics(&self, name: &str) -> Option<&BTreeSet<String>> {
         self.connector(name).map(|connector| &connector.topics)
     }
 
-    /// What the API lists. The connector may be gone: its offsets are kept.
+    /// Returns the offsets that the API lists, which excludes the null partition. Offsets remain after their connector
+    /// is deleted.
     pub fn offsets(&self, name: &str) -> impl Iterator<Item = (&SourcePartition, &SourceOffset)> {
         self.source_offsets(name)
             .into_iter()
@@ -130,20 +131,21 @@ impl ClusterState {
             .filter(|(partition, _)| !partition.is_null())
     }
 
-    /// What a task may read, the null partition included.
+    /// Returns the offsets that a task can read, including the null partition.
     pub fn source_offsets(&self, name: &str) -> Option<&SourceOffsets> {
         self.tables.offsets.get(name)
     }
 
-    /// `None` if no run of the connector has ever kept offsets in Kafka.
+    /// Returns `None` if the connector has never stored offsets in Kafka.
     pub fn kafka_offsets(&self, name: &str) -> Option<&KafkaOffsets> {
         self.tables.in_kafka.get(name)
     }
 
-    /// A task that is still stopping could commit over what the user asks for.
+    /// Checks that the connector is fully stopped. A task that is still stopping could overwrite the user's change with
+    /// its last commit.
     ///
     /// # Errors
-    /// Why the offsets cannot be altered or reset now.
+    /// When the offsets cannot be altered or reset now.
     pub fn check_offsets_can_change(&self, name: &ConnectorName) -> Result<(), Refusal> {
         let Some(connector) = self.tables.connectors.get(name) else {
             return Err(Refusal::ConnectorNotFound {
@@ -165,14 +167,14 @@ impl ClusterState {
         }
     }
 
-    /// Tasks of the connector with numbers below this one may still run somewhere that was cut off.
+    /// Returns the exclusive upper bound of the task numbers that may still run on disconnected workers.
     pub fn task_numbers_in_use(&self, name: &str) -> u32 {
         let of_connector = self.connector(name).map_or(0, |connector| {
-            // A state from before they were counted knows only the present ones.
+            // Snapshots written before `most_tasks` existed know only the current tasks.
             let present = u32::try_from(connector.tasks.len()).expect("task numbers are 32 bits wide");
             connector.most_tasks.max(present)
         });
-        // Of a connector that was deleted and made anew, only this is left.
+        // If the connector was deleted and recreated, only this count remains.
         let in_kafka = self.kafka_offsets(name).map_or(0, |offsets| offsets.tasks);
         of_connector.max(in_kafka)
     }
@@ -181,7 +183,7 @@ impl ClusterState {
         &self.tables.workers
     }
 
-    /// `None` if the unit is not wanted.
+    /// Returns `None` if the unit does not exist.
     pub fn unit(&self, id: &UnitId) -> Option<&Unit> {
         self.tables.unit(id)
     }
@@ -190,7 +192,7 @@ impl ClusterState {
         self.tables.unit(id)?.holder.as_ref().map(|holder| &holder.worker)
     }
 
-    /// The units that somebody still has to let go of.
+    /// Returns the revoked units whose stop has not been confirmed yet.
     pub fn leaving(&self) -> impl ExactSizeIterator<Item = (&UnitId, &WorkerId)> {
         self.tables
             .leaving
@@ -202,14 +204,14 @@ impl ClusterState {
         &self.tables.loggers
     }
 
-    /// The units that the worker is to run.
+    /// Returns the ids of the units assigned to the worker.
     pub fn units_of(&self, worker: &WorkerId) -> &BTreeSet<UnitId> {
         self.index.held(worker)
     }
 
-    /// Everything that the worker is to run, and nothing else.
+    /// Returns the worker's complete assignment.
     pub fn desired_units(&self, worker: &WorkerId) -> Vec<DesiredUnit> {
-        // Looked up once a connector, whose units are next to each other: it takes a look at all of its tasks.
+        // Cache the lookup per connector, because it scans all tasks. A connector's units are adjacent in the index.
         let mut last: Option<(&ConnectorName, Option<FenceOrder>, Arc<ConnectorConfig>)> = None;
         let units = self.index.held(worker).iter().map(|id| {
             let name = id.connector_name();
@@ -256,7 +258,7 @@ impl ClusterState {
         }
     }
 
-    /// Everything that the worker still has to let go of.
+    /// Returns the units that the worker must still stop and confirm.
     pub fn releases(&self, worker: &WorkerId) -> Vec<Release> {
         let units = self.index.leaving(worker).iter();
         units
@@ -267,14 +269,14 @@ impl ClusterState {
             .collect()
     }
 
-    /// When `desired_units` or `releases` of this worker last changed. A node that has just read a snapshot may say a
-    /// later revision than others.
+    /// Returns the revision at which this worker's `desired_units` or `releases` last changed. A node that has just
+    /// loaded a snapshot may return a later revision than other nodes.
     pub fn assignment_revision(&self, worker: &WorkerId) -> Revision {
         self.index.changed(worker)
     }
 }
 
-/// Whoever of the set has said that it runs has fenced before.
+/// Whether fencing is still needed. A task that has reported running has already fenced the earlier sets.
 fn is_fence_due(connector: &Connector) -> bool {
     let has_run = |task: &Task| {
         task.unit

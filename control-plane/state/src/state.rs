@@ -14,7 +14,7 @@ use crate::{
     SourcePartition, Unit, Worker,
 };
 
-/// Everything the control plane knows. However it began, it is changed by [`ClusterState::apply`] only.
+/// The complete state of the control plane. After creation, only [`ClusterState::apply`] changes it.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterState {
     pub(crate) tables: Tables,
@@ -26,24 +26,25 @@ pub(crate) struct Tables {
     pub(crate) revision: Revision,
     pub(crate) connectors: BTreeMap<ConnectorName, Connector>,
     pub(crate) workers: BTreeMap<WorkerId, Worker>,
-    /// Units that a worker has been told to stop and has not confirmed yet. They have no holder until then.
+    /// Revoked units whose stop has not been confirmed yet. They have no holder until then.
     #[serde(with = "persisted::pairs")]
     pub(crate) leaving: BTreeMap<UnitId, Leaving>,
-    /// Outlives its connector.
+    /// Source offsets by connector. They are kept after the connector is deleted.
     pub(crate) offsets: BTreeMap<ConnectorName, SourceOffsets>,
-    /// Of connectors that have kept offsets in Kafka. Outlives the connector, as those do.
+    /// Tracking for connectors that have stored offsets in Kafka. Like those offsets, it is kept after the connector is
+    /// deleted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) in_kafka: BTreeMap<ConnectorName, KafkaOffsets>,
     pub(crate) loggers: BTreeMap<String, LoggerSetting>,
-    /// Processes that were draining when their lease ran out: one that comes back goes on draining.
+    /// Processes that were draining when their lease expired. One that reconnects continues draining.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) drained: BTreeMap<WorkerId, ProcessId>,
     #[serde(default, skip_serializing_if = "Events::is_empty")]
     pub(crate) events: Events,
-    /// By id, with their expiry in seconds since 1970.
+    /// The expiry of each used token, in seconds since the Unix epoch, by token id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) used_join_tokens: BTreeMap<String, u64>,
-    /// The parts so far of a command that is still being written.
+    /// The parts received so far of a split command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unfinished: Option<Unfinished>,
     #[serde(default, skip_serializing_if = "ClusterIdentity::is_unknown")]
@@ -76,7 +77,7 @@ impl ClusterState {
         Self::default()
     }
 
-    /// A state with nothing but these source offsets. If a partition is there more than once, the last one counts.
+    /// Creates a state that holds only these source offsets. For a duplicate partition, the last offset wins.
     pub fn with_source_offsets(
         offsets: impl IntoIterator<Item = (ConnectorName, SourcePartition, SourceOffset)>,
     ) -> Self {
@@ -88,12 +89,13 @@ impl ClusterState {
         state
     }
 
-    /// The last change. A refused command, or one that changed nothing, does not count.
+    /// Returns the revision of the last change. Rejected commands and no-ops do not raise it.
     pub fn revision(&self) -> Revision {
         self.tables.revision
     }
 
-    /// The last change that could alter what [`plan`](crate::plan()) answers. Offsets, topics and states do not.
+    /// Returns the revision of the last change that could affect the result of [`plan`](crate::plan()). Offsets, topics
+    /// and states do not.
     pub fn layout_revision(&self) -> Revision {
         self.index.layout
     }
@@ -103,7 +105,7 @@ impl ClusterState {
         &self.tables.identity
     }
 
-    /// The form in which snapshots are kept and sent.
+    /// Serializes the state in the format in which snapshots are stored and sent.
     pub fn encode(&self) -> Vec<u8> {
         persisted::encode(&self.tables)
     }
@@ -114,14 +116,14 @@ impl ClusterState {
         Ok(Self { tables, index })
     }
 
-    /// The revision that the command being applied makes, and the epoch of the runs that it asks for.
+    /// Returns the revision that the current command will produce, and the epoch for the runs that it starts.
     pub(crate) fn next(&self) -> (Revision, Epoch) {
         let next = self.tables.revision.get() + 1;
         (Revision(next), Epoch(next))
     }
 }
 
-/// The index is no part of the state, only a way to find things in it.
+/// Ignores the index, which is derived from the tables.
 impl PartialEq for ClusterState {
     fn eq(&self, other: &Self) -> bool {
         self.tables == other.tables

@@ -1,4 +1,4 @@
-//! What users ask for: connectors, their target states, restarts.
+//! Handlers for user commands: creating, updating and deleting connectors, target states and restarts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -75,11 +75,12 @@ impl ClusterState {
             connector.history = History::after(connector.revisions(), submitted.origin);
             connector.config_revision = revision;
         }
-        // Also when the entries are equal: their order may differ, and it is shown as submitted.
+        // Replace the configuration even if it is equal: the key order may differ, and it is displayed as submitted.
         connector.config = submitted.config.clone();
         connector.kind = submitted.kind;
         connector.implementation = submitted.implementation;
-        // Even for an equal configuration, as in Kafka Connect. Tasks restart only if their own configurations differ.
+        // Restart the instance even for an equal configuration, as Kafka Connect does. Tasks restart only if their own
+        // configurations change.
         start_anew(&mut connector.unit, epoch);
         self.index.touch_holders(connector, revision);
         Effect::LAYOUT.with(Detail::Updated).after(replaced)
@@ -110,7 +111,7 @@ impl ClusterState {
         }
         connector.target = target;
         let tasks = match target {
-            // A stopped connector has no tasks (rest-api.md 4).
+            // As in Kafka Connect, a stopped connector has no tasks.
             TargetState::Stopped => std::mem::take(&mut connector.tasks),
             TargetState::Running | TargetState::Paused => Vec::new(),
         };

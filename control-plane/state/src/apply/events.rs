@@ -1,4 +1,4 @@
-//! Makes events of commands that were applied.
+//! Derives events from applied commands.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use towpath_types::{ConnectorName, Revision, TargetState, UnitId, UnitState};
 use super::{Changed, Effect};
 use crate::{ClusterState, Command, Detail, Event, EventKind, Origin, RemovalReason, UnitStatus};
 
-/// The longest reason of a failure; the whole trace is in the status.
+/// The maximum length of a failure reason. The status has the full trace.
 const MAX_REASON_BYTES: usize = 300;
 
-/// What Kafka Connect says around each cause, whatever that is.
+/// Generic messages in which Kafka Connect wraps the actual cause.
 const WRAPPERS: [&str; 4] = [
     "Exiting WorkerSinkTask due to unrecoverable exception.",
     "Tolerance exceeded in error handler",
@@ -20,12 +20,12 @@ const WRAPPERS: [&str; 4] = [
 
 const UNKNOWN_DIFFERENCE: &str = "somebody else changed it at the same time, so the difference is not known";
 
-/// What only the handler of a command sees, because it is overwritten.
+/// Facts that a handler passes on for the event log, because they cannot be read from the state afterwards.
 #[derive(Debug)]
 pub(super) enum Happened {
     /// The configuration of this revision was replaced.
     Replaced(Revision),
-    /// It is another process than before.
+    /// A new worker process has registered.
     WorkerJoined,
     Reported {
         unit: UnitId,
@@ -35,7 +35,7 @@ pub(super) enum Happened {
 }
 
 impl ClusterState {
-    /// To be called when the command has been applied.
+    /// Records the events for a command. Call this after the command has been applied.
     pub(super) fn keep_events(&mut self, command: &Command, effect: &Effect, origin: &Origin) {
         if let Some(event) =
             about_connector(command, effect, origin).or_else(|| about_worker(command, effect, origin))
@@ -51,7 +51,8 @@ impl ClusterState {
         }
     }
 
-    /// A unit that runs or has failed, unless it was only paused.
+    /// Returns the event for a status report: the unit failed, started or moved. Resuming a paused unit is not such an
+    /// event.
     fn reported(
         &self,
         unit: &UnitId,
@@ -90,7 +91,7 @@ impl ClusterState {
         }
     }
 
-    /// Why a unit does not run on a worker any more, if it is not to spread the units.
+    /// Returns why a unit moved off the worker at `address`, or `None` if it was ordinary rebalancing.
     fn why_from(&self, address: &Arc<str>) -> Option<Arc<str>> {
         let worker = self
             .tables
@@ -105,7 +106,7 @@ impl ClusterState {
     }
 }
 
-/// What somebody has done with a connector. Nothing if it was as it should be.
+/// Returns the event for a user action on a connector, or `None` if the action changed nothing.
 fn about_connector(command: &Command, effect: &Effect, origin: &Origin) -> Option<Event> {
     let event = |connector: &ConnectorName, kind| Event {
         connector: Some(connector.clone()),
@@ -137,7 +138,7 @@ fn about_connector(command: &Command, effect: &Effect, origin: &Origin) -> Optio
                 ..event(name, EventKind::Restarted)
             })
         }
-        // Also if nothing has changed here: the offsets of a sink are only in Kafka.
+        // Record the event even if the state did not change, because sink offsets are stored only in Kafka.
         Command::AlterOffsets { connector, .. } => Some(event(connector, EventKind::OffsetsAltered)),
         Command::ResetOffsets { connector, .. } => Some(event(connector, EventKind::OffsetsReset)),
         Command::RegisterWorker(_)
@@ -187,7 +188,7 @@ fn about_worker(command: &Command, effect: &Effect, origin: &Origin) -> Option<E
     } else {
         EventKind::WorkerUndrained
     };
-    // A process that names itself is stopping, and nobody has asked for that here.
+    // If `process` is set, the worker is draining itself to shut down, so the event has no user.
     has_changed(effect).then(|| Event {
         by: origin.by.clone().filter(|_| process.is_none()),
         ..event(worker.as_str(), kind)
@@ -216,7 +217,7 @@ fn with_difference(event: Event, effect: &Effect, origin: &Origin) -> Event {
     }
 }
 
-/// The first line that says what is wrong, or else the first one.
+/// Returns the first line of a trace that is not a generic wrapper, or else the first line.
 fn cause_in(trace: &str) -> Option<Arc<str>> {
     let mut lines = trace.lines().filter(|line| !line.trim().is_empty());
     let first = lines.next()?;

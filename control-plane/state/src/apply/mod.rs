@@ -1,5 +1,5 @@
-//! The only way to change the state: one command at a time, in the order of the log. A handler refuses before it
-//! changes anything.
+//! Applies commands, one at a time and in log order. This is the only way to change the state. A handler that rejects a
+//! command does so before changing anything.
 
 mod connectors;
 mod events;
@@ -14,7 +14,7 @@ use events::Happened;
 
 use crate::{Applied, ClusterState, Command, Detail, LoggerLevel, LoggerSetting, Origin, Outcome, Refusal};
 
-/// What a handler did.
+/// The result of a command handler.
 struct Effect {
     changed: Changed,
     detail: Detail,
@@ -24,9 +24,9 @@ struct Effect {
 #[derive(Clone, Copy)]
 enum Changed {
     Nothing,
-    /// Offsets, topics, states, loggers.
+    /// Data that does not affect assignments: offsets, topics, states and loggers.
     Facts,
-    /// Who should run what.
+    /// Data that affects which worker should run which unit.
     Layout,
 }
 
@@ -62,12 +62,13 @@ impl Effect {
 type Handled = Result<Effect, Refusal>;
 
 impl ClusterState {
-    /// Gives the same outcome and the same state on every node (invariant 6).
+    /// Applies a command. This is deterministic: every node gets the same outcome and the same state.
     pub fn apply(&mut self, command: &Command) -> Outcome {
         self.apply_from(command, None)
     }
 
-    /// The same, and keeps events of it if its origin is known. Revisions and outcomes do not depend on that.
+    /// Like [`apply`](Self::apply), but also records events if `origin` is given. Revisions and outcomes do not depend
+    /// on `origin`.
     pub fn apply_from(&mut self, command: &Command, origin: Option<&Origin>) -> Outcome {
         let effect = self.handle(command, origin)?;
         if let Some(origin) = origin {
@@ -111,7 +112,6 @@ impl ClusterState {
             Command::SetTargetState { name, target } => self.set_target_state(name, *target),
             Command::RestartUnits { name, scope, filter } => self.restart_units(name, *scope, *filter),
             Command::RegisterWorker(registration) => self.register_worker(registration),
-            // The reason matters only to people who read the log.
             Command::RemoveWorker { from, reason } => self.remove_worker(from, *reason),
             Command::SetDraining {
                 worker,
@@ -162,7 +162,7 @@ impl ClusterState {
     }
 
     fn set_logger_level(&mut self, logger: &str, level: LoggerLevel, at_ms: u64) -> Effect {
-        // Setting the level that is set already is no change, and keeps the time of the last one (rest-api.md 10).
+        // As in Kafka Connect, setting the current level again is a no-op and keeps the last-modified time.
         if self
             .tables
             .loggers

@@ -74,8 +74,8 @@ impl ClusterState {
         self.store_offsets(name, &commit.offsets) | changed
     }
 
-    /// Remembers whether Kafka has these offsets too. Before they are stored: what was here before the first ones that are
-    /// in Kafka is nowhere else.
+    /// Records whether Kafka has these offsets too. Call this before storing them: when a connector first commits to
+    /// Kafka, the offsets stored up to then are marked as existing only here.
     fn note_where(
         &mut self,
         name: &ConnectorName,
@@ -152,7 +152,7 @@ fn store_offset(offsets: &mut SourceOffsets, change: &OffsetChange) -> bool {
     let Some(offset) = &change.offset else {
         return offsets.remove(&change.partition).is_some();
     };
-    // Writing into the entry keeps the text of its key.
+    // Update the value in place, which preserves the original text of the key.
     match offsets.get_mut(&change.partition) {
         Some(stored) if stored == offset => false,
         Some(stored) => {

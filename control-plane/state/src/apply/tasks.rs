@@ -1,4 +1,4 @@
-//! The task configurations that a connector instance makes.
+//! Stores the task configurations that a connector instance generates.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ impl ClusterState {
                 current: connector.unit.epoch,
             });
         }
-        // A paused connector makes its tasks when it is resumed, a stopped one has none.
+        // A paused connector generates its tasks when it is resumed; a stopped one has none.
         if connector.target != TargetState::Running {
             return Err(Refusal::NotRunning {
                 connector: name.clone(),
@@ -45,7 +45,7 @@ impl ClusterState {
         Ok(Effect::LAYOUT.with(Detail::TasksReplaced))
     }
 
-    /// Every task starts anew, also those whose configuration is the same.
+    /// Replaces the task set. Every task restarts, even if its configuration is unchanged.
     fn replace_tasks(&mut self, name: &ConnectorName, configs: &[Arc<ConnectorConfig>]) {
         let (revision, epoch) = self.next();
         let connector = self.tables.connectors.get_mut(name).expect("the caller found it");
@@ -75,7 +75,8 @@ impl ClusterState {
     }
 }
 
-/// runtime-semantics.md section 1.
+/// Whether the tasks must be replaced: the connector configuration has changed since they were generated, or their
+/// number or configurations differ.
 fn must_republish(connector: &Connector, configs: &[Arc<ConnectorConfig>]) -> bool {
     connector.tasks_made_from != Some(connector.config_revision)
         || connector.tasks.len() != configs.len()

@@ -1,4 +1,4 @@
-//! Who holds a unit, how it changes hands, and what holders report.
+//! Unit ownership: assignment, handover between workers, and status reports.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{
     Unit, UnitReport, UnitStatus, Worker,
 };
 
-/// Asks for a new run. Trace and version stay in the status until the new run reports.
+/// Requests a restart by giving the unit a new epoch. The status keeps its trace and version until the new run reports.
 pub(super) fn start_anew(unit: &mut Unit, epoch: Epoch) {
     unit.epoch = epoch;
     if let (Some(_), Some(status)) = (&unit.holder, &mut unit.status) {
@@ -19,7 +19,7 @@ pub(super) fn start_anew(unit: &mut Unit, epoch: Epoch) {
     }
 }
 
-/// Nobody runs it any more.
+/// Marks the unit as not running on any worker.
 pub(crate) fn mark_unassigned(unit: &mut Unit) {
     if let Some(status) = &mut unit.status {
         status.state = UnitState::Unassigned;
@@ -28,7 +28,7 @@ pub(crate) fn mark_unassigned(unit: &mut Unit) {
 }
 
 impl ClusterState {
-    /// Fencing: only the current session of a worker is listened to.
+    /// Returns the sender's worker, or rejects the command unless it comes from the worker's current session (fencing).
     pub(super) fn reporting_worker(&self, from: &Reporter) -> Result<&Worker, Refusal> {
         let worker = self
             .tables
@@ -59,7 +59,7 @@ impl ClusterState {
             .workers
             .get(worker)
             .is_some_and(|worker| !worker.draining);
-        // Invariant 5: whoever had it last has confirmed, or was removed.
+        // A unit never runs twice: its previous holder must have confirmed the stop or been removed.
         is_free && takes_units && !self.tables.leaving.contains_key(unit)
     }
 
@@ -98,7 +98,7 @@ impl ClusterState {
             }
             unit.headed_for.clone_from(to);
             let holder = unit.holder.take();
-            // If the old holder comes back and names its run, that must not match the run that is wanted now.
+            // Bump the epoch, so that the old holder's run no longer matches if it reconnects and reports it.
             let last_run = std::mem::replace(&mut unit.epoch, epoch);
             self.dismiss(id.clone(), holder, last_run);
             effect = Effect::LAYOUT;
@@ -106,7 +106,7 @@ impl ClusterState {
         effect
     }
 
-    /// The holder has to stop the unit and confirm it before another worker gets the unit.
+    /// Revokes a unit. Its holder must stop it and confirm before another worker can get it.
     pub(super) fn dismiss(&mut self, id: UnitId, holder: Option<Holder>, last_run: Epoch) {
         let (revision, epoch) = self.next();
         let Some(Holder {
@@ -131,7 +131,7 @@ impl ClusterState {
         );
     }
 
-    /// The worker that was leaving the unit is done with it.
+    /// Completes a revocation: the previous holder has stopped the unit.
     pub(super) fn let_go(&mut self, id: &UnitId) {
         let (revision, _) = self.next();
         if let Some(leaving) = self.tables.leaving.remove(id) {
@@ -190,14 +190,14 @@ impl ClusterState {
         }
         let status = status_of(report, address);
         if report.state == UnitState::Unassigned {
-            // Given back, by a worker that shuts down.
+            // The worker is shutting down and returns the unit voluntarily.
             unit.holder = None;
             unit.status = unit.status.is_some().then_some(status);
             self.index.remove_held(&from.worker, &report.unit, revision);
             return Ok(Changed::Layout);
         }
         if let Some(holder) = &mut unit.holder {
-            // The new run reports, so the old one has committed its last offsets.
+            // The new run is reporting, so the old run has committed its last offsets and can be fenced.
             holder.fence = report.epoch;
         }
         if unit.status.as_ref() == Some(&status) {
@@ -211,8 +211,8 @@ impl ClusterState {
         Ok(Changed::Facts)
     }
 
-    /// Whether what this run of a task commits still counts: it is the current one or the one that is being replaced
-    /// or stopped, of the worker that holds or is leaving the unit.
+    /// Checks that commits from this run of a task are still accepted. It must be the current run, or the one being
+    /// replaced or stopped, on the worker that holds or is releasing the unit.
     pub(super) fn check_run(&self, from: &Reporter, id: &UnitId, epoch: Epoch) -> Result<(), Stale> {
         let unit = self.tables.unit(id);
         let holds = unit.is_some_and(|unit| {

@@ -1,4 +1,4 @@
-//! Workers come, come back, drain and go.
+//! Handlers for worker registration, reconnection, draining and removal.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,12 @@ use super::units::mark_unassigned;
 use super::{Effect, Handled};
 use crate::{ClusterState, Holder, Leaving, Refusal, Registration, RemovalReason, Reporter, Worker};
 
-/// Drained workers that are remembered after their lease ran out. Most of them never come back.
+/// The maximum number of drained workers remembered after their lease expired. Most of them never return.
 const MAX_DRAINED: usize = 1_000;
 
 impl ClusterState {
-    /// Refused if another session of the worker has begun since this one was last known to live.
+    /// Registers a worker session. Rejected if another session of the worker has started since this one was last known
+    /// to be alive.
     pub(super) fn register_worker(&mut self, registration: &Registration) -> Handled {
         let Registration {
             worker: id, session, ..
@@ -37,7 +38,7 @@ impl ClusterState {
             plugins: registration.plugins.clone(),
             draining: self.goes_on_draining(registration),
             settled: known.is_some_and(|known| {
-                // With other plugins or labels it may take units that it could not take before.
+                // With different plugins or labels, the worker may be eligible for units that it could not run before.
                 known.settled && known.plugins == registration.plugins && known.labels == registration.labels
             }),
         };
@@ -65,7 +66,7 @@ impl ClusterState {
         })
     }
 
-    /// A process that was only cut off goes on draining; a new one has nothing to drain.
+    /// Whether the worker stays draining. A reconnecting process does; a new process does not.
     fn goes_on_draining(&self, registration: &Registration) -> bool {
         let process = registration.process.as_ref();
         match self.tables.workers.get(&registration.worker) {
@@ -79,7 +80,7 @@ impl ClusterState {
         }
     }
 
-    /// Units that it should run: those that still run go on, the others start anew.
+    /// Reconciles the units assigned to the worker: those still running continue, and the others are restarted.
     fn settle_held(&mut self, registration: &Registration, held: &BTreeMap<&UnitId, Epoch>) {
         let (_, epoch) = self.next();
         for id in self.index.held(&registration.worker) {
@@ -101,7 +102,7 @@ impl ClusterState {
         }
     }
 
-    /// Units that it was told to stop: those that no longer run are released.
+    /// Reconciles the units that the worker was asked to stop: those no longer running are released.
     fn settle_leaving(&mut self, registration: &Registration, held: &BTreeMap<&UnitId, Epoch>) {
         for id in self.index.leaving(&registration.worker).clone() {
             if held.contains_key(&id) {
@@ -117,8 +118,8 @@ impl ClusterState {
         }
     }
 
-    /// Units that it runs and no longer holds, because its lease ran out before it came back. A unit that was neither
-    /// changed nor given away since goes on; any other has to stop before another worker starts it.
+    /// Reconciles units that the worker still runs but no longer holds, because its lease expired. A unit that has not
+    /// been changed or reassigned since continues; any other must stop before another worker starts it.
     fn settle_others(&mut self, registration: &Registration, held: &BTreeMap<&UnitId, Epoch>) {
         let Registration { worker, session, .. } = registration;
         let (revision, epoch) = self.next();
@@ -144,7 +145,8 @@ impl ClusterState {
                     let leaving = Leaving {
                         worker: worker.clone(),
                         session: session.clone(),
-                        // Higher than its run, so that nothing it commits counts: another worker may have run the unit since.
+                        // A fence above the worker's run rejects all of its commits, because another worker may have
+                        // run the unit since.
                         fence: epoch,
                         last_run: run.min(epoch),
                         release: epoch,
@@ -156,7 +158,8 @@ impl ClusterState {
         }
     }
 
-    /// Its units are free at once: the sender has waited for as long as the worker may take to stop them.
+    /// Removes a worker and frees its units immediately. The proposer has already waited as long as the worker may take
+    /// to stop them.
     pub(super) fn remove_worker(&mut self, from: &Reporter, reason: RemovalReason) -> Handled {
         self.reporting_worker(from)?;
         let worker = self.tables.workers.remove(&from.worker);

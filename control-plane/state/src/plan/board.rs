@@ -1,4 +1,4 @@
-//! The board on which units are placed: who could take what, and how much everybody has.
+//! The planner's working model (the "board"): which workers can run which units, and the load of each worker.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use super::LiveWorkers;
 use super::fit::Needs;
 use crate::{Assignment, ClusterState, Connector, Revocation};
 
-/// Connector instances and tasks are counted apart: an instance costs little, a task a lot.
+/// Connector instances and tasks are balanced separately, because an instance costs much less than a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Connector,
     Task,
 }
 
-/// A unit on the board. The rank is the place of its connector in the order of names.
+/// A unit placed on the board. `rank` is the index of its connector in name order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Piece {
     pub(super) rank: usize,
@@ -26,31 +26,31 @@ pub(super) struct Piece {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Origin {
-    /// The worker where it lies holds it.
+    /// The worker already holds the unit.
     Held,
-    /// It is on its way there, or about to be: it cannot be moved again.
+    /// The unit is moving to the worker, or is about to. It cannot be moved again.
     Coming,
-    /// Free, and to be assigned to where it lies in the end.
+    /// The unit is free, and will be assigned to the worker on which planning leaves it.
     Fresh,
 }
 
-/// A unit that is not on the board yet.
+/// A unit that has not been placed on the board yet.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) rank: usize,
     pub(super) task: Option<TaskNumber>,
     pub(super) class: usize,
-    /// Who holds it although it should not, for units that have to leave.
+    /// The current holder, for a unit that must move away from it.
     pub(super) holder: Option<&'a WorkerId>,
-    /// Where it was meant to go.
+    /// The destination of an earlier planned move.
     pub(super) headed_for: Option<&'a WorkerId>,
 }
 
-/// The units of one connector that have no place.
+/// The unassigned units of one connector.
 #[derive(Debug)]
 pub(super) struct Homeless<'a> {
     pub(super) units: Vec<Wanted<'a>>,
-    /// Where the other tasks of this connector lie.
+    /// The worker index of each task of this connector that is already placed.
     pub(super) siblings: Vec<usize>,
 }
 
@@ -69,13 +69,13 @@ impl Hand {
 #[derive(Debug)]
 pub(super) struct Board<'a> {
     names: Vec<&'a ConnectorName>,
-    /// Live workers that take units, by id.
+    /// The live workers that accept units, sorted by id.
     workers: Vec<&'a WorkerId>,
     hands: Vec<Hand>,
     numbers: BTreeMap<&'a WorkerId, usize>,
-    /// By plugin and selector.
+    /// Placement class numbers, by plugin class, selector and whether it runs in Java.
     classes: BTreeMap<(&'a str, &'a str, bool), usize>,
-    /// By class, then by worker.
+    /// Whether a worker can run a placement class, indexed as `[class][worker]`.
     can_run: Vec<Vec<bool>>,
     state: &'a ClusterState,
 }
@@ -102,7 +102,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Connectors of one class can run on the same workers.
+    /// Returns the connector's placement class. Connectors in one class can run on the same workers.
     pub(super) fn class_of(&mut self, connector: &'a Connector) -> usize {
         let class = (connector.class(), connector.selector(), connector.runs_in_java());
         if let Some(number) = self.classes.get(&class) {
@@ -124,7 +124,7 @@ impl<'a> Board<'a> {
         self.workers.len()
     }
 
-    /// Whether the worker has had its share since it joined.
+    /// Whether the worker has received its share of the units since it joined.
     pub(super) fn is_settled(&self, worker: usize) -> bool {
         self.state.workers()[self.workers[worker]].settled
     }
@@ -138,7 +138,7 @@ impl<'a> Board<'a> {
         self.can_run[class][worker]
     }
 
-    /// In the order of rank and task number.
+    /// Returns the units placed on a worker, sorted by rank and task number.
     pub(super) fn pieces(&self, worker: usize, kind: Kind) -> &[Piece] {
         match kind {
             Kind::Connector => &self.hands[worker].connectors,
@@ -152,7 +152,7 @@ impl<'a> Board<'a> {
 
     pub(super) fn lay(&mut self, worker: usize, piece: Piece) {
         let pieces = self.pieces_mut(worker, piece.kind());
-        // The survey lays them in order.
+        // Fast path: the survey adds units in sorted order.
         if pieces.last().is_none_or(|last| *last < piece) {
             pieces.push(piece);
         } else {
@@ -181,7 +181,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// For a unit that has to leave where it is: finds where it goes, if anywhere.
+    /// Chooses a destination for a unit that must leave its worker. Returns `None` if no worker can run it.
     pub(super) fn place_coming(&mut self, wanted: &Wanted<'a>) -> Option<usize> {
         let siblings: Vec<usize> = (0..self.workers.len())
             .map(|worker| {
@@ -205,7 +205,7 @@ impl<'a> Board<'a> {
             return Some(noted);
         }
         let able = (0..self.workers.len()).filter(|worker| can_run[*worker]);
-        // Compared lazily: with many workers and many units, this is where planning spends its time.
+        // Compare lazily: with many workers and units, this is the planner's hot spot.
         able.min_by(|one, two| {
             let (here, there) = (&self.hands[*one], &self.hands[*two]);
             match wanted.task {
@@ -239,7 +239,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Where the free units lie.
+    /// Returns the assignments of the units that were free.
     pub(super) fn into_assignments(self) -> Vec<Assignment> {
         let mut assignments = Vec::new();
         for (hand, worker) in self.hands.iter().zip(&self.workers) {

@@ -1,4 +1,4 @@
-//! Which workers may run the units of a connector, and why none may.
+//! Determines which workers can run a connector's units, and explains why when none can.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::{ClusterState, Connector, Worker};
 /// Connected workers that get no units because they cannot use Kafka, each with the reason.
 pub type WithoutKafka = BTreeMap<WorkerId, String>;
 
-/// Why nobody runs a unit that is wanted, and what to do about it.
+/// Why no worker can run a unit, and how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error("no worker takes units{}: start one", beside(.draining))]
@@ -55,12 +55,12 @@ fn beside(draining: &usize) -> String {
     }
 }
 
-/// What a connector asks of a worker.
+/// A connector's requirements for a worker.
 #[derive(Debug)]
 pub(super) struct Needs<'a> {
     class: &'a str,
     runs_in_java: bool,
-    /// `None` if it cannot be parsed, which validation prevents. Then no worker fits.
+    /// `None` if the selector cannot be parsed, which validation normally prevents. No worker matches then.
     selector: Option<Selector>,
 }
 
@@ -88,13 +88,13 @@ impl<'a> Needs<'a> {
 }
 
 impl ClusterState {
-    /// Why no worker may run the units of this connector; `None` if one may. `leaving` is a worker that they are to
-    /// leave: it does not count.
+    /// Returns why no worker can run this connector's units, or `None` if one can. The worker `leaving`, which the
+    /// units must leave, is not considered.
     pub fn obstacle(&self, connector: &Connector, leaving: Option<&WorkerId>) -> Option<Obstacle> {
         obstacle(self.workers(), connector, leaving)
     }
 
-    /// Like [`Self::obstacle`], but also if every worker that may run the units is among `without_kafka`.
+    /// Like [`Self::obstacle`], but also reports the case where every eligible worker is in `without_kafka`.
     pub fn obstacle_given(
         &self,
         connector: &Connector,

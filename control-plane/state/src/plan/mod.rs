@@ -1,14 +1,14 @@
-//! Placement: which commands are missing so that each unit that should run is on exactly one live worker that has its
-//! plugin and the labels that its connector asks for. Level-triggered and without memory: once its commands are applied,
-//! planning again yields nothing.
+//! Placement: computes the commands needed to put each unit on exactly one live worker that has its plugin and matches
+//! its selector. Planning is level-triggered and stateless: once its commands are applied, planning again yields
+//! nothing.
 //!
-//! A unit that moves stands still for a moment, so it moves as little as it can. Units without a place go where the fewest
-//! of their kind are, and among equals where the fewest tasks of their connector are. Running units move in three cases:
-//! a worker that has joined gets its share, a worker that drains is emptied, and counts that are far apart are brought
-//! nearer to each other. A connector that is deleted moves nobody else's units otherwise: new ones fill the gaps.
+//! Moving a unit pauses it briefly, so moves are minimized. An unassigned unit goes to the worker with the fewest units
+//! of its kind; ties go to the worker with the fewest tasks of its connector. Running units move in three cases: to
+//! give a new worker its share, to empty a draining worker, and to reduce a large imbalance. Otherwise, deleting a
+//! connector moves no other units; new units fill the gaps.
 //!
-//! Never more than [`MAX_MOVES_IN_FLIGHT`] units move at a time, and of a worker that drains one at a time: each is first
-//! taken from its worker with the destination noted, and given to the destination once the worker has let go.
+//! At most [`MAX_MOVES_IN_FLIGHT`] units move at a time, and only one at a time from a draining worker. A move first
+//! revokes the unit and records its destination, then assigns it once the old worker has confirmed the stop.
 
 mod board;
 mod fit;
@@ -23,15 +23,14 @@ use self::board::Board;
 pub use self::fit::{Obstacle, WithoutKafka};
 use crate::{Assignment, ClusterState, Command, Revocation};
 
-/// How many units may be on their way from one worker to another, so that a worker that joins or drains does not stop
-/// everything at once.
+/// The maximum number of concurrent moves, so that a joining or draining worker does not stop everything at once.
 pub const MAX_MOVES_IN_FLIGHT: usize = 32;
 
-/// Keeps an entry of the log well below a megabyte.
+/// Keeps a Raft log entry well below a megabyte.
 pub const MAX_UNITS_PER_COMMAND: usize = 1_000;
 
-/// Workers that can be given or relieved of units now. A registered worker that is not among them keeps its units until it is
-/// removed, but gets no more.
+/// The workers that can currently accept or release units. A registered worker outside this set keeps its units until
+/// it is removed, but gets no new ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LiveWorkers(BTreeSet<WorkerId>);
 
@@ -77,7 +76,7 @@ pub fn plan(state: &ClusterState, live: &LiveWorkers) -> Vec<Command> {
     }
     revocations.extend(moves::rebalance(&mut board, budget));
     let mut commands = unassign(&revocations);
-    // With nothing on its way and nothing to be moved, whoever has joined has got its share.
+    // With no moves planned or in flight, every new worker has received its share.
     if revocations.is_empty() && survey.in_flight == 0 {
         commands.extend(settle(board.unsettled()));
     }

@@ -1,15 +1,16 @@
-//! Evens out the counts: from the fullest worker to the emptiest, as long as it is worth the pause of what moves.
+//! Rebalancing: moves units from the most loaded worker to the least loaded, as long as that is worth pausing them.
 
 use std::cmp::Reverse;
 
 use super::board::{Board, Kind, Origin, Piece};
 use crate::Revocation;
 
-/// Between workers that have had their share, running units move only if one has more than twice as many as the other, and
-/// this many more. Anything less is left to the units that come next, which go where the fewest are.
+/// Between settled workers, running units move only if one has more than twice as many as the other plus this margin.
+/// Smaller imbalances are left to new units, which go to the least loaded worker.
 const TOLERATED: usize = 8;
 
-/// Every move makes the sum of the squared counts smaller, so this ends, and repeated planning does not run in circles.
+/// Plans up to `budget` moves of running units. Every move reduces the sum of the squared loads, so this terminates and
+/// repeated planning does not oscillate.
 pub(super) fn rebalance(board: &mut Board<'_>, mut budget: usize) -> Vec<Revocation> {
     let mut revocations = Vec::new();
     for kind in [Kind::Task, Kind::Connector] {
@@ -29,7 +30,7 @@ pub(super) fn rebalance(board: &mut Board<'_>, mut budget: usize) -> Vec<Revocat
 struct Move {
     from: usize,
     to: usize,
-    /// Among the pieces of `from`.
+    /// The index of the unit among the pieces of `from`.
     at: usize,
 }
 
@@ -52,7 +53,8 @@ fn best_move(board: &Board<'_>, kind: Kind, budget: usize) -> Option<Move> {
     None
 }
 
-/// The piece whose connector has the most tasks on `from` compared with `to`, so that moves spread connectors.
+/// Picks the unit whose connector has the most tasks on `from` relative to `to`, so that moves spread each connector
+/// across workers.
 fn best_piece(board: &Board<'_>, kind: Kind, (from, to): (usize, usize), may_stop: bool) -> Option<usize> {
     let there = board.pieces(to, kind);
     let mut there_at = 0;

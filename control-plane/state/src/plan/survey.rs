@@ -1,4 +1,4 @@
-//! Looks at every unit once: lays those that have a place on the board and collects the others.
+//! Visits every unit once, putting correctly placed units on the board and collecting the others.
 
 use towpath_types::{ConnectorName, TaskNumber, UnitId};
 
@@ -8,13 +8,13 @@ use crate::{ClusterState, Connector, Unit};
 
 #[derive(Debug, Default)]
 pub(super) struct Survey<'a> {
-    /// Free to be assigned, by connector.
+    /// Unassigned units, grouped by connector.
     pub(super) homeless: Vec<Homeless<'a>>,
-    /// Held by a worker that cannot run them.
+    /// Units held by a worker that cannot run them.
     pub(super) misplaced: Vec<Wanted<'a>>,
-    /// Held by a worker that is being emptied.
+    /// Units held by a draining worker.
     pub(super) draining: Vec<Wanted<'a>>,
-    /// Units that their last holder has not let go of yet.
+    /// The number of revoked units whose stop has not been confirmed yet.
     pub(super) in_flight: usize,
 }
 
@@ -84,7 +84,7 @@ impl<'a> Visit<'_, 'a> {
             }
             Some(_) => survey.misplaced.push(wanted),
             None if self.live.contains(holder) => survey.draining.push(wanted),
-            // The worker is silent: its units stay until it is removed.
+            // The worker is not responding. Its units stay until it is removed.
             None => {}
         }
     }

@@ -1,4 +1,4 @@
-//! A state that is saved, and the group that begins with it.
+//! Backups, and restoring a new cluster from one.
 
 use towpath_state::{
     BackupError, ClusterState, Command, OffsetChange, OffsetCommit, Refusal, RestartFilter, RestartScope,
@@ -67,7 +67,7 @@ fn a_state_of_a_newer_version_in_a_backup_is_refused() {
     assert!(matches!(error, BackupError::State(_)), "{error}");
 }
 
-/// A backup that is whole, whatever is in it.
+/// Builds a backup with a valid header around arbitrary content.
 fn with_content(content: &str) -> Vec<u8> {
     use sha2::Digest as _;
     let digest = sha2::Sha256::digest(content.as_bytes());
@@ -126,7 +126,7 @@ fn a_new_group_keeps_what_users_made_and_nothing_of_the_old_workers() {
     );
     assert!(ClusterState::decode(&reborn.encode()).unwrap() == reborn);
 
-    // A worker comes, and everything runs.
+    // Once a worker joins, everything runs.
     let mut new = Cluster::beginning_with(reborn, 1);
     new.settle();
     for unit in [instance("orders"), task("orders", 0)] {
@@ -138,7 +138,7 @@ fn a_new_group_keeps_what_users_made_and_nothing_of_the_old_workers() {
 fn nothing_that_the_old_group_ever_handed_out_counts_in_the_new_one() {
     let mut old = running();
     let saved = ClusterState::from_backup(&old.state.to_backup()).unwrap();
-    // The old group goes on for a while after the backup was made.
+    // The old cluster keeps running for a while after the backup.
     for _ in 0..50 {
         old.must(Command::RestartUnits {
             name: name("orders"),
@@ -151,7 +151,7 @@ fn nothing_that_the_old_group_ever_handed_out_counts_in_the_new_one() {
     let mut new = Cluster::beginning_with(saved.reborn(), 0);
     assert!(new.epoch(&unit).get() > old.state.revision().get());
 
-    // A session of the old group is over, and what it ran has to stop before anybody else gets it.
+    // Sessions of the old cluster are rejected, and their units must stop before they are reassigned.
     let running = report(unit.clone(), last, UnitState::Running);
     let command = Command::ReportUnitStates {
         from: old.reporter("w1"),

@@ -1,4 +1,4 @@
-//! A state with obedient workers around it: they run what they are told and confirm what they let go of.
+//! A test harness: a state with simulated workers that run their assignments and confirm revocations.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use towpath_types::{
 
 pub(crate) const SOURCE: &str = "org.example.FileSource";
 
-/// Planning and obeying must come to rest within so many rounds.
+/// The simulation must converge within this many rounds.
 const MAX_ROUNDS: usize = 400;
 
 #[derive(Default, Clone)]
 pub(crate) struct Cluster {
     pub(crate) state: ClusterState,
     sessions: u32,
-    /// A second passes with each command.
+    /// The simulated clock, which advances one second per command.
     pub(crate) now_ms: u64,
 }
 
@@ -123,7 +123,7 @@ impl Cluster {
         self.reporter(worker)
     }
 
-    /// The same process, over a new connection, with everything that it runs.
+    /// Reconnects the same worker process with a new session, reporting `held` as still running.
     pub(crate) fn reconnect(&mut self, worker: &str, held: &[(UnitId, Epoch)]) -> Reporter {
         self.sessions += 1;
         let known = self
@@ -188,7 +188,7 @@ impl Cluster {
         })
     }
 
-    /// Created, placed and running, with so many tasks.
+    /// Creates a connector with `tasks` tasks and waits until it is running.
     pub(crate) fn running(&mut self, connector: &str, tasks: usize) {
         self.put(connector, &[("tasks.max", &tasks.to_string())]).unwrap();
         self.settle();
@@ -238,7 +238,7 @@ impl Cluster {
         plan(&self.state, &self.live())
     }
 
-    /// One round of the reconcile loop, without the workers doing anything. Says whether there was something to do.
+    /// Runs one round of the reconcile loop, with no worker activity. Returns whether it issued any command.
     pub(crate) fn reconcile(&mut self) -> bool {
         let commands = self.plan();
         let is_work = !commands.is_empty();
@@ -248,7 +248,7 @@ impl Cluster {
         is_work
     }
 
-    /// Until nobody has anything to do any more.
+    /// Runs the planner and the workers until nothing changes.
     pub(crate) fn settle(&mut self) {
         for _ in 0..MAX_ROUNDS {
             let mut busy = self.reconcile();
@@ -262,7 +262,7 @@ impl Cluster {
         panic!("placement does not come to rest");
     }
 
-    /// What a worker does with its assignment.
+    /// Simulates a worker acting on its assignment. Returns whether the state changed.
     pub(crate) fn obey(&mut self, worker: &WorkerId) -> bool {
         let before = self.state.revision();
         let from = self.reporter(worker.as_str());

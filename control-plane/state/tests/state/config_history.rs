@@ -1,4 +1,4 @@
-//! Which earlier configurations a connector keeps.
+//! Retention of a connector's configuration history.
 
 use towpath_state::{ClusterState, Command, Expect, Origin};
 use towpath_types::{ConnectorKind, TargetState};

@@ -1,4 +1,4 @@
-//! What users do: create, edit, pause, stop, restart, delete.
+//! User commands: create, edit, pause, stop, restart, delete.
 
 use towpath_state::{Command, Detail, Expect, Refusal, RestartFilter, RestartScope};
 use towpath_types::{Revision, TargetState, TaskNumber, UnitState};

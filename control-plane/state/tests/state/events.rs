@@ -1,4 +1,4 @@
-//! What has happened, who asked for it, and how much of it is kept.
+//! The event log: its contents, merging and retention.
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ impl Cluster {
     }
 }
 
-/// `FAILED 0,1 on w1 ×3: reason`.
+/// Formats an event like `FAILED 0,1 on w1 ×3: reason`.
 fn shown(event: &Event) -> String {
     let tasks: Vec<String> = event.tasks.iter().map(ToString::to_string).collect();
     let mut text = format!("{} {}", event.kind.as_str(), tasks.join(","))
@@ -144,7 +144,7 @@ fn a_change_has_the_difference_to_the_configuration_that_it_replaced() {
     };
     let from = cluster.state.connector("orders").unwrap().config_revision;
     cluster.asked(put("b"), Some(difference(from)));
-    // Computed from a configuration that somebody else has replaced since.
+    // This difference was computed against a configuration that has since been replaced.
     cluster.asked(put("c"), Some(difference(from)));
     cluster.asked(put("c"), Some(difference(Revision(99))));
     let events = cluster.state.events_of(&name("orders"));

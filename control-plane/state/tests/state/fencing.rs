@@ -1,4 +1,4 @@
-//! Who is not listened to (invariant 5, and the fencing of architecture section 3).
+//! Fencing: stale sessions and runs are rejected, and a unit never has two holders.
 
 use towpath_state::{Command, Detail, FenceOrder, Refusal, Reporter, Revocation, Stale};
 use towpath_types::{Epoch, UnitState};
@@ -158,7 +158,7 @@ fn the_end_of_a_run_that_was_replaced_is_no_confirmation() {
     cluster.running("orders", 1);
     let unit = task("orders", 0);
     let first = cluster.epoch(&unit);
-    // A restart that the worker may be about to obey, and a revocation right behind it.
+    // Request a restart that the worker may be about to perform, and revoke the unit right after.
     cluster.must(Command::RestartUnits {
         name: name("orders"),
         scope: towpath_state::RestartScope::Task(0.into()),

@@ -1,4 +1,4 @@
-//! What is in logs and snapshots of version 1 must stay readable, and must mean the same.
+//! Version 1 logs and snapshots must stay readable and keep their meaning.
 
 use std::collections::BTreeSet;
 
@@ -10,33 +10,33 @@ use towpath_types::ConnectorName;
 
 const COMMANDS: &str = include_str!("../golden/commands-v1.jsonl");
 const SNAPSHOT: &str = include_str!("../golden/snapshot-v1.json");
-/// Written since workers name their process. What is above has no word of it, and must stay readable.
+/// Added when workers began reporting a process id. The files above lack that field and must stay readable.
 const DRAINED_COMMANDS: &str = include_str!("../golden/drained-commands-v1.jsonl");
 const DRAINED_SNAPSHOT: &str = include_str!("../golden/drained-snapshot-v1.json");
-/// Written since registrations name what they replace.
+/// Added with the `replaces` field of registrations.
 const REPLACING_COMMANDS: &str = include_str!("../golden/replacing-commands-v1.jsonl");
 const REPLACING_SNAPSHOT: &str = include_str!("../golden/replacing-snapshot-v1.json");
-/// Written since it is remembered which offsets are in Kafka.
+/// Added with the tracking of offsets stored in Kafka.
 const KAFKA_COMMANDS: &str = include_str!("../golden/kafka-offsets-commands-v1.jsonl");
 const KAFKA_SNAPSHOT: &str = include_str!("../golden/kafka-offsets-snapshot-v1.json");
-/// Written since workers are settled once they have had their share.
+/// Added with the `settled` flag of workers.
 const SETTLED_COMMANDS: &str = include_str!("../golden/settled-commands-v1.jsonl");
 const SETTLED_SNAPSHOT: &str = include_str!("../golden/settled-snapshot-v1.json");
-/// Written since commands have an origin, from which events are made.
+/// Added with command origins, from which events are derived.
 const EVENTS_COMMANDS: &str = include_str!("../golden/events-commands-v1.jsonl");
 const EVENTS_SNAPSHOT: &str = include_str!("../golden/events-snapshot-v1.json");
-/// Written since all sources share their offsets with Kafka Connect.
+/// Added when all sources began sharing their offsets with Kafka Connect.
 const SHARED_COMMANDS: &str = include_str!("../golden/shared-offsets-commands-v1.jsonl");
 const SHARED_SNAPSHOT: &str = include_str!("../golden/shared-offsets-snapshot-v1.json");
-/// Written since connectors and plugins have an implementation.
+/// Added with the `implementation` field of connectors and plugins.
 pub(crate) const JAVA_COMMANDS: &str = include_str!("../golden/java-commands-v1.jsonl");
-/// Written since there are join tokens.
+/// Added with join tokens.
 const JOIN_COMMANDS: &str = include_str!("../golden/join-tokens-commands-v1.jsonl");
 const JOIN_SNAPSHOT: &str = include_str!("../golden/join-tokens-snapshot-v1.json");
-/// Written since a cluster has an identity.
+/// Added with the cluster identity.
 const IDENTITY_COMMANDS: &str = include_str!("../golden/identity-commands-v1.jsonl");
 const IDENTITY_SNAPSHOT: &str = include_str!("../golden/identity-snapshot-v1.json");
-/// A long command, and the state in the middle of it.
+/// The parts of a split command, and a snapshot taken between them.
 const PARTS: &str = include_str!("../golden/parts-v1.jsonl");
 const UNFINISHED_SNAPSHOT: &str = include_str!("../golden/unfinished-snapshot-v1.json");
 
@@ -75,7 +75,7 @@ fn every_kind_of_command_is_among_the_golden_ones() {
     assert_eq!(kinds.len(), 18, "{kinds:?}");
 }
 
-/// Fails to compile for a new command, which then needs a golden line and one more in the count above.
+/// Fails to compile when a command is added, as a reminder to add a golden line and raise the count above.
 fn kind(command: &Command) -> &'static str {
     match command {
         Command::PutConnector { .. } => "put_connector",
@@ -122,7 +122,7 @@ fn the_golden_log_makes_the_golden_snapshot() {
     }
 }
 
-/// A command as it stands in the log.
+/// A command as stored in the Raft log.
 #[derive(Serialize, Deserialize)]
 struct Written {
     version: FormatVersion,
@@ -137,7 +137,7 @@ fn commands_with_an_origin_are_written_as_ever_and_make_the_golden_events() {
         let written: Written = serde_json::from_str(line).expect(line);
         assert_eq!(serde_json::to_string(&written).unwrap(), line);
         let outcome = state.apply_from(&written.body, Some(&written.origin));
-        // Versions without events read the same line as the command alone, and must come to the same result.
+        // Versions without events ignore the origin, and must reach the same result.
         let read: Versioned<Command> = serde_json::from_str(line).unwrap();
         assert_eq!(older.apply(&read.body), outcome);
     }
@@ -224,7 +224,7 @@ fn a_snapshot_from_before_exactly_once_sources_is_read() {
     assert_eq!(state.connector("orders").unwrap().tasks.len(), 3);
 }
 
-/// A later minor version may add members, so long as its format is the same.
+/// A later minor version may add fields without changing the format version.
 #[test]
 fn members_of_a_later_version_are_skipped() {
     let later = |object: &mut serde_json::Value| {

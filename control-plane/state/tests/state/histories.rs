@@ -1,4 +1,4 @@
-//! Random histories: users, planners with other ideas, and workers that lag behind what they are told.
+//! Random histories of user commands, conflicting planner decisions, and workers that lag behind their assignments.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,7 +28,7 @@ pub(crate) enum Step {
     Lose(usize),
     Drain(usize, bool),
     Reconcile,
-    /// As if a planner with other ideas were at work.
+    /// An arbitrary assignment, as if made by a different planner.
     Assign {
         unit: (usize, u32),
         worker: usize,
@@ -38,11 +38,11 @@ pub(crate) enum Step {
     },
     /// The worker gets its assignment.
     Learn(usize),
-    /// The worker does what the last assignment it got says.
+    /// The worker acts on the last assignment that it received.
     Act(usize),
-    /// One report of the worker arrives.
+    /// One of the worker's queued reports is delivered.
     Deliver(usize),
-    /// A report that was never true.
+    /// A bogus report with an arbitrary epoch and state.
     Invent {
         worker: usize,
         connector: usize,
@@ -92,7 +92,7 @@ fn unit_id((connector, number): (usize, u32)) -> UnitId {
     }
 }
 
-/// A worker process, which knows only what reached it.
+/// A simulated worker process, which knows only the assignments that it has received.
 #[derive(Default)]
 pub(crate) struct Process {
     assignment: Option<(Vec<DesiredUnit>, Vec<Release>)>,
@@ -123,7 +123,7 @@ impl Process {
             )));
         }
         let wanted: BTreeMap<&UnitId, Epoch> = desired.iter().map(|unit| (&unit.unit, unit.epoch)).collect();
-        // The end of a run is reported too, whether it was replaced or is not wanted any more.
+        // Report the end of a run too, whether it was replaced or is no longer assigned.
         let over = self
             .running
             .extract_if(.., |unit, epoch| wanted.get(unit) != Some(epoch));
@@ -239,7 +239,7 @@ impl World {
                 state,
             } => {
                 let report = report(instance(CONNECTORS[connector]), Epoch(epoch), state);
-                // A confirmation is only ever sent by a worker that has stopped the unit.
+                // Never fake a confirmation: only a worker that has stopped the unit sends one.
                 if state != UnitState::Unassigned {
                     drop(self.cluster.report(WORKERS[worker], vec![report]));
                 }
@@ -248,7 +248,7 @@ impl World {
         }
     }
 
-    /// Users may ask for what cannot be done.
+    /// Applies a command and ignores rejection, because random commands may be invalid.
     fn user(&mut self, command: Command) {
         drop(self.cluster.apply(command));
     }
@@ -272,7 +272,7 @@ impl World {
                 process.assignment = None;
                 self.cluster.reconnect(WORKERS[worker], &held);
             }
-            // The lease is over: the process has stopped everything before its units go to others.
+            // The lease has expired. The process stops everything before its units are reassigned.
             Step::Lose(_) if is_known => {
                 *process = Process::default();
                 self.cluster.remove(WORKERS[worker]);

@@ -1,4 +1,4 @@
-//! Where the newest offsets of a connector are that has kept some in Kafka.
+//! Tracking whether Kafka or the control plane has a connector's newest offsets.
 
 use towpath_state::{Command, KafkaOffsets, OffsetChange, OffsetCommit, SourceOffset, SourcePartition};
 use towpath_types::{Epoch, TargetState, UnitId};
@@ -16,7 +16,7 @@ fn change(text: &str, n: u32) -> OffsetChange {
     }
 }
 
-/// By a run of this task: with the topics if it keeps its offsets in Kafka.
+/// Commits as the task's current run. `in_kafka` lists the offset topics, if the task stores offsets in Kafka.
 fn commit(cluster: &mut Cluster, unit: &UnitId, changes: Vec<OffsetChange>, in_kafka: &[&str]) -> Epoch {
     let epoch = cluster.epoch(unit);
     let commits = vec![OffsetCommit {
@@ -74,7 +74,7 @@ fn what_was_there_before_the_first_exactly_once_run_is_nowhere_else() {
             newer_here: newer_here(&[(r#"{"p":1}"#, Epoch(0)), (r#"{"p":2}"#, Epoch(0))]),
         }
     );
-    // A copy says that Kafka has the newer one.
+    // Committing a copy of an offset in Kafka clears the partition's `newer_here` mark.
     commit(
         &mut cluster,
         &task("c", 0),

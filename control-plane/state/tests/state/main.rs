@@ -1,4 +1,4 @@
-//! The rules of the replicated state, seen from outside.
+//! Black-box tests of the replicated state.
 
 #[cfg(test)]
 mod backups;

@@ -1,4 +1,4 @@
-//! Commands that are too long for one entry of the log.
+//! Commands that are split across several Raft log entries.
 
 use towpath_state::{ClusterState, Collected, Command, CommandPart, Expect};
 use towpath_types::{ConnectorKind, TargetState};

@@ -1,4 +1,4 @@
-//! Where units go.
+//! Placement of units on workers.
 
 use std::collections::BTreeMap;
 
@@ -161,7 +161,7 @@ fn deleting_connectors_moves_nobody_elses_units() {
         cluster.put(&format!("c{number}"), &[("tasks.max", "1")]).unwrap();
     }
     cluster.settle();
-    // Of those that stay, both tasks are on one worker.
+    // Keep two connectors whose tasks are on the same worker.
     let owner =
         |cluster: &Cluster, number| cluster.owner(&task(&format!("c{number}"), 0)).unwrap().to_owned();
     let first = owner(&cluster, 0);
@@ -182,7 +182,7 @@ fn deleting_connectors_moves_nobody_elses_units() {
     for (unit, epoch) in units.iter().zip(epochs) {
         assert_eq!(cluster.epoch(unit), epoch, "{unit} was stopped");
     }
-    // What comes next fills the gap.
+    // New tasks fill the gap.
     cluster.running("next", 2);
     assert_eq!(
         tasks_by_worker(&cluster).into_values().collect::<Vec<_>>(),

@@ -1,4 +1,4 @@
-//! What must never be broken, checked after each step of random histories.
+//! Invariants, checked after each step of random histories.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::histories::{World, step};
 #[derive(Default)]
 struct Watched {
     world: World,
-    /// The highest ever seen.
+    /// The highest epoch seen for each unit.
     epochs: BTreeMap<UnitId, Epoch>,
     revision: Revision,
 }
@@ -80,7 +80,7 @@ impl Watched {
         }
     }
 
-    /// Invariant 5: whatever lags behind, no two workers run one unit.
+    /// Checks that no two workers ever run the same unit, however far they lag behind.
     fn check_runs(&self) {
         let mut runs: BTreeMap<&UnitId, usize> = BTreeMap::new();
         for (worker, process) in &self.world.processes {
@@ -122,7 +122,7 @@ proptest! {
             watched.check();
         }
         let mut world = watched.world;
-        // From wherever it got to, it comes to rest: everything placed, and no counts far apart.
+        // From any state, the cluster converges: every unit is placed and the loads are balanced.
         world.cluster.settle();
         balanced(&world.cluster, true);
         balanced(&world.cluster, false);

@@ -1,4 +1,4 @@
-//! Restarts, and what failed.
+//! Restarts of connectors and tasks, including failed ones.
 
 use towpath_state::{Command, Detail, Refusal, RestartFilter, RestartScope, UnitReport};
 use towpath_types::{TaskNumber, UnitState};

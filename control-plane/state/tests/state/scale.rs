@@ -1,5 +1,5 @@
-//! Large clusters: the figures are printed, not judged, because a busy machine proves nothing. What planning costs is
-//! measured by `tests/bench control-plane`.
+//! Large clusters. Timings are printed but not asserted, because they are unreliable on a busy machine. `tests/bench
+//! control-plane` measures the cost of planning.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Labels of workers, and connectors that choose by them.
+//! Worker labels, and connectors that select workers by them.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use towpath_types::{Selector, UnitState, parse_labels};
 
 use crate::cluster::{Cluster, SOURCE, instance, registration, task};
 
-/// A worker with these labels, in a new process.
+/// Registers a new worker process with these labels.
 fn join(cluster: &mut Cluster, worker: &str, labels: &str) {
     let session = format!("{worker} with {labels}");
     let mut registration = registration(worker, &session, &[SOURCE]);

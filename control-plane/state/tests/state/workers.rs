@@ -1,4 +1,4 @@
-//! Workers come, are cut off, come back, and go.
+//! Worker registration, disconnection, reconnection and removal.
 
 use towpath_state::{Command, Refusal, Registration, RemovalReason, Replaces};
 use towpath_types::{TargetState, UnitState};
@@ -148,7 +148,7 @@ fn a_cut_off_worker_goes_on_draining_and_a_restarted_one_does_not() {
     assert!(!cluster.state.workers()[&"w1".into()].draining);
 }
 
-/// Registers the worker with nothing running, as this process.
+/// Registers `w1` with this session and process id, and with no running units.
 fn register(cluster: &mut Cluster, session: &str, process: &str) {
     let mut registration = registration("w1", session, &["A"]);
     registration.process = Some(process.into());
@@ -204,7 +204,7 @@ fn a_drained_worker_that_was_restarted_takes_units_again() {
     assert!(!is_draining(&cluster), "after a crash and the end of its lease");
 }
 
-/// Over a connection of its own, with nothing running.
+/// Returns a registration over a new connection, with no running units.
 fn after(session: &str, replaces: Replaces) -> Command {
     let registration = registration("w1", session, &["A"]);
     Command::RegisterWorker(Registration {
@@ -225,15 +225,15 @@ fn a_registration_that_is_written_after_a_newer_one_is_refused() {
     };
     assert_eq!(cluster.refusal(after("s3", s1())), over("s3"));
     assert_eq!(cluster.refusal(after("s4", Replaces::Nobody)), over("s4"));
-    // Written twice.
+    // Applying the same registration twice is allowed.
     cluster.must(after("s2", s1()));
-    // Whoever was removed meanwhile is in nobody's way.
+    // After the worker has been removed, there is no session left to conflict with.
     cluster.remove("w1");
     cluster.must(after("s5", s1()));
     cluster.must(after("s6", Replaces::Anyone));
 }
 
-/// A worker that stops asks for it, and may be started again before the request arrives.
+/// A stopping worker requests its own drain, and may be restarted before the request arrives.
 #[test]
 fn a_drain_that_was_meant_for_another_process_does_nothing() {
     let mut cluster = Cluster::default();
