@@ -1,5 +1,5 @@
-//! Blocking waits for the side process. They must not use up the runtime's threads, which native tasks need, and so does
-//! whoever is starting the process.
+//! Blocking waits for the side process. They must not tie up the runtime's threads, which both native tasks and the
+//! task that starts the process need.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// A shorter wait is not worth handing the thread's other tasks over.
+/// Waits shorter than this are not worth moving the thread's other tasks to another thread.
 const SHORT_WAIT: Duration = Duration::from_millis(20);
 
 /// Lets another thread run the tasks of this one while `wait` blocks.
@@ -18,7 +18,7 @@ pub(crate) fn step_aside<T>(wait: impl FnOnce() -> T) -> T {
     }
 }
 
-/// A blocking stream that steps aside when the other end is slow.
+/// A blocking stream that releases its runtime thread when the peer is slow.
 #[derive(Debug)]
 pub(crate) struct YieldingStream(UnixStream);
 

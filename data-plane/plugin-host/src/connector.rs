@@ -19,7 +19,7 @@ use crate::messages::{Config, FromHost, ToHost, Wanted};
 use crate::sink::{HostedSinkTask, Sink};
 use crate::source::{HostedSourceTask, Source};
 
-/// Asked of a connector that runs.
+/// A request to a running connector.
 enum Question {
     TaskConfigs(usize, oneshot::Sender<Result<TaskConfigs>>),
     Stop(oneshot::Sender<()>),
@@ -30,11 +30,12 @@ struct TaskConfigs {
     configs: Vec<ConfigMap>,
 }
 
-/// `K` is [`Source`] or [`Sink`].
+/// A proxy for a connector in the side process. `K` is [`Source`] or [`Sink`].
 pub(crate) struct HostedConnector<K> {
     plugin: HostedPlugin,
     questions: Option<mpsc::Sender<Question>>,
-    /// Talks with the connector, since it may say something at any time. Ends with this.
+    /// The background task that serves the connection, because the connector can send a message at any time. Aborted on
+    /// drop.
     talk: JoinSet<()>,
     task_class: OnceLock<&'static str>,
     kind: PhantomData<K>,
@@ -84,7 +85,7 @@ impl<K> HostedConnector<K> {
         if let Some(questions) = self.questions.take() {
             let (sender, stopped) = oneshot::channel();
             if questions.send(Question::Stop(sender)).await.is_ok() {
-                // An error: its process has ended, and it with that.
+                // An error means that the process has exited, so the connector has stopped too.
                 stopped.await.ok();
             }
         }
@@ -99,8 +100,8 @@ impl<K> HostedConnector<K> {
         }
     }
 
-    /// Whether it delivers exactly once, and whether its tasks can say where transactions end. The runtime asks for that on a
-    /// thread that may wait.
+    /// Returns whether the connector supports exactly-once delivery, and whether its tasks can define transaction
+    /// boundaries. The runtime calls this on a thread that may block.
     fn exactly_once(&self, config: &ConfigMap) -> Result<(Option<bool>, bool)> {
         let wanted = Wanted::new(&self.plugin, &self.plugin.class, config);
         let mut stream = self.plugin.host.open_blocking()?;
@@ -114,7 +115,7 @@ impl<K> HostedConnector<K> {
         }
     }
 
-    /// One question on a connection of its own.
+    /// Sends one request on a new connection and returns the response.
     async fn ask(&self, question: &ToHost<'_>) -> Result<FromHost> {
         let mut link = self.plugin.host.open(question).await?;
         match next(&mut link).await? {
@@ -128,7 +129,7 @@ impl<K> HostedConnector<K> {
     }
 }
 
-/// The next message on a connection that carries no records.
+/// Reads the next message from a connection that carries no records.
 async fn next(link: &mut Link) -> Result<FromHost> {
     match link.next().await.map_err(failure::gone)? {
         Frame::Message(message) => Ok(message),
@@ -136,7 +137,7 @@ async fn next(link: &mut Link) -> Result<FromHost> {
     }
 }
 
-/// Between the runtime and a connector that runs. Ends when either does.
+/// Relays messages between the runtime and a running connector, until either side ends.
 async fn talk(mut link: Link, mut questions: mpsc::Receiver<Question>, context: ConnectorContext) {
     let mut asked = None;
     loop {
@@ -149,7 +150,7 @@ async fn talk(mut link: Link, mut questions: mpsc::Receiver<Question>, context: 
                 Some(Question::Stop(stopped)) => {
                     link.say(&ToHost::Stop);
                     until_stopped(&mut link, &context).await;
-                    // Nobody may wait for it any more.
+                    // The caller may have stopped waiting.
                     stopped.send(()).ok();
                     return;
                 }
@@ -170,7 +171,7 @@ async fn talk(mut link: Link, mut questions: mpsc::Receiver<Question>, context: 
 
 fn answer(asked: &mut Option<oneshot::Sender<Result<TaskConfigs>>>, answer: Result<TaskConfigs>) {
     if let Some(asked) = asked.take() {
-        // Whoever asked may have given up.
+        // The caller may have stopped waiting.
         asked.send(answer).ok();
     }
 }

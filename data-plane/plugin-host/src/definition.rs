@@ -1,11 +1,11 @@
-//! Configuration keys as a host describes them.
+//! Converts a host's description of configuration keys to a `ConfigDef`.
 
 use towpath_connect::config_def::{ConfigType, Default};
 use towpath_connect::{ConfigDef, ConfigKey, Importance, Width};
 
 use crate::messages::DescribedKey;
 
-/// The keys of a plugin. Their values are checked where the plugin runs.
+/// Builds a plugin's `ConfigDef`. Values are validated in the plugin's own process.
 pub(crate) fn of(keys: Vec<DescribedKey>) -> ConfigDef {
     keys.into_iter()
         .map(key)

@@ -1,4 +1,4 @@
-//! What a plugin has thrown, and the end of its process, as errors of the plugin boundary.
+//! Converts plugin exceptions and side process failures to `ConnectorError`s.
 
 use std::error::Error;
 
@@ -9,7 +9,7 @@ use towpath_runtime::errors::PluginException;
 use crate::link::LinkError;
 use crate::messages::{Thrown, ThrownCause, ThrownKind};
 
-/// The chain of causes, each with its class.
+/// Converts an exception, keeping its chain of causes and their classes.
 pub(crate) fn thrown(thrown: Thrown) -> ConnectorError {
     let kind = match thrown.kind {
         ThrownKind::Retriable => ErrorKind::Retriable,
@@ -30,7 +30,7 @@ pub(crate) fn thrown(thrown: Thrown) -> ConnectorError {
             stack,
             place: place.clone(),
         });
-    // The exception shows the place itself.
+    // A `PluginException` already prints the source location, so do not repeat it.
     let mut place = place.filter(|_| exception.is_none());
     let mut inner: Option<Box<dyn Error + Send + Sync>> = exception.map(Into::into);
     while let Some(cause) = causes.pop() {
@@ -52,7 +52,8 @@ pub(crate) fn thrown(thrown: Thrown) -> ConnectorError {
     ConnectorError::new(kind, "the plugin failed and did not say why")
 }
 
-/// What a sink gives its errant record reporter is about that record, whatever the exception's class.
+/// Converts an exception that a sink passed to its errant record reporter. It concerns only that record, whatever its
+/// class, so it is never a configuration error.
 pub(crate) fn reported(mut error: Thrown) -> ConnectorError {
     if error.kind == ThrownKind::Config {
         error.kind = ThrownKind::Data;
@@ -73,18 +74,18 @@ fn text(cause: ThrownCause, kind: ErrorKind, place: Option<String>) -> String {
     }
 }
 
-/// The process has gone while the plugin ran, which begins again from what is committed.
+/// The error for a process that exited while the plugin was running. The plugin restarts from its committed offsets.
 pub(crate) fn gone(cause: LinkError) -> ConnectorError {
     ConnectorError::external("the process that runs the plugin has ended")
         .with_source(Interruption(cause.to_string()))
 }
 
-/// The process cannot be reached yet.
+/// The retriable error for a process that cannot be reached yet.
 pub(crate) fn away(cause: impl std::error::Error + Send + Sync + 'static) -> ConnectorError {
     ConnectorError::retriable("the process that runs the plugin cannot be reached").with_source(cause)
 }
 
-/// The host has said something else than the protocol allows.
+/// The error for a message that violates the protocol.
 pub(crate) fn unexpected(message: &impl std::fmt::Debug) -> ConnectorError {
     ConnectorError::bug(format!(
         "the process that runs the plugin has given an answer that makes no sense here: {message:?}"

@@ -1,5 +1,5 @@
-//! The connectors that the service manifests of a jar name. Only for saying which there are when
-//! there is no Java to ask: not every plugin has a manifest.
+//! Reads connector classes from the service manifests of a jar. This is only a fallback for listing connectors when no
+//! JVM is available, because not every plugin has a manifest.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -19,7 +19,7 @@ const MANIFESTS: [(&str, HostedKind); 2] = [
         HostedKind::Sink,
     ),
 ];
-/// Of a manifest or a list of entries; larger ones are none of ours.
+/// The size limit for a manifest or a ZIP central directory.
 const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 const END: [u8; 4] = *b"PK\x05\x06";
@@ -29,10 +29,10 @@ const ENTRY_BYTES: usize = 46;
 const LOCAL_BYTES: usize = 30;
 const DEFLATED: u16 = 8;
 
-/// The classes that the manifests of a jar name.
+/// Returns the connector classes that a jar's manifests name.
 ///
 /// # Errors
-/// When the file is no jar or cannot be read.
+/// When the file is not a jar or cannot be read.
 pub(crate) fn connectors(jar: &Path) -> io::Result<Vec<(String, HostedKind)>> {
     let mut file = File::open(jar)?;
     let list = list_of_entries(&mut file)?;
@@ -58,7 +58,7 @@ pub(crate) fn connectors(jar: &Path) -> io::Result<Vec<(String, HostedKind)>> {
     Ok(found)
 }
 
-/// What stands at the end of a jar: a header and a name for each file in it.
+/// Reads the ZIP central directory at the end of a jar: a header and a name for each file.
 fn list_of_entries(file: &mut File) -> io::Result<Vec<u8>> {
     let size = file.metadata()?.len();
     let tail_start = size.saturating_sub(END_BYTES + MAX_COMMENT_BYTES);
@@ -100,7 +100,7 @@ fn bytes(file: &mut File, start: u64, count: u64) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Both are only asked for places that are there.
+/// Reads a little-endian `u16`. Callers of this and `number32` ensure that `at` is in bounds.
 fn number16(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([bytes[at], bytes[at + 1]])
 }
@@ -113,7 +113,7 @@ fn number32(bytes: &[u8], at: usize) -> u32 {
 mod tests {
     use super::*;
 
-    /// A jar of one file, which is not compressed.
+    /// Builds a jar with one uncompressed file.
     fn jar_of(name: &str, content: &str) -> Vec<u8> {
         let size = u32::try_from(content.len()).unwrap().to_le_bytes();
         let length = u16::try_from(name.len()).unwrap().to_le_bytes();

@@ -1,5 +1,5 @@
-//! The Java plugins that a worker's file names: where Java is, where the program that runs them is, and what becomes of them
-//! if one of these is missing.
+//! Discovers the Java plugins of a worker configuration: locates the JVM and the Java host program, and handles either
+//! being missing.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -15,26 +15,28 @@ use crate::process::{Host, Program, opens_port};
 use crate::{Hosted, Language, manifest, unusable};
 
 const MAIN_CLASS: &str = "io.towpath.host.Host";
-/// Where a package has the host, from the folder of the worker's program.
+/// The location of the host in an installed package, relative to the worker executable's directory.
 const PACKAGED_HOST: &str = "../lib/towpath/java-host";
-/// Where a user has built it, from the home folder.
+/// The location of a host that the user built, relative to the home directory.
 const BUILT_HOST: &str = ".local/share/towpath/java-host";
-/// The collector that needs the least memory, and no half-dead JVM. The user's options come after these.
+/// Default JVM options: the collector that needs the least memory, and exit on `OutOfMemoryError`. The user's options
+/// come after these.
 const OPTIONS: [&str; 2] = ["-XX:+UseSerialGC", "-XX:+ExitOnOutOfMemoryError"];
 
-/// Halves the time of a JVM that ends after seconds.
+/// Halves the run time of a short-lived JVM.
 const QUICK_OPTIONS: &str = "-XX:TieredStopAtLevel=1";
 
-/// A process has one command line, and this stands in for Kafka Connect's.
+/// The path of the worker configuration file. It is global because it stands in for Kafka Connect's command line.
 static WORKER_FILE: OnceLock<PathBuf> = OnceLock::new();
 
-/// Names the worker's file to the JVMs. Some plugins read the settings of their own Kafka clients from it.
+/// Sets the worker configuration path that is passed to JVMs. Some plugins read the settings of their own Kafka clients
+/// from it.
 pub fn set_worker_file(file: &Path) {
     WORKER_FILE.get_or_init(|| file.to_owned());
 }
 
-/// The connectors in the folders and jars of `plugin.path`. Waits for a JVM to say which they are, if there are jars. Without
-/// Java, or without the program that runs them, they are there too: each says what is missing when somebody wants to use it.
+/// Finds the plugins on `plugin.path`. If there are jars, blocks until a JVM has listed them. If Java or the host
+/// program is missing, the connectors are still listed, and report what is missing when used.
 pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
     let path = file.get(PLUGIN_PATH).unwrap_or_default().trim();
     let mut hosted = Hosted::default();
@@ -77,8 +79,10 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
     hosted
 }
 
+/// Builds the command that starts the Java host.
+///
 /// # Errors
-/// What is missing and what to do.
+/// A message that says what is missing and how to fix it.
 fn program(file: &ConfigMap, plugin_path: &str) -> Result<Program, String> {
     let host = host_folder(file)?;
     let java = match java_home(file) {
@@ -107,7 +111,7 @@ fn program(file: &ConfigMap, plugin_path: &str) -> Result<Program, String> {
     .with_options(&options.join(" ")))
 }
 
-/// As in Kafka Connect, every plugin sees what the worker's `CLASSPATH` names.
+/// Builds the class path. As in Kafka Connect, every plugin can see the worker's `CLASSPATH`.
 fn class_path(host: &Path, more: Option<OsString>) -> String {
     let own = host.join("lib/*").display().to_string();
     match more.filter(|more| !more.is_empty()) {

@@ -1,6 +1,6 @@
-//! Plugins that run in a side process of the worker, such as Java ones. The process is started with a listening socket;
-//! each connector, task and question has a connection of its own, and what was started for a connection ends with it.
-//! Records, offsets and everything that concerns Kafka stay here.
+//! Plugins that run in a side process of the worker, such as Java plugins. The process is started with a listening
+//! socket. Each connector, task and one-off request has its own connection, and closing it stops whatever was started
+//! for it. Kafka clients, record delivery and offsets stay in the worker.
 
 mod blocking;
 mod connector;
@@ -43,16 +43,16 @@ pub use process::monitor::{
 };
 pub use watch::PluginWatch;
 
-/// Tells a converter what it is for.
+/// The key that tells a converter whether it handles keys, values or headers.
 const CONVERTER_TYPE: &str = "converter.type";
 
-/// What runs in side processes.
+/// The plugins that run in side processes.
 #[derive(Debug, Default)]
 pub struct Hosted {
-    /// Plugins that connectors name.
+    /// The plugins that a connector configuration can name.
     pub plugins: Vec<InstalledPlugin>,
     config_providers: Vec<HostedPlugin>,
-    /// There are jars, but no JVM has said what is in them.
+    /// Whether there are jars that no JVM could scan.
     lacks_java: bool,
 }
 
@@ -63,10 +63,10 @@ enum Language {
 }
 
 impl Hosted {
-    /// The config provider of this class; `None` if there is none.
+    /// Starts the config provider of this class. Returns `None` if there is none.
     ///
     /// # Errors
-    /// When it cannot be configured so.
+    /// When the provider cannot be configured with `params`.
     pub fn config_provider(
         &self,
         class: &str,
@@ -117,7 +117,7 @@ impl Hosted {
     }
 }
 
-/// `None` for a config provider, which no connector names.
+/// Returns `None` for a config provider, because connector configurations do not name those.
 fn constructor(hosted: &HostedPlugin, kind: HostedKind) -> Option<Constructor> {
     let hosted = hosted.clone();
     Some(match kind {
@@ -147,7 +147,7 @@ fn constructor(hosted: &HostedPlugin, kind: HostedKind) -> Option<Constructor> {
     })
 }
 
-/// A plugin, and where it runs.
+/// A plugin and the host that runs it.
 #[derive(Clone, Debug)]
 struct HostedPlugin {
     host: Arc<Host>,
@@ -156,7 +156,7 @@ struct HostedPlugin {
 }
 
 impl HostedPlugin {
-    /// Where it runs for this connector, which may have a process of its own.
+    /// Returns this plugin bound to the connector's host, which may be a dedicated process.
     fn of_connector(&self, name: &str, config: &ConfigMap) -> Self {
         Self {
             host: self.host.of_connector(name, config),

@@ -1,4 +1,4 @@
-//! One connection to the host: frames of a length, a type and a content. Dropping any future of it loses nothing.
+//! One connection to the host. Each frame has a length, a type and a payload. All futures are cancel-safe.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -13,15 +13,15 @@ use tokio::time::{Instant, timeout_at};
 use crate::messages::{FromHost, ToHost};
 use crate::process::Exit;
 
-/// A JSON object.
+/// The frame type of a JSON message.
 const JSON: u8 = b'J';
-/// Records.
+/// The frame type of binary records.
 const RECORDS: u8 = b'R';
 const HEADER_BYTES: usize = 5;
-/// Larger frames are no frames of ours.
+/// Larger frames are rejected as malformed.
 const MAX_FRAME_BYTES: usize = 1 << 30;
 const READ_BYTES: usize = 64 * 1024;
-/// The connections of a process close a moment before its exit status is known.
+/// How long to wait for the exit status, which is known only shortly after a process's connections close.
 const EXIT_STATUS_WAIT: Duration = Duration::from_secs(2);
 
 /// The connection broke.
@@ -37,7 +37,7 @@ pub(crate) enum LinkError {
     Malformed(String),
 }
 
-/// What the host sends. Records are not for messages: `Debug` leaves them out.
+/// A frame from the host. `Debug` omits records, to keep their contents out of logs and errors.
 pub(crate) enum Frame {
     Message(FromHost),
     Records(Bytes),
@@ -75,20 +75,20 @@ impl Link {
         }
     }
 
-    /// Sends as much as there is room for; the rest is sent while the next frame is awaited.
+    /// Queues a message and writes as much as the socket accepts. The rest is written while waiting for the next frame.
     pub(crate) fn say(&mut self, message: &ToHost<'_>) {
         put_message(&mut self.outgoing, message);
         self.send_some();
     }
 
-    /// As [`Link::say`], for records.
+    /// Like [`Link::say`], but for a frame of records.
     pub(crate) fn say_records(&mut self, write: impl FnOnce(&mut BytesMut)) {
         put_records(&mut self.outgoing, write);
         self.send_some();
     }
 
     fn send_some(&mut self) {
-        // An error comes up again when the answer is awaited.
+        // Ignore write errors here: they recur when the response is awaited.
         while let Ok(written @ 1..) = self.writer.try_write(&self.outgoing) {
             self.outgoing.advance(written);
             if self.outgoing.is_empty() {
@@ -97,10 +97,10 @@ impl Link {
         }
     }
 
-    /// The next frame.
+    /// Waits for the next frame.
     ///
     /// # Errors
-    /// When there will be none.
+    /// When the connection has ended or the frame is malformed.
     pub(crate) async fn next(&mut self) -> Result<Frame, LinkError> {
         match self.receive().await {
             Err(error @ (LinkError::Ended | LinkError::Broken(_))) => {
@@ -149,10 +149,10 @@ impl Link {
     }
 }
 
-/// A question on a stream that blocks.
+/// Sends a request on a blocking stream and reads the response.
 ///
 /// # Errors
-/// When there is no answer.
+/// When no valid response arrives.
 pub(crate) fn ask(
     stream: &mut (impl io::Read + io::Write),
     question: &ToHost<'_>,
@@ -163,10 +163,10 @@ pub(crate) fn ask(
     read(stream)
 }
 
-/// The next frame of a stream that blocks.
+/// Reads the next frame from a blocking stream.
 ///
 /// # Errors
-/// When there is none.
+/// When the connection has ended or the frame is malformed.
 pub(crate) fn read(stream: &mut impl io::Read) -> Result<Frame, LinkError> {
     let mut head = [0; HEADER_BYTES];
     stream.read_exact(&mut head)?;
@@ -196,10 +196,10 @@ fn header(bytes: &[u8]) -> Option<(usize, u8)> {
 }
 
 /// # Errors
-/// When it is no message of the protocol. Only its type is named: the rest may hold secrets.
+/// When `content` is not a protocol message. The error names only the message type, because the rest may hold secrets.
 fn message(content: &[u8]) -> Result<FromHost, LinkError> {
     let malformed = |what: &str| LinkError::Malformed(format!("a message {what}"));
-    // By way of a value: a tagged enum cannot take numbers of any precision from text.
+    // Parse to a `Value` first: a tagged enum cannot deserialize arbitrary-precision numbers directly from text.
     let value: serde_json::Value =
         serde_json::from_slice(content).map_err(|_| malformed("that is not JSON"))?;
     let kind = value["type"].as_str().unwrap_or("none").to_owned();

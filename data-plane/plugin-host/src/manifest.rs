@@ -1,5 +1,5 @@
-//! Plugins in other languages: a folder of `plugin.path` with a file that says which program to start. It speaks the same
-//! protocol as the Java host.
+//! Plugins in other languages: a directory on `plugin.path` with a manifest that names the program to start. The
+//! program speaks the same protocol as the Java host.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ struct Manifest {
     command: Vec<String>,
 }
 
-/// Asks the program of each manifest which plugins it has. What cannot be used is logged and left out.
+/// Asks the program of each manifest for its plugins. Unusable ones are logged and skipped.
 pub(crate) fn add(plugin_path: &str, hosted: &mut Hosted) {
     for place in plugin_path::entries(plugin_path).map(Path::new) {
         let within = std::fs::read_dir(place).into_iter().flatten().flatten();

@@ -1,4 +1,4 @@
-//! The messages of the protocol that are JSON. `docs/plugin-protocol.md` describes them.
+//! The JSON messages of the protocol. `docs/plugin-protocol.md` describes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +9,7 @@ use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, TopicPartition, Tran
 
 use crate::stages::messages::{DescribedStage, PipelineLink};
 
-/// Which messages there are. A host of another one refuses.
+/// The protocol version. A host with a different version rejects the connection.
 pub(crate) const PROTOCOL: u32 = 1;
 
 /// A configuration; `None` stands for null. It may hold secrets: `Debug` prints the keys only.
@@ -30,26 +30,26 @@ impl From<&ConfigMap> for Config {
     }
 }
 
-/// Topic, partition.
+/// A topic and partition number.
 pub(crate) type Partition = (String, i32);
-/// Topic, partition, offset.
+/// A topic, partition number and offset.
 pub(crate) type PartitionOffset = (String, i32, i64);
 
-/// What the worker says.
+/// A message from the worker to the host.
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(crate) enum ToHost<'a> {
     Hello {
         protocol: u32,
         plugin_path: &'a str,
-        /// What an earlier run of the program has found, so that this one need not search.
+        /// The plugins that an earlier run of the program found, so that this run can skip the scan.
         #[serde(skip_serializing_if = "<[_]>::is_empty")]
         known: &'a [KnownPlugin],
     },
     Validate {
         #[serde(flatten)]
         wanted: Wanted<'a>,
-        /// Stands before the plugin's keys in the configuration.
+        /// The prefix of the plugin's keys in the connector configuration.
         prefix: &'a str,
     },
     ExactlyOnce(Wanted<'a>),
@@ -65,7 +65,7 @@ pub(crate) enum ToHost<'a> {
     StartSourceTask {
         #[serde(flatten)]
         wanted: Wanted<'a>,
-        /// The task may say where transactions end.
+        /// Whether the task may define transaction boundaries.
         defines_transactions: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
         pipeline: Option<&'a PipelineLink>,
@@ -75,14 +75,14 @@ pub(crate) enum ToHost<'a> {
         offsets: Vec<Option<OffsetMap>>,
     },
     RecordsDone {
-        /// First and last numbers.
+        /// Inclusive ranges of record numbers.
         written: Vec<(u64, u64)>,
-        /// For each range of `written`, where its first record is; the others follow it.
+        /// For each range in `written`, the Kafka position of its first record. The others follow consecutively.
         positions: Vec<Option<PartitionOffset>>,
         left_out: Vec<(u64, u64)>,
     },
     Committed {
-        /// How many of the task's records the worker had taken by then.
+        /// How many of the task's records the worker had received at the time of the commit.
         taken: u64,
     },
     StartSinkTask {
@@ -98,17 +98,17 @@ pub(crate) enum ToHost<'a> {
         path: &'a str,
         keys: &'a BTreeSet<&'a str>,
     },
-    /// A transformation, predicate or converter of one task.
+    /// Starts a single transformation, predicate or converter for one task.
     StartPart {
         #[serde(flatten)]
         wanted: Wanted<'a>,
         kind: HostedKind,
     },
-    /// All transforms and converters of one task, for a host that lists its plugins with `runs_stages`.
+    /// Starts all transforms and converters of one task. Only for a host that lists its plugins with `runs_stages`.
     StartStages {
         #[serde(flatten)]
         wanted: Wanted<'a>,
-        /// Of the connector.
+        /// Whether the connector is a source or a sink.
         kind: HostedKind,
         pipeline: &'a PipelineLink,
         stages: Vec<DescribedStage<'a>>,
@@ -128,7 +128,7 @@ pub(crate) enum ToHost<'a> {
     PreCommit {
         offsets: Vec<PartitionOffset>,
     },
-    /// For a sink that does not read the binary form.
+    /// Records as JSON, for a sink that does not read the binary format.
     Put {
         records: Vec<crate::records::PlainSinkRecord<'a>>,
     },
@@ -141,12 +141,12 @@ pub(crate) enum ToHost<'a> {
     CommittedOffsets {
         offsets: Vec<PartitionOffset>,
     },
-    /// In place of the answer to a plugin's question.
+    /// Sent instead of a response when the worker cannot fulfil a plugin's request.
     Unanswered {
         reason: String,
     },
     Ping {
-        /// By the name of the logger.
+        /// Log levels by logger name.
         log_levels: BTreeMap<String, String>,
         stuck_timeout_ms: u64,
     },
@@ -161,12 +161,12 @@ impl ToHost<'_> {
     }
 }
 
-/// The first message of a connection: of which plugin, and with which configuration.
+/// The plugin and configuration named in the first message of a connection.
 #[derive(Debug, Serialize)]
 pub(crate) struct Wanted<'a> {
     class: &'a str,
     version: &'a str,
-    /// For log lines.
+    /// The name to use in log lines.
     name: &'a str,
     config: Config,
 }
@@ -182,7 +182,7 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// What the host says.
+/// A message from the host to the worker.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(crate) enum FromHost {
@@ -190,15 +190,15 @@ pub(crate) enum FromHost {
         plugins: Vec<DescribedPlugin>,
     },
     Validated {
-        /// None: the keys are only checked by their definition.
+        /// If empty, the keys are validated only against their definitions.
         #[serde(default)]
         results: Vec<CheckedKey>,
-        /// The results count even if there are none.
+        /// Whether `results` is authoritative even when it is empty.
         #[serde(default)]
         is_complete: bool,
     },
     ExactlyOnce {
-        /// `None`: it does not say.
+        /// `None` if the connector does not declare it.
         #[serde(default)]
         is_supported: Option<bool>,
         #[serde(default)]
@@ -208,18 +208,18 @@ pub(crate) enum FromHost {
         done: bool,
     },
     Started {
-        /// Of a source task: whether it wants to know of each record when it is done.
+        /// For a source task: whether it wants to be notified as each record is written or skipped.
         #[serde(default)]
         follows_records: bool,
-        /// Of a source task: whether it acts on a commit, and so must not be polled ahead.
+        /// For a source task: whether it acts on commits, and so must not be polled ahead.
         #[serde(default)]
         follows_commits: bool,
-        /// Of a sink task: whether it wants records as JSON.
+        /// For a sink task: whether it wants records as JSON.
         #[serde(default)]
         json_records: bool,
     },
     TaskConfigs {
-        /// The key `task.class`, for those that need it.
+        /// The value for `task.class`, for plugins that need it.
         #[serde(default)]
         task_class: String,
         configs: Vec<Config>,
@@ -231,23 +231,23 @@ pub(crate) enum FromHost {
     ReadOffsets {
         partitions: Vec<OffsetMap>,
     },
-    /// Where transactions end in the batch that comes next.
+    /// The transaction boundaries in the next batch.
     Transactions {
         #[serde(default)]
         after_batch: Vec<End>,
         #[serde(default)]
         after_records: Vec<(usize, End)>,
     },
-    /// Of a host that does not write the binary form.
+    /// Records as JSON, from a host that does not write the binary format.
     Records {
         records: Vec<PlainRecord>,
     },
     Done,
-    /// Of a config provider.
+    /// The response of a config provider.
     Values {
         values: Config,
     },
-    /// Of a predicate: whether it holds, for each record.
+    /// The response of a predicate: one result per record.
     Tested {
         results: Vec<bool>,
     },
@@ -255,7 +255,7 @@ pub(crate) enum FromHost {
     Processed {
         /// For each record that was processed, the index of its next or failed stage; `None` if it was dropped.
         next_stages: Vec<Option<usize>>,
-        /// By index into `next_stages`, ascending.
+        /// The failures with their index into `next_stages`, in ascending order.
         failures: Vec<(usize, Thrown)>,
     },
     Committable {
@@ -280,7 +280,7 @@ pub(crate) enum FromHost {
     },
     Pong {
         metrics: Vec<crate::PluginMetric>,
-        /// `None` if they have not been read again since the last answer.
+        /// `None` if the MBeans have not been sampled since the last response.
         #[serde(default)]
         mbeans: Option<Vec<crate::MBeanSample>>,
     },
@@ -327,13 +327,13 @@ pub(crate) struct DescribedPlugin {
     pub(crate) class: String,
     pub(crate) kind: HostedKind,
     pub(crate) version: String,
-    /// Its keys.
+    /// The plugin's configuration keys.
     #[serde(default)]
     pub(crate) config: Vec<DescribedKey>,
-    /// Its host understands `start_stages`.
+    /// Whether the plugin's host supports `start_stages`.
     #[serde(default)]
     pub(crate) runs_stages: bool,
-    /// Its folder or jar.
+    /// The plugin's directory or jar.
     #[serde(default)]
     location: Option<String>,
 }
@@ -356,7 +356,7 @@ impl KnownPlugin {
     }
 }
 
-/// A configuration key, named as in Kafka's `ConfigDef`. All but the name can be left out.
+/// A configuration key, with fields named as in Kafka's `ConfigDef`. Only the name is required.
 #[derive(Debug, Deserialize)]
 pub(crate) struct DescribedKey {
     pub(crate) name: String,
@@ -384,11 +384,11 @@ pub(crate) struct DescribedKey {
     pub(crate) internal: bool,
 }
 
-/// What a plugin found of a key.
+/// A plugin's validation result for one key.
 #[derive(Debug, Deserialize)]
 pub(crate) struct CheckedKey {
     pub(crate) name: String,
-    /// As it is shown: a secret is hidden.
+    /// The value for display, with secrets hidden.
     #[serde(default)]
     pub(crate) value: Option<String>,
     #[serde(default)]
@@ -416,7 +416,7 @@ pub(crate) struct PlainRecord {
     pub(crate) source_offset: Option<OffsetMap>,
 }
 
-/// Without its content, which is not for messages.
+/// Omits the record's contents, to keep them out of logs and errors.
 impl fmt::Debug for PlainRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PlainRecord")
@@ -425,11 +425,11 @@ impl fmt::Debug for PlainRecord {
     }
 }
 
-/// What a plugin has thrown.
+/// An exception that a plugin threw.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Thrown {
     pub(crate) kind: ThrownKind,
-    /// It, its cause, and so on.
+    /// The exception and its causes, outermost first.
     #[serde(default)]
     pub(crate) causes: Vec<ThrownCause>,
     /// The stack trace, as the plugin's language prints it.
@@ -454,7 +454,7 @@ pub(crate) struct ThrownCause {
     pub(crate) class: String,
     #[serde(default)]
     pub(crate) message: Option<String>,
-    /// Where in the code.
+    /// The source location where the exception was thrown.
     #[serde(default)]
     pub(crate) at: Option<String>,
 }

@@ -1,5 +1,5 @@
-//! Transformations, predicates and converters that run in the side process. The runtime calls them for each record and does
-//! not wait for futures there, so each call is a round trip that blocks its thread. Most Java ones use `stages` instead.
+//! Transformations, predicates and converters that run in the side process. The runtime calls them synchronously for
+//! each record, so each call is a blocking round trip. Most Java plugins use `stages` instead.
 
 use std::sync::Arc;
 
@@ -22,13 +22,13 @@ use crate::round_trip::{RoundTrips, crashes_again, unreachable_process};
 const NO_OFFSET: i64 = -1;
 const NO_PARTITION: i32 = -1;
 
-/// One of a task's.
+/// A transformation, predicate or converter instance of one task.
 #[derive(Debug)]
 pub(crate) struct Part {
     plugin: HostedPlugin,
     kind: HostedKind,
     config: ConfigMap,
-    /// `None` when its process has ended; the next call starts it again.
+    /// `None` after the process has exited. The next call restarts it.
     running: Option<RoundTrips>,
 }
 
@@ -58,13 +58,13 @@ impl Part {
         }
     }
 
-    /// Sends a record and returns the answer. If the process has ended, once more to another one.
+    /// Sends a record and returns the response. If the process has exited, retries once with a new process.
     fn ask(&mut self, record: &SinkRecord) -> Result<Frame> {
         let answer = match self.running.as_mut().map(|running| send(running, record)) {
             Some(Ok(answer)) => answer,
             Some(Err(_)) | None => {
                 self.running = None;
-                // Neither failure is the record's fault, so it must not be skipped for them.
+                // Neither failure is caused by the record, so neither may cause it to be skipped.
                 let mut running = self.run().map_err(|cause| unreachable_process(&cause))?;
                 let answer = send(&mut running, record).map_err(crashes_again)?;
                 self.running = Some(running);
@@ -77,7 +77,7 @@ impl Part {
         }
     }
 
-    /// The record that comes back; `None` if it was dropped.
+    /// Returns the processed record, or `None` if it was dropped.
     fn changed(&mut self, record: &SinkRecord) -> Result<Option<ConnectRecord>> {
         match self.ask(record)? {
             Frame::Records(bytes) => {
@@ -187,7 +187,7 @@ impl Converter for Part {
         value: &Value,
     ) -> Result<Option<Bytes>> {
         let converted = self.convert(with_headers(value_of(topic, schema, value), headers), NO_OFFSET)?;
-        // A converter that does not care about headers need not send them back.
+        // A converter that ignores headers need not send them back.
         if !converted.headers.is_empty() {
             headers.clear();
             for header in converted.headers.iter() {

@@ -19,20 +19,20 @@ pub(crate) fn entries(plugin_path: &str) -> impl Iterator<Item = &str> {
         .filter(|entry| !entry.is_empty())
 }
 
-/// Archives, class files and manifests.
+/// A snapshot of the archives, class files and manifests on `plugin.path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Contents(BTreeMap<PathBuf, Stamp>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Stamp {
-    /// Changes when a link is pointed elsewhere.
+    /// The resolved path, which changes when a symbolic link is retargeted.
     target: Option<PathBuf>,
     bytes: u64,
     modified: Option<SystemTime>,
 }
 
 impl Contents {
-    /// Follows symbolic links, and enters each folder once. Skips what cannot be read.
+    /// Scans the path, following symbolic links and entering each directory once. Unreadable entries are skipped.
     pub(crate) fn of(plugin_path: &str) -> Self {
         let mut waiting: BTreeSet<PathBuf> = entries(plugin_path).map(PathBuf::from).collect();
         let (mut files, mut entered) = (BTreeMap::new(), BTreeSet::new());

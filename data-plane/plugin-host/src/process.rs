@@ -1,4 +1,4 @@
-//! The side process: started, listened to, and started again when it has ended and a plugin is needed.
+//! Manages the side process: starts it, logs its output, and restarts it on demand after it has exited.
 
 mod exit;
 mod log;
@@ -30,37 +30,37 @@ use crate::failure;
 use crate::link::{self, Frame, Link, LinkError};
 use crate::messages::{DescribedPlugin, FromHost, KnownPlugin, PROTOCOL, ToHost};
 
-/// How long it may take to load all plugins, on a busy machine.
+/// The startup timeout, long enough to load all plugins on a busy machine.
 const START: Duration = Duration::from_secs(180);
 
-/// What to start.
+/// How to start a side process.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
-    /// The program, and after it its arguments.
+    /// The executable, followed by its arguments.
     pub(crate) command: Vec<String>,
-    /// Where in the command further options can stand.
+    /// The index in `command` at which further options are inserted.
     pub(crate) options_end: usize,
-    /// Options for a run that only says which plugins there are.
+    /// Extra options for a short run that only lists the plugins.
     pub(crate) quick_options: &'static str,
     /// Options that open a port, for the shared process only.
     pub(crate) port_options: String,
-    /// Folders and files with plugins, commas between them.
+    /// A comma-separated list of plugin directories and files.
     pub(crate) plugin_path: String,
-    /// What its first run has found there.
+    /// The plugins that the first run found on `plugin_path`.
     pub(crate) known: Vec<KnownPlugin>,
-    /// Where it runs; `None` for where the worker does.
+    /// The working directory. `None` uses the worker's.
     pub(crate) folder: Option<PathBuf>,
-    /// It is killed if it answers no ping for this long; `None` for programs that are not pinged.
+    /// The process is killed if it does not answer a ping for this long. `None` disables pings.
     pub(crate) stuck_after: Option<Duration>,
 }
 
 impl Program {
-    /// With more options for the program itself, which come last and so count.
+    /// Returns a copy with more options. They come last, so they override earlier ones.
     pub(crate) fn with_options(&self, options: &str) -> Self {
         let mut program = self.clone();
         let arguments = program.command.split_off(self.options_end);
         for option in options.split_whitespace() {
-            // A JVM refuses to start with two.
+            // A JVM refuses to start if two garbage collectors are selected.
             if is_collector(option) {
                 program.command.retain(|earlier| !is_collector(earlier));
             }
@@ -79,46 +79,47 @@ fn is_collector(option: &str) -> bool {
     matches!(name, Some("Serial" | "Parallel" | "G1" | "Z" | "Shenandoah"))
 }
 
-/// Why the process does not run.
+/// Why the side process could not be started.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HostError {
-    /// It could not be started at all.
+    /// The process could not be spawned.
     #[error("`{program}` cannot be started")]
     Start {
         program: String,
         #[source]
         source: io::Error,
     },
-    /// No socket for it.
+    /// The socket for the process could not be created.
     #[error("no socket can be made in the folder for temporary files, which `TMPDIR` names")]
     Socket(#[source] io::Error),
-    /// It ended, or said something that makes no sense.
+    /// The process exited or sent an invalid response during the handshake.
     #[error("`{program}` does not say which plugins it has: {problem}")]
     Answer { program: String, problem: String },
 }
 
-/// The process, and how it is started.
+/// A side process that is started on demand.
 #[derive(Debug)]
 pub(crate) struct Host {
     program: Program,
     /// `None` until a plugin is needed.
     running: Mutex<Option<Arc<Process>>>,
-    /// Of connectors that want a process of their own, by name and options. Each lasts as long as the connector or one of its
-    /// tasks. A std mutex: held for a look, never across an await.
+    /// Dedicated hosts, by connector name and JVM options. Each lives as long as the connector or one of its tasks. A
+    /// std mutex: held only for a lookup, never across an await.
     own: std::sync::Mutex<HashMap<(String, String), Weak<Host>>>,
 }
 
-/// One run of it.
+/// One run of the side process.
 #[derive(Debug)]
 struct Process {
     folder: SocketFolder,
-    /// Its end is what tells the process to end.
+    /// Closing this connection tells the process to exit.
     _open: UnixStream,
     exit: Exit,
     _ports: Option<PortLease>,
 }
 
-/// Where its socket is. Only for this user: configurations with passwords go over it.
+/// The directory of the socket. Only the current user can access it, because configurations with passwords are sent
+/// over the socket.
 #[derive(Debug)]
 struct SocketFolder(PathBuf);
 
@@ -144,7 +145,7 @@ impl Drop for SocketFolder {
 }
 
 impl Host {
-    /// Starts the program to ask for its plugins, and ends it: it runs from when one of them is needed.
+    /// Runs the program briefly to list its plugins. It is started again when a plugin is needed.
     pub(crate) fn ask(mut program: Program) -> Result<(Self, Vec<DescribedPlugin>), HostError> {
         let (_process, plugins) = Process::start(&program.with_options(program.quick_options))?;
         program.known = plugins.iter().filter_map(KnownPlugin::of).collect();
@@ -159,7 +160,7 @@ impl Host {
         }
     }
 
-    /// The host for the units of a connector: this one, or one of the connector's own.
+    /// Returns the host for a connector's units: this shared one, or a dedicated one with `java.host=own`.
     pub(crate) fn of_connector(self: &Arc<Self>, name: &str, config: &ConfigMap) -> Arc<Self> {
         if config.get(JAVA_HOST).map(str::trim) != Some("own") {
             return Arc::clone(self);
@@ -179,7 +180,7 @@ impl Host {
         host
     }
 
-    /// A connection that begins with this message.
+    /// Opens a connection and sends `first`.
     ///
     /// # Errors
     /// `Retriable` when the process cannot be started now.
@@ -191,12 +192,12 @@ impl Host {
         Ok(link)
     }
 
-    /// A connection for one that waits on its thread.
+    /// Opens a connection for a caller that uses blocking I/O.
     ///
     /// # Errors
-    /// As [`Host::open`].
+    /// The same as [`Host::open`].
     pub(crate) fn open_blocking(&self) -> Result<UnixStream> {
-        // On a thread without a runtime, since this one may have any or none.
+        // Use a new thread, because the current one may or may not be inside a runtime.
         let process = std::thread::scope(|scope| {
             let started = scope.spawn(|| {
                 let runtime = tokio::runtime::Builder::new_current_thread().build();
@@ -231,7 +232,8 @@ impl Host {
         Ok(process)
     }
 
-    /// After `plugin.path` has changed, the previous shared JVM may still have the ports.
+    /// Adds the port options if the ports are free. After `plugin.path` has changed, the previous shared JVM may still
+    /// hold them.
     fn program_with_ports(&self) -> (Program, Option<PortLease>) {
         let options = &self.program.port_options;
         if options.is_empty() {
@@ -248,7 +250,7 @@ impl Host {
 }
 
 impl Process {
-    /// Blocks until it has said which plugins it has.
+    /// Starts the process and blocks until it has listed its plugins.
     fn start(program: &Program) -> Result<(Self, Vec<DescribedPlugin>), HostError> {
         let (name, arguments) = program
             .command
@@ -265,7 +267,7 @@ impl Process {
         let mut command = Command::new(name);
         command
             .args(arguments)
-            // Ctrl-C in a terminal is for the worker, whose tasks still need the process to stop.
+            // Keep Ctrl-C from reaching the process: the worker's tasks still need it in order to stop cleanly.
             .process_group(0)
             .stdin(OwnedFd::from(listener))
             .stdout(writer.try_clone().map_err(failed)?)
@@ -274,7 +276,8 @@ impl Process {
             command.current_dir(folder);
         }
         let child = command.spawn();
-        // It holds the listening socket and the pipe too: without this nobody would see that the process has ended.
+        // `command` holds copies of the listening socket and the pipe. Close them, or the process's exit would go
+        // undetected.
         drop(command);
         let process = Self {
             folder,

@@ -12,18 +12,19 @@ use crate::failure;
 use crate::link::{self, Frame};
 use crate::messages::{FromHost, ToHost, Wanted};
 
-/// One of the worker's file.
+/// A config provider from the worker configuration.
 #[derive(Debug)]
 pub(crate) struct HostedConfigProvider {
     plugin: HostedPlugin,
     params: ConfigMap,
-    /// `None` when its process has ended; the next question starts it again. A std mutex: a question blocks its thread.
+    /// `None` after the process has exited; the next request restarts it. A std mutex, because requests block their
+    /// thread.
     running: Mutex<Option<UnixStream>>,
 }
 
 impl HostedConfigProvider {
     /// # Errors
-    /// When it cannot be configured so.
+    /// When the provider cannot be configured with `params`.
     pub(crate) fn start(plugin: HostedPlugin, params: &ConfigMap) -> Result<Self> {
         let provider = Self {
             plugin,

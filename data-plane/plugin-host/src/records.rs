@@ -1,5 +1,5 @@
-//! Records between this process and a host. A schema is sent once and is a number from then on; values are tagged, and those
-//! of a struct stand in the order of its fields. `docs/plugin-protocol.md` has the form.
+//! The binary record format between the worker and a host. A schema is sent once and referenced by number afterwards.
+//! Values are tagged, and a struct's values are in field order. `docs/plugin-protocol.md` specifies the format.
 
 mod plain;
 mod read;
@@ -11,14 +11,14 @@ pub(crate) use write::SinkRecordWriter;
 
 use towpath_connect::Type;
 
-/// All schemas that were sent before are to be forgotten.
+/// Frame flag: discard all previously sent schemas.
 const FORGET_SCHEMAS: u8 = 1;
-/// Each record ends with the number under which the JVM holds it, or 0.
+/// Frame flag: each record ends with the number under which the JVM holds it, or 0.
 const HAS_HELD_NUMBERS: u8 = 2;
-/// Stands for a timestamp that a record does not have.
+/// Encodes a missing timestamp.
 const NO_TIMESTAMP: i64 = i64::MIN;
 
-/// By number.
+/// Schema types, indexed by their wire number.
 const TYPES: [Type; 12] = [
     Type::Int8,
     Type::Int16,
@@ -34,7 +34,7 @@ const TYPES: [Type; 12] = [
     Type::Struct,
 ];
 
-/// What stands before a value.
+/// The type tag that precedes each value.
 mod tag {
     pub(super) const NULL: u8 = 0;
     pub(super) const INT8: u8 = 1;
@@ -64,7 +64,7 @@ mod tests {
 
     use super::*;
 
-    /// What the Java host sent of Kafka's own file source, which had read the lines `a` and `b`.
+    /// A frame captured from the Java host, after Kafka's file source had read the lines `a` and `b`.
     const LINES: &[u8] =
         b"\x00\x00\x00\x00\x01\x07\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\
               \x00\x00\x00\x00\

@@ -33,7 +33,7 @@ impl RoundTrips {
         })
     }
 
-    /// Sends what is outgoing, if anything, and returns the next frame.
+    /// Sends the queued frames, if any, and returns the next frame.
     pub(crate) fn exchange(&mut self) -> Result<Frame, LinkError> {
         self.stream.write_all(&self.outgoing)?;
         self.outgoing.clear();
@@ -41,13 +41,14 @@ impl RoundTrips {
     }
 }
 
-/// Makes the task start over from what is committed. Its kind keeps `errors.tolerance=all` from skipping the record.
+/// Returns an error that restarts the task from its committed offsets. Its kind prevents `errors.tolerance=all` from
+/// skipping the record.
 pub(crate) fn unreachable_process(cause: &(dyn std::error::Error + Send + Sync + 'static)) -> ConnectorError {
     ConnectorError::bug("the process that runs the plugin is not ready")
         .with_source(Interruption(Chain(cause).to_string()))
 }
 
-/// A new process has ended on the same request as the previous one.
+/// The error for a new process that exited on the same request as the previous one.
 pub(crate) fn crashes_again(cause: LinkError) -> ConnectorError {
     ConnectorError::bug("the process that runs the plugin ends with every record").with_source(cause)
 }

@@ -18,7 +18,7 @@ use crate::messages::{FromHost, PartitionOffset, Thrown, ToHost, Wanted, named, 
 use crate::records::{PlainWriter, SinkRecordWriter};
 use crate::stages::messages::PipelineLink;
 
-/// A commit is requested after so many bytes of consumed records were kept, since only a commit releases them.
+/// Request a commit after retaining this many bytes of consumed records, because only a commit releases them.
 const COMMIT_AFTER_BYTES: usize = 64 << 20;
 /// The approximate memory of a kept record apart from its content.
 const RECORD_OVERHEAD_BYTES: usize = 200;
@@ -39,9 +39,9 @@ struct Running {
     records: SinkRecordWriter,
     /// Set if the task wants JSON instead.
     plain: Option<PlainWriter>,
-    /// What was consumed of records that may still be reported, if there is a dead letter topic.
+    /// The consumed records that the task may still report as errant. Kept only if there is a dead letter topic.
     originals: HashMap<TopicPartition, VecDeque<(i64, RecordReference)>>,
-    /// How much was added to `originals` since the last commit or request for one.
+    /// The bytes added to `originals` since the last commit or commit request.
     kept_bytes: usize,
 }
 
@@ -62,9 +62,10 @@ impl HostedSinkTask {
 }
 
 impl Running {
-    /// The answer to what was said last. What the task asks for before is passed on.
+    /// Waits for the response to the last request, serving the task's context calls in the meantime.
     async fn answer(&mut self) -> Result<FromHost> {
-        // Held back until the answer has come, or the next call would take that for its own.
+        // Defer a report error until the response has arrived. Otherwise the next call would read that response as its
+        // own.
         let mut reported = Ok(());
         loop {
             let message = match self.link.next().await.map_err(failure::gone)? {
@@ -151,7 +152,7 @@ impl Running {
                 record.original_offset(),
                 self.originals.entry(partition).or_default(),
             );
-            // After a seek, or when a batch comes again.
+            // Drop entries that are being redelivered after a seek or a retried batch.
             while kept.pop_back_if(|(known, _)| *known >= offset).is_some() {}
             kept.push_back((offset, reference));
         }
@@ -161,7 +162,8 @@ impl Running {
         }
     }
 
-    /// Some sinks, such as Iceberg's, commit to the group themselves and leave those partitions out of `written`.
+    /// Releases records that the sink committed itself. Some sinks, such as Iceberg's, commit directly to the consumer
+    /// group and omit those partitions from `written`.
     async fn forget_self_committed(&mut self, written: &TopicPartitionOffsets) {
         let kept = self
             .originals
@@ -178,7 +180,7 @@ impl Running {
         }
     }
 
-    /// Nothing before these offsets will be reported.
+    /// Releases the records before these offsets, which can no longer be reported.
     fn forget_originals(&mut self, written: &TopicPartitionOffsets) {
         for (partition, offset) in written {
             if let Some(kept) = self.originals.get_mut(partition) {
@@ -323,7 +325,7 @@ impl SinkTask for HostedSinkTask {
             return;
         };
         running.link.say(&ToHost::Stop);
-        // The task may still ask questions, and the host logs what `stop` throws.
+        // The task may still send requests while it stops. The host logs any exception from `stop`.
         while !matches!(running.answer().await, Ok(FromHost::Stopped) | Err(_)) {}
     }
 }

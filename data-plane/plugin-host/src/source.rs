@@ -1,5 +1,5 @@
 //! A source task that runs in the side process. It polls one batch ahead of the runtime, unless it acts on commits: it
-//! might then acknowledge that batch to its system before Kafka has it.
+//! might then acknowledge that batch to the external system before Kafka has it.
 
 mod done;
 
@@ -30,7 +30,7 @@ pub(crate) struct HostedSourceTask {
     /// Set if the task shares its JVM with its stages, which have chosen that JVM already.
     pipeline: Option<PipelineLink>,
     running: Option<Running>,
-    /// `None` if the plugin does not want to know.
+    /// `None` if the plugin does not want per-record notifications.
     done: Option<Arc<DoneRecords>>,
 }
 
@@ -39,16 +39,17 @@ struct Running {
     context: SourceTaskContext,
     records: SourceRecordReader,
     plain: PlainRecords,
-    /// A batch was asked for and has not come.
+    /// Whether a poll request is in flight.
     is_asked: bool,
     polls_ahead: bool,
-    /// Records that the runtime has got.
+    /// The number of records handed to the runtime.
     taken: u64,
-    /// Source partitions whose offsets the task waits for.
+    /// The source partitions whose offsets the task has requested and is waiting for.
     asked_offsets: Option<Vec<OffsetMap>>,
-    /// The ends of its transactions have come, so this `poll` has to return the batch.
+    /// Whether the transaction boundaries of the next batch have arrived. If so, the current `poll` must return that
+    /// batch.
     is_batch_announced: bool,
-    /// What this run has committed, by [`key_of`]. Debezium reads its offsets back after every commit.
+    /// The offsets that this run has committed, by [`key_of`]. Debezium reads its offsets back after every commit.
     committed: HashMap<String, OffsetMap>,
 }
 
@@ -76,7 +77,7 @@ impl HostedSourceTask {
 }
 
 impl Running {
-    /// The next frame that is for the caller. Dropping the future loses nothing.
+    /// Returns the next frame that is not handled internally. Cancel-safe.
     async fn next(&mut self) -> Result<Frame> {
         loop {
             self.answer_question().await?;
@@ -87,7 +88,7 @@ impl Running {
         }
     }
 
-    /// Gives the frame back if it is for the caller.
+    /// Handles offset requests and transaction boundaries, and returns any other frame.
     fn handle(&mut self, frame: Frame) -> Option<Frame> {
         match frame {
             Frame::Message(FromHost::ReadOffsets { partitions }) => self.asked_offsets = Some(partitions),
@@ -215,7 +216,7 @@ impl SourceTask for HostedSourceTask {
             self.tell_of_done_records();
             let done = self.done.clone();
             let running = self.running()?;
-            // Not raced against the deadline: a slow read would start over for ever.
+            // Do not race this against the deadline: a slow offset read would be restarted forever.
             running.answer_question().await?;
             tokio::select! {
                 frame = running.link.next() => {
@@ -230,7 +231,7 @@ impl SourceTask for HostedSourceTask {
     }
 
     async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
-        // First what the commit is about.
+        // Report the finished records first, because the commit refers to them.
         self.tell_of_done_records();
         let running = self.running()?;
         let durable = durable
@@ -255,7 +256,7 @@ impl SourceTask for HostedSourceTask {
             return;
         };
         running.link.say(&ToHost::Stop);
-        // Batches and errors that were on their way are nobody's business any more. Offsets may still be asked for.
+        // Discard batches and errors that are still in flight, but keep answering offset requests.
         while !matches!(
             running.next().await,
             Ok(Frame::Message(FromHost::Stopped)) | Err(_)
@@ -270,7 +271,7 @@ async fn more_done(done: Option<&DoneRecords>) {
     }
 }
 
-/// The same for equal source partitions, whatever the order of their keys.
+/// Returns a key that is equal for equal source partitions, regardless of their key order.
 fn key_of(partition: &OffsetMap) -> String {
     format!("{:?}", partition.iter().collect::<BTreeMap<_, _>>())
 }

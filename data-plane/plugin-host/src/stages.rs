@@ -1,4 +1,4 @@
-//! The transforms and converters of a task that run together in the JVM, by batch.
+//! Runs a task's transforms and converters together in the JVM, one batch at a time.
 
 pub(crate) mod messages;
 
@@ -33,11 +33,11 @@ struct JvmStages {
     connection: Option<RoundTrips>,
     /// The JVM has yet to be notified that a new batch has begun.
     begins_batch: bool,
-    /// The worker has placeholders of this batch, which another JVM would not know.
+    /// Whether the worker has placeholders from this batch, which a new JVM could not resolve.
     has_held: bool,
 }
 
-/// A start that failed, and the key of the plugin that caused it if the JVM names one.
+/// A failed start, with the configuration key of the responsible plugin if the JVM names one.
 type StartError = (Option<String>, ConnectorError);
 
 impl StageHost for HostedPlugin {
@@ -113,7 +113,7 @@ impl JvmStages {
                 next_stages,
                 failures,
             })) => (next_stages, failures),
-            // The errors of plugins are in `failures`, so this one is about the session.
+            // Plugin errors are reported in `failures`, so this error concerns the session.
             Ok(Frame::Message(FromHost::Error(thrown))) => {
                 return Err(unreachable_process(&failure::thrown(thrown)));
             }
@@ -136,7 +136,7 @@ impl JvmStages {
     }
 }
 
-/// Which record of the batch is at fault is not known, so none may be skipped for it.
+/// Returns an error that is never tolerated, because it is unknown which record of the batch is at fault.
 fn unreadable(cause: &ConnectorError) -> ConnectorError {
     ConnectorError::config(format!("a record from the JVM cannot be read: {}", Chain(cause)))
 }

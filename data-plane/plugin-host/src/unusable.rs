@@ -1,4 +1,5 @@
-//! Java connectors that are there while what runs them is not. They are listed, and say what to do when they are used.
+//! Placeholders for Java connectors when Java or the Java host is missing. They are listed, and explain the fix when
+//! used.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,10 +16,10 @@ use tracing::warn;
 use crate::jars;
 use crate::messages::HostedKind;
 
-/// As Kafka Connect shows plugins that do not say their version.
+/// The version that Kafka Connect shows for plugins that do not report one.
 const VERSION: &str = "undefined";
 
-/// The connectors in these jars. `reason`: what is missing, and what to do.
+/// Returns placeholders for the connectors in `jars`. `reason` says what is missing and how to fix it.
 pub(crate) fn plugins(jars: &[PathBuf], reason: &str) -> Vec<InstalledPlugin> {
     let mut found = Vec::new();
     for jar in jars {
@@ -35,7 +36,7 @@ pub(crate) fn plugins(jars: &[PathBuf], reason: &str) -> Vec<InstalledPlugin> {
         };
         let constructor = match kind {
             HostedKind::Source => Constructor::Source(Arc::new(move || Box::new(unusable.clone()))),
-            // Only connectors are looked for in manifests.
+            // The manifest scan finds only connectors, so this is a sink.
             _ => Constructor::Sink(Arc::new(move || Box::new(unusable.clone()))),
         };
         InstalledPlugin::new(&class, VERSION, ConfigDef::new, constructor).hosted()

@@ -1,8 +1,8 @@
-//! Notices when plugins are added to `plugin.path`, replaced or removed. It polls, because file events miss network file
-//! systems and links that are swapped.
+//! Detects when plugins on `plugin.path` are added, replaced or removed. It polls, because file events miss changes on
+//! network file systems and swapped symbolic links.
 //!
-//! Each scan has side processes of its own, so no JVM has to unload a class: running units keep the old process, which ends
-//! with the last of them.
+//! Each scan gets its own side processes, so no JVM has to unload a class. Running units keep the old process, which
+//! exits when the last of them stops.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use tracing::{info, warn};
 use crate::plugin_path::{self, Contents, PLUGIN_PATH};
 use crate::{Hosted, java};
 
-/// Files count once they have stayed the same for this long, so that a plugin is not loaded while it is being copied.
+/// Files must be unchanged for this long before a scan, so that a plugin is not loaded while it is being copied.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// A scan starts a JVM, so one that failed is not repeated at once.
+/// The delay before retrying a failed scan, which is long because a scan starts a JVM.
 const RETRY: Duration = Duration::from_secs(60);
 
 /// The `plugin.path` of a worker, and what it held at the last scan.
@@ -28,7 +28,7 @@ pub struct PluginWatch {
 }
 
 impl PluginWatch {
-    /// Finds the plugins that a worker's file names. Blocks until their programs have listed them.
+    /// Finds the plugins of a worker configuration. Blocks until their host programs have listed them.
     pub fn scan(file: &ConfigMap) -> (Self, Hosted) {
         let path = file.get(PLUGIN_PATH).unwrap_or_default();
         for entry in plugin_path::entries(path).filter(|entry| !Path::new(entry).exists()) {
@@ -44,7 +44,7 @@ impl PluginWatch {
         (watch, hosted)
     }
 
-    /// Waits until the files have changed, and returns all plugins that are there then.
+    /// Waits until the files have changed, and returns the complete new set of plugins.
     pub async fn changed(&mut self) -> Hosted {
         loop {
             self.await_other_files().await;
@@ -78,7 +78,8 @@ impl PluginWatch {
     }
 }
 
-/// Not `spawn_blocking`, which would make a stopping worker wait for the scan. `None` if the thread failed.
+/// Runs `work` on a new thread, because `spawn_blocking` would make a stopping worker wait for the scan. Returns `None`
+/// if the thread failed.
 async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (sender, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("plugin-path".to_owned());

@@ -1,4 +1,4 @@
-//! How a side process ended, in words for the status of its connectors.
+//! Watches for the exit of a side process, and describes its cause for the status of its connectors.
 
 use std::io;
 use std::process::Child;
@@ -9,17 +9,17 @@ use tracing::warn;
 
 use super::log;
 
-/// Clones watch the same process.
+/// A handle for the exit of a process. Clones watch the same process.
 #[derive(Clone, Debug)]
 pub(crate) struct Exit {
-    /// The first reason counts.
+    /// The exit reason. Only the first one set is kept.
     reason: watch::Sender<Option<String>>,
     /// A std mutex: held to kill the process, or to reap it once its output has ended.
     child: Arc<Mutex<Child>>,
 }
 
 impl Exit {
-    /// Logs what the process prints, on a thread that ends with it.
+    /// Starts a thread that logs the process's output and records its exit reason.
     pub(super) fn watch(child: Child, output: io::PipeReader) -> io::Result<Self> {
         let exit = Self {
             reason: watch::Sender::new(None),

@@ -1,5 +1,6 @@
-//! What the process prints goes to the worker's log: lines of the form `[thread] LEVEL logger - message`, and what follows
-//! them without being one, such as stack traces. The Java host prints a JSON object a line, which names the connector.
+//! Forwards the process's output to the worker's log. Lines of the form `[thread] LEVEL logger - message` start an
+//! entry, and other lines, such as stack traces, continue it. The Java host prints one JSON object per line, which
+//! names the connector.
 
 use std::io::{BufRead, BufReader, Read};
 
@@ -8,9 +9,9 @@ use tracing::{Level, debug, error, info, trace, warn};
 
 use super::monitor::JAVA_LOG;
 
-/// Of one entry; what is longer is cut.
+/// The maximum size of one log entry. Longer entries are truncated.
 const MAX_BYTES: usize = 16 * 1024;
-/// What a JVM prints before the reason for which it exits.
+/// The prefix of the exit reason that a JVM prints.
 const LAST_WORDS: &str = "Terminating due to ";
 
 #[derive(Deserialize)]
@@ -47,7 +48,7 @@ struct Entry {
     text: String,
 }
 
-/// Returns when nothing will be printed any more, with the reason if the process gave one.
+/// Logs `output` until it is closed. Returns the exit reason if the process printed one.
 pub(super) fn pass_on(output: impl Read) -> Option<String> {
     let mut last_words = None;
     let mut reader = BufReader::new(output);
@@ -82,7 +83,7 @@ pub(super) fn pass_on(output: impl Read) -> Option<String> {
             (None, Some(_)) => {}
             (None, None) => last = Some(printed(text)),
         }
-        // The last line of an entry is known when nothing follows it at once.
+        // Treat the entry as complete when no further output is buffered.
         if reader.buffer().is_empty()
             && let Some(entry) = last.take()
         {
@@ -101,7 +102,7 @@ fn entry(line: &str) -> Option<Entry> {
     })
 }
 
-/// What a plugin prints by itself.
+/// Makes an entry from an unformatted line, such as one that a plugin printed directly.
 fn printed(line: &str) -> Entry {
     Entry {
         level: Level::INFO,

@@ -1,5 +1,6 @@
-//! Pings each JVM once a second, on a thread that ends with it. A ping carries the log levels, its answer the metrics of the
-//! plugins, and a JVM that does not answer is killed. Like the worker's log, levels and metrics belong to the whole process.
+//! Pings each JVM once a second, on a thread that ends with the JVM. A ping carries the log levels and its response
+//! carries the plugins' metrics. A JVM that does not respond is killed. Like the worker's log, levels and metrics are
+//! global to the process.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -23,7 +24,7 @@ const STUCK_TIMEOUT: &str = "java.stuck.timeout.ms";
 const DEFAULT_STUCK_TIMEOUT_MS: u64 = 120_000;
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A std mutex: held for a copy, never across an await.
+/// A std mutex: held only to copy data, never across an await.
 static SHARED: Mutex<Shared> = Mutex::new(Shared {
     has_java: false,
     log_levels: BTreeMap::new(),
@@ -34,9 +35,9 @@ static SHARED: Mutex<Shared> = Mutex::new(Shared {
 struct Shared {
     has_java: bool,
     log_levels: BTreeMap<String, String>,
-    /// By the socket of the JVM.
+    /// Plugin metrics, by the JVM's socket path.
     metrics: BTreeMap<PathBuf, Vec<PluginMetric>>,
-    /// By the socket of the JVM.
+    /// MBean samples, by the JVM's socket path.
     mbeans: BTreeMap<PathBuf, Vec<MBeanSample>>,
 }
 
@@ -44,7 +45,7 @@ struct Shared {
 #[derive(Clone, Debug, Deserialize)]
 pub struct MBeanSample {
     pub domain: String,
-    /// The rest of the MBean's name.
+    /// The key properties of the MBean's name.
     pub properties: BTreeMap<String, String>,
     pub attribute: String,
     /// The key of a map's entry.
@@ -63,7 +64,7 @@ pub fn mbean_samples() -> Vec<MBeanSample> {
 pub struct PluginMetric {
     pub name: String,
     pub description: String,
-    /// `connector`, `task`, and the plugin's own.
+    /// The tags `connector` and `task`, and the plugin's own tags.
     pub tags: BTreeMap<String, String>,
     /// `None` if it is not a finite number.
     pub value: Option<f64>,
@@ -84,8 +85,8 @@ pub fn set_java_log_levels(levels: BTreeMap<String, String>) {
     shared().log_levels = levels;
 }
 
-/// Notes that the worker has Java plugins, and returns after how long a JVM counts as stuck. A wrong value is refused with the
-/// rest of the worker's file.
+/// Records that the worker has Java plugins, and returns the timeout after which a JVM counts as stuck. An invalid
+/// value is rejected elsewhere, when the worker configuration is validated.
 pub(crate) fn configure(file: &ConfigMap) -> Duration {
     shared().has_java = true;
     let millis = file.get(STUCK_TIMEOUT).and_then(|text| text.trim().parse().ok());
@@ -130,7 +131,7 @@ fn ping_until_closed(stream: &mut UnixStream, socket: &Path, limit: Duration) ->
         if let Some(mbeans) = mbeans {
             shared().mbeans.insert(socket.to_owned(), mbeans);
         }
-        // Nothing comes unasked, so this waits for the next ping or the end of the process.
+        // The JVM sends nothing unprompted, so this read waits until the next ping is due or the process exits.
         stream.set_read_timeout(Some(INTERVAL))?;
         if stream.read(&mut [0]).is_ok_and(|count| count == 0) {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-/// Alive while a JVM has the ports. A std mutex: held for a look, never across an await.
+/// Has a strong reference while a JVM holds the ports. A std mutex: held only briefly, never across an await.
 static OWNER: Mutex<Weak<()>> = Mutex::new(Weak::new());
 
 /// The right to open the ports, until it is dropped.
@@ -12,7 +12,7 @@ pub(super) struct PortLease {
 }
 
 impl PortLease {
-    /// `None` if another JVM has the ports.
+    /// Returns `None` if another JVM holds the ports.
     pub(super) fn acquire() -> Option<Self> {
         let mut owner = OWNER.lock().unwrap_or_else(PoisonError::into_inner);
         (owner.strong_count() == 0).then(|| {

@@ -1,4 +1,4 @@
-//! Records as JSON, for hosts in languages for which the binary form is too much work. They have no schemas.
+//! Schemaless records as JSON, for hosts that do not implement the binary format.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use towpath_connect::{
 
 use crate::messages::PlainRecord;
 
-/// Keeps the last source partition, so that records of one share it.
+/// Converts JSON source records. Caches the last source partition, so that its records share one allocation.
 #[derive(Debug, Default)]
 pub(crate) struct PlainRecords {
     partition: Option<Arc<OffsetMap>>,
@@ -33,7 +33,7 @@ impl PlainRecords {
     }
 }
 
-/// As `JsonConverter` reads JSON without a schema.
+/// Converts JSON the way `JsonConverter` does without a schema.
 fn value(json: serde_json::Value) -> Value {
     use serde_json::Value as Json;
     match json {
@@ -66,7 +66,7 @@ pub(crate) struct PlainSinkRecord<'a> {
     headers: Vec<(&'a str, serde_json::Value)>,
 }
 
-/// Without its content, which is not for messages.
+/// Omits the record's contents, to keep them out of logs and errors.
 impl std::fmt::Debug for PlainSinkRecord<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("PlainSinkRecord")

@@ -1,4 +1,4 @@
-//! Source records from a host's bytes. Text and bytes of the records are slices of the frame.
+//! Decodes source records from a host. Strings and bytes in the records are zero-copy slices of the frame.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use towpath_runtime::pipeline::hosted::mark_held;
 
 use super::{FORGET_SCHEMAS, HAS_HELD_NUMBERS, NO_TIMESTAMP, TYPES, tag};
 
-/// Source partitions that are kept, so that records of one share it. No task uses nearly as many.
+/// The maximum number of source partitions cached for sharing between records. No task uses nearly as many.
 const MAX_PARTITIONS: usize = 1 << 16;
-/// Values within each other.
+/// The maximum nesting depth of values.
 const MAX_DEPTH: usize = 100;
 
 /// Reads the frames of one connection, in order.
@@ -23,15 +23,15 @@ const MAX_DEPTH: usize = 100;
 pub(crate) struct SourceRecordReader {
     schemas: Vec<SchemaRef>,
     topic: Option<Topic>,
-    /// By their bytes.
+    /// Source partitions, by their encoded bytes.
     partitions: HashMap<Bytes, Arc<OffsetMap>>,
 }
 
 impl SourceRecordReader {
-    /// The records of a frame.
+    /// Decodes the records of a frame.
     ///
     /// # Errors
-    /// `Bug` when the frame is malformed, `Data` when an offset holds more than primitive values.
+    /// `Bug` when the frame is malformed, `Data` when an offset holds a non-primitive value.
     pub(crate) fn read(&mut self, frame: Bytes) -> Result<Vec<SourceRecord>> {
         let mut input = Input { bytes: frame };
         let flags = input.byte()?;
@@ -86,7 +86,7 @@ impl SourceRecordReader {
         })
     }
 
-    /// Most records go where the one before went.
+    /// Reuses the previous topic if possible, because consecutive records usually share it.
     fn topic(&mut self, name: &str) -> Topic {
         match &self.topic {
             Some(last) if last.as_ref() == name => Arc::clone(last),
@@ -109,7 +109,7 @@ impl SourceRecordReader {
             return Ok(None);
         };
         if self.partitions.len() < MAX_PARTITIONS {
-            // A copy, so that the frame is not kept.
+            // Copy the key, so that the cache does not keep the whole frame alive.
             self.partitions
                 .insert(Bytes::copy_from_slice(&bytes), Arc::clone(&partition));
         }
@@ -121,7 +121,7 @@ impl SourceRecordReader {
         Ok((schema, self.value(input, 0)?))
     }
 
-    /// The one with the number that comes next; 0 stands for none.
+    /// Reads a schema number and returns that schema. 0 means no schema.
     fn schema(&self, input: &mut Input) -> Result<Option<SchemaRef>> {
         let Some(index) = input.count()?.checked_sub(1) else {
             return Ok(None);
@@ -149,7 +149,7 @@ impl SourceRecordReader {
         let inner = input.count()?;
         let is_plain = name.is_none() && doc.is_none() && !has_version && parameters.is_empty();
         if kind.is_primitive() && is_plain && default.is_null() {
-            // Those without attributes exist once, so that comparing them is comparing pointers.
+            // Use the shared instances of plain primitive schemas, which can be compared by pointer.
             return Ok(if is_optional {
                 Schema::optional(kind)
             } else {
@@ -228,7 +228,7 @@ impl SourceRecordReader {
     }
 }
 
-/// A source partition or source offset.
+/// Converts a value to a source partition or source offset.
 fn offset(value: Value) -> Result<Option<OffsetMap>> {
     let entries = match value {
         Value::Null => return Ok(None),
@@ -285,7 +285,7 @@ impl Input {
         long: i64 = try_get_i64;
     }
 
-    /// A number of things that follow, each of at least a byte.
+    /// Reads a count or length, which must not be negative.
     fn count(&mut self) -> Result<usize> {
         let count = usize::try_from(self.int()?).map_err(|_| malformed())?;
         Ok(count)

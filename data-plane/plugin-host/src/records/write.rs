@@ -1,4 +1,4 @@
-//! Sink records as bytes for a host.
+//! Encodes sink records for a host.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use towpath_runtime::pipeline::hosted::held_number;
 
 use super::{FORGET_SCHEMAS, HAS_HELD_NUMBERS, NO_TIMESTAMP, TYPES, tag};
 
-/// For converters that make a new schema for every record.
+/// The schema cache is reset above this size, because some converters create a new schema for every record.
 const MAX_SCHEMAS: usize = 4096;
 
 /// Writes the frames of one connection, in order.
@@ -22,17 +22,17 @@ pub(crate) struct SinkRecordWriter {
 
 #[derive(Debug, Default)]
 struct Schemas {
-    /// By the address of the shared schema.
+    /// Schema numbers, by the address of the shared schema.
     numbers: HashMap<usize, u32>,
-    /// Kept alive, so that an address is not given to another schema.
+    /// Keeps the schemas alive, so that their addresses are not reused.
     known: Vec<SchemaRef>,
-    /// Definitions for the frame that is written.
+    /// The new schema definitions for the current frame.
     new: BytesMut,
     new_count: u32,
 }
 
 impl SinkRecordWriter {
-    /// For a connection whose records may be placeholders of those that the JVM holds.
+    /// Creates a writer for a connection whose records may be placeholders for records that the JVM holds.
     pub(crate) fn with_held_numbers() -> Self {
         Self {
             has_held_numbers: true,
@@ -56,7 +56,7 @@ impl SinkRecordWriter {
         for record in batch {
             let held = held_number(&record.record);
             if held.is_some() {
-                // The JVM has the content.
+                // The JVM already has the contents, so send an empty record.
                 let topic = Arc::clone(&record.record.topic);
                 self.record(record, &ConnectRecord::of_value(topic, None, Value::Null));
             } else {
@@ -102,7 +102,7 @@ impl SinkRecordWriter {
 }
 
 impl Schemas {
-    /// From 1.
+    /// Returns the schema's number, starting at 1, and defines the schema if it is new.
     fn number(&mut self, schema: &SchemaRef) -> u32 {
         let address = Arc::as_ptr(schema).addr();
         if let Some(known) = self.numbers.get(&address) {
@@ -116,7 +116,7 @@ impl Schemas {
         number
     }
 
-    /// Those within it come first, so that each refers to what is known.
+    /// Writes a schema definition. Nested schemas are defined first, so that there are no forward references.
     fn define(&mut self, schema: &Schema) {
         let fields: Vec<u32> = schema
             .fields()
@@ -208,7 +208,7 @@ impl Schemas {
         }
     }
 
-    /// One with others in it.
+    /// Writes an array, map or struct.
     fn values(&mut self, out: &mut BytesMut, value: &Value) {
         match value {
             Value::Array(elements) => {
@@ -235,7 +235,7 @@ impl Schemas {
 }
 
 fn put_count(out: &mut BytesMut, count: usize) {
-    // A frame has less bytes than this can count.
+    // A count always fits, because the frame size limit is below `u32::MAX`.
     out.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
 }
 

@@ -1,5 +1,5 @@
-//! Records that are done and that the plugin has not been told of. They are kept as ranges, so that a batch usually takes one
-//! entry for each partition it went to in a row.
+//! Written or skipped records that have not been reported to the plugin yet. They are stored as ranges, so a run of
+//! consecutive records to one partition usually takes a single entry.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -17,7 +17,7 @@ pub(super) struct DoneRecords {
     ranges: Mutex<Ranges>,
 }
 
-/// As in [`ToHost::RecordsDone`].
+/// The fields of [`ToHost::RecordsDone`].
 #[derive(Debug, Default)]
 struct Ranges {
     written: Vec<(u64, u64)>,

@@ -1,4 +1,4 @@
-//! The parts of `start_stages` and of its requests.
+//! The types used in the `start_stages` message and its requests.
 
 use serde::Serialize;
 use towpath_runtime::errors::Stage;
@@ -56,7 +56,7 @@ pub(crate) struct DescribedStage<'a> {
 struct NamedPlugin<'a> {
     key: &'a str,
     class: &'a str,
-    /// `None` for one of Kafka's own classes.
+    /// `None` for one of Kafka's built-in classes.
     version: Option<&'a str>,
     is_pinned: bool,
     config: Config,
@@ -70,7 +70,7 @@ impl<'a> DescribedStage<'a> {
             version: (named.plugin.implementation == Some(Implementation::Java))
                 .then_some(named.plugin.version),
             is_pinned: named.is_pinned,
-            // The secrets of a plugin that never runs in the JVM stay out of it.
+            // Do not send the JVM the configuration, and so the secrets, of a plugin that never runs there.
             config: match spec.placement {
                 Placement::Jvm | Placement::Fallback => Config::from(&named.config),
                 Placement::Worker => Config::default(),
