@@ -1,5 +1,5 @@
-//! Altering and resetting the offsets of a connector that is stopped: the connector is asked, then what is in Kafka is
-//! changed. What the control plane keeps is its own to change, when this has worked.
+//! Alters and resets the offsets of a stopped connector. The connector's `alter_offsets` is called first, then the
+//! offsets in Kafka are changed. The control plane updates its own copy after this has succeeded.
 
 mod input;
 mod sink;
@@ -16,30 +16,30 @@ use crate::connector_instance::ConnectorInstance;
 use crate::offsets::KeptOffsets;
 use crate::unit::Environment;
 
-/// What is to be changed, and what is known of the connector.
+/// A request to alter or reset the offsets of a connector.
 #[derive(Debug)]
 pub struct Alteration<'a> {
     pub connector: &'a str,
-    /// As submitted, secrets not resolved.
+    /// The connector configuration as submitted, with secrets unresolved.
     pub config: &'a ConfigMap,
     pub change: Change,
-    /// Of a source.
+    /// The offsets that the control plane stores. Only for sources.
     pub kept: KeptOffsets,
     /// Every run of the connector up to now has this epoch or an earlier one.
     pub epoch: Epoch,
-    /// Producers of tasks with numbers below this one may be left somewhere.
+    /// Tasks with a number below this one may have left zombie producers, which must be fenced.
     pub fence_below: u32,
     pub deadline: Instant,
 }
 
 #[derive(Debug)]
 pub enum Change {
-    /// Partitions without an offset have none afterwards.
+    /// Sets the given offsets. An entry with a null offset deletes the partition's offset.
     Alter(Vec<Entry>),
     Reset,
 }
 
-/// As the user has written them; objects or null.
+/// A partition and its offset as the user submitted them. Each is a JSON object or null.
 #[derive(Debug)]
 pub struct Entry {
     pub partition: Value,
@@ -49,22 +49,22 @@ pub struct Entry {
 /// A source partition, which may be null, and its offset; `None` removes it.
 pub type SourceChange = (Option<OffsetMap>, Option<OffsetMap>);
 
-/// What was done.
+/// The result of altering or resetting offsets.
 #[derive(Debug, PartialEq)]
 pub struct Altered {
-    /// Of a source that was altered: for the control plane to keep. Each partition once.
+    /// The changes that the control plane must store after a source's offsets were altered, one per partition.
     pub changes: Vec<SourceChange>,
-    /// The topics of Kafka in which the offsets of a source were changed.
+    /// The Kafka topics in which the source's offsets were changed.
     pub in_kafka: Vec<String>,
-    /// The connector says that nothing is left to be done in its system.
+    /// The connector reported that nothing remains to be changed in the external system.
     pub is_complete: bool,
 }
 
-/// Why nothing, or only a part, was done. Displayed in the words of Kafka Connect.
+/// The offsets were not changed, or only some were. Messages use Kafka Connect's wording.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Refused {
-    /// As an HTTP status.
+    /// The HTTP status code.
     pub status: u16,
     message: String,
     #[source]
@@ -88,10 +88,10 @@ impl Refused {
     }
 }
 
-/// Changes the offsets. May be repeated, also after it failed half-way.
+/// Changes the offsets. Safe to retry, even after a partial failure.
 ///
 /// # Errors
-/// When the connector refuses, when the offsets have another form, or when Kafka does.
+/// When the offsets are malformed, or the connector or Kafka rejects the change.
 pub async fn alter(environment: &Environment, request: Alteration<'_>) -> Result<Altered, Refused> {
     let resolved = environment.resolved(request.config).map_err(|cause| Refused {
         status: 400,
@@ -111,7 +111,7 @@ pub async fn alter(environment: &Environment, request: Alteration<'_>) -> Result
     }
 }
 
-/// What the connector answers, in time.
+/// Waits for the connector's `alter_offsets` call until the request's deadline.
 async fn asked(
     answer: impl Future<Output = Result<bool, ConnectorError>>,
     kind: &str,
@@ -124,7 +124,7 @@ async fn asked(
         return Err(Refused::new(500, what));
     };
     answer.map_err(|error| match error.kind() {
-        // What Kafka Connect's connectors say with its own exceptions.
+        // These kinds correspond to the `ConnectException`s that Java connectors throw.
         ErrorKind::External | ErrorKind::Data | ErrorKind::Retriable => Refused::new(500, error.to_string()),
         ErrorKind::Config => Refused::new(400, error.to_string()),
         ErrorKind::Bug => Refused::failed(

@@ -1,10 +1,10 @@
-//! Waiting between attempts: exponential with jitter, capped.
+//! Capped exponential backoff with jitter.
 
 use std::time::Duration;
 
 use rand::Rng;
 
-/// A growing wait. `reset` after a success.
+/// The delay between retries. Call `reset` after a success.
 #[derive(Debug)]
 pub struct Backoff {
     first: Duration,
@@ -13,7 +13,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Waits of about `first`, doubling up to `max`.
+    /// The delay starts at about `first` and doubles up to `max`.
     pub const fn new(first: Duration, max: Duration) -> Self {
         Self {
             first,
@@ -22,19 +22,19 @@ impl Backoff {
         }
     }
 
-    /// The next wait: between half and the whole of the doubled step, so that many do not come back at once.
+    /// Returns the next delay: a random 50 to 100% of the current step, so that clients do not all retry at once.
     pub fn next_wait(&mut self) -> Duration {
         let step = self.first.saturating_mul(1 << self.attempt.min(16)).min(self.max);
         self.attempt = self.attempt.saturating_add(1);
         step.mul_f64(rand::rng().random_range(0.5..=1.0))
     }
 
-    /// How many waits were given since the last reset.
+    /// The number of delays returned since the last reset.
     pub fn attempts(&self) -> u32 {
         self.attempt
     }
 
-    /// Back to the first step.
+    /// Returns to the initial delay.
     pub fn reset(&mut self) {
         self.attempt = 0;
     }

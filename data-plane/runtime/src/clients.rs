@@ -1,5 +1,5 @@
-//! What the loops need of Kafka, as traits: `towpath-kafka` implements them over librdkafka, `memory` in this crate for
-//! tests. Batches cross the awaits, records do not.
+//! The Kafka client traits that the task loops use. `towpath-kafka` implements them with librdkafka, and tests use an
+//! in-memory implementation. The async methods work on batches, so there is no await per record.
 
 mod reader;
 mod statistics;
@@ -28,96 +28,96 @@ pub use transactions::{CompactedRecord, CompactedTopic, NewTopic, TransactionalP
 
 pub use towpath_connect::RawHeader;
 
-/// Why a client could not do what it was asked for. `Display` names the topic, group or key concerned, never a secret.
+/// An error from a Kafka client. The message names the topic, group or setting concerned and never contains a secret.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The same call may work later: a broker is away, a coordinator moves.
+    /// A transient error, such as an unavailable broker or a coordinator change. The call may be retried.
     #[error("{0}")]
     Retriable(String),
-    /// The client's settings are wrong; names the key.
+    /// The client configuration is invalid. The message names the key.
     #[error("{0}")]
     Config(String),
-    /// It will not work: authorization, a topic that may not be created.
+    /// A permanent error, such as an authorization failure or a topic that may not be created.
     #[error("{0}")]
     Fatal(String),
-    /// Kafka does not take this record as it is, for example because it is too large. Others may go.
+    /// Kafka rejected this record, for example because it is too large. Other records may still be sent.
     #[error("{0}")]
     Refused(String),
-    /// This client is of no use any more, another one may be: its transactional id or its place in its group was taken
-    /// over, or brokers were away for too long.
+    /// This client is unusable, and the task must restart with a new one. For example, another client took over its
+    /// transactional id or its group membership, or the brokers were unavailable for too long.
     #[error("{0}")]
     Fenced(String),
     /// The offsets of a consumer group cannot be changed while it has members.
     #[error("{0}")]
     GroupInUse(String),
-    /// A transaction stayed open for longer than `transaction.timeout.ms`, so that Kafka has aborted it.
+    /// Kafka aborted a transaction that was open for longer than `transaction.timeout.ms`.
     #[error("{0}")]
     TransactionExpired(String),
 }
 
-/// What keeps a client from its cluster. Clients go on trying, so this may be over in a moment: it is worth telling once it
-/// has lasted for some seconds.
+/// The reason why a client cannot reach its cluster. Clients keep retrying, so report this only after it has lasted
+/// several seconds.
 #[derive(Clone, Debug)]
 pub struct Trouble {
     pub since: Instant,
-    /// In the words of the connection: refused, not resolved, not trusted.
+    /// The connection error, such as a refused connection, a DNS failure or an untrusted certificate.
     pub reason: String,
-    /// Waiting cannot help: a certificate, a login or a right has to be changed.
+    /// Retrying cannot help: a certificate, credential or ACL must be changed.
     pub needs_a_person: bool,
 }
 
-/// A record for Kafka.
+/// A record to produce to Kafka.
 #[derive(Clone, Debug)]
 pub struct OutgoingRecord {
-    /// Where to.
+    /// The destination topic.
     pub topic: Topic,
-    /// `None`: the partitioner decides, by the key as Java does.
+    /// If `None`, the partitioner chooses the partition from the key, as the Java producer does.
     pub partition: Option<i32>,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
-    /// Milliseconds since the epoch; `None`: now.
+    /// Milliseconds since the Unix epoch. `None` means the current time.
     pub timestamp: Option<i64>,
     pub headers: Vec<RawHeader>,
-    /// Comes back in the [`Delivery`]. Below 2^48.
+    /// Identifies the record in its [`Delivery`]. Must be below 2^48.
     pub token: u64,
 }
 
-/// What became of a record.
+/// The delivery report for a record.
 #[derive(Debug)]
 pub struct Delivery {
     /// The token of the record.
     pub token: u64,
-    /// `Ok` once Kafka has acknowledged it as `acks` asks for.
+    /// `Ok` once Kafka has acknowledged the record according to `acks`.
     pub result: Result<Position, ClientError>,
 }
 
-/// Produces for one task. The connection behind it may be shared with other tasks of equal settings.
+/// The producer of one task. Tasks with identical settings may share the underlying connection.
 #[async_trait]
 pub trait RecordProducer: Send {
-    /// Takes records from the front, in order, as many as there is room for, and says how many; waits until it could
-    /// take at least one. Order per partition is kept, retries included. Dropping the future takes nothing.
+    /// Enqueues as many leading records as fit and returns their number, waiting until at least one fits. Order within
+    /// a partition is preserved, even across retries. Cancel-safe: if the future is dropped, no record was enqueued.
     ///
     /// # Errors
-    /// `Fatal` or `Config` for the first record that was not taken.
+    /// `Fatal` or `Config` for the first record that was not enqueued.
     async fn send(&mut self, records: &[OutgoingRecord]) -> Result<usize, ClientError>;
 
-    /// Moves what is known of earlier records into `out` without waiting.
+    /// Moves the available delivery reports into `out` without waiting.
     fn drain_deliveries(&mut self, out: &mut Vec<Delivery>);
 
-    /// Waits until `drain_deliveries` has something. Dropping the future loses nothing.
+    /// Waits until `drain_deliveries` has a report to return. Cancel-safe.
     async fn delivered(&mut self);
 
-    /// Has what was taken so far sent without waiting for its linger time. Goes on until that is reported, also if brokers
-    /// are away when it begins.
+    /// Sends the enqueued records without waiting for `linger.ms`. The flush stays in effect until their deliveries are
+    /// reported, even if the brokers are unavailable when it starts.
     fn flush(&mut self);
 
-    /// Why records wait, if that is because of the connection.
+    /// Returns the connection error that is delaying records, if any.
     fn trouble(&self) -> Option<Trouble> {
         None
     }
 }
 
-/// A record from Kafka. Key, value and headers are slices of the buffer that was fetched.
+/// A record consumed from Kafka. The key, value and headers are slices of the fetched buffer.
 #[derive(Clone, Debug)]
 pub struct ConsumedRecord {
     pub topic: Topic,
@@ -125,91 +125,91 @@ pub struct ConsumedRecord {
     pub offset: i64,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
-    /// `None` when the record has none (-1).
+    /// `None` if the record has no timestamp (-1).
     pub timestamp: Option<i64>,
     pub timestamp_type: TimestampType,
     pub headers: Vec<RawHeader>,
 }
 
-/// What a consumer has to tell.
+/// The result of polling a consumer.
 #[derive(Debug)]
 pub enum ConsumerEvent {
     /// Records were appended to the batch.
     Records,
-    /// The wait is over and there was nothing.
+    /// The poll timed out without records.
     Idle,
-    /// These partitions came. Nothing is fetched of them until [`GroupConsumer::complete_assignment`].
+    /// These partitions were assigned. They are not fetched until [`GroupConsumer::complete_assignment`] is called.
     Assigned(Vec<TopicPartition>),
-    /// These partitions go, after [`GroupConsumer::complete_revocation`]: commit and close before.
+    /// These partitions are being revoked. Commit and close them, then call [`GroupConsumer::complete_revocation`].
     Revoked(Vec<TopicPartition>),
-    /// These partitions are gone already: close, but do not commit.
+    /// These partitions were lost. Close them, but do not commit.
     Lost(Vec<TopicPartition>),
 }
 
-/// Consumes for one sink task as a member of its group.
+/// The consumer of one sink task, which is a member of the connector's consumer group.
 #[async_trait]
 pub trait GroupConsumer: Send {
-    /// Waits at most `max_wait` for the next event; records are appended to `batch` (empty it before). Has to be called
-    /// more often than `max.poll.interval.ms`, also while partitions are paused. Dropping the future loses nothing.
+    /// Waits up to `max_wait` for the next event. Records are appended to `batch`, which the caller must clear first.
+    /// Must be called at least every `max.poll.interval.ms`, even while partitions are paused. Cancel-safe.
     ///
     /// # Errors
-    /// `Fatal` when the group cannot be used any more; `Retriable` troubles are handled and logged inside.
+    /// `Fatal` when the group can no longer be used. Retriable errors are handled and logged internally.
     async fn next(
         &mut self,
         max_wait: Duration,
         batch: &mut Vec<ConsumedRecord>,
     ) -> Result<ConsumerEvent, ClientError>;
 
-    /// Answers [`ConsumerEvent::Assigned`]: fetching begins at these offsets, [`committed`](GroupConsumer::committed) ones as a
-    /// rule, and of the other partitions by `auto.offset.reset`.
+    /// Completes a [`ConsumerEvent::Assigned`]. Fetching starts at the offsets in `start`, usually the
+    /// [`committed`](GroupConsumer::committed) ones. Other partitions follow `auto.offset.reset`.
     ///
     /// # Errors
-    /// When the group cannot be told, or `auto.offset.reset` is `none` and a partition has no offset.
+    /// When the assignment cannot be applied, or `auto.offset.reset` is `none` and a partition has no offset.
     async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<(), ClientError>;
 
-    /// Answers [`ConsumerEvent::Revoked`] and [`ConsumerEvent::Lost`].
+    /// Completes a [`ConsumerEvent::Revoked`] or [`ConsumerEvent::Lost`].
     ///
     /// # Errors
-    /// When the group cannot be told.
+    /// When the revocation cannot be applied.
     async fn complete_revocation(&mut self) -> Result<(), ClientError>;
 
-    /// No records of these partitions until they are resumed.
+    /// Stops returning records from these partitions until they are resumed.
     ///
     /// # Errors
     /// When a partition is not assigned.
     fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError>;
 
-    /// Records of these partitions again.
+    /// Resumes consuming these partitions.
     ///
     /// # Errors
     /// When a partition is not assigned.
     fn resume(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError>;
 
-    /// Goes on at these offsets; buffered records of the partitions are dropped.
+    /// Seeks to these offsets and discards the partitions' buffered records.
     ///
     /// # Errors
     /// When a partition is not assigned.
     async fn seek(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError>;
 
-    /// Commits to the group and waits for the answer.
+    /// Commits the offsets and waits for the response.
     ///
     /// # Errors
-    /// `Retriable` when it may be tried again.
+    /// `Retriable` when the commit may be retried.
     async fn commit(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError>;
 
-    /// The committed offsets of these partitions, those without one left out. Dropping the future loses nothing.
+    /// Returns the committed offsets of these partitions, omitting partitions that have none. Cancel-safe.
     ///
     /// # Errors
-    /// `Retriable` when the coordinator does not answer, or not for all of them.
+    /// `Retriable` when the coordinator does not respond, or responds for only some partitions.
     async fn committed(
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<TopicPartitionOffsets, ClientError>;
 
-    /// Counts as a poll for `max.poll.interval.ms`, and reads nothing.
+    /// Resets the `max.poll.interval.ms` timer without consuming anything.
     fn stay(&mut self) {}
 
-    /// What the task may ask about its group.
+    /// Returns a handle through which the task can query its consumer group.
     fn group(&self) -> Option<Arc<dyn ConsumerGroup>> {
         None
     }
@@ -217,29 +217,29 @@ pub trait GroupConsumer: Send {
     /// Leaves the group.
     async fn close(&mut self);
 
-    /// Why nothing can be read, if that is because of the connection.
+    /// Returns the connection error that is preventing consumption, if any.
     fn trouble(&self) -> Option<Trouble> {
         None
     }
 
-    /// Records between this consumer and the ends of its partitions, as of the last few seconds; `None` while that is not
-    /// known. Costs nothing: to be asked once a batch.
+    /// Returns the consumer lag in records as of the last few seconds, or `None` if it is unknown. Cheap enough to call
+    /// once per batch.
     fn lag(&self) -> Option<u64> {
         None
     }
 }
 
-/// What a sink reads.
+/// The topics that a sink consumes.
 #[derive(Clone, Debug)]
 pub enum Subscription {
-    /// The topics of `topics`.
+    /// The topics listed in `topics`.
     Topics(Vec<String>),
-    /// The Java pattern of `topics.regex`; whole names have to match.
+    /// The Java regex in `topics.regex`. It must match the whole topic name.
     Pattern(String),
 }
 
 impl Subscription {
-    /// What a sink's configuration says: `topics.regex`, else `topics` without empty and repeated items.
+    /// Reads `topics.regex`, or else `topics`, ignoring empty and duplicate items.
     ///
     /// # Errors
     /// `Config` when neither is set.
@@ -268,7 +268,7 @@ impl Subscription {
     }
 }
 
-/// Whose client it is, and the connector's overrides.
+/// The task that a client belongs to, and its connector's client overrides.
 #[derive(Clone, Debug)]
 pub struct ClientOwner {
     pub connector: Arc<str>,
@@ -277,68 +277,69 @@ pub struct ClientOwner {
     pub overrides: ConfigMap,
 }
 
-/// The settings of a client that a connector would have.
+/// The settings that one of a connector's clients would be created with.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientSettings<'a> {
     pub client: Client,
     /// The connector's overrides for this client, prefix removed, secrets resolved.
     pub overrides: &'a ConfigMap,
-    /// For the producer of an exactly-once source.
+    /// The client is the producer of an exactly-once source.
     pub is_transactional: bool,
 }
 
 /// The consumer group of a sink connector.
 #[derive(Clone, Debug)]
 pub struct SinkGroup {
-    /// With the overrides of its consumers, which may name the group.
+    /// Includes the consumer overrides, which may set `group.id`.
     pub consumer: ClientOwner,
     /// `admin.override.*` of the connector, prefix removed, secrets resolved.
     pub admin_overrides: ConfigMap,
 }
 
-/// Makes clients of one Kafka cluster with a worker's settings.
+/// Creates clients for one Kafka cluster from the worker configuration.
 #[async_trait]
 pub trait KafkaClients: Send + Sync {
-    /// A producer for a source task.
+    /// Creates a producer for a source task.
     ///
     /// # Errors
-    /// `Config` when the settings cannot work.
+    /// `Config` when the settings are invalid.
     async fn producer(&self, owner: &ClientOwner) -> Result<Box<dyn RecordProducer>, ClientError>;
 
-    /// A producer of transactions for an exactly-once source task. Whoever had the transactional id before is fenced,
-    /// and what it left uncommitted is aborted, when this returns.
+    /// Creates a transactional producer for an exactly-once source task. When this returns, the previous producer with
+    /// this transactional id has been fenced and its open transaction aborted.
     ///
     /// # Errors
-    /// `Config` when the settings cannot work, `Retriable` when no broker answers in time.
+    /// `Config` when the settings are invalid, `Retriable` when no broker responds in time.
     async fn transactional_producer(
         &self,
         owner: &ClientOwner,
         transactional_id: &str,
     ) -> Result<Box<dyn TransactionalProducer>, ClientError>;
 
-    /// Creates a compacted topic if it is not there. `owner` has the overrides of the connector's admin clients.
+    /// Creates a compacted topic unless it exists. `owner` holds the connector's admin client overrides.
     ///
     /// # Errors
-    /// When it can neither be found nor created.
+    /// When the topic can be neither found nor created.
     async fn ensure_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<(), ClientError>;
 
-    /// Whether the cluster has a topic. `owner` has the overrides of the connector's admin clients.
+    /// Returns whether a topic exists. `owner` holds the connector's admin client overrides.
     ///
     /// # Errors
-    /// When that cannot be found out, for example because the login may not describe the topic.
+    /// When the check fails, for example because the principal is not authorized to describe the topic.
     async fn topic_exists(&self, _owner: &ClientOwner, _topic: &str) -> Result<bool, ClientError> {
         Ok(true)
     }
 
-    /// Creates a topic with just these settings; `false` if it is there already, however it is configured. `owner` has the
-    /// overrides of the connector's admin clients.
+    /// Creates a topic with exactly these settings. Returns `false` if it already exists, regardless of its
+    /// configuration. `owner` holds the connector's admin client overrides.
     ///
     /// # Errors
-    /// `Retriable` when no broker answers in time, others with the broker's reason.
+    /// `Retriable` when no broker responds in time. Other errors carry the broker's reason.
     async fn create_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<bool, ClientError>;
 
-    /// The newest values of a compacted topic whose keys `keep` picks: everything that was committed before the call.
-    /// Waits for transactions that are open. `owner` has the overrides of the connector's consumers.
+    /// Reads the latest value of each key in a compacted topic for which `keep` returns true. The result includes
+    /// everything committed before the call, so this waits for open transactions. `owner` holds the connector's
+    /// consumer overrides.
     ///
     /// # Errors
     /// When the topic cannot be read.
@@ -349,20 +350,20 @@ pub trait KafkaClients: Send + Sync {
         keep: &(dyn for<'k> Fn(&'k [u8]) -> bool + Send + Sync),
     ) -> Result<CompactedTopic, ClientError>;
 
-    /// A consumer for a sink task; the group is `connect-<connector>` unless `group.id` is overridden.
+    /// Creates a consumer for a sink task. The group is `connect-<connector>` unless `group.id` is overridden.
     ///
     /// # Errors
-    /// `Config` when the settings cannot work.
+    /// `Config` when the settings are invalid.
     async fn consumer(
         &self,
         owner: &ClientOwner,
         subscription: &Subscription,
     ) -> Result<Box<dyn GroupConsumer>, ClientError>;
 
-    /// A reader of a connector's topics. `owner` has the overrides of the client that it reads as.
+    /// Creates a reader for a connector's topics. `owner` holds the overrides of the client whose settings it uses.
     ///
     /// # Errors
-    /// `Config` when the settings cannot work.
+    /// `Config` when the settings are invalid.
     fn reader(&self, _owner: &ClientOwner, _client: ReadAs) -> Result<Box<dyn TopicReader>, ClientError> {
         Err(ClientError::Fatal(
             "these clients cannot read outside of a group".to_owned(),
@@ -375,48 +376,52 @@ pub trait KafkaClients: Send + Sync {
     /// When no broker answers in time.
     async fn cluster_id(&self) -> Result<String, ClientError>;
 
-    /// The committed offsets of a sink's group in the topics it reads: for `GET /connectors/{c}/offsets`.
+    /// Returns the committed offsets of a sink's group in its subscribed topics, for `GET /connectors/{c}/offsets`.
     ///
     /// # Errors
-    /// When the coordinator does not answer in time.
+    /// When the coordinator does not respond in time.
     async fn group_offsets(
         &self,
         owner: &ClientOwner,
         subscription: &Subscription,
     ) -> Result<TopicPartitionOffsets, ClientError>;
 
-    /// Sets the offsets of a sink's group; a partition without one has none afterwards.
+    /// Sets the offsets of a sink's group. `None` deletes a partition's offset.
     ///
     /// # Errors
-    /// `GroupInUse` while the group has members; others when a partition is unknown or the coordinator does not answer.
+    /// `GroupInUse` while the group has members. Other errors when a partition is unknown or the coordinator does not
+    /// respond.
     async fn alter_group_offsets(
         &self,
         group: &SinkGroup,
         offsets: &[(TopicPartition, Option<i64>)],
     ) -> Result<(), ClientError>;
 
-    /// Deletes a sink's group with all its offsets; one that is not there is fine.
+    /// Deletes a sink's group and all its offsets. Succeeds if the group does not exist.
     ///
     /// # Errors
-    /// As `alter_group_offsets`.
+    /// The same as `alter_group_offsets`.
     async fn delete_group(&self, group: &SinkGroup) -> Result<(), ClientError>;
 
-    /// The overrides and worker settings that this client would not honor, under their full keys. Connects to nothing.
+    /// Returns warnings, under the full keys, for overrides and worker settings that this client would ignore. Does not
+    /// connect.
     fn setting_warnings(&self, _settings: ClientSettings<'_>) -> Vec<ConfigWarning> {
         Vec::new()
     }
 
-    /// Clients for what the worker itself keeps in Kafka: with its own login, not that of its tasks. `None`: these are.
+    /// Returns clients that use the worker's own credentials rather than those of its tasks, for the worker's own
+    /// topics. `None` means that `self` already uses them.
     fn of_worker(&self) -> Option<Arc<dyn KafkaClients>> {
         None
     }
 
-    /// What the clients that are there have told of themselves last, in no order. New ones have not yet.
+    /// Returns the latest statistics of each live client, in no particular order. New clients may not have reported
+    /// yet.
     fn statistics(&self) -> Vec<Arc<ClientStatistics>> {
         Vec::new()
     }
 
-    /// How many clients for questions and changes there are now: each lives for one of them.
+    /// The current number of admin clients. Each one lives for a single operation.
     fn admin_client_count(&self) -> usize {
         0
     }

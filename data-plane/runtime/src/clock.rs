@@ -1,8 +1,7 @@
-//! The time of day, for what people read.
+//! Wall-clock time, for timestamps shown to users.
 
 use std::time::SystemTime;
 
-/// Now.
 #[expect(clippy::disallowed_methods, reason = "this is the crate's clock")]
 pub(crate) fn now() -> SystemTime {
     SystemTime::now()

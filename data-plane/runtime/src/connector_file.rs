@@ -1,5 +1,5 @@
-//! The connector files of a standalone worker: JSON as a flat object or as the body of a creation request, or Java
-//! properties. The format is told from the content, whatever the name ends in.
+//! Parses the connector files of a standalone worker. A file is a flat JSON object, the JSON body of a create request,
+//! or Java properties. The format is detected from the content, not the file extension.
 
 use indexmap::IndexMap;
 use serde_json::value::RawValue;
@@ -9,20 +9,20 @@ use crate::properties::{self, PropertiesError};
 
 const NAME: &str = "name";
 
-/// Raw values, because numbers are kept as they are written.
+/// Values are kept raw so that numbers keep their original spelling.
 type Object = IndexMap<String, Box<RawValue>>;
 
 /// A connector to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectorFile {
     pub name: String,
-    /// With the name in it.
+    /// The configuration, including `name`.
     pub config: ConnectorConfig,
-    /// Missing: RUNNING.
+    /// Defaults to RUNNING.
     pub initial_state: Option<TargetState>,
 }
 
-/// Why a file describes no connector.
+/// An invalid connector file.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectorFileError {
     #[error("Connector configuration at '{path}' is missing the mandatory 'name' configuration")]
@@ -56,12 +56,12 @@ pub enum ConnectorFileError {
     },
 }
 
-/// Reads the content of a connector file; `path` is for messages.
+/// Parses the content of a connector file. `path` is only used in error messages.
 ///
 /// # Errors
-/// When it describes no connector.
+/// When the content is not a valid connector definition.
 pub fn parse(path: &str, content: &[u8]) -> Result<ConnectorFile, ConnectorFileError> {
-    // Only a JSON object begins so: a property's name would have to.
+    // A leading `{` means JSON, because no realistic property name starts with one.
     let json = properties::decode(content).filter(|text| text.trim_start().starts_with('{'));
     let Some(json) = json else {
         return from_properties(path, content);
@@ -99,7 +99,7 @@ fn flat(path: &str, config: ConnectorConfig) -> Result<ConnectorFile, ConnectorF
     })
 }
 
-/// The body of a creation request; further members are ignored.
+/// Parses the body of a create request. Unknown fields are ignored.
 fn wrapped(path: &str, object: &Object) -> Result<ConnectorFile, ConnectorFileError> {
     let config = object
         .get("config")
@@ -136,7 +136,7 @@ fn wrapped(path: &str, object: &Object) -> Result<ConnectorFile, ConnectorFileEr
     })
 }
 
-/// A configuration, if all values are scalars.
+/// Converts the object to a configuration. Returns `None` unless all values are scalars.
 fn texts(object: &Object) -> Option<ConnectorConfig> {
     let entries: Option<Vec<(String, Option<String>)>> = object
         .iter()
@@ -147,7 +147,7 @@ fn texts(object: &Object) -> Option<ConnectorConfig> {
     Some(config)
 }
 
-/// The text of a scalar, numbers as they are written; `Some(None)` is null.
+/// Returns a scalar as text, keeping the spelling of numbers. `Some(None)` is JSON null.
 fn text(value: &RawValue) -> Option<Option<String>> {
     let written = value.get();
     match written.chars().next()? {

@@ -1,11 +1,11 @@
-//! An instance of a connector, source or sink: made in one place from what a plugin exports.
+//! Creates a source or sink connector instance from a plugin.
 
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::{ConfigMap, ConnectorContext, ConnectorError, Result, SinkConnector, SourceConnector};
 
 use crate::plugin::{Constructor, InstalledPlugin};
 
-/// The calls that sources and sinks share; the others are made on the variant.
+/// Dispatches the calls common to sources and sinks. For other calls, match on the variant.
 pub(crate) enum ConnectorInstance {
     Source(Box<dyn SourceConnector>),
     Sink(Box<dyn SinkConnector>),
@@ -13,7 +13,7 @@ pub(crate) enum ConnectorInstance {
 
 impl ConnectorInstance {
     /// # Errors
-    /// `Bug` when the plugin is no connector: whoever looked it up asked for one.
+    /// `Bug` when the plugin is not a connector, because the caller should have looked up a connector.
     pub(crate) fn new(plugin: &InstalledPlugin) -> Result<Self> {
         match &plugin.constructor {
             Constructor::Source(new) => Ok(Self::Source(new())),

@@ -1,5 +1,6 @@
-//! Dead letters: records that could not be processed, in a topic of their own. Those of sinks have the bytes that were
-//! read, those of sources the key and value as JSON with schemas. Headers say what went wrong where.
+//! The dead letter queue (DLQ): a topic for records that could not be processed. A sink's dead letters hold the
+//! consumed bytes, and a source's hold the key and value as JSON with schemas. Headers describe the error and where it
+//! occurred.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -20,17 +21,17 @@ use crate::plugin::{Constructor, InstalledPlugins};
 use crate::secrets::masked;
 use crate::unit::TaskStart;
 
-/// What Kafka Connect creates the topic with if nobody says otherwise.
+/// Kafka Connect's default replication factor for the DLQ topic.
 const DEFAULT_REPLICATION: i32 = 3;
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
-/// Bytes of a trace in a header: more than the causes take.
+/// The size limit of the stack trace header, large enough for the chain of causes.
 const MAX_TRACE_BYTES: usize = 8_000;
 
-/// Where the dead letters of a task go.
+/// The DLQ topic of a task.
 #[derive(Debug)]
 pub(crate) struct DeadLetterTopic {
     topic: Topic,
-    /// `None`: not set by the user.
+    /// `None` if the user did not set it.
     replication_factor: Option<i32>,
     has_context: bool,
     connector: Arc<str>,
@@ -38,10 +39,10 @@ pub(crate) struct DeadLetterTopic {
 }
 
 impl DeadLetterTopic {
-    /// The topic of a task that begins, created if it is not there; `None` if the connector has none.
+    /// Returns the DLQ topic of a starting task, creating it if necessary, or `None` if none is configured.
     ///
     /// # Errors
-    /// `Retriable` while no broker answers, others when the topic cannot be created.
+    /// `Retriable` while no broker responds. Other errors when the topic cannot be created.
     pub(crate) async fn open(start: &TaskStart, clients: &dyn KafkaClients) -> Result<Option<Self>> {
         let Some(topic) = Self::of(start) else {
             return Ok(None);
@@ -100,7 +101,7 @@ impl DeadLetterTopic {
         Ok(())
     }
 
-    /// The dead letter of a record that a sink has read.
+    /// Builds the dead letter for a record that a sink consumed.
     pub(crate) fn of_sink(&self, original: &OriginalRecord, failure: &RecordFailure<'_>) -> OutgoingRecord {
         let mut headers = original.headers.clone();
         if self.has_context {
@@ -117,7 +118,8 @@ impl DeadLetterTopic {
         }
     }
 
-    /// The dead letter of a record of a source. Where it was read is always in its headers: nothing else says it.
+    /// Builds the dead letter for a source record. The source partition and offset are always added as headers, because
+    /// nothing else identifies the record.
     pub(crate) fn of_source(&self, bytes: JsonBytes, failure: &RecordFailure<'_>) -> OutgoingRecord {
         let mut headers = Vec::new();
         if let RecordSource::Source {
@@ -145,7 +147,7 @@ impl DeadLetterTopic {
         }
     }
 
-    /// Kafka Connect's headers, in its order.
+    /// Returns Kafka Connect's `__connect.errors.*` headers, in the same order as Kafka Connect.
     fn context(&self, failure: &RecordFailure<'_>) -> Vec<RawHeader> {
         let header = |name: &str, text: String| {
             let name: Arc<str> = format!("__connect.errors.{name}").into();
@@ -213,7 +215,7 @@ pub(crate) struct JsonBytes {
     timestamp: Option<i64>,
 }
 
-/// Makes JSON of what no converter of the connector could write.
+/// Serializes source records as JSON for the DLQ, since the connector's own converters may have failed on them.
 #[derive(Debug)]
 pub(crate) struct JsonForm {
     converter: Box<dyn Converter>,
@@ -236,7 +238,7 @@ impl JsonForm {
         Ok(Self { converter })
     }
 
-    /// The record as it was polled.
+    /// Serializes the record as it was polled.
     pub(crate) fn of(&mut self, record: &ConnectRecord) -> JsonBytes {
         JsonBytes {
             key: self.json(record.key_schema.as_ref(), &record.key),
@@ -251,7 +253,7 @@ impl JsonForm {
         }
         let written = self.converter.from_connect("", schema, value);
         written.unwrap_or_else(|error| {
-            // It may not fit its schema, and be here for that. Its text is better than nothing.
+            // The value may not match its schema, which may be why it failed. Fall back to its text form.
             let mut text = java_text::to_string(value);
             let _ok = write!(text, " (no JSON: {})", Chain(&error));
             let schema = Schema::required(Type::String);

@@ -1,6 +1,5 @@
-//! What is known of the units of this worker beyond their states: why they failed and when they are started again, what
-//! they wait for, and the last records that could not be processed. In memory, with a limit for each list; gone when the
-//! unit is.
+//! Diagnostics for this worker's units (connectors and tasks): why they failed, when they restart, what they are
+//! waiting for, and their latest record errors. The lists are bounded, held in memory, and dropped with the unit.
 
 mod skips;
 
@@ -21,16 +20,16 @@ use crate::meter::{Starts, TaskMeter};
 use crate::plugin::InstalledPlugin;
 use crate::unit::UnitSpec;
 
-/// Record errors that are kept of each unit.
+/// The number of record errors kept per unit.
 const MAX_RECORD_ERRORS: usize = 100;
-/// Failures that are kept of each unit.
+/// The number of failures kept per unit.
 const MAX_FAILURES: usize = 20;
-/// Bytes that are kept of a message: what caused it stands at its begin.
+/// Messages are truncated to this size. The cause is at the start, so it is kept.
 const MAX_MESSAGE_BYTES: usize = 2_000;
-/// A unit that has waited for this long stands still.
+/// A unit that has waited this long is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 
-/// The histories of the units that run here.
+/// The histories of the units on this worker.
 #[derive(Debug, Default)]
 pub struct Diagnostics {
     /// A std mutex: held for a few lines, never across an await.
@@ -39,40 +38,40 @@ pub struct Diagnostics {
     task_starts: Arc<Starts>,
 }
 
-/// One unit, as it is now.
+/// A snapshot of one unit's diagnostics.
 #[derive(Clone, Debug)]
 pub struct UnitDiagnostics {
     pub unit: UnitId,
-    /// The newest last.
+    /// Recent failures, oldest first.
     pub failures: Vec<PastFailure>,
-    /// When it is started again, if it is FAILED and that happens by itself.
+    /// The time of the next automatic restart, if the unit is FAILED.
     pub next_start: Option<SystemTime>,
-    /// Set if it has work to do and nothing has moved for a while.
+    /// Set if the unit has work but has made no progress for a while.
     pub stall: Option<Stall>,
-    /// The newest last, at most 100.
+    /// The latest 100 record errors, oldest first.
     pub record_errors: Vec<RecordError>,
-    /// All of them, those that are no longer kept too.
+    /// The total number of record errors, including those evicted from the list.
     pub record_error_count: u64,
 }
 
-/// What a unit is and does, for metrics.
+/// A unit's state and activity, for metrics.
 #[derive(Clone, Debug)]
 pub struct UnitActivity {
     pub unit: UnitId,
     /// `None` until the unit's class was found.
     pub plugin: Option<InstalledPlugin>,
     pub state: UnitState,
-    /// The share of its time that it was RUNNING, from 0 to 1.
+    /// The fraction of time that the unit was RUNNING, from 0 to 1.
     pub running_ratio: f64,
-    /// The share of its time that it was PAUSED, from 0 to 1.
+    /// The fraction of time that the unit was PAUSED, from 0 to 1.
     pub paused_ratio: f64,
-    /// How long it has waited for Kafka or the other system; zero if it does not wait, or is not RUNNING.
+    /// How long the unit has been waiting for Kafka or the external system. Zero unless it is RUNNING and waiting.
     pub waited: Duration,
-    /// It is RUNNING and has skipped every recent record because of errors.
+    /// The unit is RUNNING but has skipped every recent record because of errors.
     pub is_skipping: bool,
     /// `None` only until the unit has been started.
     pub spec: Option<Arc<UnitSpec>>,
-    /// Of a connector instance all numbers are 0.
+    /// All counters are 0 for a connector instance.
     pub meter: Arc<TaskMeter>,
 }
 
@@ -83,7 +82,7 @@ pub struct PastFailure {
     pub message: String,
 }
 
-/// A unit that stands still.
+/// When and why a unit stopped making progress.
 #[derive(Clone, Debug)]
 pub struct Stall {
     pub since: SystemTime,
@@ -95,7 +94,7 @@ pub struct Stall {
 pub struct RecordError {
     pub time: SystemTime,
     pub stage: Stage,
-    /// The class that could not process it.
+    /// The class of the plugin that failed on the record.
     pub class: String,
     pub message: String,
     pub outcome: RecordOutcome,
@@ -107,7 +106,7 @@ pub struct RecordError {
 pub enum RecordSource {
     /// Read from Kafka.
     Sink(SinkPlace),
-    /// Read from another system, on its way to this topic if it is known.
+    /// Read from an external system. `topic` is the destination, if known.
     Source {
         topic: Option<Topic>,
         partition: Option<Arc<OffsetMap>>,
@@ -115,33 +114,33 @@ pub enum RecordSource {
     },
 }
 
-/// What became of a record that could not be processed.
+/// How a record that could not be processed was handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordOutcome {
-    /// It was given to the dead letter topic.
+    /// The record was sent to the dead letter topic.
     DeadLetter,
-    /// It was left out.
+    /// The record was skipped.
     Skipped,
-    /// The task failed with it.
+    /// The record failed the task.
     Failed,
 }
 
-/// The history of one unit: written by its loop and by who supervises it.
+/// The history of one unit, written by its loop and by its supervisor.
 #[derive(Debug)]
 pub struct UnitHistory {
     unit: UnitId,
     state: Mutex<State>,
-    /// A wait or a streak of skipped records has begun.
+    /// Notified when a wait or a streak of skipped records begins.
     waits: Notify,
     pub(crate) meter: Arc<TaskMeter>,
     plugin: OnceLock<InstalledPlugin>,
     spec: OnceLock<Arc<UnitSpec>>,
     times: Mutex<StateTimes>,
-    /// Of all units of this kind.
+    /// Start counters, shared by all connectors or by all tasks.
     starts: Arc<Starts>,
 }
 
-/// How long the unit was in which state.
+/// The time that the unit has spent in each state.
 #[derive(Debug)]
 struct StateTimes {
     began: Instant,
@@ -149,7 +148,7 @@ struct StateTimes {
     since: Instant,
     running: Duration,
     paused: Duration,
-    /// It has begun to run, and nothing has come of it yet.
+    /// A start is in progress and has not yet succeeded or failed.
     is_starting: bool,
 }
 
@@ -158,30 +157,30 @@ struct State {
     failures: VecDeque<PastFailure>,
     next_start: Option<SystemTime>,
     wait: Option<Wait>,
-    /// The trace for the status while the task skips every record.
+    /// The trace to show in the status while the task skips every record.
     skipping: Option<String>,
     record_errors: VecDeque<RecordError>,
     record_error_count: u64,
 }
 
-/// Why nothing is done though there is work.
+/// A period during which the unit has work but is blocked.
 #[derive(Debug)]
 struct Wait {
     since: SystemTime,
     reason: Reason,
 }
 
-/// Made into text only if somebody looks: most waits are short.
+/// Why a unit is waiting. It is formatted only on demand, because most waits are short.
 #[derive(Debug)]
 enum Reason {
-    /// Kafka has no room for records of this topic.
+    /// The producer cannot accept more records for this topic.
     Room(Topic),
     /// The trace of an error.
     Error(String),
 }
 
 impl Diagnostics {
-    /// The units of a connector that run here, the connector instance first.
+    /// Returns the diagnostics of a connector's units on this worker, with the connector instance first.
     pub fn of_connector(&self, connector: &ConnectorName) -> Vec<UnitDiagnostics> {
         let units = self.lock();
         let histories: Vec<_> = units
@@ -195,23 +194,23 @@ impl Diagnostics {
         found
     }
 
-    /// All units that run here, in no order.
+    /// Returns the activity of all units on this worker, in no particular order.
     pub fn activities(&self) -> Vec<UnitActivity> {
         let histories: Vec<_> = self.lock().values().filter_map(Weak::upgrade).collect();
         histories.iter().map(|history| history.activity()).collect()
     }
 
-    /// How connector instances have begun to run here.
+    /// Start counters for connector instances on this worker.
     pub fn connector_starts(&self) -> &Starts {
         &self.connector_starts
     }
 
-    /// How tasks have begun to run here.
+    /// Start counters for tasks on this worker.
     pub fn task_starts(&self) -> &Starts {
         &self.task_starts
     }
 
-    /// The history of a unit that starts.
+    /// Creates and registers the history of a starting unit.
     pub(crate) fn begin(&self, unit: &UnitId) -> Arc<UnitHistory> {
         let now = Instant::now();
         let history = Arc::new(UnitHistory {
@@ -246,7 +245,7 @@ impl Diagnostics {
 }
 
 impl UnitHistory {
-    /// The unit has failed, and is started again after this time if there is one.
+    /// Records a failure. `next_start` is the delay until the automatic restart, if there is one.
     pub(crate) fn failed(&self, message: &str, next_start: Option<Duration>) {
         let time = now();
         let message = cut(message);
@@ -257,19 +256,19 @@ impl UnitHistory {
         push(&mut state.failures, PastFailure { time, message }, MAX_FAILURES);
     }
 
-    /// The unit begins again.
+    /// Records a start attempt.
     pub(crate) fn started(&self) {
         self.lock().next_start = None;
         self.starts.attempts.add(1);
         self.times().is_starting = true;
     }
 
-    /// There is work, and this error keeps the unit from it. Said with each try that fails.
+    /// Records that this error is blocking the unit. Called after each failed attempt.
     pub(crate) fn waits(&self, error: &ConnectorError) {
         self.wait_for(Reason::Error(trace::of(error)));
     }
 
-    /// Kafka is to take records of this topic, which mostly takes no time.
+    /// Records that the unit is waiting for the producer to accept records for this topic. This is usually brief.
     pub(crate) fn waits_for_room(&self, topic: &Topic) {
         self.wait_for(Reason::Room(Topic::clone(topic)));
     }
@@ -282,12 +281,12 @@ impl UnitHistory {
         self.waits.notify_one();
     }
 
-    /// What it waited for is there.
+    /// Records that the unit is no longer waiting.
     pub(crate) fn moves(&self) {
         self.lock().wait = None;
     }
 
-    /// Returns when a wait has begun since the last call. Dropping the future loses nothing.
+    /// Returns once a wait has begun since the last call. Cancel-safe.
     pub(crate) async fn wait_begins(&self) {
         self.waits.notified().await;
     }
@@ -344,13 +343,13 @@ impl UnitHistory {
         }
     }
 
-    /// The class that the unit runs.
+    /// Records the plugin that the unit runs.
     pub(crate) fn is_of(&self, plugin: &InstalledPlugin) {
-        // A unit that starts again has the class that it had: another configuration is another unit.
+        // The plugin does not change on restart, because a new configuration creates a new unit.
         let _known = self.plugin.set(plugin.clone());
     }
 
-    /// The unit is in this state from now on.
+    /// Records a state change.
     pub(crate) fn enters(&self, state: UnitState) {
         let mut times = self.times();
         times.count(Instant::now());
@@ -406,7 +405,7 @@ impl UnitHistory {
 }
 
 impl StateTimes {
-    /// Adds what has passed since the last look.
+    /// Adds the time since the last call to the current state's total.
     fn count(&mut self, now: Instant) {
         let passed = now.duration_since(std::mem::replace(&mut self.since, now));
         match self.state {
@@ -459,7 +458,7 @@ mod tests {
         history.enters(UnitState::Running);
         history.wait_for(Reason::Error("away".to_owned()));
         history.lock().wait.as_mut().unwrap().since -= minute;
-        // Another try that fails is the same wait.
+        // Another failed attempt continues the same wait.
         history.wait_for(Reason::Error("still away".to_owned()));
         assert!(history.activity().waited >= minute);
         history.enters(UnitState::Paused);

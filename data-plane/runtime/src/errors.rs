@@ -1,4 +1,5 @@
-//! Errors of units: what a kind leads to, what is said of it, and how it is shown in a status.
+//! Error handling for connectors and tasks: whether to retry, skip or fail, and how errors are logged and shown in a
+//! status.
 
 pub mod disposition;
 mod exception;

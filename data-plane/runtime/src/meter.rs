@@ -1,5 +1,5 @@
-//! What a task does, counted and timed. Every way that a record can end has a counter (invariant 3). Metrics read them; the
-//! loops only add, once a batch where they can.
+//! Per-task counters and timings for metrics. Every possible outcome of a record has a counter. The task loops only add
+//! to them, once per batch where possible.
 
 mod window;
 
@@ -12,46 +12,46 @@ use tokio::time::Instant;
 use crate::clock::now;
 pub use window::{Window, WindowStats};
 
-/// The numbers of one task since this worker began to run it, restarts after failures included.
+/// The measurements of one task since it started on this worker. They survive restarts after failures.
 #[derive(Debug, Default)]
 pub struct TaskMeter {
     /// Records that `poll` returned, or that were consumed.
     pub read: Counter,
-    /// Records that Kafka acknowledged, or that a `put` took.
+    /// Records that Kafka acknowledged, or that `put` accepted.
     pub delivered: Counter,
-    /// Records that a `put` took, and that the sink then reported and left out.
+    /// Records that `put` accepted but that the sink later reported as errant and skipped.
     pub given_back: Counter,
-    /// The most that [`Self::kept`] has said.
+    /// The highest value that [`Self::kept`] has returned.
     kept: AtomicU64,
     /// Records that a transform dropped.
     pub filtered: Counter,
-    /// Records dropped because of an error that is tolerated, those with a dead letter included.
+    /// Records skipped because of a tolerated error, including those sent to the dead letter topic.
     pub skipped: Counter,
-    /// Further attempts at a record.
+    /// Retries of a single record.
     pub retries: Counter,
-    /// Further attempts at a `poll`, a `put` or a batch for Kafka.
+    /// Retries of a `poll`, a `put` or a batch sent to Kafka.
     pub repeats: Counter,
-    /// Records that could not be processed, whatever became of them.
+    /// Records that could not be processed, regardless of the outcome.
     pub errors: Counter,
-    /// Records with which the task failed.
+    /// Records that failed the task.
     pub failed: Counter,
-    /// Lines about such records in the log.
+    /// Record errors that were logged.
     pub errors_logged: Counter,
-    /// Dead letters that were given to the producer.
+    /// Dead letters handed to the producer.
     pub dead_letters: Counter,
-    /// Dead letters that Kafka did not take.
+    /// Dead letters that could not be written to Kafka.
     pub lost_dead_letters: Counter,
-    /// Offset commits that worked.
+    /// Successful offset commits.
     pub commits: Counter,
-    /// Offset commits that did not.
+    /// Failed offset commits.
     pub failed_commits: Counter,
-    /// Read, and neither acknowledged nor committed.
+    /// Records that have been read but not yet acknowledged or committed.
     active: AtomicU64,
-    /// Assigned to a sink task.
+    /// The number of partitions assigned to a sink task.
     partitions: AtomicU64,
-    /// One more than the lag; 0 while that is not known.
+    /// The lag plus one, or 0 if the lag is unknown.
     lag: AtomicU64,
-    /// Milliseconds since the epoch, 0 for none.
+    /// The time of the last error in milliseconds since the Unix epoch, or 0 if there was none.
     last_error_ms: AtomicI64,
     /// A std mutex: held for a few lines once a batch, never across an await.
     windows: Mutex<Windows>,
@@ -68,35 +68,35 @@ struct Windows {
     transactions: Window,
 }
 
-/// A task's numbers of the last minute. Times are in milliseconds.
+/// A task's statistics for the last minute. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Measured {
-    /// Records of a poll, or of what was consumed at a time.
+    /// The sizes of polled or consumed batches.
     pub read: WindowStats,
-    /// Records that were acknowledged or put at a time.
+    /// The sizes of acknowledged or `put` batches.
     pub delivered: WindowStats,
     /// How long `poll` or `put` took.
     pub batch_time: WindowStats,
-    /// Records that were read and are not done, each time that was looked at.
+    /// Samples of the number of in-flight records.
     pub active: WindowStats,
-    /// How long offset commits took that worked.
+    /// The durations of successful offset commits.
     pub commit_time: WindowStats,
-    /// 1 for each commit that worked, 0 for each that did not.
+    /// 1 for each successful commit and 0 for each failed one.
     pub commits: WindowStats,
-    /// Records of a transaction.
+    /// The number of records per transaction.
     pub transactions: WindowStats,
-    /// Records that were read and are not done, now.
+    /// The current number of in-flight records.
     pub active_now: u64,
     /// Partitions assigned to a sink task.
     pub partitions: u64,
-    /// Records between a sink task and the ends of its partitions; `None` while that is not known, and for a source.
+    /// A sink task's consumer lag. `None` for a source, or if the lag is unknown.
     pub lag: Option<u64>,
-    /// Milliseconds since the epoch, 0 for none.
+    /// The time of the last error in milliseconds since the Unix epoch, or 0 if there was none.
     pub last_error_ms: i64,
 }
 
 impl TaskMeter {
-    /// A batch was polled or consumed. `took` is `None` if how long that took says nothing.
+    /// Counts a polled or consumed batch. `took` is `None` if the duration is not meaningful.
     pub fn was_read(&self, records: usize, took: Option<Duration>) {
         self.read.add_len(records);
         let at = Instant::now();
@@ -107,7 +107,7 @@ impl TaskMeter {
         }
     }
 
-    /// Kafka acknowledged records, or a `put` took them, after `took` if that is known.
+    /// Counts records that Kafka acknowledged or `put` accepted. `took` is the duration, if known.
     pub fn was_delivered(&self, records: usize, took: Option<Duration>) {
         self.delivered.add_len(records);
         let at = Instant::now();
@@ -118,14 +118,14 @@ impl TaskMeter {
         }
     }
 
-    /// Records that were delivered and not given back. It never shrinks, or Prometheus would see a restart: what is given
-    /// back after a look is made up for by the next records.
+    /// Returns `delivered` minus `given_back`. The value never decreases, because Prometheus would treat that as a
+    /// counter reset. Records given back after a scrape are offset against later deliveries.
     pub fn kept(&self) -> u64 {
         let now = self.delivered.get().saturating_sub(self.given_back.get());
         self.kept.fetch_max(now, Ordering::Relaxed).max(now)
     }
 
-    /// So many records are read and not done.
+    /// Sets the number of in-flight records.
     pub fn set_active(&self, records: usize) {
         let records = u64::try_from(records).unwrap_or(u64::MAX);
         if self.active.swap(records, Ordering::Relaxed) != records {
@@ -135,7 +135,7 @@ impl TaskMeter {
         }
     }
 
-    /// Offsets were committed, or were not.
+    /// Counts a successful or failed offset commit.
     pub fn committed(&self, took: Duration, is_done: bool) {
         let at = Instant::now();
         let mut windows = self.windows();
@@ -148,24 +148,24 @@ impl TaskMeter {
         }
     }
 
-    /// A transaction of so many records was committed.
+    /// Records the size of a committed transaction.
     pub fn transaction(&self, records: usize) {
         self.windows().transactions.add(Instant::now(), count(records));
     }
 
-    /// A sink task has so many partitions now.
+    /// Sets the number of partitions assigned to a sink task.
     pub fn set_partitions(&self, partitions: usize) {
         let partitions = u64::try_from(partitions).unwrap_or(u64::MAX);
         self.partitions.store(partitions, Ordering::Relaxed);
     }
 
-    /// A sink task has so many records before it.
+    /// Sets a sink task's consumer lag.
     pub fn set_lag(&self, records: Option<u64>) {
         let known = records.map_or(0, |records| records.saturating_add(1));
         self.lag.store(known, Ordering::Relaxed);
     }
 
-    /// A record could not be processed.
+    /// Counts a record that could not be processed.
     pub fn record_error(&self) {
         self.errors.add(1);
         let since_epoch = now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
@@ -173,7 +173,7 @@ impl TaskMeter {
         self.last_error_ms.store(millis, Ordering::Relaxed);
     }
 
-    /// What is known of the last minute.
+    /// Returns the statistics for the last minute.
     pub fn measured(&self) -> Measured {
         let at = Instant::now();
         let windows = self.windows();
@@ -205,22 +205,22 @@ fn millis(took: Duration) -> f64 {
     took.as_secs_f64() * 1_000.0
 }
 
-/// How units of one kind have begun to run on this worker, further tries after failures included.
+/// Counts the starts of connectors or of tasks on this worker, including restarts after failures.
 #[derive(Debug, Default)]
 pub struct Starts {
     pub attempts: Counter,
-    /// They were RUNNING or PAUSED afterwards.
+    /// Starts that reached RUNNING or PAUSED.
     pub successes: Counter,
-    /// They were FAILED without having been either.
+    /// Starts that ended in FAILED before reaching RUNNING or PAUSED.
     pub failures: Counter,
 }
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds.
+    /// Adds `n`.
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
@@ -230,7 +230,7 @@ impl Counter {
         self.add(u64::try_from(n).unwrap_or(u64::MAX));
     }
 
-    /// The number now.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Where source offsets are kept: with the control plane behind a trait, and in topics of Kafka.
+//! Source offset storage. Offsets are stored in the control plane, behind a trait, and in Kafka topics.
 
 pub(crate) mod fences;
 pub(crate) mod newest;
@@ -16,22 +16,22 @@ use towpath_types::{Epoch, UnitId};
 
 pub use retained::RetainedOffsets;
 
-/// What a task commits: the newest offset of each source partition that moved.
+/// A task's offset commit: the latest offset of each source partition that has advanced.
 #[derive(Clone, Debug)]
 pub struct OffsetCommit {
     /// The task.
     pub unit: UnitId,
-    /// Which run of it; a commit of an earlier run is refused.
+    /// The epoch of the task's run. Commits from an earlier run are rejected.
     pub epoch: Epoch,
-    /// Partition and offset; `None` deletes.
+    /// Partitions and their offsets. `None` deletes an offset.
     pub offsets: Vec<(Arc<OffsetMap>, Option<OffsetMap>)>,
-    /// The topics of Kafka that have these offsets, too: the connector's own first.
+    /// The Kafka topics that also hold these offsets, with the connector's own topic first.
     pub in_kafka: Vec<String>,
-    /// They were written there without a transaction, so the task leaves no producer behind that has to be fenced.
+    /// The offsets were written to Kafka without a transaction, so the task leaves no producer that must be fenced.
     pub without_transactions: bool,
 }
 
-/// What the store keeps of a connector.
+/// A connector's offsets in the offset store.
 #[derive(Clone, Debug, Default)]
 pub struct KeptOffsets {
     pub offsets: Vec<(OffsetMap, OffsetMap)>,
@@ -39,15 +39,15 @@ pub struct KeptOffsets {
     pub in_kafka: Option<KafkaMarks>,
 }
 
-/// Where the newest offsets of a connector are that has kept some in Kafka.
+/// Tracks whether the store or Kafka has the latest offsets, for a connector that has written offsets to Kafka.
 #[derive(Clone, Debug, Default)]
 pub struct KafkaMarks {
-    /// The topics that the last such run has used: the connector's own first.
+    /// The topics used by the last run that wrote to Kafka, with the connector's own topic first.
     pub topics: Vec<String>,
-    /// Tasks with numbers below this one have written there in transactions.
+    /// Tasks with a number below this one have written to those topics in transactions.
     pub tasks: u32,
-    /// Partitions whose offset, or the lack of one, was put into the store only, and in which run. What a run of a later
-    /// epoch has written to Kafka is newer again.
+    /// Partitions whose offset was set or deleted only in the store, with the epoch of that change. An offset written
+    /// to Kafka in a later epoch takes precedence.
     pub newer_here: Vec<(OffsetMap, Epoch)>,
 }
 
@@ -66,7 +66,8 @@ pub trait OffsetStore: Send + Sync {
     /// Returns once the offsets are durable.
     ///
     /// # Errors
-    /// `Retriable` when the store does not answer; `External` when the run of the task is over and its commit refused.
+    /// `Retriable` when the store does not respond. `External` when the commit is rejected because the task's run has
+    /// ended.
     async fn commit(&self, commit: OffsetCommit) -> Result<()>;
 
     /// All offsets of a connector.

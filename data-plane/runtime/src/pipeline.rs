@@ -1,5 +1,5 @@
-//! What happens to a record between a task and Kafka: transforms and converters, as plain functions over one record.
-//! Stages in Java run by batch behind the same interface.
+//! The transforms and converters between a task and Kafka, applied as plain functions to one record at a time. Java
+//! stages run in batches behind the same interface.
 
 mod build;
 mod chain;
@@ -24,16 +24,16 @@ use towpath_connect::{ConnectRecord, ConnectorError, Topic};
 
 use crate::errors::Stage;
 
-/// A record that could not be processed: where, by which class, and why.
+/// A record that could not be processed: the stage, the plugin class and the error.
 #[derive(Debug)]
 pub struct Failure {
     /// The stage.
     pub stage: Stage,
     /// Class of the converter or transform.
     pub class: &'static str,
-    /// What happened.
+    /// The error.
     pub error: ConnectorError,
-    /// Where the next try goes on, so that no transform sees the record twice. `None`: at the first stage.
+    /// Where a retry resumes, so that no transform sees the record twice. `None` means the first stage.
     pub reached: Option<Box<Reached>>,
 }
 
@@ -47,7 +47,7 @@ impl Failure {
         }
     }
 
-    /// The next try resumes with this record, after so many stages.
+    /// Makes a retry resume with `record` after the first `stages_done` stages.
     fn resuming_at(self, stages_done: usize, record: ConnectRecord) -> Self {
         Self {
             reached: Some(Box::new(Reached { record, stages_done })),
@@ -56,16 +56,16 @@ impl Failure {
     }
 }
 
-/// A record on its way through the transforms.
+/// A partly processed record.
 #[derive(Debug)]
 pub struct Reached {
     record: ConnectRecord,
-    /// How many stages are behind it. A sink without stages in the JVM counts only its transforms.
+    /// The number of completed stages. A sink with no stages in the JVM counts only its transforms.
     stages_done: usize,
 }
 
 impl Reached {
-    /// Where it goes, as far as it has come.
+    /// The record's topic after the completed stages.
     pub(crate) fn topic(&self) -> &Topic {
         &self.record.topic
     }

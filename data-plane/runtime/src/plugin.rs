@@ -1,5 +1,5 @@
-//! Plugins as the runtime holds them: made from what a crate exports, or known only since the process runs, as those of
-//! another language are. Of the latter there may be several versions of one class.
+//! Installed plugins. A plugin is either exported by a crate or discovered at run time, like those written in other
+//! languages. A discovered plugin class may be installed in several versions.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -22,9 +22,9 @@ use crate::validation::{ConfigValueInfo, versions};
 /// Every plugin of a worker.
 pub type InstalledPlugins = PluginSet<InstalledPlugin>;
 
-/// The key by which a connector takes the Java class where there is a native one too, and says in which process.
+/// The key that selects a connector's Java class over the native one, and the JVM to run it in.
 pub const JAVA_HOST: &str = "java.host";
-/// Options of a connector's own JVM; in a worker's file those of all.
+/// The options for a connector's own JVM. In the worker configuration, it applies to all JVMs.
 pub const JAVA_OPTIONS: &str = "java.options";
 
 /// The value of `java.host` that asks for the native implementation.
@@ -40,12 +40,12 @@ impl PluginCatalog {
         Self(watch::Sender::new(plugins.into()))
     }
 
-    /// What is installed now.
+    /// Returns the currently installed plugins.
     pub fn current(&self) -> Arc<InstalledPlugins> {
         Arc::clone(&self.0.borrow())
     }
 
-    /// The connector of a configuration, in the implementation and version that it asks for.
+    /// Finds the connector that a configuration names, in the requested implementation and version.
     pub(crate) fn connector(&self, config: &ConfigMap) -> Result<InstalledPlugin> {
         let plugins = self.current();
         let class = config.get(CONNECTOR_CLASS).unwrap_or_default().trim();
@@ -56,19 +56,19 @@ impl PluginCatalog {
         chosen.cloned().map_err(|cause| unusable().with_source(cause))
     }
 
-    /// Units that are running keep the plugins they started with.
+    /// Replaces the installed plugins. Running units keep the plugins they started with.
     pub fn replace(&self, plugins: InstalledPlugins) {
         self.0.send_replace(Arc::new(plugins));
     }
 
-    /// Sees every later [`PluginCatalog::replace`].
+    /// Returns a receiver that observes every later [`PluginCatalog::replace`].
     pub fn subscribe(&self) -> watch::Receiver<Arc<InstalledPlugins>> {
         self.0.subscribe()
     }
 }
 
-/// The connector that a configuration names. Where a class is there natively and in Java, it is the native one unless
-/// `java.host` names a JVM.
+/// Finds the connector that a configuration names. If the class has both a native and a Java implementation, the native
+/// one is used unless `java.host` names a JVM.
 pub(crate) fn find_connector<'p>(
     plugins: &'p InstalledPlugins,
     name: &str,
@@ -97,24 +97,24 @@ pub(crate) fn find_hosted<'p>(
 /// Validates a configuration in the process where the plugin runs.
 #[async_trait]
 pub trait RemoteValidator: Send + Sync {
-    /// The results for the plugin's keys, which have `prefix` before their names both in `config` and in the results. `None`
-    /// if the plugin leaves the checks to the definitions of its keys.
+    /// Returns the validation results for the plugin's keys, which are prefixed with `prefix` both in `config` and in
+    /// the results. Returns `None` if the plugin has no checks beyond its key definitions.
     ///
     /// # Errors
-    /// When the plugin cannot be asked, or throws.
+    /// When the plugin is unreachable or throws an exception.
     async fn validate(&self, prefix: &str, config: &ConfigMap) -> Result<Option<Vec<ConfigValueInfo>>>;
 }
 
-/// Makes a source connector.
+/// Creates a source connector.
 pub type NewSource = Arc<dyn Fn() -> Box<dyn SourceConnector> + Send + Sync>;
-/// Makes a sink connector.
+/// Creates a sink connector.
 pub type NewSink = Arc<dyn Fn() -> Box<dyn SinkConnector> + Send + Sync>;
-/// Makes a part of a pipeline from its configuration (prefix removed).
+/// Creates a pipeline stage from its configuration (prefix removed).
 pub type NewPart<T> = Arc<dyn Fn(&ConfigMap) -> Result<Box<T>> + Send + Sync>;
-/// Makes a converter from its configuration (prefix removed).
+/// Creates a converter from its configuration (prefix removed).
 pub type NewConverter = Arc<dyn Fn(&ConfigMap, ConverterRole) -> Result<Box<dyn Converter>> + Send + Sync>;
 
-/// How an instance is made.
+/// Creates instances of a plugin.
 #[derive(Clone)]
 pub enum Constructor {
     Source(NewSource),
@@ -145,9 +145,9 @@ pub struct InstalledPlugin {
     pub class: &'static str,
     /// Shown in plugin lists and statuses.
     pub version: &'static str,
-    /// How an instance is made.
+    /// Creates instances of the plugin.
     pub constructor: Constructor,
-    /// `None` for other languages, and for jars that this worker cannot run.
+    /// `None` for plugins in other languages, and for JARs that this worker cannot run.
     pub implementation: Option<Implementation>,
     pub(crate) validator: Option<Arc<dyn RemoteValidator>>,
     pub(crate) stage_host: Option<Arc<dyn StageHost>>,
@@ -156,7 +156,7 @@ pub struct InstalledPlugin {
 }
 
 impl InstalledPlugin {
-    /// A plugin that is known only now. `config_def` gives its own keys.
+    /// Creates a plugin that was discovered at run time. `config_def` returns its own keys.
     pub fn new(
         class: &str,
         version: &str,
@@ -175,25 +175,25 @@ impl InstalledPlugin {
         }
     }
 
-    /// As one that runs in a side process. A native one of the same class goes before it.
+    /// Marks the plugin as running in a separate process. A native plugin of the same class takes precedence.
     pub fn hosted(mut self) -> Self {
         self.implementation = None;
         self
     }
 
-    /// As a Java class that this worker can run.
+    /// Marks the plugin as a Java class that this worker can run.
     pub fn in_java(mut self) -> Self {
         self.implementation = Some(Implementation::Java);
         self
     }
 
-    /// With checks that run where the plugin does.
+    /// Sets a validator that runs in the plugin's process.
     pub fn validated_by(mut self, validator: impl RemoteValidator + 'static) -> Self {
         self.validator = Some(Arc::new(validator));
         self
     }
 
-    /// In a JVM that runs it together with the Java stages next to it.
+    /// Sets the JVM host that runs the plugin together with adjacent Java stages.
     pub fn staged_by(mut self, host: impl StageHost + 'static) -> Self {
         self.stage_host = Some(Arc::new(host));
         self
@@ -203,13 +203,13 @@ impl InstalledPlugin {
         self.implementation != Some(Implementation::Native)
     }
 
-    /// With further names that people have in their configurations.
+    /// Sets other names by which configurations may refer to the plugin.
     pub fn with_aliases<'a>(mut self, aliases: impl IntoIterator<Item = &'a str>) -> Self {
         self.aliases = aliases.into_iter().map(interned).collect();
         self
     }
 
-    /// What sort of plugin it is.
+    /// Returns the plugin's kind.
     pub fn kind(&self) -> PluginKind {
         self.constructor.kind()
     }
@@ -283,10 +283,10 @@ impl fmt::Debug for InstalledPlugin {
     }
 }
 
-/// A name that lives as long as the process, so that what is said of plugins need not care where they are from. There are
-/// only as many as plugins, however often these are listed.
+/// Interns a name for the life of the process, so that discovered plugins have `&'static str` names like built-in ones.
+/// Each distinct name is leaked only once, however often plugins are listed.
 pub fn interned(name: &str) -> &'static str {
-    /// A std mutex: held for a look, never across an await.
+    /// A std mutex: held briefly, never across an await.
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(known) = names.get(name) {

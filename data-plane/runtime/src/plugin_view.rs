@@ -1,4 +1,4 @@
-//! What the REST API shows of plugins: the list, and the configuration keys of one.
+//! The REST API's views of plugins: the plugin list, and the configuration keys of one plugin.
 
 use serde::Serialize;
 use towpath_connect::{LookupError, PluginKind};
@@ -17,7 +17,7 @@ pub struct PluginInfo {
     pub version: &'static str,
 }
 
-/// Why there are no keys to show. `Display` is the message for the user.
+/// An error from listing a plugin's keys. `Display` gives the user-facing message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PluginViewError {
     #[error("Unknown plugin {0}.")]
@@ -26,7 +26,7 @@ pub enum PluginViewError {
         "Invalid plugin class {0}. Valid types are sink, source, converter, header_converter, transformation, predicate."
     )]
     OtherKind(String),
-    /// The outer class of transforms that only exist for keys and values.
+    /// The name is the abstract outer class of a transform that has `$Key` and `$Value` variants.
     #[error("Instantiation error")]
     Abstract,
     #[error("Invalid version specification: {0}")]
@@ -36,7 +36,7 @@ pub enum PluginViewError {
 }
 
 impl PluginViewError {
-    /// The HTTP status of the answer.
+    /// The HTTP status of the response.
     pub fn status(&self) -> u16 {
         match self {
             Self::Unknown(_) => 404,
@@ -46,7 +46,7 @@ impl PluginViewError {
     }
 }
 
-/// Simple names of Kafka Connect's plugins that are known in configurations but have no keys to show.
+/// The simple names and kinds of Kafka Connect plugins that are valid in configurations but have no keys to list.
 const OTHER_KINDS: [(&str, &str); 8] = [
     ("FileConfigProvider", "ConfigProvider"),
     ("DirectoryConfigProvider", "ConfigProvider"),
@@ -83,10 +83,10 @@ pub fn plugin_infos(plugins: &InstalledPlugins, connectors_only: bool) -> Vec<Pl
         .collect()
 }
 
-/// The keys of a plugin: its own, then those that the framework adds to every connector.
+/// Returns a plugin's own keys, followed by those that the framework adds to every connector.
 ///
 /// # Errors
-/// When there is no plugin of this name and version that has keys.
+/// When no plugin with this name and version exists, or it is of a kind that has no keys.
 pub fn config_keys(
     plugins: &InstalledPlugins,
     name: &str,
@@ -102,7 +102,7 @@ pub fn config_keys(
     Ok(keys_of(plugin))
 }
 
-/// The keys of one version of a plugin, as [`config_keys`].
+/// Like [`config_keys`], for a plugin that has already been found.
 pub fn keys_of(plugin: &InstalledPlugin) -> Vec<ConfigKeyInfo> {
     let mut keys: Vec<_> = plugin.config_def().keys().to_vec();
     keys.retain(|key| !key.internal);

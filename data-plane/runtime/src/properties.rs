@@ -1,3 +1,3 @@
-//! Java's properties files: the format of worker and connector files that people have.
+//! Parses Java properties files, the usual format of worker and connector configurations.
 
 pub use towpath_connect::properties::{PropertiesError, decode, parse, parse_bytes};

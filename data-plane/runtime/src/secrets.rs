@@ -1,5 +1,5 @@
-//! Resolves references to config providers, and masks the secrets of a configuration for as long as it is in use. Plugins
-//! and servers quote what they were given, so hiding values by type is not enough.
+//! Resolves config provider references, and masks a configuration's secrets for as long as it is in use. Hiding values
+//! by type is not enough, because plugins and servers quote their input in messages.
 
 mod mask;
 mod passwords;
@@ -18,13 +18,13 @@ use crate::plugin::InstalledPlugins;
 use crate::unit::Resolve;
 
 pub(crate) const HIDDEN: &str = "[hidden]";
-/// A value of this length does not occur inside another by chance.
+/// A value of at least this length is unlikely to occur inside another by chance.
 const DISTINCTIVE_BYTES: usize = 12;
 
-/// Values by their reference, `${provider:path:key}`. A reference without a value stands for itself.
+/// Resolved values, keyed by their `${provider:path:key}` reference. An unresolved reference maps to itself.
 pub(crate) type Provided = BTreeMap<String, String>;
 
-/// A configuration with the values of its references. Its secrets are masked until this is dropped.
+/// A configuration with its references resolved. Its secrets are masked until this is dropped.
 pub struct Resolved {
     pub config: ConfigMap,
     pub masking: Masking,
@@ -32,12 +32,13 @@ pub struct Resolved {
 }
 
 impl Resolved {
-    /// `plugins` say which keys are passwords.
+    /// Resolves `raw`. `plugins` determines which keys are passwords.
     ///
     /// # Errors
-    /// When a provider cannot read what it is asked for.
+    /// When a config provider cannot read a referenced value.
     pub fn of(raw: &ConfigMap, resolve: &Resolve, plugins: &InstalledPlugins) -> Result<Self> {
-        // One call for the configuration and for each reference alone: a provider may issue new credentials at each call.
+        // Resolve the configuration and each bare reference in a single call, because a provider may issue new
+        // credentials on every call.
         let mut asked = raw.clone();
         let values = raw.iter().filter_map(|(_, value)| value);
         for reference in values.flat_map(references) {
@@ -75,7 +76,7 @@ impl std::fmt::Debug for Resolved {
     }
 }
 
-/// Each `${provider:…}` in a value.
+/// Iterates over the `${provider:…}` references in a value.
 pub fn references(value: &str) -> impl Iterator<Item = &str> {
     value.split_inclusive('}').filter_map(|part| {
         let reference = part.get(part.find("${")?..)?;
@@ -83,7 +84,7 @@ pub fn references(value: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Those of the provided values that hold a password of this resolved configuration.
+/// Keeps only the provided values that contain one of the resolved configuration's passwords.
 pub(crate) fn only_passwords(
     mut provided: Provided,
     config: &ConfigMap,
@@ -98,7 +99,7 @@ pub(crate) fn only_passwords(
     provided
 }
 
-/// Puts references back into a value that a connector has built from them.
+/// Replaces resolved secrets with their references in a value that a connector derived from them.
 pub(crate) fn with_references(value: &str, provided: &Provided) -> String {
     let is_meant = |secret: &str| {
         secret.len() >= DISTINCTIVE_BYTES || (secret == value && secret.len() >= mask::SHORTEST_BYTES)

@@ -1,5 +1,5 @@
-//! `topic.creation.*` of sources: topics that are not there yet are created as the connector asks, before the first record
-//! goes to them. Without these keys the brokers decide.
+//! Implements `topic.creation.*` for sources. A missing topic is created with the connector's settings before the first
+//! record is sent to it. Without these keys, topic creation is left to the brokers.
 
 use std::collections::HashSet;
 
@@ -12,16 +12,16 @@ use crate::unit::client_error;
 const PREFIX: &str = "topic.creation.";
 const GROUPS: &str = "topic.creation.groups";
 const DEFAULT_GROUP: &str = "default";
-/// Keys of a group that say which topics are meant and how many partitions and replicas they get; all others are
-/// configurations of the topic.
+/// The keys of a group that select its topics and set their partitions and replicas. All other keys are topic-level
+/// configuration.
 const OWN_KEYS: [&str; 4] = ["include", "exclude", "partitions", "replication.factor"];
 
-/// How the topics of one task are created.
+/// The topic creation rules of one task.
 #[derive(Debug)]
 pub(crate) struct TopicCreation {
-    /// In the order in which they are tried; the last one fits every topic.
+    /// The groups in matching order. The last one matches every topic.
     groups: Vec<Group>,
-    /// Topics that are there.
+    /// Topics that are known to exist.
     known: HashSet<Topic>,
 }
 
@@ -43,10 +43,10 @@ impl Group {
 }
 
 impl TopicCreation {
-    /// `None` if the connector leaves it to the brokers.
+    /// Returns `None` if the connector has no `topic.creation.*` keys.
     ///
     /// # Errors
-    /// `Config`, with every key that is missing or wrong.
+    /// `Config`, listing every missing or invalid key.
     pub(crate) fn of(config: &ConfigMap) -> Result<Option<Self>> {
         if !config.iter().any(|(key, _)| key.starts_with(PREFIX)) {
             return Ok(None);
@@ -72,10 +72,10 @@ impl TopicCreation {
         Err(ConnectorError::config(what))
     }
 
-    /// Creates a topic unless it is there.
+    /// Creates a topic unless it exists.
     ///
     /// # Errors
-    /// `Retriable` while no broker answers, others with the broker's reason.
+    /// `Retriable` while no broker responds. Other errors carry the broker's reason.
     pub(crate) async fn ensure(
         &mut self,
         topic: &Topic,
@@ -112,7 +112,8 @@ impl TopicCreation {
 }
 
 impl Group {
-    /// What is wrong is added to `problems`. Other groups take what they do not set from the default one.
+    /// Parses a group, adding any errors to `problems`. Unset partition and replica counts are inherited from
+    /// `default`.
     fn read(name: &str, config: &ConfigMap, default: Option<&Self>, problems: &mut Vec<String>) -> Self {
         let own = config.with_prefix(&format!("{PREFIX}{name}."));
         let mut number = |key: &str, inherited: Option<i32>| {

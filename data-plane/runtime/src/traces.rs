@@ -1,7 +1,7 @@
-//! Traces of records: which records have one, and the spans of what happens to them.
+//! Record tracing: samples records and creates spans for their processing steps.
 //!
-//! The spans are not made with `tracing`: their times are known only afterwards, and a record without a trace must not pay
-//! for one.
+//! The spans do not use the `tracing` crate, because their times are only known afterwards and untraced records must
+//! cost nothing.
 
 pub(crate) mod headers;
 mod sampling;
@@ -18,29 +18,29 @@ use crate::clock::now;
 pub(crate) use headers::HeaderReader;
 use sampling::Sampling;
 
-/// `false`: records of the connector have no traces, and headers stay as they are.
+/// If `false`, the connector's records are not traced and their headers are left unchanged.
 pub(crate) const TRACING: &str = "tracing.enable";
-/// The share of a source's records that a trace begins with.
+/// The fraction of a source's records that start a trace.
 pub(crate) const SAMPLING_RATIO: &str = "tracing.sampling.ratio";
 
-/// As many links as OpenTelemetry allows a span by default.
+/// OpenTelemetry's default limit on the links of a span.
 const MAX_LINKS: usize = 128;
 
-/// What one task needs to trace its records.
+/// The tracing state of one task.
 pub(crate) struct TaskTraces {
     exporter: Arc<RecordTraces>,
     connector: ConnectorName,
-    /// Of every span that is not inside of another one.
+    /// The attributes of every top-level span.
     of_task: CommonAttributes,
-    /// Of a record that is written to Kafka, and of one that is read from it.
+    /// The attributes of spans for produced records (`send`) and consumed records (`process`).
     of_send: CommonAttributes,
     of_process: CommonAttributes,
     sampling: Sampling,
-    /// Until [`Self::export`].
+    /// Spans that are buffered until [`Self::export`].
     spans: Spans,
 }
 
-/// From when to when.
+/// The start and end time of a span.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Period {
     pub(crate) from: SystemTime,
@@ -48,18 +48,18 @@ pub(crate) struct Period {
 }
 
 impl Period {
-    /// From then until now.
+    /// Returns the period from `from` until now.
     pub(crate) fn since(from: SystemTime) -> Self {
         Self { from, to: now() }
     }
 
-    /// Of something that takes no time.
+    /// Returns a period of zero length.
     pub(crate) fn at(time: SystemTime) -> Self {
         Self { from: time, to: time }
     }
 }
 
-/// How long the stages of a pipeline took with one record.
+/// The time that one record spent in a pipeline's stages.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StageTimes {
     pub(crate) transforms: Option<Period>,
@@ -67,7 +67,7 @@ pub struct StageTimes {
 }
 
 impl TaskTraces {
-    /// `None` if there is no exporter, or the connector has switched it off.
+    /// Returns `None` if there is no exporter or the connector has disabled tracing.
     pub(crate) fn of(
         exporter: Option<&Arc<RecordTraces>>,
         unit: &UnitId,
@@ -103,14 +103,15 @@ impl TaskTraces {
         })
     }
 
-    /// For a record without headers. After `false`, [`Self::begins`] has to be asked about it.
+    /// The fast path for a record without headers. If this returns `false`, the caller must call [`Self::begins`] for
+    /// the record.
     #[inline]
     pub(crate) fn skips_next(&mut self) -> bool {
         self.sampling.skips_next()
     }
 
-    /// Of the first span of a record of a source; `None` if it has no trace. One that comes with a context keeps it, sampled
-    /// or not.
+    /// Returns the context of a source record's first span, or `None` if the record is not traced. A record that
+    /// already has a trace context keeps it, along with its sampling decision.
     pub(crate) fn begins(&mut self, headers: &Headers) -> Option<TraceContext> {
         match headers::of_source(headers) {
             Some(context) => context.is_sampled().then(|| context.child()),
@@ -118,7 +119,7 @@ impl TaskTraces {
         }
     }
 
-    /// A task was asked for records.
+    /// Records the span of a `poll`.
     pub(crate) fn poll(&mut self, context: &TraceContext, period: Period) {
         self.spans.push(&Span {
             common: &self.of_task,
@@ -126,7 +127,7 @@ impl TaskTraces {
         });
     }
 
-    /// A task was given records.
+    /// Records the span of a `put`.
     pub(crate) fn put(&mut self, parent: &TraceContext, period: Period) {
         self.spans.push(&Span {
             kind: SpanKind::Client,
@@ -135,7 +136,7 @@ impl TaskTraces {
         });
     }
 
-    /// A record was written to Kafka, or was not.
+    /// Records the span of a successful or failed write to Kafka.
     pub(crate) fn send(&mut self, message: &Message, to: SystemTime, failure: Option<Failure<'_>>) {
         let from = message.since;
         self.spans.push(&Span {
@@ -147,7 +148,7 @@ impl TaskTraces {
         });
     }
 
-    /// A record was read from Kafka, and the task is done with it.
+    /// Records the span of a consumed record, from when it was read until the task finished with it.
     pub(crate) fn process(&mut self, consumed: &Consumed, to: SystemTime, failure: Option<Failure<'_>>) {
         let message = &consumed.message;
         let from = message.since;
@@ -171,12 +172,12 @@ impl TaskTraces {
         });
     }
 
-    /// Something that happened in the worker.
+    /// Records an internal child span.
     pub(crate) fn inside(&mut self, parent: &TraceContext, name: &str, period: Period) {
         self.spans.push(&span(&parent.child(), &[name], period));
     }
 
-    /// What a pipeline did with a record.
+    /// Records the spans of a record's transforms and converters.
     pub(crate) fn stages(&mut self, parent: &TraceContext, stages: StageTimes) {
         for (name, stage) in [("transform", stages.transforms), ("convert", stages.converters)] {
             if let Some(period) = stage {
@@ -185,7 +186,7 @@ impl TaskTraces {
         }
     }
 
-    /// A trace of its own for so many records that were handled together, some of which have these spans.
+    /// Starts a separate trace for a batch of `records` records, linked to the spans of the sampled ones.
     pub(crate) fn batch(&mut self, period: Period, records: usize, links: &[TraceContext]) -> TraceContext {
         let context = TraceContext::root();
         let records = Attribute::Number(i64::try_from(records).unwrap_or(i64::MAX));
@@ -198,7 +199,8 @@ impl TaskTraces {
         context
     }
 
-    /// Offsets were committed since then, and with them the records that have these spans. Exports at once.
+    /// Records and immediately exports the span of an offset commit that started at `from`, linked to the spans in
+    /// `records`.
     pub(crate) fn committed(&mut self, from: SystemTime, records: &mut Vec<TraceContext>) {
         if records.is_empty() {
             return;
@@ -213,15 +215,15 @@ impl TaskTraces {
         self.export();
     }
 
-    /// Hands over the spans that were made since the last time. After each record, so that a task keeps little memory for
-    /// them, and none wait while it does.
+    /// Exports the buffered spans. Called after each record, so that the buffer stays small and no span is held back
+    /// while the task waits.
     pub(crate) fn export(&mut self) {
         (self.exporter.export)(&self.spans);
         self.spans.clear();
     }
 }
 
-/// A record on its way to Kafka or from it.
+/// A traced record that is being produced or consumed.
 pub(crate) struct Message {
     pub(crate) context: TraceContext,
     pub(crate) topic: Topic,
@@ -255,7 +257,7 @@ fn span<'a>(context: &'a TraceContext, name: &'a [&'a str], period: Period) -> S
     }
 }
 
-/// Keeps a context for the links of a batch or a commit; there may be more of them than a span can have.
+/// Adds a context to the links of a batch or commit span, unless the limit has been reached.
 pub(crate) fn keep(links: &mut Vec<TraceContext>, context: &TraceContext) {
     if links.len() < MAX_LINKS {
         links.push(context.clone());

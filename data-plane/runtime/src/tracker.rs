@@ -1,7 +1,8 @@
-//! Source offsets between the producer and the commit: which prefix of each source partition is acknowledged.
+//! Tracks source offsets from send to commit, to find the acknowledged prefix of each source partition.
 //!
-//! One queue a source partition in poll order; a record takes one slot in it and no allocation of its own. A partition
-//! without records in flight gives up its queue at the next commit, because some sources use a new partition for each file.
+//! Each source partition has a queue in poll order, in which a record takes one slot and needs no allocation. A
+//! partition with no records in flight releases its queue at the next commit, because some sources use a new partition
+//! for each file.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -10,9 +11,10 @@ use std::sync::Arc;
 use indexmap::IndexMap;
 use towpath_connect::{OffsetMap, OffsetValue};
 
-/// Bits of a token that number the record within its source partition; the others name the partition's queue.
+/// The low bits of a token hold the record's sequence number within its source partition. The high bits hold the queue
+/// index.
 const SEQUENCE_BITS: u32 = 32;
-/// Tokens stay below 2^48, as the producer asks for.
+/// Keeps tokens below 2^48, as the producer requires.
 pub(crate) const MAX_QUEUES: usize = 1 << 16;
 
 /// The newest offset that may be committed for a source partition.
@@ -21,7 +23,7 @@ pub type Committable = (Arc<OffsetMap>, OffsetMap);
 /// Source partition and source offset of one record.
 pub type SourcePlace = (Option<Arc<OffsetMap>>, Option<OffsetMap>);
 
-/// Follows the records of one task.
+/// Tracks the in-flight records of one task.
 #[derive(Debug, Default)]
 pub struct Tracker {
     queues: Vec<Queue>,
@@ -31,9 +33,10 @@ pub struct Tracker {
     by_value: HashMap<PartitionKey, usize>,
     /// Committable offsets that are not in a queue. A queue's offset for the same partition is newer.
     settled: IndexMap<PartitionKey, OffsetMap>,
-    /// By the address of the shared partition: sources share one `Arc` a partition, so this nearly always hits.
+    /// Queues by the address of their partition. Sources share one `Arc` per partition, so this lookup nearly always
+    /// hits.
     by_address: HashMap<usize, usize>,
-    /// The address and the queue of the last record: most records come from where the one before came from.
+    /// The partition address and queue of the previous record, since consecutive records usually share a partition.
     last: Option<(usize, usize)>,
     in_flight: usize,
 }
@@ -78,12 +81,12 @@ fn address_of(partition: Option<&Arc<OffsetMap>>) -> usize {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// Kept alive here, so that its address is not given to another partition.
+    /// Kept alive so that its address cannot be reused by another partition.
     partition: Option<Arc<OffsetMap>>,
     /// Sequence number of the first slot, modulo 2^32. It continues when the queue is reused, so that old tokens stay invalid.
     base: u32,
     slots: VecDeque<Slot>,
-    /// The offset of the longest acknowledged prefix, if it moved since it was last taken.
+    /// The offset at the end of the acknowledged prefix, if it has advanced since it was last taken.
     committable: Option<OffsetMap>,
 }
 
@@ -94,13 +97,13 @@ struct Slot {
 }
 
 impl Tracker {
-    /// Nothing in flight.
+    /// Creates an empty tracker.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes a record that is about to go to the producer, in poll order, and gives the token for it. `None` when a
-    /// task has records of more source partitions in flight than tokens can tell apart.
+    /// Registers a record that is about to be sent and returns its token. Must be called in poll order. Returns `None`
+    /// if more source partitions have records in flight than tokens can distinguish.
     pub fn submit(&mut self, partition: Option<&Arc<OffsetMap>>, offset: Option<OffsetMap>) -> Option<u64> {
         let index = self.queue_of(partition)?;
         let queue = &mut self.queues[index];
@@ -111,7 +114,7 @@ impl Tracker {
         Some((u64::try_from(index).ok()? << SEQUENCE_BITS) | sequence)
     }
 
-    /// Where the record of this token was read; nothing if it is not in flight.
+    /// Returns the source partition and offset of an in-flight record, or `(None, None)` for any other token.
     pub fn place_of(&self, token: u64) -> SourcePlace {
         let Some((index, position)) = self.position_of(token) else {
             return (None, None);
@@ -120,7 +123,7 @@ impl Tracker {
         (queue.partition.clone(), queue.slots[position].offset.clone())
     }
 
-    /// Kafka has acknowledged the record of this token. Tokens that are not in flight are ignored.
+    /// Marks a record as acknowledged. Tokens that are not in flight are ignored.
     pub fn acknowledge(&mut self, token: u64) {
         let Some((index, position)) = self.position_of(token) else {
             return;
@@ -128,7 +131,7 @@ impl Tracker {
         let queue = &mut self.queues[index];
         queue.slots[position].done = true;
         self.in_flight -= 1;
-        // Invariant 1: only the prefix without a gap becomes committable.
+        // Only a contiguous prefix of acknowledged records becomes committable.
         while let Some(first) = queue.slots.pop_front_if(|slot| slot.done) {
             queue.base = queue.base.wrapping_add(1);
             if first.offset.is_some() {
@@ -148,17 +151,17 @@ impl Tracker {
         is_in_flight.then_some((index, position))
     }
 
-    /// Whether the record of this token is not acknowledged yet.
+    /// Returns whether the record with this token is still unacknowledged.
     pub fn is_in_flight(&self, token: u64) -> bool {
         self.position_of(token).is_some()
     }
 
-    /// Records that Kafka has not acknowledged yet.
+    /// The number of records that Kafka has not acknowledged yet.
     pub fn in_flight(&self) -> usize {
         self.in_flight
     }
 
-    /// Takes the offsets that moved since the last call.
+    /// Takes the offsets that have advanced since the last call.
     pub fn take_committable(&mut self) -> Vec<Committable> {
         self.release_idle_queues();
         for queue in &mut self.queues {
@@ -172,7 +175,7 @@ impl Tracker {
             .collect()
     }
 
-    /// Gives back offsets whose commit did not work, unless newer ones came meanwhile.
+    /// Restores offsets after a failed commit, unless newer ones have arrived in the meantime.
     pub fn put_back(&mut self, offsets: Vec<Committable>) {
         for (partition, offset) in offsets {
             self.settled
@@ -193,8 +196,8 @@ impl Tracker {
             self.last = Some((address, index));
             return Some(index);
         }
-        // An address that is not known may still be an equal partition in another `Arc`. Its address is not
-        // remembered, because that `Arc` is not kept alive.
+        // An unknown address may still be an equal partition in another `Arc`. That address is not cached, because the
+        // tracker does not keep that `Arc` alive.
         let key = PartitionKey(partition.cloned());
         self.by_value.get(&key).copied().or_else(|| self.open_queue(key))
     }
@@ -221,7 +224,7 @@ impl Tracker {
             .by_value
             .extract_if(|_, index| self.queues[*index].slots.is_empty());
         let mut idle: Vec<_> = idle.collect();
-        // Offsets are committed in a repeatable order.
+        // Sort so that offsets are committed in a deterministic order.
         idle.sort_unstable_by_key(|(_, index)| *index);
         for (key, index) in idle {
             let queue = &mut self.queues[index];

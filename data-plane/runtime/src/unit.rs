@@ -1,4 +1,4 @@
-//! Units: connector instances and tasks as the worker runs them, each supervised, none touching another.
+//! A unit is a connector instance or a task running on a worker. Each unit is supervised and isolated from the others.
 
 mod connection;
 mod connector;
@@ -33,13 +33,13 @@ use crate::pipeline::Plugins;
 use crate::secrets::Resolved;
 use crate::worker_config::{ExactlyOnceSource, OffsetsInKafka};
 
-/// What a unit is now. Sent on change only.
+/// A unit's current state. Sent only when it changes.
 #[derive(Clone, Debug)]
 pub struct UnitReport {
     pub unit: UnitId,
     pub epoch: Epoch,
     pub state: UnitState,
-    /// Why it is FAILED, or what it waits for.
+    /// Why the unit is FAILED, or what it is waiting for.
     pub trace: Option<String>,
     /// Version of the plugin's class, once it is known.
     pub version: Option<String>,
@@ -47,35 +47,35 @@ pub struct UnitReport {
     pub ended: bool,
 }
 
-/// What a connector instance answered when it was asked for its tasks.
+/// The task configurations that a connector instance returned.
 #[derive(Clone, Debug)]
 pub struct TaskConfigsReport {
     pub connector: UnitId,
     pub epoch: Epoch,
-    /// The configuration that the instance was started with.
+    /// The revision of the configuration that the instance was started with.
     pub revision: Revision,
     pub configs: Vec<ConfigMap>,
 }
 
-/// Takes what units have to say. The implementation queues: calls return at once.
+/// Receives reports from units. Implementations queue them, so calls return immediately.
 pub trait Reports: Send + Sync {
     /// A unit's state changed.
     fn unit(&self, report: UnitReport);
-    /// The tasks of a connector.
+    /// A connector generated its task configurations.
     fn task_configs(&self, report: TaskConfigsReport);
     /// A task used topics that it had not used before.
     fn topics(&self, task: &UnitId, topics: Vec<Topic>);
-    /// How often lists of topics were emptied. A task that sees another number than before names its topics again when it
+    /// The number of times that active topics have been reset. When this changes, a task reports its topics again as it
     /// uses them.
     fn topic_resets(&self) -> u64 {
         0
     }
 }
 
-/// Replaces `${provider:path:key}` in values; on the worker only (invariant 8).
+/// Resolves `${provider:path:key}` references in values. This happens only on the worker, so secrets never leave it.
 pub type Resolve = dyn Fn(&ConfigMap) -> towpath_connect::Result<ConfigMap> + Send + Sync;
 
-/// Times and limits of the loops, from the worker's configuration.
+/// Timeouts and settings of the task loops, from the worker configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct RuntimeSettings {
     /// `offset.flush.interval.ms`.
@@ -102,7 +102,7 @@ impl Default for RuntimeSettings {
     }
 }
 
-/// What every unit of a worker shares.
+/// The services and settings that all units of a worker share.
 #[derive(Clone)]
 pub struct Environment {
     pub plugins: Plugins,
@@ -111,7 +111,7 @@ pub struct Environment {
     pub reports: Arc<dyn Reports>,
     pub resolve: Arc<Resolve>,
     pub settings: RuntimeSettings,
-    /// `None` outside of a cluster: no offsets are kept in Kafka.
+    /// `None` if the worker is not part of a cluster, in which case no offsets are stored in Kafka.
     pub offsets_in_kafka: Option<Arc<OffsetsInKafka>>,
     pub fences: Arc<Fences>,
     pub topic_reads: Arc<TopicReads>,
@@ -124,7 +124,7 @@ impl Environment {
     /// Resolves a connector's or task's configuration.
     ///
     /// # Errors
-    /// When a provider cannot read what it is asked for.
+    /// When a config provider cannot read a referenced value.
     pub fn resolved(&self, raw: &ConfigMap) -> towpath_connect::Result<Resolved> {
         Resolved::of(raw, &*self.resolve, &self.plugins.set.current())
     }
@@ -151,28 +151,28 @@ pub struct UnitSpec {
     pub unit: UnitId,
     pub epoch: Epoch,
     pub target: TargetState,
-    /// As submitted, secrets not resolved.
+    /// The connector configuration as submitted, with secrets unresolved.
     pub connector_config: ConfigMap,
     pub revision: Revision,
-    /// Of a task, as the connector instance gave it, secrets not resolved.
+    /// For a task, the configuration that the connector instance generated, with secrets unresolved.
     pub task_config: Option<ConfigMap>,
-    /// Set while no task of the connector's present set is known to have run.
+    /// Set until a task of the connector's current task set is known to have run.
     pub fence: Option<FenceOrder>,
     /// The span of the command that asked for this run, if that is traced.
     pub trace: Option<SpanContext>,
 }
 
-/// Before an exactly-once task runs, the producers that an earlier set of tasks may have left behind are to be fenced:
-/// source partitions may have gone from any of those tasks to any of these.
+/// An instruction to fence the producers of an earlier task set before an exactly-once task runs. All of them must be
+/// fenced, because source partitions may have moved from any old task to any new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FenceOrder {
-    /// Names the present set of tasks.
+    /// Identifies the current task set.
     pub task_set: Epoch,
     /// Tasks with numbers below this one may have run.
     pub below: u32,
 }
 
-/// A client's error as one of the plugin boundary, so that one table decides what it leads to.
+/// Converts a client error into a `ConnectorError`, so that the same rules decide how both are handled.
 pub(crate) fn client_error(error: crate::clients::ClientError) -> towpath_connect::ConnectorError {
     use crate::clients::ClientError;
     use towpath_connect::ConnectorError;

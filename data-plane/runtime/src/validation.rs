@@ -1,6 +1,6 @@
-//! Validates a connector's configuration on a worker: the framework's keys, transforms and predicates, the connector's
-//! own keys and checks, client overrides and converters. Answers with what `…/config/validate` of the REST API shows.
-//! Not for running anything: a fresh connector instance is asked and dropped.
+//! Validates a connector configuration on a worker: framework keys, transforms and predicates, the connector's own keys
+//! and checks, client overrides and converters. The result is the response of the REST API's `…/config/validate`.
+//! Nothing is started: a temporary connector instance runs its checks and is dropped.
 
 mod choice;
 mod client_keys;
@@ -43,25 +43,25 @@ use versions::VersionError;
 /// A configuration to validate.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// As submitted: this is what answers and messages show.
+    /// The configuration as submitted, which is what responses and messages show.
     pub raw: &'a ConfigMap,
-    /// With the values of config providers in it: this is what is validated.
+    /// The configuration with references resolved, which is what is validated.
     pub resolved: &'a ConfigMap,
     /// How long the connector's own checks may take.
     pub timeout: Duration,
 }
 
-/// What a validation takes from a stored connector of the same name, and from the running worker.
+/// Validation inputs that come from a stored connector of the same name and from the running worker.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options<'a> {
-    /// The implementation that the connector keeps unless the configuration chooses the other one.
+    /// The stored connector's implementation, which is kept unless the configuration selects the other one.
     pub kept: Option<Implementation>,
     /// Blocking keys that the stored connector already has. They are not errors.
     pub accepted_keys: &'a [String],
     pub worker: WorkerContext<'a>,
 }
 
-/// What validation has to know of the worker.
+/// The worker settings that validation depends on.
 #[derive(Clone, Debug)]
 pub struct WorkerDefaults {
     pub mode: Mode,
@@ -76,9 +76,9 @@ pub struct WorkerDefaults {
 /// How the worker was started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// One of a cluster of this name.
+    /// A member of the cluster with this `group.id`.
     Distributed { group_id: String },
-    /// On its own; without exactly-once sources.
+    /// A standalone worker, which does not support exactly-once sources.
     Standalone,
 }
 
@@ -103,21 +103,21 @@ impl WorkerDefaults {
     }
 }
 
-/// What came out.
+/// The result of a validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validation {
     pub infos: ConfigInfos,
-    /// The class behind `connector.class`.
+    /// The full class name that `connector.class` resolved to.
     pub class: &'static str,
     /// Source or sink.
     pub kind: PluginKind,
-    /// Of the plugin that was asked, and that is going to run.
+    /// The implementation that was validated and will run.
     pub implementation: Option<Implementation>,
-    /// Blocking ones are errors in `infos` too, unless their keys are accepted.
+    /// Blocking warnings also appear as errors in `infos`, unless their keys are accepted.
     pub warnings: Vec<Warning>,
 }
 
-/// Why there is no answer to give. `Display` is the message for the user.
+/// An error that prevents validation from producing a result. `Display` gives the user-facing message.
 #[derive(Debug, thiserror::Error)]
 pub enum ValidationError {
     #[error("Connector config {config} contains no connector type")]
@@ -129,7 +129,7 @@ pub enum ValidationError {
     UnknownClass(#[from] LookupError),
     #[error("{0}")]
     VersionRange(String),
-    /// A client override that cannot be read.
+    /// A client override whose value cannot be parsed.
     #[error("Invalid value {text} for configuration {key}: {problem}")]
     Override {
         key: String,
@@ -147,7 +147,7 @@ pub enum ValidationError {
 }
 
 impl ValidationError {
-    /// The HTTP status of the answer.
+    /// The HTTP status of the response.
     pub fn status(&self) -> u16 {
         match self {
             Self::NoConnectorType { .. }
@@ -162,8 +162,8 @@ impl ValidationError {
 /// Validates the configuration of a new connector.
 ///
 /// # Errors
-/// When the connector cannot be told, a version range or client override cannot be read, or the connector does not
-/// answer. Everything else that is wrong is in the answer.
+/// When the connector class is missing or unknown, a version range or client override cannot be parsed, or the
+/// connector's checks time out or panic. All other problems are reported in the result.
 pub async fn validate(
     request: Request<'_>,
     plugins: &InstalledPlugins,
@@ -172,10 +172,10 @@ pub async fn validate(
     validate_with(Options::default(), request, plugins, worker).await
 }
 
-/// As [`validate`], for a connector that may be stored already.
+/// Like [`validate`], for a connector that may already be stored.
 ///
 /// # Errors
-/// As [`validate`].
+/// The same as [`validate`].
 pub async fn validate_with(
     options: Options<'_>,
     request: Request<'_>,
@@ -216,7 +216,7 @@ pub async fn validate_with(
     Ok(validation)
 }
 
-/// One validation.
+/// The inputs of one validation.
 #[derive(Clone, Copy)]
 struct Context<'a> {
     /// `connector.class` as submitted.
@@ -288,7 +288,7 @@ impl Context<'_> {
         Ok(validation)
     }
 
-    /// The answer when the connector is not there in the version that is asked for: only the common keys.
+    /// Builds the result for a connector whose requested version is not installed. It lists only the common keys.
     fn without_the_version(&self, unmet: &VersionError) -> Validation {
         let mut report = Report::default();
         self.framework(&mut report, framework::common(), None);
@@ -299,7 +299,7 @@ impl Context<'_> {
         self.outcome(report.finish(self.name, []))
     }
 
-    /// Reads the framework's keys. `worker`: as for [`converters::Slot::check`].
+    /// Validates the framework's keys. See [`converters::Slot::check`] for the meaning of `worker`.
     fn framework(
         &self,
         report: &mut Report,
@@ -334,7 +334,7 @@ impl Context<'_> {
         report.refuse_nulls(nulls.map(|(key, _)| key));
     }
 
-    /// Reads the connector's own keys and lets it check them. Its result for a key takes the place of the framework's.
+    /// Validates the connector's own keys. For a key that both define, the connector's result replaces the framework's.
     async fn own(&self, report: &mut Report, instance: ConnectorInstance) -> Result<(), ValidationError> {
         let def = self.plugin.config_def();
         let internal = |name: &str| def.key(name).is_some_and(|key| key.internal);
@@ -371,7 +371,7 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// Lets the connector check what single keys cannot show.
+    /// Runs the connector's own checks, which can span several keys.
     async fn ask(
         &self,
         instance: ConnectorInstance,

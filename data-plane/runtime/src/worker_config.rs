@@ -1,6 +1,5 @@
-//! The configuration of a worker, from the properties file that people have for `connect-distributed` or
-//! `connect-standalone`: read once, into a form that cannot be wrong. Not for resolving references to secrets: that is
-//! done to the file before it is read here.
+//! The worker configuration, parsed once into validated types from a `connect-distributed` or `connect-standalone`
+//! properties file. References to secrets must be resolved before the file is parsed here.
 
 mod cluster;
 mod converters;
@@ -20,20 +19,20 @@ use crate::validation::{Mode, OverridePolicy, WorkerDefaults};
 pub use cluster::{ClusterSettings, ExactlyOnceSource, LeaseLost, OffsetsInKafka};
 pub use listeners::{Advertised, AdvertisedUrl, Listener, Scheme};
 
-/// What a file is read for.
+/// The kind of worker that a configuration is parsed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WorkerKind {
     Distributed,
     Standalone,
 }
 
-/// Why a worker cannot be started with a file. `Display` has Kafka's words.
+/// An invalid worker configuration. Messages use Kafka's wording.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerConfigError {
-    /// Every problem of every key, one a line.
+    /// All errors in all keys, one per line.
     #[error(transparent)]
     Keys(ConnectorError),
-    /// One of the worker's own converters.
+    /// One of the worker's default converters is invalid.
     #[error("{0}")]
     Converter(String),
     #[error(
@@ -48,12 +47,12 @@ pub enum WorkerConfigError {
     OverridePolicy(String),
 }
 
-/// A config provider to make (`config.providers.<alias>.*`).
+/// The settings of one config provider (`config.providers.<alias>.*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProviderSettings {
     pub alias: String,
     pub class: String,
-    /// `config.providers.<alias>.param.*`, without that.
+    /// `config.providers.<alias>.param.*`, with the prefix removed.
     pub params: ConfigMap,
 }
 
@@ -67,7 +66,7 @@ impl ProviderSettings {
     }
 }
 
-/// How the REST API would answer browsers. Nobody acts on it: the REST API is the control plane's.
+/// CORS and response header settings for the REST API. They have no effect, because the control plane serves that API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpHeaders {
     /// `access.control.allow.origin`; empty for none.
@@ -78,43 +77,44 @@ pub struct HttpHeaders {
     pub response_headers: String,
 }
 
-/// What the worker is a part of.
+/// Whether the worker belongs to a cluster or is standalone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Membership {
     Cluster(ClusterSettings),
-    /// On its own, with its source offsets in a file.
+    /// A standalone worker, which stores source offsets in a file.
     Standalone {
         offset_file: PathBuf,
     },
 }
 
-/// A worker's configuration. The file may hold secrets: `Debug` shows its keys only.
+/// A worker's configuration. It may hold secrets, so `Debug` shows only the file's keys.
 #[derive(Clone, Debug)]
 pub struct WorkerConfig {
-    /// The whole file.
+    /// All properties in the file.
     file: ConfigMap,
     pub membership: Membership,
     pub bootstrap_servers: Vec<String>,
     pub client_id: String,
-    /// `worker.labels`, which `worker.selector` of a connector chooses by.
+    /// `worker.labels`, which a connector's `worker.selector` is matched against.
     pub labels: Labels,
     pub runtime: RuntimeSettings,
     pub defaults: WorkerDefaults,
-    /// `topic.tracking.allow.reset`. Nobody acts on it: the control plane knows no worker's file.
+    /// `topic.tracking.allow.reset`. It has no effect, because the control plane does not see worker configurations.
     pub topic_tracking_reset: bool,
-    /// Where the REST API is served. They also give a worker its id.
+    /// The REST API's listeners. They also determine the worker's id.
     pub listeners: Vec<Listener>,
-    /// Where the loggers would be served; `None`: on the other listeners; none of them: nowhere. Nobody acts on it.
+    /// `admin.listeners`, which has no effect. In Kafka Connect it selects where the logger endpoints are served:
+    /// `None` means the regular listeners, and an empty list disables them.
     pub admin_listeners: Option<Vec<Listener>>,
     pub advertised: Advertised,
     pub http_headers: HttpHeaders,
 }
 
 impl WorkerConfig {
-    /// Reads a file whose references to secrets are resolved.
+    /// Parses a configuration whose references to secrets have been resolved.
     ///
     /// # Errors
-    /// With every key that is wrong.
+    /// When any key is invalid. The error lists all invalid keys.
     pub fn parse(
         file: ConfigMap,
         kind: WorkerKind,
@@ -157,24 +157,24 @@ impl WorkerConfig {
         })
     }
 
-    /// The whole file.
+    /// Returns all properties in the file.
     pub fn file(&self) -> &ConfigMap {
         &self.file
     }
 
-    /// The address by which the worker is known. `local_host` is this machine's name; `bound_port` the port that was
-    /// found if the listener names none.
+    /// Returns the worker's advertised URL. `local_host` is this machine's name, and `bound_port` is the port that was
+    /// bound if the listener's port is 0.
     pub fn advertised_url(&self, local_host: &str, bound_port: Option<u16>) -> AdvertisedUrl {
         AdvertisedUrl::of(&self.advertised, &self.listeners, local_host, bound_port)
     }
 
-    /// The keys of the file that nobody knows.
+    /// Returns the unknown keys in the file.
     pub fn unknown_keys(&self) -> Vec<&str> {
         let keys = self.file.iter().map(|(key, _)| key);
         keys.filter(|key| !keys::is_known(key)).collect()
     }
 
-    /// Logs what of the file has no effect, by name. To be called once.
+    /// Logs the names of keys that have no effect. Call this once.
     pub fn warn_of_ignored_keys(&self, plugins: &InstalledPlugins) {
         let unknown = self.unknown_keys();
         if !unknown.is_empty() {
@@ -193,8 +193,8 @@ impl WorkerConfig {
     }
 }
 
-/// The config providers that a file declares, before anything in it is resolved. One without a class is left out, as in
-/// Kafka Connect.
+/// Returns the config providers that an unresolved file declares. As in Kafka Connect, a provider without a class is
+/// skipped.
 pub fn config_providers(file: &ConfigMap) -> Vec<ProviderSettings> {
     providers_of(file)
         .filter_map(|(alias, class, params)| {
@@ -260,7 +260,7 @@ fn defaults(
     })
 }
 
-/// By the short name, the simple name of the Java class, or its full name.
+/// Parses the override policy from its short name, or from the simple or full name of its Java class.
 fn override_policy(parsed: &ParsedConfig) -> Result<OverridePolicy, WorkerConfigError> {
     let name = parsed.string(keys::OVERRIDE_POLICY);
     let simple = name

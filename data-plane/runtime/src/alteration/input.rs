@@ -1,4 +1,4 @@
-//! What users write as partitions and offsets.
+//! Parses the partitions and offsets that users submit.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ const TOPIC: &str = "kafka_topic";
 const PARTITION: &str = "kafka_partition";
 const OFFSET: &str = "kafka_offset";
 
-/// Of a source. The last of several entries of one partition counts.
+/// Parses source offsets. If a partition appears more than once, the last entry wins.
 pub(super) fn source_changes(entries: &[Entry]) -> Result<Vec<SourceChange>, Refused> {
     let mut changes: Vec<SourceChange> = Vec::with_capacity(entries.len());
     for entry in entries {
@@ -51,7 +51,7 @@ fn primitive(key: &str, value: &Value) -> Result<OffsetValue, Refused> {
     ))
 }
 
-/// Of a sink. The last of several entries of one partition counts.
+/// Parses sink offsets. If a partition appears more than once, the last entry wins.
 pub(super) fn sink_changes(entries: &[Entry]) -> Result<Vec<(TopicPartition, Option<i64>)>, Refused> {
     let changes: Result<BTreeMap<_, _>, _> = entries
         .iter()
@@ -126,7 +126,7 @@ fn object(value: &Value) -> Result<Option<&Map<String, Value>>, Refused> {
     }
 }
 
-/// As Java shows a value.
+/// Formats a value as Java does: strings have no quotes.
 fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),

@@ -1,4 +1,4 @@
-//! The offsets of a sink: those of its consumer group, which has to have no members.
+//! Alters a sink's offsets, which are those of its consumer group. The group must be empty.
 
 use towpath_connect::{ConfigMap, SinkConnector, TopicPartition};
 
@@ -41,7 +41,7 @@ pub(super) async fn alter(
     })
 }
 
-/// All partitions of which the group has an offset.
+/// Returns a deletion for every partition in which the group has a committed offset.
 async fn everything(
     environment: &Environment,
     (group, config): (&SinkGroup, &ConfigMap),

@@ -1,5 +1,5 @@
-//! The offsets of a source. They are in topics of Kafka as well. Where runs of it deliver exactly once, or have done so, they
-//! are changed there in one transaction, after the producers of earlier tasks are fenced.
+//! Alters a source's offsets in the Kafka offsets topics. If the connector uses or has used exactly-once delivery, the
+//! producers of earlier tasks are fenced first and the changes are written in one transaction.
 
 use towpath_connect::{ConfigMap, SourceConnector, Topic};
 
@@ -12,7 +12,7 @@ use crate::offsets::topics::{OffsetsTopics, TopicsError};
 use crate::unit::Environment;
 use crate::worker_config::{ExactlyOnceSource, OffsetsInKafka};
 
-/// The task whose transactional id the records are written with, as Kafka Connect does.
+/// As in Kafka Connect, the offset records are written with this task's transactional id.
 const FIRST_TASK: u32 = 0;
 const UNFENCED: &str = "Failed to perform zombie fencing for source connector prior to modifying offsets";
 
@@ -55,7 +55,7 @@ pub(super) async fn alter(
     })
 }
 
-/// The removal of all that is known anywhere.
+/// Returns a deletion for every source partition known to the control plane or to Kafka.
 fn everything(kafka: Option<&InKafka>, request: &Alteration<'_>) -> Vec<SourceChange> {
     let kept = request.kept.offsets.iter().map(|(partition, _)| Some(partition));
     let topics = kafka.into_iter().flat_map(InKafka::topics);
@@ -69,13 +69,13 @@ fn everything(kafka: Option<&InKafka>, request: &Alteration<'_>) -> Vec<SourceCh
     all
 }
 
-/// The topics, and the way to write there.
+/// The connector's offsets topics and a writer for them.
 enum InKafka {
     Shared(SharedOffsets),
     Fenced(Fenced),
 }
 
-/// With a producer that nobody else writes beside.
+/// Writes offsets with a transactional producer, after all of the connector's other producers have been fenced.
 struct Fenced {
     producer: Box<dyn TransactionalProducer>,
     topics: Vec<(Topic, TopicOffsets)>,
@@ -84,7 +84,7 @@ struct Fenced {
 }
 
 impl InKafka {
-    /// `None` if no run of the connector looks there.
+    /// Returns `None` if the connector has no offsets topic.
     async fn open(
         environment: &Environment,
         config: &ConfigMap,
@@ -153,7 +153,7 @@ impl InKafka {
 }
 
 impl Fenced {
-    /// All in one transaction.
+    /// Writes all changes in one transaction.
     async fn write(&mut self, changes: &[OffsetChange<'_>]) -> Result<(), ClientError> {
         let (connector, epoch) = (&self.connector, &self.epoch);
         let records: Vec<OutgoingRecord> = changes
@@ -179,7 +179,7 @@ async fn fence(
 ) -> Result<Box<dyn TransactionalProducer>, ClientError> {
     topics.ensure(wanted).await?;
     topics.fence_tasks(FIRST_TASK + 1..below).await?;
-    // Taking the first task's id over fences that one.
+    // Taking over the first task's transactional id fences that task's producer.
     topics.producer().await
 }
 
@@ -203,7 +203,7 @@ async fn in_time<T>(
     }
 }
 
-/// Those that the next run would write, if it delivered exactly once, and those that earlier runs have written.
+/// Returns the offsets topics that the next exactly-once run would write to, and those that earlier runs wrote to.
 fn topics_of(settings: &OffsetsInKafka, config: &ConfigMap, marks: Option<&KafkaMarks>) -> Vec<NewTopic> {
     let mut topics = match settings.support {
         ExactlyOnceSource::Disabled => Vec::new(),

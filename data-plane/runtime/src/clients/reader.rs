@@ -1,4 +1,4 @@
-//! Reads parts of topics for people to look at. Tasks do not use it.
+//! Reads ranges of topics so that users can inspect records. Tasks do not use this.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -7,7 +7,7 @@ use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 
 use super::{ClientError, ConsumedRecord, Subscription};
 
-/// Which of a connector's clients lends a reader its brokers and its login.
+/// Selects which of a connector's clients supplies a reader's brokers and credentials.
 #[derive(Clone, Copy, Debug)]
 pub enum ReadAs {
     Consumer,
@@ -15,40 +15,41 @@ pub enum ReadAs {
     Producer,
 }
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Clone, Copy, Debug)]
 pub enum Mark {
     Start,
     End,
-    /// The first record at or after these milliseconds since the epoch.
+    /// The first record at or after this timestamp, in milliseconds since the Unix epoch.
     Time(i64),
 }
 
-/// Offsets to read.
+/// The range of offsets to read in each partition.
 pub type OffsetRanges = BTreeMap<TopicPartition, Range<i64>>;
 
 /// A consumer that joins no group, commits nothing and creates no topic. Each call blocks its thread for up to ten seconds.
 pub trait TopicReader {
-    /// The partitions of those of the topics that exist.
+    /// Returns the partitions of the topics, ignoring topics that do not exist.
     ///
     /// # Errors
-    /// When no broker answers, or the login may not see a topic.
+    /// When no broker responds, or the principal is not authorized to describe a topic.
     fn partitions(&self, topics: &Subscription) -> Result<Vec<TopicPartition>, ClientError>;
 
-    /// A partition that has no record as late as a [`Mark::Time`] is left out.
+    /// Returns each partition's offset at `mark`. For [`Mark::Time`], partitions with no record that late are omitted.
     ///
     /// # Errors
-    /// When the leader of a partition does not answer.
+    /// When a partition's leader does not respond.
     fn offsets(
         &self,
         partitions: &[TopicPartition],
         mark: Mark,
     ) -> Result<TopicPartitionOffsets, ClientError>;
 
-    /// Gives records to `take` until it breaks or the time is up. Returns what is still unread.
+    /// Passes records to `take` until it returns `Break` or the call times out. Returns the ranges that are still
+    /// unread.
     ///
     /// # Errors
-    /// When the login may not read a topic.
+    /// When the principal is not authorized to read a topic.
     fn read(
         &self,
         ranges: OffsetRanges,

@@ -1,47 +1,47 @@
-//! What Kafka clients tell of themselves every few seconds, for metrics. Numbers are as of the last time that a client did.
+//! Statistics that Kafka clients report every few seconds, used for metrics. Values are as of the latest report.
 
 use std::sync::Arc;
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Count {
-    /// Since the client began.
+    /// The total since the client was created.
     pub total: f64,
-    /// Since it told of itself the time before.
+    /// The increase since the previous report.
     pub recent: f64,
-    /// The same a second.
+    /// `recent` as a rate per second.
     pub per_second: f64,
 }
 
-/// What was measured since a client told of itself the time before; nothing if nothing was.
+/// The average and maximum of the samples since the previous report. Both are `None` if there were no samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Spread {
     pub average: Option<f64>,
     pub max: Option<f64>,
 }
 
-/// One client.
+/// The statistics of one client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientStatistics {
     /// `client.id`
     pub client_id: Arc<str>,
-    /// Connector and number of the task that it is of. `None`: tasks share it.
+    /// The connector name and task number that own the client. `None` if several tasks share it.
     pub task: Option<(Arc<str>, u32)>,
     /// Version of the client library.
     pub library: Arc<str>,
-    /// When it told this, in microseconds of a clock of its own.
+    /// The time of this report, in microseconds on the client's own clock.
     pub taken: f64,
-    /// When it began, in seconds since the epoch.
+    /// The time when the client was created, in seconds since the Unix epoch.
     pub began: f64,
-    /// Connections that are there.
+    /// The number of open connections.
     pub connections: f64,
     pub connections_opened: Count,
     pub connections_closed: Count,
-    /// To and from all nodes.
+    /// The total traffic to and from all brokers.
     pub traffic: Traffic,
-    /// How often it looked for something to send or receive.
+    /// How often the client polled its connections for I/O.
     pub looks: Count,
-    /// Requests without an answer yet.
+    /// The number of requests awaiting a response.
     pub in_flight: f64,
     pub batches: Batches,
     pub nodes: Vec<NodeStatistics>,
@@ -49,44 +49,44 @@ pub struct ClientStatistics {
     pub role: RoleStatistics,
 }
 
-/// What went over connections.
+/// Network traffic of a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Traffic {
     pub requests: Count,
     pub responses: Count,
     pub bytes_sent: Count,
     pub bytes_received: Count,
-    /// Milliseconds from a request to its answer.
+    /// Request latency in milliseconds.
     pub latency: Spread,
 }
 
-/// Records of one partition that went together, in a request or in the answer to one.
+/// The sizes of the per-partition record batches in requests or responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Batches {
     pub bytes: Spread,
     pub records: Spread,
 }
 
-/// A client's view of a node of Kafka.
+/// A client's statistics for one broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct NodeStatistics {
-    /// As Kafka's Java clients number them: below 0 for a bootstrap server, 2147483647 less the node's id for the connection
-    /// to a group's coordinator.
+    /// The node id, numbered as in Kafka's Java clients: negative for a bootstrap server, and 2147483647 minus the
+    /// broker id for the connection to a group coordinator.
     pub id: i32,
     pub traffic: Traffic,
 }
 
-/// Records of a topic that were written or read.
+/// Statistics on the records produced to or consumed from one topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicStatistics {
     pub topic: Arc<str>,
     pub records: Count,
-    /// Of keys and values.
+    /// The total size of keys and values.
     pub bytes: Count,
     /// Records that could not be written.
     pub failures: Count,
     pub batches: Batches,
-    /// Assigned to a consumer.
+    /// The partitions assigned to the consumer.
     pub partitions: Vec<PartitionStatistics>,
 }
 
@@ -94,42 +94,42 @@ pub struct TopicStatistics {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct PartitionStatistics {
     pub partition: i32,
-    /// Records between the consumer and the end of the partition; of a consumer of committed records, up to the first open
-    /// transaction. `None` until something was fetched.
+    /// The number of records between the consumer's position and the end of the partition, or the first open
+    /// transaction with `read_committed`. `None` until the first fetch.
     pub lag: Option<u64>,
-    /// The same the time before.
+    /// `lag` in the previous report.
     pub lag_before: Option<u64>,
-    /// Records between the begin of the partition and the consumer.
+    /// The number of records between the start of the partition and the consumer's position.
     pub lead: Option<u64>,
-    /// The same the time before.
+    /// `lead` in the previous report.
     pub lead_before: Option<u64>,
-    /// The node that is read from if it is not the leader.
+    /// The replica that the consumer fetches from, if it is not the leader.
     pub read_replica: Option<i32>,
 }
 
-/// What only producers or only consumers have.
+/// Statistics specific to producers or to consumers.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum RoleStatistics {
     Producer(ProducerStatistics),
     Consumer(ConsumerStatistics),
 }
 
-/// Times are in milliseconds.
+/// Producer statistics. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ProducerStatistics {
     /// `buffer.memory`
     pub buffer_bytes: f64,
-    /// What of it is taken.
+    /// The part of the buffer that is in use.
     pub buffered_bytes: f64,
     pub produce_requests: Count,
     /// How long records waited to be sent.
     pub queue_time: Spread,
     pub throttle_time: Spread,
-    /// How old the client's knowledge of the cluster is, in seconds.
+    /// The age of the client's cluster metadata, in seconds.
     pub metadata_age: Option<f64>,
 }
 
-/// Times are in milliseconds.
+/// Consumer statistics. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ConsumerStatistics {
     pub fetches: Count,
@@ -146,8 +146,7 @@ pub struct ConsumerStatistics {
 }
 
 impl ClientStatistics {
-    /// Records between a consumer and the ends of its partitions; `None` if that is not known of all of them, and for a
-    /// producer.
+    /// Returns a consumer's total lag. Returns `None` for a producer, or if the lag of any partition is unknown.
     pub fn lag(&self) -> Option<u64> {
         if matches!(self.role, RoleStatistics::Producer(_)) {
             return None;

@@ -1,4 +1,4 @@
-//! What exactly-once source tasks need of Kafka.
+//! The Kafka client types that exactly-once source tasks use.
 
 use std::collections::HashMap;
 
@@ -8,28 +8,28 @@ use towpath_connect::ConfigMap;
 
 use super::{ClientError, RawHeader, RecordProducer};
 
-/// Produces in transactions for one task, with a connection of its own. Everything that is sent between `begin` and
-/// `commit` becomes visible together, or not at all.
+/// The transactional producer of one task, with its own connection. All records sent between `begin` and `commit`
+/// become visible atomically.
 #[async_trait]
 pub trait TransactionalProducer: RecordProducer {
-    /// Begins a transaction; nothing may be sent before.
+    /// Begins a transaction. Must be called before sending.
     ///
     /// # Errors
-    /// `Fenced` when another producer has the transactional id.
+    /// `Fenced` when another producer has taken over the transactional id.
     async fn begin(&mut self) -> Result<(), ClientError>;
 
-    /// Commits what was sent since `begin`. The deliveries of all of it were drained, and none was an error. Waits while
-    /// brokers are away. Dropping the future leaves open what became of the transaction.
+    /// Commits the transaction. The caller must first drain the delivery reports of all its records and check that none
+    /// failed. Waits while the brokers are unavailable. If the future is dropped, the transaction's outcome is unknown.
     ///
     /// # Errors
-    /// `Fenced` or `TransactionExpired` when nothing was committed and this producer is of no use any more; `Fatal` when
-    /// it cannot be committed.
+    /// `Fenced` or `TransactionExpired` when nothing was committed and this producer is no longer usable. `Fatal` when
+    /// the transaction cannot be committed.
     async fn commit(&mut self) -> Result<(), ClientError>;
 
-    /// Aborts what was sent since `begin`. Deliveries that are still to come are dropped.
+    /// Aborts the transaction and discards outstanding delivery reports.
     ///
     /// # Errors
-    /// As `commit`.
+    /// The same as `commit`.
     async fn abort(&mut self) -> Result<(), ClientError>;
 }
 
@@ -37,18 +37,18 @@ pub trait TransactionalProducer: RecordProducer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewTopic {
     pub name: String,
-    /// -1: the broker's default.
+    /// -1 selects the broker's default.
     pub partitions: i32,
-    /// -1: the broker's default.
+    /// -1 selects the broker's default.
     pub replication_factor: i32,
-    /// The topic's configurations, in Kafka's names.
+    /// The topic-level configuration, with Kafka's key names.
     pub configs: ConfigMap,
 }
 
 /// The newest record of each key; `None` for a tombstone that Kafka has not compacted away yet.
 pub type CompactedTopic = HashMap<Bytes, Option<CompactedRecord>>;
 
-/// What a compacted topic holds of a key.
+/// The latest value and headers of a key in a compacted topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompactedRecord {
     pub value: Bytes,

@@ -1,5 +1,5 @@
-//! Detects a task that is RUNNING but skips every record. It works on samples of the task's counters, so the record path
-//! does not pay for it.
+//! Detects a task that is RUNNING but skips every record. It samples the task's counters, so it adds no per-record
+//! cost.
 
 use towpath_connect::ConnectorError;
 
@@ -7,7 +7,7 @@ use super::{RecordError, RecordOutcome};
 use crate::errors::trace;
 use crate::meter::TaskMeter;
 
-/// Fewer skipped records in a row are ordinary bad records.
+/// The number of consecutive skipped records that makes a streak. Fewer are treated as ordinary bad records.
 const MIN_STREAK: u64 = 5;
 
 /// The counters of a task at one moment.
@@ -34,7 +34,7 @@ pub(crate) struct SkipStreak {
     previous: Sample,
     /// Records that are known to be written.
     written: u64,
-    /// Records that had been skipped when `written` last grew.
+    /// The number of skipped records when `written` last increased.
     skipped_before: u64,
 }
 
@@ -54,7 +54,7 @@ impl SkipStreak {
         let previous = std::mem::replace(&mut self.previous, now);
         let written = previous.delivered.saturating_sub(now.given_back);
         if written > self.written {
-            // Late reports are about records that were put together with the written ones.
+            // Late reports concern records from the same `put` as the written ones.
             let late_reports = now.given_back - previous.given_back;
             (self.written, self.skipped_before) = (written, previous.skipped + late_reports);
         }
@@ -62,7 +62,7 @@ impl SkipStreak {
     }
 }
 
-/// The trace in the status of a task that skips every record. `example` is one of them.
+/// Builds the status trace of a task that skips every record. `example` is the error of one such record.
 pub(super) fn trace_of(example: &RecordError) -> String {
     let fate = match example.outcome {
         RecordOutcome::DeadLetter => "They go to the dead letter topic",

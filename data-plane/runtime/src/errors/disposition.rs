@@ -1,11 +1,11 @@
-//! The one place that decides what an error leads to.
+//! Decides whether an error leads to a retry, a skipped record or a failed task. All such decisions are made here.
 
 use std::error::Error as _;
 
 use towpath_connect::error::Interruption;
 use towpath_connect::{ConnectorError, ErrorKind};
 
-/// Where in the life of a record an error came up. Names as in dead-letter headers and log lines.
+/// The processing stage in which an error occurred. The names appear in dead letter headers and logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "named as in Kafka Connect's `Stage`")]
 pub enum Stage {
@@ -44,12 +44,12 @@ pub enum Tolerance {
     All,
 }
 
-/// What follows from an error.
+/// How to handle an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disposition {
-    /// The same again after a back-off.
+    /// Retry after a backoff.
     Retry,
-    /// The record is left out, counted and reported; it goes to the dead letter topic if there is one.
+    /// Skip, count and report the record, and send it to the dead letter topic if there is one.
     Skip,
     /// The task becomes FAILED.
     Fail,
@@ -58,14 +58,14 @@ pub enum Disposition {
 /// Whether the stage that failed may be tried again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retries {
-    /// There is time left of `errors.retry.timeout`.
+    /// `errors.retry.timeout` has not expired yet.
     Left,
-    /// There is none, or none was allowed.
+    /// The timeout has expired, or retries are disabled.
     UsedUp,
 }
 
-/// What an error of this kind at this stage leads to. Polls, puts and sends are repeated as long as it takes, the stages in
-/// between for `errors.retry.timeout`.
+/// Decides how to handle an error. Polls, puts and sends are retried indefinitely. Converters and transforms are
+/// retried until `errors.retry.timeout` expires.
 pub fn decide(stage: Stage, kind: ErrorKind, tolerance: Tolerance, retries: Retries) -> Disposition {
     let is_of_the_record = match stage {
         Stage::TaskPoll | Stage::TaskPut | Stage::KafkaConsume => false,
@@ -78,7 +78,7 @@ pub fn decide(stage: Stage, kind: ErrorKind, tolerance: Tolerance, retries: Retr
     match kind {
         ErrorKind::Retriable if !is_of_the_record || stage == Stage::KafkaProduce => Disposition::Retry,
         ErrorKind::Retriable if retries == Retries::Left => Disposition::Retry,
-        // A bug of ours or a wrong configuration is not the record's fault: skipping would lose all of them.
+        // A bug or an invalid configuration affects every record, so skipping would lose them all.
         ErrorKind::Bug | ErrorKind::Config => Disposition::Fail,
         ErrorKind::Retriable | ErrorKind::Data | ErrorKind::External => match tolerance {
             Tolerance::All if is_of_the_record => Disposition::Skip,
@@ -87,19 +87,19 @@ pub fn decide(stage: Stage, kind: ErrorKind, tolerance: Tolerance, retries: Retr
     }
 }
 
-/// What can be expected of a unit that failed, if it is started again as it is.
+/// Whether restarting a failed unit without changes can help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prospect {
-    /// The same: a person has to change the configuration or the record first.
+    /// The unit would fail again. A user must fix the configuration or the record first.
     Hopeless,
-    /// It may run.
+    /// A restart may succeed.
     Open,
-    /// It runs as soon as a service answers again, however long that takes.
+    /// A service is unavailable. A restart will succeed once it is back, however long that takes.
     ServiceAway,
 }
 
 impl Prospect {
-    /// Of a unit that failed with this.
+    /// Classifies the error that a unit failed with.
     pub fn of(error: &(dyn std::error::Error + 'static)) -> Self {
         let mut prospect = Self::Open;
         let mut next = Some(error);
@@ -118,7 +118,7 @@ impl Prospect {
     }
 }
 
-/// Whether a unit whose `start` ended in an error of this kind begins again: what it needs is away for the moment.
+/// Returns whether a unit should retry `start` after an error of this kind, that is, whether the error is transient.
 pub fn begins_again(kind: ErrorKind) -> bool {
     match kind {
         ErrorKind::Retriable => true,
@@ -126,7 +126,7 @@ pub fn begins_again(kind: ErrorKind) -> bool {
     }
 }
 
-/// Whether a unit that ended with this begins again at once: only what it ran in has gone.
+/// Returns whether the error only means that the unit's host process died. Such a unit is restarted immediately.
 pub fn is_interrupted(error: &ConnectorError) -> bool {
     let mut next = error.source();
     while let Some(cause) = next {

@@ -4,7 +4,7 @@ use std::error::Error as _;
 
 use towpath_connect::ConnectorError;
 
-/// `Display` has only the place: the errors around this one carry the classes and messages.
+/// `Display` shows only the location, because the wrapping errors carry the class names and messages.
 #[derive(Debug, thiserror::Error)]
 #[error("at {}", .place.as_deref().unwrap_or("an unknown place"))]
 pub struct PluginException {
@@ -19,7 +19,7 @@ pub struct PluginException {
 }
 
 impl PluginException {
-    /// The exception among the causes of `error`.
+    /// Finds the exception among the causes of `error`.
     pub fn behind(error: &ConnectorError) -> Option<&Self> {
         std::iter::successors(error.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref())
     }

@@ -1,5 +1,5 @@
-//! What is said of a record that could not be processed: in the log, in the unit's history, and as the error that a task
-//! fails with. Names the record by its place, never by its key or value.
+//! Reports records that could not be processed: in the log, in the unit's history, and as the task's failure. A record
+//! is identified by its position, never by its key or value.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(crate) struct RecordFailure<'a> {
 }
 
 impl RecordFailure<'_> {
-    /// What the task fails with if bad records are not tolerated.
+    /// Returns the error that fails the task when bad records are not tolerated.
     pub(crate) fn to_task_error(&self) -> ConnectorError {
         if is_interrupted(self.error) {
             // The cause keeps its type, so that the task restarts instead of failing.
@@ -33,7 +33,7 @@ impl RecordFailure<'_> {
                 .with_source(Interruption(Chain(self.error).to_string()));
         }
         let advice = match self.error.kind() {
-            // Not the record's fault, and so never tolerated.
+            // These errors are not caused by the record, so they are never tolerated.
             ErrorKind::Config => ". Correct that, and restart the task",
             ErrorKind::Bug => "",
             ErrorKind::Data | ErrorKind::External | ErrorKind::Retriable => {
@@ -51,7 +51,7 @@ impl RecordFailure<'_> {
             .with_source(ConnectorError::new(self.error.kind(), what))
     }
 
-    /// What the task fails with if the service that a converter asks does not answer.
+    /// Returns the error that fails the task when a converter's lookup service does not respond.
     pub(crate) fn to_lookup_error(&self, cause: ConnectorError, hint: &str) -> ConnectorError {
         ConnectorError::external(format!(
             "{self} waits for an answer that {} did not get{hint}. No record was left out",
@@ -60,7 +60,7 @@ impl RecordFailure<'_> {
         .with_source(cause)
     }
 
-    /// Why the task waits, with the record's place.
+    /// Returns the reason why the task is waiting, including the record's position.
     pub(crate) fn to_wait_reason(&self) -> ConnectorError {
         let chain = Chain(self.error);
         ConnectorError::new(
@@ -70,7 +70,7 @@ impl RecordFailure<'_> {
     }
 }
 
-/// Names the record, and the part of it that is meant.
+/// Identifies the record and the part of it that failed.
 impl fmt::Display for RecordFailure<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.stage {
@@ -113,11 +113,11 @@ pub(crate) fn json(map: Option<&OffsetMap>) -> String {
     serde_json::to_string(&map).unwrap_or_default()
 }
 
-/// Tells of the records of one task that could not be processed.
+/// Logs and records one task's record errors.
 pub(crate) struct RecordReporter {
     logs_each: bool,
     logs_details: bool,
-    /// One is always logged, so that nobody loses records without a word.
+    /// The first error is always logged, so that records are never dropped silently.
     has_logged: AtomicBool,
     history: Arc<UnitHistory>,
 }

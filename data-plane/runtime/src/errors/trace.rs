@@ -1,5 +1,5 @@
-//! The `trace` of a FAILED unit: the chain of causes in the form of a Java stack trace, since clients look for the
-//! exception's class name on its first line.
+//! Formats the `trace` of a FAILED unit. The chain of causes is written like a Java stack trace, because clients look
+//! for the exception class on the first line.
 
 use std::error::Error as StdError;
 use std::fmt::Write;
@@ -9,7 +9,7 @@ use towpath_connect::{ConnectorError, ErrorKind};
 use super::PluginException;
 use crate::secrets::masked;
 
-/// Causes beyond this many are left out.
+/// The maximum number of causes in a trace.
 const MAX_CAUSES: usize = 32;
 
 /// The trace of an error, with secrets masked.
@@ -25,7 +25,7 @@ pub fn of(error: &ConnectorError) -> String {
         let class = cause
             .downcast_ref::<ConnectorError>()
             .map_or(ErrorKind::External, ConnectorError::kind);
-        // Writing to a string cannot go wrong.
+        // Writing to a `String` cannot fail.
         let _ok = write!(
             out,
             "\nCaused by: {}: {}",
@@ -38,7 +38,7 @@ pub fn of(error: &ConnectorError) -> String {
     out
 }
 
-/// The trace of a panic: a bug of ours, said so.
+/// Formats the trace of a panic, which is reported as a bug.
 pub fn of_panic(unit: &str, payload: &(dyn std::any::Any + Send)) -> String {
     let text = payload
         .downcast_ref::<&str>()

@@ -1,5 +1,5 @@
-//! Numbers of the last minute, as Kafka's clients keep them: two samples of 30 s, the older of which is given up when a
-//! third begins (`metrics.num.samples`, `metrics.sample.window.ms`).
+//! Statistics over the last minute, computed as in Kafka's clients (`metrics.num.samples`, `metrics.sample.window.ms`):
+//! there are two 30 s samples, and the older one is discarded when a third begins.
 
 use std::time::Duration;
 
@@ -16,27 +16,27 @@ struct Sample {
     max: f64,
 }
 
-/// Numbers of the last minute.
+/// A sliding window over the values of the last minute.
 #[derive(Debug, Default)]
 pub struct Window {
     /// The newest first.
     samples: [Option<Sample>; 2],
 }
 
-/// What the numbers of a window come to; none of them if it is empty.
+/// Aggregates over a window. `min` and `max` are `None` if it is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct WindowStats {
     pub count: u64,
     pub sum: f64,
     pub min: Option<f64>,
     pub max: Option<f64>,
-    /// What the window covers. Of a task that has just begun this is half a minute more than that, as in Kafka, so that the
-    /// first record does not look like a thousand a second.
+    /// The time that the window covers. As in Kafka, 30 s are added for a task that has just started, so that the first
+    /// record does not produce a spike in the rate.
     pub seconds: f64,
 }
 
 impl Window {
-    /// Adds a number that was found at this time.
+    /// Adds a value measured at the time `at`.
     pub fn add(&mut self, at: Instant, value: f64) {
         match &mut self.samples[0] {
             Some(sample) if at.duration_since(sample.began) < SAMPLE => {
@@ -58,7 +58,7 @@ impl Window {
         }
     }
 
-    /// What they come to at this time.
+    /// Returns the aggregates as of the time `at`.
     pub fn stats(&self, at: Instant) -> WindowStats {
         let mut stats = WindowStats::default();
         let is_over = |sample: &&Sample| at.duration_since(sample.began) >= SAMPLE * 2;
@@ -86,7 +86,7 @@ impl WindowStats {
         (self.count > 0).then(|| self.sum / self.count as f64)
     }
 
-    /// Their sum a second; 0 if there are none.
+    /// The sum per second, or 0 if the window is empty.
     pub fn rate(&self) -> f64 {
         if self.count == 0 {
             0.0

@@ -1,4 +1,5 @@
-//! Fences the producers that an earlier set of a connector's tasks may have left behind, once a worker and set.
+//! Zombie fencing: fences the producers that a connector's previous task set may have left, once per worker and task
+//! set.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -13,27 +14,27 @@ use crate::clients::{ClientError, ClientOwner, KafkaClients};
 use crate::unit::FenceOrder;
 use crate::worker_config::OffsetsInKafka;
 
-/// Producers that are fenced at a time: each is a client for a moment.
+/// The number of producers fenced concurrently. Each needs a short-lived client.
 const FENCED_AT_ONCE: usize = 8;
-/// Connectors that are remembered; beyond it all are forgotten, which costs a fence more.
+/// The maximum number of connectors in the cache. At the limit the cache is cleared, which only costs an extra fencing.
 const REMEMBERED: usize = 10_000;
 
-/// Which sets of tasks this worker has made the way free for. Shared by its tasks: those that start together wait for
-/// one fence, which would hit them if each had its own.
+/// Records the task sets for which this worker has completed fencing. Tasks that start together share one round of
+/// fencing, because separate rounds would fence each other's new producers.
 #[derive(Debug, Default)]
 pub struct Fences {
     /// A std mutex: held for a few lines, never across an await.
     done: Mutex<HashMap<Arc<str>, Fence>>,
 }
 
-/// Of one set of tasks; filled once the way is free.
+/// The epoch of a task set, and a cell that is set once fencing has completed.
 type Fence = (Epoch, Arc<OnceCell<()>>);
 
 impl Fences {
-    /// Returns once no producer of an earlier set can write any more.
+    /// Returns once no producer of an earlier task set can write.
     ///
     /// # Errors
-    /// When one could not be fenced.
+    /// When a producer could not be fenced.
     pub(crate) async fn pass(
         &self,
         order: FenceOrder,
@@ -61,10 +62,10 @@ impl Fences {
     }
 }
 
-/// Taking an id over fences whoever had it; the producer itself is of no further use.
+/// Fences the tasks by creating a producer with each transactional id and dropping it.
 ///
 /// # Errors
-/// When one could not be fenced.
+/// When a producer could not be fenced.
 pub(crate) async fn fence(
     tasks: Range<u32>,
     (clients, owner, settings): (&dyn KafkaClients, &ClientOwner, &OffsetsInKafka),

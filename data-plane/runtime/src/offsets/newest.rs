@@ -1,4 +1,4 @@
-//! The newest offset of a source partition, of those that Kafka and the control plane have.
+//! Chooses the latest offset of a source partition among those in Kafka and in the control plane.
 
 use towpath_connect::{OffsetMap, Topic};
 use towpath_types::Epoch;
@@ -13,7 +13,7 @@ pub(crate) struct Newest<'a> {
     pub(crate) is_in_kafka: bool,
 }
 
-/// Of topics in the order in which they count: the connector's own, then the worker's.
+/// `topics` must be in order of precedence: the connector's own topic, then the worker's.
 pub(crate) fn newest<'a>(
     topics: &'a [(Topic, TopicOffsets)],
     kept: &'a KeptOffsets,
@@ -32,7 +32,8 @@ pub(crate) fn newest<'a>(
         is_in_kafka: true,
     };
     let Some(marks) = &kept.in_kafka else {
-        // No run of ours has written to Kafka: what is there, the Java runtime left before.
+        // Towpath has never written to Kafka for this connector, so any offset there was left by Kafka Connect and is
+        // older.
         return here().or(in_kafka.map(there));
     };
     let newer_here = marks.newer_here.iter().find(|(known, _)| known == partition);
@@ -41,18 +42,19 @@ pub(crate) fn newest<'a>(
     };
     match (newer_here, in_kafka) {
         (Some((_, epoch)), Some((offset, Some(written)))) if written > *epoch => Some(there((offset, None))),
-        // Also if it was deleted here.
+        // The store wins even if the offset was deleted there.
         (Some(_), _) => here(),
         (None, Some(found)) => Some(there(found)),
-        // Somebody has reset it in Kafka Connect.
+        // The offset was reset in Kafka Connect.
         (None, None) if topics.iter().any(is_reset) => None,
-        // What is kept is a copy of what Kafka had: a topic that was lost or exchanged starts nothing over.
+        // The store has a copy of Kafka's offset, so a lost or replaced topic does not restart the source from the
+        // beginning.
         (None, None) => here(),
     }
 }
 
-/// As the Java runtime looks: what comes first counts. But of two that are ours the later one does, as the connector's own
-/// topic may have been out of use for a time.
+/// As in Kafka Connect, the first topic with an offset wins. If Towpath wrote both offsets, the later epoch wins
+/// instead, because the connector's own topic may have been unused for a while.
 fn in_topics<'a>(
     topics: &'a [(Topic, TopicOffsets)],
     partition: &OffsetMap,
@@ -83,7 +85,7 @@ mod tests {
         OffsetMap::new().with("n", n)
     }
 
-    /// A topic with one offset; `None`: written by the Java runtime.
+    /// Returns a topic with one offset. An `epoch` of `None` means that Kafka Connect wrote it.
     fn topic(n: i64, epoch: Option<u64>) -> (Topic, TopicOffsets) {
         let record = CompactedRecord {
             value: value(&offset(n)),

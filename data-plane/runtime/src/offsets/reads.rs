@@ -1,5 +1,5 @@
-//! Reads the worker's offsets topic for all tasks that ask at the same time: it holds the offsets of all connectors, and
-//! hundreds of tasks begin together when a worker is lost.
+//! Shares one read of the worker's offsets topic among concurrent callers. The topic holds the offsets of all
+//! connectors, and hundreds of tasks may start at once when a worker is lost.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,12 +9,12 @@ use tracing::warn;
 
 use crate::clients::{ClientError, ClientOwner, CompactedTopic, KafkaClients, NewTopic};
 
-/// The reads of one worker.
+/// Coordinates one worker's reads of offsets topics.
 #[derive(Debug, Default)]
 pub struct TopicReads {
-    /// How many have begun.
+    /// The number of reads started.
     begun: AtomicU64,
-    /// The last read of each topic, while somebody waits who may use it. A std mutex: never held across an await.
+    /// The last read of each topic, kept while callers are waiting for it. A std mutex: never held across an await.
     topics: Mutex<HashMap<String, Arc<Last>>>,
 }
 
@@ -27,11 +27,11 @@ struct Read {
 }
 
 impl TopicReads {
-    /// Everything that the topic held when this was called, or later. Creates it if it is not there; `None` if that
-    /// is not possible.
+    /// Returns the topic's content as of this call or later, creating the topic if necessary. Returns `None` if the
+    /// topic does not exist and cannot be created.
     ///
     /// # Errors
-    /// When it cannot be read; all who wait get the same.
+    /// When the topic cannot be read. All waiting callers get the same error.
     pub(crate) async fn read(
         &self,
         clients: &dyn KafkaClients,
@@ -42,7 +42,7 @@ impl TopicReads {
         let cell = self.last(&topic.name);
         let mut last = cell.lock().await;
         let found = match last.take() {
-            // It has begun after the question.
+            // That read started after this call did, so it is recent enough.
             Some(read) if read.number > before => read,
             _ => Read {
                 number: self.begun.fetch_add(1, Ordering::SeqCst) + 1,
@@ -50,7 +50,7 @@ impl TopicReads {
             },
         };
         let answer = found.found.clone();
-        // The map has one, and this call another. Nobody keeps a topic in memory that no one waits for.
+        // The map holds one reference and this call another. Keep the result only if more callers are waiting.
         if Arc::strong_count(&cell) > 2 {
             *last = Some(found);
         }

@@ -1,6 +1,6 @@
-//! The offsets topics that sources share with Kafka Connect if they deliver at least once: read when a task begins, and
-//! written with each commit, so that either runtime goes on where the other has left off. The control plane has the offsets
-//! too, so a topic that cannot be read stops only sources for which it has none.
+//! The offsets topics that at-least-once sources share with Kafka Connect. They are read when a task starts and written
+//! on each commit, so either runtime can resume where the other stopped. The control plane also stores the offsets, so
+//! an unreadable topic only stops sources for which the control plane has none.
 
 use std::sync::Arc;
 
@@ -18,24 +18,25 @@ use crate::clients::{
 };
 use crate::unit::Environment;
 
-/// An offset that arrives later than this could take the place of a newer one, written by the next run of the task.
+/// Short timeouts, because a delayed offset could overwrite a newer one from the task's next run.
 const PRODUCER_LIMITS: [(&str, &str); 3] = [
     ("linger.ms", "0"),
     ("request.timeout.ms", "5000"),
     ("delivery.timeout.ms", "10000"),
 ];
 
-/// The newest offset of a key is known only within one partition, whatever partitioner the connector uses for its records.
+/// Offsets are always partitioned by key, regardless of the connector's partitioner, because Kafka orders records only
+/// within a partition.
 const PARTITION_BY_KEY: [(&str, &str); 2] = [("partitioner.class", ""), ("partitioner.ignore.keys", "false")];
 
-/// Whose offsets they are.
+/// The task that the offsets belong to.
 #[derive(Clone, Copy)]
 pub(crate) struct Whose<'a> {
     pub(crate) connector: &'a Arc<str>,
     pub(crate) task: u32,
-    /// Of the connector, secrets resolved.
+    /// The connector configuration, with secrets resolved.
     pub(crate) config: &'a ConfigMap,
-    /// Of the run that writes.
+    /// The epoch of the run that writes the offsets.
     pub(crate) epoch: Epoch,
 }
 
@@ -52,25 +53,25 @@ impl Whose<'_> {
 /// A source partition, which may be null, and its offset; `None` removes it.
 pub(crate) type Change<'a> = (Option<&'a OffsetMap>, Option<&'a OffsetMap>);
 
-/// What the topics hold of one connector, and the way to write there.
+/// One connector's offsets in the offsets topics, and a writer for each topic.
 pub(crate) struct SharedOffsets {
     connector: Arc<str>,
-    /// Says which run has written an offset.
+    /// The header that identifies the run that wrote an offset.
     epoch: RawHeader,
     /// The connector's own topic comes first, then the worker's.
     topics: Vec<(Topic, TopicOffsets)>,
-    /// One for each topic.
+    /// One writer for each entry in `topics`.
     writers: Vec<Writer>,
     /// The first topic that may hold offsets but cannot be read, and why.
     unreadable: Option<(String, ClientError)>,
 }
 
 impl SharedOffsets {
-    /// Reads the topics that the worker's and the connector's configuration name, and creates those that are not there. Waits
-    /// while brokers are away. Those that cannot be used until a person has changed something are left out.
+    /// Reads the offsets topics named in the worker and connector configurations, creating any that are missing. Waits
+    /// while the brokers are unavailable. Topics with a permanent error are skipped.
     ///
     /// # Errors
-    /// When an offset of the connector cannot be read.
+    /// When one of the connector's offsets cannot be parsed.
     pub(crate) async fn open(environment: &Environment, whose: Whose<'_>) -> Result<Self, TopicsError> {
         let mut shared = Self::of(whose, Vec::new());
         let Some(settings) = environment.offsets_in_kafka.as_deref() else {
@@ -103,7 +104,7 @@ impl SharedOffsets {
         Ok(shared)
     }
 
-    /// Topics that were read already, written with the connector's own settings.
+    /// Wraps topics that have already been read. They are written with the connector's producer overrides.
     pub(crate) fn of_transactions(
         environment: &Environment,
         whose: Whose<'_>,
@@ -125,7 +126,8 @@ impl SharedOffsets {
         }
     }
 
-    /// For a source that has no offsets elsewhere, and would otherwise start from the beginning.
+    /// Checks that every topic was readable. Call this for a source that has no offsets elsewhere and would otherwise
+    /// start from the beginning.
     ///
     /// # Errors
     /// When a topic could not be read.
@@ -141,7 +143,7 @@ impl SharedOffsets {
         Err(ConnectorError::external(what).with_source(cause.clone()))
     }
 
-    /// As they were when they were read.
+    /// Returns the topics' offsets as they were when read.
     pub(crate) fn topics(&self) -> &[(Topic, TopicOffsets)] {
         &self.topics
     }
@@ -150,7 +152,7 @@ impl SharedOffsets {
         self.topics.iter().map(|(topic, _)| topic.to_string()).collect()
     }
 
-    /// Returns once all topics have them.
+    /// Writes the changes to every topic and waits for the acknowledgements.
     pub(crate) async fn write(&self, changes: &[Change<'_>]) -> Result<(), ClientError> {
         for ((topic, offsets), writer) in self.topics.iter().zip(&self.writers) {
             let record = |change: &Change<'_>| offsets.record(topic, &self.connector, *change, &self.epoch);
@@ -164,7 +166,7 @@ impl SharedOffsets {
 /// `None`: the topic does not exist and cannot be created.
 type Opened = Option<(Arc<CompactedTopic>, Writer)>;
 
-/// With the worker's own login, and read once for all tasks that begin together.
+/// Opens the worker's offsets topic with the worker's credentials. Tasks that start together share one read.
 async fn of_worker(environment: &Environment, topic: &NewTopic) -> Result<Opened, ClientError> {
     let own = environment.clients.of_worker();
     let clients = own.unwrap_or_else(|| Arc::clone(&environment.clients));
@@ -203,7 +205,7 @@ fn unusable(topic: &NewTopic) -> String {
 struct Writer {
     clients: Arc<dyn KafkaClients>,
     owner: ClientOwner,
-    /// Made when it is first needed.
+    /// Created on first use.
     producer: Mutex<Option<Box<dyn RecordProducer>>>,
 }
 
@@ -224,7 +226,7 @@ impl Writer {
             return Ok(());
         }
         let mut kept = self.producer.lock().await;
-        // One that has failed, or that nobody waited for to the end, is not used again.
+        // Take the producer out, so that it is not reused after a failed or cancelled write.
         let mut producer = match kept.take() {
             Some(producer) => producer,
             None => self.clients.producer(&self.owner).await?,
@@ -235,7 +237,7 @@ impl Writer {
     }
 }
 
-/// Returns once Kafka has them all.
+/// Sends the records and waits until Kafka has acknowledged them all.
 pub(crate) async fn send_all<P: RecordProducer + ?Sized>(
     producer: &mut P,
     records: &[OutgoingRecord],

@@ -1,6 +1,6 @@
-//! Source offsets as Kafka Connect writes them into its offsets topic: key `["connector",{partition}]`, value `{offset}`.
-//! Java compares the bytes of keys, so a key that was read is written again as it was. The epoch of the run that wrote an
-//! offset goes along as a header, which Java does not look at.
+//! The format of Kafka Connect's offsets topic: the key is `["connector",{partition}]` and the value is `{offset}`.
+//! Kafka Connect compares keys as bytes, so an existing key is rewritten byte for byte. A header, which Kafka Connect
+//! ignores, carries the epoch of the run that wrote the offset.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,30 +16,30 @@ use crate::clients::{CompactedTopic, OutgoingRecord, RawHeader};
 /// The header with the epoch, in decimal digits.
 const EPOCH_HEADER: &str = "towpath.epoch";
 
-/// What one topic holds of one connector.
+/// One connector's offsets in one topic.
 #[derive(Debug, Default)]
 pub struct TopicOffsets {
-    /// By the meaning of the partition: its members sorted.
+    /// Keyed by the canonical form of the partition, in which the fields are sorted.
     entries: HashMap<String, Entry>,
-    /// Partitions with a tombstone, likewise.
+    /// Partitions that have a tombstone, in the same canonical form.
     deleted: HashSet<String>,
 }
 
 #[derive(Debug)]
 struct Entry {
-    /// As first written.
+    /// The key's original bytes.
     key: Bytes,
     partition: Option<OffsetMap>,
     offset: OffsetMap,
-    /// `None` if the Java runtime has written it.
+    /// `None` if Kafka Connect wrote the offset.
     epoch: Option<Epoch>,
 }
 
 impl TopicOffsets {
-    /// Reads what a topic holds. Keys that are no connector and partition are left out.
+    /// Extracts a connector's offsets from a topic. Keys that are not a connector name and a partition are ignored.
     ///
     /// # Errors
-    /// When an offset of the connector cannot be read: a position that is lost is never taken for none.
+    /// When one of the connector's offsets cannot be parsed. An unreadable offset is never treated as missing.
     pub fn read(connector: &str, topic: &CompactedTopic) -> Result<Self> {
         let (mut entries, mut deleted) = (HashMap::new(), HashSet::new());
         for (key, record) in topic {
@@ -71,7 +71,7 @@ impl TopicOffsets {
         self.entries.get(&meaning(partition)).map(|entry| &entry.offset)
     }
 
-    /// The offset of a partition, and the epoch of the run that wrote it if that was one of ours.
+    /// Returns a partition's offset and, if Towpath wrote it, the epoch of the run that did.
     pub fn get_with_epoch(&self, partition: &OffsetMap) -> Option<(&OffsetMap, Option<Epoch>)> {
         let entry = self.entries.get(&meaning(Some(partition)))?;
         Some((&entry.offset, entry.epoch))
@@ -87,7 +87,7 @@ impl TopicOffsets {
         self.entries.values().map(|entry| entry.partition.as_ref())
     }
 
-    /// All that have a partition.
+    /// Iterates over the partitions and their offsets, except for the null partition.
     pub fn iter(&self) -> impl Iterator<Item = (&OffsetMap, &OffsetMap)> {
         self.entries
             .values()
@@ -102,7 +102,7 @@ impl TopicOffsets {
         }
     }
 
-    /// The record that puts an offset in the place of the one that was read, or removes it. `None`: there is nothing to remove.
+    /// Builds the record that replaces or deletes a partition's offset. Returns `None` if there is no offset to delete.
     pub(crate) fn record(
         &self,
         topic: &Topic,
@@ -122,7 +122,7 @@ impl TopicOffsets {
     }
 }
 
-/// Whether a key may be one of this connector; cheap, for a topic with those of many.
+/// Returns whether a key may belong to this connector. This is a cheap filter for topics that many connectors share.
 pub fn is_of(connector: &str, key: &[u8]) -> bool {
     serde_json::from_slice::<(&RawValue, &RawValue)>(key)
         .ok()
@@ -130,12 +130,12 @@ pub fn is_of(connector: &str, key: &[u8]) -> bool {
         .is_some_and(|name| name == connector)
 }
 
-/// Without blanks, as Java writes it.
+/// Serializes a key without whitespace, as Kafka Connect does.
 pub fn key(connector: &str, partition: Option<&OffsetMap>) -> Bytes {
     json(&(connector, partition))
 }
 
-/// The header of a record that a run of this epoch writes.
+/// Builds the header that marks a record with the epoch of its run.
 pub fn header(epoch: Epoch) -> RawHeader {
     (EPOCH_HEADER.into(), Some(epoch.get().to_string().into()))
 }
@@ -146,7 +146,7 @@ fn epoch_of(headers: &[RawHeader]) -> Option<Epoch> {
     text.parse().ok().map(Epoch)
 }
 
-/// The value of a record.
+/// Serializes an offset as a record value.
 pub fn value(offset: &OffsetMap) -> Bytes {
     json(offset)
 }
@@ -157,13 +157,13 @@ fn json(value: &impl serde::Serialize) -> Bytes {
         .into()
 }
 
-/// `Some(None)`: the null partition.
+/// Returns `None` unless the key belongs to the connector. `Some(None)` is the null partition.
 fn partition_of(connector: &str, key: &[u8]) -> Option<Option<OffsetMap>> {
     let (name, partition) = serde_json::from_slice::<(String, Option<OffsetMap>)>(key).ok()?;
     (name == connector).then_some(partition)
 }
 
-/// Two partitions that differ only in the order of their members have the same.
+/// Returns a canonical form of the partition that does not depend on the order of its fields.
 fn meaning(partition: Option<&OffsetMap>) -> String {
     let Some(partition) = partition else {
         return "null".to_owned();

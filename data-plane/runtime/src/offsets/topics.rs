@@ -1,4 +1,4 @@
-//! The topics of Kafka that hold a connector's offsets: made, read, and kept from being written by tasks of before.
+//! Creates and reads the Kafka topics that hold a connector's offsets, and fences earlier tasks from writing to them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use crate::clients::{ClientError, ClientOwner, KafkaClients, NewTopic, Transacti
 use crate::unit::{Environment, FenceOrder, Fences, TaskStart};
 use crate::worker_config::OffsetsInKafka;
 
-/// First wait before a step is tried again.
+/// The initial retry delay.
 const FIRST_RETRY: Duration = Duration::from_millis(100);
-/// Longest wait before a step is tried again.
+/// The maximum retry delay.
 const MAX_RETRY: Duration = Duration::from_secs(5);
 
-/// The topics as one task of a connector uses them.
+/// One task's access to its connector's offsets topics.
 pub(crate) struct OffsetsTopics<'a> {
     pub(crate) clients: &'a dyn KafkaClients,
     pub(crate) fences: &'a Fences,
     pub(crate) settings: &'a OffsetsInKafka,
     pub(crate) connector: Arc<str>,
     pub(crate) task: u32,
-    /// Of the connector, secrets resolved.
+    /// The connector configuration, with secrets resolved.
     pub(crate) config: &'a ConfigMap,
 }
 
 impl<'a> OffsetsTopics<'a> {
-    /// Of a task. `None` outside of a cluster.
+    /// Returns `None` if the worker is not part of a cluster.
     pub(crate) fn of_task(environment: &'a Environment, start: &'a TaskStart) -> Option<Self> {
         Some(Self {
             clients: environment.clients.as_ref(),
@@ -43,7 +43,7 @@ impl<'a> OffsetsTopics<'a> {
         })
     }
 
-    /// Creates those that are not there. Waits while brokers are away.
+    /// Creates the topics that are missing. Waits while the brokers are unavailable.
     pub(crate) async fn ensure(&self, topics: &[NewTopic]) -> Result<(), ClientError> {
         let owner = self.owner("admin.override.");
         for topic in topics {
@@ -53,7 +53,7 @@ impl<'a> OffsetsTopics<'a> {
         Ok(())
     }
 
-    /// Returns once no producer of an earlier set of tasks can write any more. Waits while brokers are away.
+    /// Returns once no producer of an earlier task set can write. Waits while the brokers are unavailable.
     pub(crate) async fn fence(&self, order: FenceOrder) -> Result<(), ClientError> {
         let owner = self.owner("producer.override.");
         let place = (self.clients, &owner, self.settings);
@@ -63,7 +63,7 @@ impl<'a> OffsetsTopics<'a> {
         .await
     }
 
-    /// The same for the tasks with these numbers, whatever was done before.
+    /// Fences the tasks with these numbers, even if they have been fenced before.
     pub(crate) async fn fence_tasks(&self, numbers: Range<u32>) -> Result<(), ClientError> {
         let owner = self.owner("producer.override.");
         let place = (self.clients, &owner, self.settings);
@@ -73,8 +73,8 @@ impl<'a> OffsetsTopics<'a> {
         .await
     }
 
-    /// Takes over the transactional id of the task: whoever had it writes nothing any more, and what it left open is
-    /// aborted. Waits while brokers are away.
+    /// Takes over the task's transactional id, which fences the previous producer and aborts its open transaction.
+    /// Waits while the brokers are unavailable.
     pub(crate) async fn producer(&self) -> Result<Box<dyn TransactionalProducer>, ClientError> {
         let owner = self.owner("producer.override.");
         let id = self.settings.transactional_id(&self.connector, self.task);
@@ -82,7 +82,8 @@ impl<'a> OffsetsTopics<'a> {
         retrying(what, || self.clients.transactional_producer(&owner, &id)).await
     }
 
-    /// What the topics hold of the connector. Waits while brokers are away, and for transactions that are open.
+    /// Reads the connector's offsets from the topics. Waits for open transactions, and while the brokers are
+    /// unavailable.
     pub(crate) async fn read(&self, topics: &[NewTopic]) -> Result<Vec<(Topic, TopicOffsets)>, TopicsError> {
         let owner = self.owner("consumer.override.");
         let keep = |key: &[u8]| topic_form::is_of(&self.connector, key);
@@ -105,11 +106,11 @@ impl<'a> OffsetsTopics<'a> {
     }
 }
 
-/// Why the offsets are not known.
+/// An error from reading the offsets topics.
 #[derive(Debug)]
 pub(crate) enum TopicsError {
     Client(ClientError),
-    /// What is there cannot be understood.
+    /// A stored offset cannot be parsed.
     Offset(ConnectorError),
 }
 
@@ -125,7 +126,7 @@ impl From<ConnectorError> for TopicsError {
     }
 }
 
-/// Again and again while it may work later.
+/// Retries `attempt` for as long as it fails with a retriable error.
 pub(crate) async fn retrying<T, F: Future<Output = Result<T, ClientError>>>(
     what: &str,
     attempt: impl Fn() -> F,
@@ -144,7 +145,7 @@ pub(crate) async fn retrying<T, F: Future<Output = Result<T, ClientError>>>(
     }
 }
 
-/// Between attempts at a step that comes before a task can start.
+/// The backoff for steps that must succeed before a task can start.
 pub(crate) fn retry_backoff() -> Backoff {
     Backoff::new(FIRST_RETRY, MAX_RETRY)
 }

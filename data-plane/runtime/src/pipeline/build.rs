@@ -17,7 +17,7 @@ use crate::plugin::{Constructor, PluginCatalog};
 use crate::traces::HeaderReader;
 use crate::validation::versions::{self, PLUGIN_VERSION, VersionError};
 
-/// Header converter of a worker that names none.
+/// The header converter that is used if the worker configuration sets none.
 const DEFAULT_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
 /// Class names of the three converters, for messages.
@@ -28,31 +28,31 @@ pub(super) struct ConverterClasses {
     pub(super) header: &'static str,
 }
 
-/// Why a pipeline cannot be built; each names the key.
+/// An error from building a pipeline. Each variant names the configuration key at fault.
 #[derive(Debug, thiserror::Error)]
 pub enum PipelineError {
-    /// The plugin of a key is not there.
+    /// The plugin that a key names is not installed.
     #[error("the plugin that `{key}` names cannot be used")]
     Plugin {
-        /// The key.
+        /// The configuration key.
         key: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: LookupError,
     },
-    /// The plugin of a key is not there in the version that is asked for.
+    /// The requested version of the plugin is not installed.
     #[error("the plugin that `{key}` names is not there as asked for")]
     Version {
-        /// The key.
+        /// The configuration key.
         key: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: VersionError,
     },
-    /// A key that has to be set is not.
+    /// A required key is not set.
     #[error("`{key}` is not set; set it in the connector's or the worker's configuration")]
     Missing {
-        /// The key.
+        /// The configuration key.
         key: String,
     },
     /// A predicate is used that `predicates` does not list.
@@ -63,12 +63,12 @@ pub enum PipelineError {
         /// Alias of the predicate.
         predicate: String,
     },
-    /// The plugin refuses its configuration.
+    /// The plugin rejected its configuration.
     #[error("the plugin that `{key}` names cannot be configured")]
     Configure {
-        /// The key.
+        /// The configuration key.
         key: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: ConnectorError,
     },
@@ -90,17 +90,17 @@ impl From<PipelineError> for ConnectorError {
 /// The plugins and the worker's own configuration, from which pipelines are built.
 #[derive(Clone, Debug)]
 pub struct Plugins {
-    /// Everything that is installed.
+    /// All installed plugins.
     pub set: PluginCatalog,
     /// The worker's configuration, whose converters are the defaults.
     pub worker: Arc<ConfigMap>,
 }
 
 impl Plugins {
-    /// The pipeline of a source task of this connector.
+    /// Builds the pipeline for a source task of this connector.
     ///
     /// # Errors
-    /// The key that cannot be used.
+    /// When a converter, transform or predicate cannot be found or configured.
     pub fn source_pipeline(&self, config: &ConfigMap) -> Result<SourcePipeline, PipelineError> {
         self.source_pipeline_for(unnamed(config))
     }
@@ -121,10 +121,10 @@ impl Plugins {
         })
     }
 
-    /// The pipeline of a sink task of this connector.
+    /// Builds the pipeline for a sink task of this connector.
     ///
     /// # Errors
-    /// The key that cannot be used.
+    /// When a converter, transform or predicate cannot be found or configured.
     pub fn sink_pipeline(&self, config: &ConfigMap) -> Result<SinkPipeline, PipelineError> {
         self.sink_pipeline_for(unnamed(config))
     }
@@ -173,7 +173,7 @@ impl Plugins {
         })
     }
 
-    /// In the order in which they run.
+    /// Returns the stages in execution order.
     fn stages(&self, config: &ConfigMap, direction: Direction) -> Result<Vec<StageSpec>, PipelineError> {
         let aliases = list(config, "transforms");
         let transforms = aliases.iter().map(|alias| self.transform(config, alias));
@@ -193,10 +193,10 @@ impl Plugins {
         })
     }
 
-    /// The class and a new instance of this connector's key or value converter.
+    /// Returns the class name and a new instance of this connector's key or value converter.
     ///
     /// # Errors
-    /// The key that cannot be used.
+    /// When the converter cannot be found or configured.
     pub fn converter(
         &self,
         config: &ConfigMap,
@@ -218,8 +218,8 @@ impl Plugins {
             .unwrap_or_else(|| self.find(kind, key, DEFAULT_HEADER_CONVERTER, ConfigMap::new()))
     }
 
-    /// The class that `key` names and its own keys: the connector's if it names a class, else the worker's. Never
-    /// merged.
+    /// Finds the plugin that `key` names, with its settings. Both come from the connector configuration if it sets
+    /// `key`, and otherwise from the worker configuration. The two are never merged.
     fn find_scoped(
         &self,
         kind: PluginKind,
@@ -232,7 +232,8 @@ impl Plugins {
         }
         let name = self.worker.get(key)?;
         let mut own = self.worker.with_prefix(&prefix);
-        // The worker's own converters are the newest: a file that came along with an older release still does.
+        // The worker's converters always use the newest version, so a worker configuration from an older release still
+        // works.
         own.remove(PLUGIN_VERSION);
         Some(self.find(kind, key, name, own).map(|named| StagePlugin {
             is_pinned: true,
@@ -240,7 +241,7 @@ impl Plugins {
         }))
     }
 
-    /// The plugin that `key` names, in the version that its own keys ask for.
+    /// Finds the plugin that `key` names, in the version that its settings request.
     fn find(
         &self,
         kind: PluginKind,
@@ -320,7 +321,8 @@ fn spec(stage: Stage, plugin: StagePlugin) -> StageSpec {
     }
 }
 
-/// `None` if no record will need the JVM. Those of a Java source may, whatever its stages are.
+/// Starts the JVM stages, or returns `None` if no record will need the JVM. A Java source's records may need it
+/// regardless of the stages.
 fn start_in_jvm(
     plan: &StagePlan<'_>,
     task_host: Option<&Arc<dyn StageHost>>,
@@ -403,7 +405,7 @@ fn new_condition(named: &StagePlugin, negate: bool) -> Result<Condition, Pipelin
 
 type Configured<T> = (&'static str, Box<T>);
 
-/// What source and sink pipelines have in common.
+/// The parts common to source and sink pipelines.
 struct Parts {
     transforms: TransformChain,
     key: Box<dyn Converter>,

@@ -8,7 +8,7 @@ use towpath_connect::{ConnectRecord, Predicate, Transform};
 use super::{Failure, Reached};
 use crate::errors::Stage;
 
-/// One transform and when it applies.
+/// A transform and its optional predicate.
 #[derive(Debug)]
 pub(super) struct Step {
     pub(super) class: &'static str,
@@ -16,7 +16,7 @@ pub(super) struct Step {
     pub(super) condition: Option<Condition>,
 }
 
-/// Applies when `predicate` says so, or when it does not.
+/// The transform applies when `predicate` is true, or when it is false if `negate` is set.
 #[derive(Debug)]
 pub(super) struct Condition {
     pub(super) predicate: Box<dyn Predicate>,
@@ -27,7 +27,7 @@ pub(super) struct Condition {
 #[derive(Debug, Default)]
 pub struct TransformChain {
     steps: Vec<Step>,
-    /// Each record is kept until a transform is through with it, so that the transform can be tried again.
+    /// Each record is copied before each transform, so that a failed transform can be retried.
     keeps_records: bool,
 }
 
@@ -39,17 +39,16 @@ impl TransformChain {
         }
     }
 
-    /// Whether records pass unchanged.
+    /// Returns whether the chain has no transforms.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.steps.len()
     }
 
-    /// A failure will say where to go on, at the price of a copy of each record for each transform.
+    /// Makes failures record where to resume, at the cost of copying each record once per transform.
     pub(super) fn keep_records(&mut self) {
         self.keeps_records = true;
     }
@@ -63,7 +62,7 @@ impl TransformChain {
         self.apply_from(0, record, origin)
     }
 
-    /// As `apply`, without the first `done` transforms, which the record has behind it.
+    /// Like `apply`, but skips the first `done` transforms, which have already been applied.
     pub(super) fn apply_from(
         &mut self,
         done: usize,
@@ -73,7 +72,7 @@ impl TransformChain {
         self.apply_range(done..self.steps.len(), record, origin)
     }
 
-    /// As `apply`, with only the transforms of these indexes.
+    /// Like `apply`, but only applies the transforms in `range`.
     #[inline]
     pub(super) fn apply_range(
         &mut self,

@@ -12,7 +12,8 @@ use super::PipelineError;
 use crate::errors::Stage;
 use crate::plugin::InstalledPlugin;
 
-/// Marks the header that has the number of a held record. Compared by address, so no record from outside can have it.
+/// The schema of the header that carries the number of a record held in the JVM. It is compared by address, so an
+/// external record cannot imitate it.
 static HELD: LazyLock<SchemaRef> = LazyLock::new(|| {
     let schema = SchemaBuilder::new(Type::Int64).name("towpath.HeldRecord");
     schema.build().expect("a schema with only a name is valid")
@@ -38,7 +39,7 @@ pub fn held_number(record: &ConnectRecord) -> Option<i64> {
 pub enum Placement {
     /// In the JVM.
     Jvm,
-    /// In the worker, but Kafka's own class runs in the JVM for a record that cannot leave it.
+    /// In the worker. For a record that cannot leave the JVM, Kafka's original class runs there instead.
     Fallback,
     /// Only in the worker.
     Worker,
@@ -47,20 +48,20 @@ pub enum Placement {
 /// A transform, predicate or converter that a configuration names.
 #[derive(Debug)]
 pub struct StagePlugin {
-    /// The key that names it.
+    /// The configuration key that names the plugin.
     pub key: String,
     /// The newest version that the configuration allows.
     pub plugin: InstalledPlugin,
-    /// Its own keys, without their prefix.
+    /// The plugin's settings, without their prefix.
     pub config: ConfigMap,
-    /// Another version in the connector's own folder does not take precedence.
+    /// If set, this version is used even if the connector's own folder contains another.
     pub is_pinned: bool,
 }
 
 /// A converter, or a transform with its predicate.
 #[derive(Debug)]
 pub struct StageSpec {
-    /// Which converter it is, or a transform.
+    /// The kind of stage: a transform, or one of the three converters.
     pub stage: Stage,
     /// The converter or transform.
     pub plugin: StagePlugin,
@@ -68,7 +69,7 @@ pub struct StageSpec {
     pub predicate: Option<StagePlugin>,
     /// The transform applies when the predicate is false.
     pub negate: bool,
-    /// Where it runs.
+    /// Where the stage runs.
     pub placement: Placement,
 }
 
@@ -101,7 +102,7 @@ pub struct StagePlan<'a> {
     pub direction: Direction,
     /// The task runs in the same JVM.
     pub has_java_task: bool,
-    /// In the order in which they run.
+    /// The stages in execution order.
     pub stages: &'a [StageSpec],
     /// A record that fails with a retriable error is retried before the next one is processed.
     pub retries: bool,
@@ -114,7 +115,7 @@ pub struct StagePlan<'a> {
 pub enum StageResult {
     /// A transform dropped it.
     Dropped,
-    /// It is ready for the stage of this index.
+    /// The record is ready for the stage at this index.
     Reached(ConnectRecord, usize),
     /// The stage of this index failed; a retry resumes there with this placeholder.
     Failed(ConnectRecord, usize, ConnectorError),
@@ -122,23 +123,25 @@ pub enum StageResult {
 
 /// The JVM of a Java plugin.
 pub trait StageHost: Send + Sync {
-    /// Starts the stages that run in the JVM. Called on the connector if that is in Java.
+    /// Starts the stages that run in the JVM. If the connector is a Java plugin, this is called on the connector's
+    /// host.
     ///
     /// # Errors
-    /// The plugin that cannot be started.
+    /// When a plugin cannot be started.
     fn start(&self, plan: &StagePlan<'_>) -> Result<Box<dyn HostedStages>, PipelineError>;
 }
 
 /// The stages of one task in a JVM. Dropping it closes them.
 pub trait HostedStages: Send + fmt::Debug {
-    /// The placeholders that [`HostedStages::run`] has returned so far will not be used again.
+    /// Signals that the placeholders returned by [`HostedStages::run`] so far will not be used again.
     fn begin_batch(&mut self);
 
-    /// Runs records from `stage`, and placeholders from where they are, up to a stage of the worker. Blocks. Returns a
-    /// result for each record, but may end after a failure that is retried or ends the task.
+    /// Runs records through the JVM stages until the next stage that runs in the worker. Records start at `stage`, and
+    /// placeholders resume where they stopped. Blocks. Returns one result per record, but may stop early after a
+    /// failure that is retried or ends the task.
     ///
     /// # Errors
-    /// When the JVM is unavailable, which is never a record's fault.
+    /// When the JVM is unavailable. A bad record never causes this.
     fn run(&mut self, stage: usize, records: &[&SinkRecord]) -> Result<Vec<StageResult>>;
 
     /// A Java source task that can leave its records in the JVM; `None` for any other connector.

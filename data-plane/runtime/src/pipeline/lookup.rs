@@ -1,11 +1,12 @@
-//! What converters have to ask a service before a record can be converted.
+//! Lookups that a converter must make in an external service before it can convert a record.
 
 use towpath_connect::{Converter, ErrorKind, Lookup};
 
 use super::Failure;
 use crate::errors::Stage;
 
-/// The answers that a record waits for, with those that others will; `None` when the failure is the record's own.
+/// Returns the lookup that the failed record is waiting for, joined with any pending lookup of the other converter.
+/// Returns `None` if the failure is not caused by a pending lookup.
 pub(super) fn lookup_for<'a>(
     failure: &Failure,
     key: &'a mut dyn Converter,
@@ -29,7 +30,7 @@ pub(super) fn lookup_for<'a>(
         return Some(asked);
     };
     Some(Box::pin(async move {
-        // What the other one lacks is asked again when a record needs it.
+        // If the other converter's lookup fails, it is repeated when a record needs it.
         let (asked, _also) = futures::join!(asked, also);
         asked
     }))

@@ -9,13 +9,14 @@ use towpath_connect::{
 
 use super::hosted::{Direction, Placement, StagePlugin, StageSpec};
 
-/// Every JVM has the original of a native plugin in this package.
+/// For a native plugin in this package, Kafka's original class is available in every JVM.
 const KAFKA_PACKAGE: &str = "org.apache.kafka.connect.";
-/// Keys that the native `ReplaceField` honours and Kafka's ignores, which would let fields through.
+/// Keys that the native `ReplaceField` honours but Kafka's class ignores. Falling back to Kafka's class would leak
+/// fields.
 const NATIVE_ONLY_KEYS: [&str; 2] = ["blacklist", "whitelist"];
-/// Does nothing but drop what its predicate selects.
+/// This transform only drops the records that its predicate selects.
 const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
-/// Too cheap to be worth a round trip when they are between Java stages.
+/// These converters are too cheap to justify a round trip to the worker when they sit between Java stages.
 const SIMPLE_CONVERTERS: [&str; 3] = [
     "org.apache.kafka.connect.converters.ByteArrayConverter",
     "org.apache.kafka.connect.storage.SimpleHeaderConverter",
@@ -31,7 +32,7 @@ pub(super) fn place(stages: &mut [StageSpec], direction: Direction, has_java_tas
         spec.placement == Placement::Fallback && SIMPLE_CONVERTERS.contains(&spec.plugin.plugin.class)
     };
     for index in 0..stages.len() {
-        // The nearest stage on that side that is not a simple converter, or else the task or Kafka.
+        // `neighbour` is the nearest stage on one side that is not a simple converter. `None` means the task or Kafka.
         let is_java = |neighbour: Option<&StageSpec>, task_side: Direction| {
             neighbour.map_or(has_java_task && direction == task_side, |spec| {
                 spec.placement == Placement::Jvm
@@ -67,7 +68,7 @@ fn of_plugin(named: &StagePlugin) -> Placement {
     }
 }
 
-/// Fills the worker's slot of a stage that runs in the JVM.
+/// A stand-in within the worker's pipeline for a stage that runs in the JVM.
 #[derive(Debug)]
 pub(super) struct InJvm;
 

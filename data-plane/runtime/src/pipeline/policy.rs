@@ -7,7 +7,7 @@ use towpath_connect::ConfigMap;
 
 use crate::errors::Tolerance;
 
-/// First wait before a record is tried again, as in Kafka Connect.
+/// The initial delay before a record is retried, as in Kafka Connect.
 const FIRST_RETRY: Duration = Duration::from_millis(300);
 /// Default of `errors.retry.delay.max.ms`.
 const DEFAULT_MAX_DELAY: Duration = Duration::from_secs(60);
@@ -17,7 +17,7 @@ const DEFAULT_MAX_DELAY: Duration = Duration::from_secs(60);
 pub struct ErrorPolicy {
     /// `errors.tolerance`.
     pub tolerance: Tolerance,
-    /// `errors.retry.timeout`: zero for none, `None` for ever.
+    /// `errors.retry.timeout`. Zero disables retries, and `None` retries forever.
     pub retry_timeout: Option<Duration>,
     /// `errors.retry.delay.max.ms`.
     pub retry_delay_max: Duration,
@@ -56,13 +56,13 @@ impl ErrorPolicy {
         }
     }
 
-    /// Whether records are tried again at all, so that they have to be kept until they are through.
+    /// Returns whether retries are enabled, in which case each record must be kept until it has been processed.
     pub fn retries(&self) -> bool {
         self.retry_timeout != Some(Duration::ZERO)
     }
 
-    /// The wait before the `attempt`-th retry (from 1), `None` when the time is over. `elapsed` counts from the first
-    /// attempt.
+    /// Returns the delay before retry number `attempt` (starting at 1), or `None` once the timeout has expired.
+    /// `elapsed` is the time since the first attempt.
     pub fn next_retry(&self, attempt: u32, elapsed: Duration) -> Option<Duration> {
         let left = match self.retry_timeout {
             None => Duration::MAX,

@@ -1,4 +1,4 @@
-//! A record between two converters. Its parts that are in Kafka's form are bytes without a schema.
+//! Helpers for a partly converted record, whose serialized parts are stored as bytes without a schema.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ pub(super) fn value_of(bytes: Option<Bytes>) -> Value {
     bytes.map_or(Value::Null, Value::Bytes)
 }
 
-/// `value` has to be in Kafka's form.
+/// `value` must already be serialized.
 pub(super) fn bytes_of(value: &Value) -> Option<Bytes> {
     match value {
         Value::Bytes(bytes) => Some(bytes.clone()),
@@ -25,7 +25,7 @@ pub(super) fn headers_of(raw: impl IntoIterator<Item = RawHeader>) -> Headers {
     headers
 }
 
-/// `headers` have to be in Kafka's form.
+/// `headers` must already be serialized.
 pub(super) fn raw_headers(headers: &Headers) -> Vec<RawHeader> {
     let headers = headers.iter();
     headers

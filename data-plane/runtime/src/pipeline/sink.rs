@@ -1,4 +1,4 @@
-//! Bytes from Kafka to sink records.
+//! The sink pipeline, which turns consumed bytes into sink records.
 
 use std::sync::Arc;
 
@@ -30,18 +30,19 @@ pub struct SinkPipeline {
 const CONVERTERS: usize = 3;
 
 impl SinkPipeline {
-    /// Failures will say where the next try goes on.
+    /// Makes failures record the stage at which a retry resumes.
     pub fn keep_records(&mut self) {
         self.transforms.keep_records();
     }
 
-    /// The task to run instead of the connector's usual one, because it shares records with the stages in its JVM.
+    /// Returns the task to run in place of the connector's usual one, if the task shares records with stages in its
+    /// JVM.
     pub(crate) fn linked_task(&self) -> Option<Box<dyn SinkTask>> {
         self.staged.as_ref()?.jvm.sink_task()
     }
 
-    /// Announces the records that [`SinkPipeline::process`] gets next, so that the JVM can take them all at once. The task
-    /// must not need the records of the previous batch any more.
+    /// Announces the records that [`SinkPipeline::process`] will receive next, so that the JVM can process them as one
+    /// batch. The task must be finished with the previous batch.
     pub(crate) fn begin_batch(&mut self, consumed: &[ConsumedRecord]) {
         if let Some(staged) = &mut self.staged {
             staged.begin_batch(consumed.iter().map(unconverted));
@@ -60,11 +61,11 @@ impl SinkPipeline {
         Ok(())
     }
 
-    /// Appends the record for the task, or nothing when a transform dropped it. The bytes stay with the caller, so that
-    /// it can try again or hand them to a dead letter topic.
+    /// Converts and transforms a record and appends it to `records`, unless a transform drops it. The caller keeps the
+    /// bytes, so that it can retry them or send them to the dead letter topic.
     ///
     /// # Errors
-    /// The stage that could not process it; nothing is appended.
+    /// When a stage fails. Nothing is appended.
     pub fn process(
         &mut self,
         consumed: &ConsumedRecord,
@@ -85,7 +86,7 @@ impl SinkPipeline {
         self.transform(consumed, 0, record, records)
     }
 
-    /// As [`SinkPipeline::process`], and says how long the stages took.
+    /// Like [`SinkPipeline::process`], but also records the duration of the stages.
     pub(crate) fn process_timed(
         &mut self,
         consumed: &ConsumedRecord,
@@ -106,10 +107,10 @@ impl SinkPipeline {
         transformed
     }
 
-    /// Tries a record again, at the stage that failed.
+    /// Retries a record from the stage that failed.
     ///
     /// # Errors
-    /// As [`SinkPipeline::process`].
+    /// The same as [`SinkPipeline::process`].
     pub fn process_again(
         &mut self,
         consumed: &ConsumedRecord,
@@ -132,8 +133,8 @@ impl SinkPipeline {
         }
     }
 
-    /// What a converter has to ask before the record that failed can be tried again; `None` when there is nothing. What
-    /// has to be asked for the records `behind` it is asked too, so that they do not wait one after another.
+    /// Returns the converter lookup that must complete before the failed record can be retried, if any. It also covers
+    /// the records queued `behind` the failed one, so that their lookups do not run one at a time.
     pub fn lookup<'a>(
         &mut self,
         failure: &Failure,
@@ -142,7 +143,7 @@ impl SinkPipeline {
         drop(lookup_for(failure, &mut *self.key, &mut *self.value)?);
         for record in behind {
             let (topic, headers) = (&record.topic, &record.headers);
-            // Only the questions count: each of them is converted when its turn comes.
+            // These calls only register the lookups. Each record is converted later, in order.
             let _key = self
                 .key
                 .to_connect_with_headers(topic, headers, record.key.as_ref());
@@ -161,7 +162,7 @@ impl SinkPipeline {
         records: &mut Vec<SinkRecord>,
     ) -> Result<(), Failure> {
         let index = records.len();
-        // Transforms change it where it is to be.
+        // Push the record first, so that the transforms modify it in place.
         records.push(SinkRecord::at(place_of(consumed), record));
         if self.transforms.is_empty() {
             return Ok(());
@@ -203,7 +204,8 @@ impl SinkPipeline {
         })
     }
 
-    /// Replaces the bytes of one part of the record with its value. `converter` counts from 0: key, value, headers.
+    /// Deserializes one part of the record in place. `converter` is 0 for the key, 1 for the value and 2 for the
+    /// headers.
     fn deserialize_part(&mut self, converter: usize, record: &mut ConnectRecord) -> Result<(), Failure> {
         let headers = serialized::raw_headers(&record.headers);
         let (converter, stage, class, schema, value) = match converter {
@@ -270,7 +272,7 @@ impl WorkerStages for SinkPipeline {
     }
 }
 
-/// The record before the first converter.
+/// Wraps the consumed bytes as the input of the first converter.
 fn unconverted(consumed: &ConsumedRecord) -> SinkRecord {
     let record = ConnectRecord {
         topic: Arc::clone(&consumed.topic),
@@ -285,7 +287,7 @@ fn unconverted(consumed: &ConsumedRecord) -> SinkRecord {
     SinkRecord::at(place_of(consumed), record)
 }
 
-/// Where a record was read.
+/// Returns a record's position in Kafka.
 pub(crate) fn place_of(consumed: &ConsumedRecord) -> SinkPlace {
     SinkPlace {
         topic: Arc::clone(&consumed.topic),

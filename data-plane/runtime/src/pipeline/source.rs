@@ -1,4 +1,4 @@
-//! Source records to bytes for Kafka.
+//! The source pipeline, which turns source records into bytes for Kafka.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use crate::clock::now;
 use crate::errors::Stage;
 use crate::traces::{Period, StageTimes};
 
-/// The class that errors of the producer name.
+/// The class name reported for producer errors.
 pub(crate) const PRODUCER: &str = "org.apache.kafka.clients.producer.KafkaProducer";
 
-/// What Kafka gets of a record.
+/// The serialized parts of a record.
 struct Converted {
     headers: Vec<RawHeader>,
     key: Option<Bytes>,
@@ -43,32 +43,34 @@ pub struct SourcePipeline {
 }
 
 impl SourcePipeline {
-    /// The timestamps of the records say "now" and no more: unless a transform may look at them, the client sets them
-    /// when it takes the records, which costs less than to pass one with each.
+    /// Call this if the task stamps every record with the current time. The Kafka client then sets the timestamps,
+    /// which is cheaper than passing one with each record. Has no effect if there are transforms, which might read the
+    /// timestamp.
     pub fn leave_timestamps_to_the_client(&mut self) {
         self.client_stamps = self.transforms.is_empty();
     }
 
-    /// Whether a record may change on its way.
+    /// Returns whether the pipeline has any transforms.
     pub fn has_transforms(&self) -> bool {
         !self.transforms.is_empty()
     }
 
-    /// Failures will say where the next try goes on.
+    /// Makes failures record the stage at which a retry resumes.
     pub fn keep_records(&mut self) {
         self.transforms.keep_records();
     }
 
-    /// The task to run instead of the connector's usual one, because it shares records with the stages in its JVM.
+    /// Returns the task to run in place of the connector's usual one, if the task shares records with stages in its
+    /// JVM.
     pub(crate) fn linked_task(&self) -> Option<Box<dyn SourceTask>> {
         self.staged.as_ref()?.jvm.source_task()
     }
 
-    /// Announces the records that [`SourcePipeline::process`] gets next, in order, so that the JVM can take them all at once.
-    /// `content` takes the key and value out of each of those records, or copies them.
+    /// Announces the records that [`SourcePipeline::process`] will receive next, in order, so that the JVM can process
+    /// them as one batch. `content` either moves or copies the key and value out of each record.
     pub(crate) fn begin_batch(&mut self, records: &mut [SourceRecord], content: fn(&mut Value) -> Value) {
         let Some(staged) = &mut self.staged else { return };
-        // A batch is taken whole or not at all, so that every stage sees its records in order.
+        // Stage either the whole batch or none of it, so that every stage sees the records in order.
         let is_staged =
             staged.has_jvm_stages() || records.iter().any(|source| held_number(&source.record).is_some());
         let taken = if is_staged { records } else { &mut [] };
@@ -93,7 +95,7 @@ impl SourcePipeline {
         staged.is_some_and(|staged| staged.has_records() || staged.has_jvm_stages())
     }
 
-    /// `resumed` is the stage at which a retry continues; without it the record is the next of the batch.
+    /// `resumed` is the stage at which a retry resumes. If it is `None`, the record is the next one in the batch.
     fn process_staged(
         &mut self,
         record: ConnectRecord,
@@ -122,10 +124,10 @@ impl SourcePipeline {
         }))
     }
 
-    /// The record for Kafka, its token still to be set; `None` when a transform dropped it.
+    /// Transforms and serializes a record, or returns `None` if a transform drops it. The caller must set the token.
     ///
     /// # Errors
-    /// The stage that could not process it.
+    /// When a stage fails.
     #[inline]
     pub fn process(&mut self, mut record: ConnectRecord) -> Result<Option<OutgoingRecord>, Failure> {
         if self.needs_jvm() {
@@ -137,7 +139,7 @@ impl SourcePipeline {
         self.convert(record).map(Some)
     }
 
-    /// As [`SourcePipeline::process`], and says how long the stages took.
+    /// Like [`SourcePipeline::process`], but also records the duration of the stages.
     pub(crate) fn process_timed(
         &mut self,
         mut record: ConnectRecord,
@@ -160,10 +162,10 @@ impl SourcePipeline {
         converted.map(Some)
     }
 
-    /// Tries a record again, at the stage that failed.
+    /// Retries a record from the stage that failed.
     ///
     /// # Errors
-    /// As [`SourcePipeline::process`].
+    /// The same as [`SourcePipeline::process`].
     pub fn process_again(&mut self, reached: Reached) -> Result<Option<OutgoingRecord>, Failure> {
         let Reached {
             mut record,
@@ -178,7 +180,7 @@ impl SourcePipeline {
         is_kept.then(|| self.convert(record)).transpose()
     }
 
-    /// What a converter has to ask before the record that failed can be tried again; `None` when there is nothing.
+    /// Returns the converter lookup that must complete before the failed record can be retried, if any.
     pub fn lookup(&mut self, failure: &Failure) -> Option<Lookup<'_>> {
         lookup_for(failure, &mut *self.key, &mut *self.value)
     }
@@ -233,7 +235,7 @@ impl SourcePipeline {
         }
     }
 
-    /// Replaces one part of the record with its bytes. `converter` counts from 0: headers, key, value.
+    /// Serializes one part of the record in place. `converter` is 0 for the headers, 1 for the key and 2 for the value.
     fn serialize_part(&mut self, converter: usize, record: &mut ConnectRecord) -> Result<(), Failure> {
         let (converter, stage, class, schema, value) = match converter {
             0 => {
@@ -293,7 +295,7 @@ impl WorkerStages for SourcePipeline {
     }
 }
 
-/// The form in which the JVM gets a record that was not read from Kafka.
+/// Wraps a source record for the JVM, with -1 as its Kafka partition and offset.
 fn unplaced(record: ConnectRecord) -> SinkRecord {
     SinkRecord::new(record, -1, -1, TimestampType::CreateTime)
 }

@@ -1,7 +1,7 @@
-//! Takes a batch through a pipeline that has stages in the JVM, with one round trip for each run of consecutive ones. The
-//! task's loop still gets the results one by one and handles their errors.
+//! Runs a batch through a pipeline that has stages in the JVM, with one round trip per group of consecutive JVM stages.
+//! The task loop still receives the results one by one and handles their errors.
 //!
-//! Each stage sees the records in order: those behind a record that may be retried wait until the loop has taken it.
+//! Every stage sees the records in order. If a record may be retried, later records wait until the loop has taken it.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ pub(super) type Outcome = Result<Option<SinkRecord>, Failure>;
 
 /// The stages that run in the worker.
 pub(super) trait WorkerStages {
-    /// Runs the stage of this index; false if it dropped the record.
+    /// Runs the stage at `index`. Returns false if it dropped the record.
     fn run_stage(&mut self, index: usize, record: &mut SinkRecord) -> Result<bool, Failure>;
 }
 
@@ -24,7 +24,7 @@ pub(super) trait WorkerStages {
 pub(super) struct Staged {
     pub(super) jvm: Box<dyn HostedStages>,
     slots: Vec<Slot>,
-    /// The indexes at which the JVM takes over.
+    /// The index of the first stage in each group of JVM stages.
     entries: Vec<usize>,
     queue: VecDeque<Item>,
 }
@@ -36,7 +36,7 @@ struct Slot {
     is_in_jvm: bool,
 }
 
-/// A record in progress. That of a source has the offset -1.
+/// A record in progress. Source records have the offset -1.
 #[derive(Debug)]
 struct Item {
     record: SinkRecord,
@@ -68,7 +68,7 @@ impl Item {
         held_number(&self.record.record).is_some()
     }
 
-    /// Whether the records behind this one must wait, because it may be retried or ends the task.
+    /// Returns whether later records must wait, because this one may be retried or will fail the task.
     fn blocks(&self) -> bool {
         let State::Failed(failure) = &self.state else {
             return false;
@@ -88,7 +88,7 @@ impl Staged {
         let slots: Vec<Slot> = slots.collect();
         let is_entry = |index: &usize| match index.checked_sub(1) {
             Some(previous) => slots[*index].is_in_jvm && !slots[previous].is_in_jvm,
-            // A Java source keeps in the JVM what cannot leave it.
+            // A Java source leaves records in the JVM if they cannot be transferred to the worker.
             None => slots[0].is_in_jvm || (plan.has_java_task && plan.direction == Direction::Source),
         };
         Self {
@@ -99,7 +99,7 @@ impl Staged {
         }
     }
 
-    /// If not, only placeholders need the JVM.
+    /// Without JVM stages, only placeholders need the JVM.
     pub(super) fn has_jvm_stages(&self) -> bool {
         self.slots.iter().any(|slot| slot.is_in_jvm)
     }
@@ -108,19 +108,19 @@ impl Staged {
         !self.queue.is_empty()
     }
 
-    /// Replaces what is left of the previous batch.
+    /// Starts a new batch and discards the rest of the previous one.
     pub(super) fn begin_batch(&mut self, records: impl Iterator<Item = SinkRecord>) {
         self.jvm.begin_batch();
         self.queue.clear();
         self.queue.extend(records.map(|record| Item::new(record, 0)));
     }
 
-    /// Discards the records before the first that is wanted, such as those of revoked partitions.
+    /// Discards records until the first wanted one, for example those of revoked partitions.
     pub(super) fn skip_to(&mut self, is_wanted: impl Fn(&SinkRecord) -> bool) {
         while self.queue.pop_front_if(|item| !is_wanted(&item.record)).is_some() {}
     }
 
-    /// The result of the batch's next record; `None` at its end.
+    /// Returns the result for the next record, or `None` at the end of the batch.
     pub(super) fn take_next(&mut self, worker: &mut impl WorkerStages) -> Option<Outcome> {
         if self.queue.front()?.is_before(self.slots.len()) {
             let mut queue = std::mem::take(&mut self.queue);
@@ -131,7 +131,7 @@ impl Staged {
         Some(self.outcome(item))
     }
 
-    /// Runs a record that is not in the batch, from the stage of this index.
+    /// Runs a single record that is not in the batch, starting at `stage`.
     pub(super) fn run_one(
         &mut self,
         record: SinkRecord,
@@ -205,7 +205,7 @@ impl Staged {
     }
 }
 
-/// Brings the records that are in the worker up to the stage `end`.
+/// Runs the records that are not held in the JVM through the stages before `end`.
 fn run_in_worker(items: &mut [Item], end: usize, worker: &mut impl WorkerStages) {
     for item in items {
         while item.is_before(end) && !item.is_held() {

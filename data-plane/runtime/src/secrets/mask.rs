@@ -1,4 +1,4 @@
-//! The secrets that this process knows. The list is global because the log is.
+//! Masks the secrets known to this process. The list of secrets is global because the log is.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -10,13 +10,13 @@ use indexmap::IndexMap;
 
 use super::{DISTINCTIVE_BYTES, SecretScope};
 
-/// Shorter values, such as `true` and port numbers, occur in every message.
+/// Shorter values, such as `true` and port numbers, are not masked because they occur in too many messages.
 pub(super) const SHORTEST_BYTES: usize = 6;
 /// Secrets that are no longer in use stay masked up to these limits: a plugin's threads may log after it has stopped.
 const MAX_UNUSED: usize = 256;
 const MAX_UNUSED_BYTES: usize = 1024 * 1024;
 
-/// Each secret with what is shown in its place, the oldest first.
+/// Maps each secret to its replacement text, oldest first.
 type Known = IndexMap<Arc<Secret>, String>;
 
 #[derive(PartialEq, Eq, Hash)]
@@ -28,7 +28,7 @@ struct Secret {
 
 static KNOWN: LazyLock<RwLock<Known>> = LazyLock::new(RwLock::default);
 
-/// Keeps some secrets masked while it exists.
+/// A guard that keeps a set of secrets masked until it is dropped.
 #[derive(Clone, Default)]
 pub struct Masking(HashSet<Arc<Secret>>);
 
@@ -38,7 +38,7 @@ impl Masking {
         if secret.len() < SHORTEST_BYTES || secret == shown {
             return;
         }
-        // Text can be masked twice, as in a status that is logged.
+        // The replacement must not contain the secret, because text can be masked twice, as when a status is logged.
         let shown = if shown.contains(secret) {
             super::HIDDEN
         } else {
@@ -81,7 +81,7 @@ impl Drop for Masking {
             }
             !goes
         });
-        // Under the lock, so that nothing becomes unused while another call is counting.
+        // Clear under the lock, so that no secret becomes unused while another call is counting.
         self.0.clear();
     }
 }
@@ -92,8 +92,8 @@ impl std::fmt::Debug for Masking {
     }
 }
 
-/// The text with `[hidden]` for each password, and with its reference for each value from a config provider. Inside a
-/// [`SecretScope`], the secrets of other scopes are ignored.
+/// Replaces each password with `[hidden]` and each config provider value with its reference. Inside a [`SecretScope`],
+/// the secrets of other scopes are ignored.
 pub fn masked(text: &str) -> Cow<'_, str> {
     let known = KNOWN.read().unwrap_or_else(PoisonError::into_inner);
     let mut found = Vec::new();
@@ -117,8 +117,8 @@ pub fn masked(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Whether a secret that is an ordinary word occurs here by chance. `jdbc:[hidden]ql` and `io.[hidden].connect` would give
-/// the password away.
+/// Returns whether a secret that is an ordinary word occurs here by chance, as part of a longer name. Masking it there,
+/// as in `jdbc:[hidden]ql` or `io.[hidden].connect`, would reveal the password.
 fn is_part_of_name(text: &[u8], range: Range<usize>) -> bool {
     let (before, secret, after) = (&text[..range.start], &text[range.clone()], &text[range.end..]);
     let word_continues = after.first().is_some_and(u8::is_ascii_alphanumeric);
@@ -128,7 +128,7 @@ fn is_part_of_name(text: &[u8], range: Range<usize>) -> bool {
     is_package || (word_continues && secret.len() < DISTINCTIVE_BYTES)
 }
 
-/// Where ranges overlap, the first and longest wins.
+/// Replaces the given ranges. If ranges overlap, the earliest wins, and then the longest.
 pub(super) fn replaced(text: &str, mut found: Vec<(Range<usize>, &str)>) -> String {
     found.sort_by_key(|(range, _)| (range.start, Reverse(range.end)));
     let (mut out, mut done) = (String::new(), 0);

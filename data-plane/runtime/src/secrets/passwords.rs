@@ -6,7 +6,8 @@ use towpath_connect::config_def::ConfigType;
 use crate::plugin::{InstalledPlugins, find_connector};
 use crate::validation::framework::CONNECTOR_CLASS;
 
-/// For keys that a plugin passes on to a driver or a Kafka client without defining them.
+/// Suffixes that mark a key as a password. They cover keys that a plugin passes to a driver or Kafka client without
+/// defining them.
 const KEY_ENDINGS: [&str; 6] = [
     "password",
     "secret",
@@ -31,7 +32,7 @@ pub(super) fn of<'c>(config: &'c ConfigMap, plugins: &InstalledPlugins) -> Vec<&
     found
 }
 
-/// If this key names a plugin: the full names of that plugin's keys of type PASSWORD.
+/// If `key` names a plugin, returns the full names of that plugin's PASSWORD keys.
 fn password_keys(key: &str, config: &ConfigMap, plugins: &InstalledPlugins) -> Option<Vec<String>> {
     let class = config.get(key)?.trim();
     let (prefix, plugin) = if key == CONNECTOR_CLASS {
@@ -50,7 +51,7 @@ fn password_keys(key: &str, config: &ConfigMap, plugins: &InstalledPlugins) -> O
     Some(passwords.map(|key| format!("{prefix}{}", key.name)).collect())
 }
 
-/// `scheme://user:password@host`
+/// Finds passwords of the form `scheme://user:password@host`.
 fn in_urls(value: &str) -> impl Iterator<Item = &str> {
     value.split("://").skip(1).filter_map(|rest| {
         let (login, _) = rest.split(['/', '?', ';']).next()?.rsplit_once('@')?;
@@ -58,7 +59,7 @@ fn in_urls(value: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// `password=…` in a connection string or a JAAS entry, and a header's `Bearer …` or `Basic …`.
+/// Finds `password=…` in a connection string or JAAS entry, and `Bearer …` or `Basic …` in a header value.
 fn in_options(value: &str) -> impl Iterator<Item = &str> {
     let leads = [
         "password=",

@@ -1,5 +1,5 @@
-//! Whose secrets are masked in a text. Masking one connector's secret in another connector's message would tell that
-//! message's reader what the secret is.
+//! Limits masking to the secrets of one connector or request. Masking one connector's secret in another connector's
+//! message would reveal the secret to that message's reader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,8 +9,8 @@ tokio::task_local! {
     static CURRENT: SecretScope;
 }
 
-/// The owner of the secrets that are resolved inside it. Text inside a scope is masked with the scope's and the worker's
-/// secrets; text outside of any scope with all secrets.
+/// A scope owns the secrets that are resolved inside it. Inside a scope, only its own and the worker's secrets are
+/// masked. Outside any scope, all secrets are masked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SecretScope(Owner);
 
@@ -26,7 +26,7 @@ impl SecretScope {
         Self(Owner::Connector(name.into()))
     }
 
-    /// A scope that nothing else shares, for a configuration that is not stored: its `name` proves nothing.
+    /// Creates a unique scope for a configuration that is not stored, because its `name` cannot be trusted.
     pub fn request() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Self(Owner::Request(NEXT.fetch_add(1, Ordering::Relaxed)))

@@ -1,4 +1,4 @@
-//! The list of secrets is shared by all tests, so each uses values of its own.
+//! Tests of secret masking. The list of secrets is global, so each test uses its own values.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

@@ -10,15 +10,16 @@ use towpath_telemetry::spans::TraceContext;
 
 use crate::clients::OutgoingRecord;
 
-/// Half of what Kafka takes by default. The header must not be what makes a record too large.
+/// Larger records get no trace header, so that the header never makes a record too large. This is half of Kafka's
+/// default limit.
 const LARGE_RECORD_BYTES: usize = 512 << 10;
 const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
-/// What W3C calls the headers that carry a trace. They are text.
+/// The W3C trace context headers. Their values are text.
 const CONTEXT: [&str; 3] = [TRACEPARENT, TRACESTATE, "baggage"];
 
-/// Reads headers as another converter does. Those of a trace are text where that one cannot read them: whoever traces adds
-/// them to a record that is converted already, and a record must not fail because it is traced.
+/// Wraps a header converter, and reads trace headers as text if the converter cannot parse them. Tracers add these
+/// headers after serialization, and a record must not fail because it is traced.
 #[derive(Debug)]
 pub(crate) struct HeaderReader(pub(crate) Box<dyn HeaderConverter>);
 
@@ -52,7 +53,7 @@ fn context_as_text(header: &str, bytes: Option<&Bytes>) -> Option<SchemaAndValue
     })
 }
 
-/// The context that a source gave a record, sampled or not.
+/// Reads the trace context from a source record's headers, whether or not it is sampled.
 pub(crate) fn of_source(headers: &Headers) -> Option<TraceContext> {
     read(|name| match &headers.last_with_name(name)?.value {
         Value::String(text) => Some(text.as_bytes()),
@@ -61,11 +62,11 @@ pub(crate) fn of_source(headers: &Headers) -> Option<TraceContext> {
     })
 }
 
-/// The context of a record of Kafka, sampled or not.
+/// Reads the trace context from a Kafka record's headers, whether or not it is sampled.
 pub(crate) fn of_kafka(headers: &[RawHeader]) -> Option<TraceContext> {
     read(|name| {
         let (_, value) = headers.iter().rev().find(|(key, _)| &**key == name)?;
-        // Converters write text as JSON if they are told to.
+        // A JSON header converter writes the text in quotes.
         Some(match &**value.as_ref()? {
             [b'"', text @ .., b'"'] | text => text,
         })
@@ -81,7 +82,8 @@ fn read<'a>(header: impl Fn(&str) -> Option<&'a [u8]>) -> Option<TraceContext> {
     })
 }
 
-/// Writes a context into the headers of a record for Kafka, unless it has such a header, valid or not, or is large.
+/// Adds a trace context to a record's headers, unless the record is large or already has a `traceparent`, even an
+/// invalid one.
 pub(crate) fn write(context: &TraceContext, record: &mut OutgoingRecord) {
     static NAME: LazyLock<Arc<str>> = LazyLock::new(|| TRACEPARENT.into());
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);

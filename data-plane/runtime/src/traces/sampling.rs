@@ -1,11 +1,12 @@
-//! Which records a trace begins with. Decided for the next one and not for each, so that the others cost a subtraction.
+//! Chooses which records start a trace. It draws the gap to the next sampled record, so unsampled records cost only a
+//! subtraction.
 
 use rand::Rng;
 
 #[derive(Debug)]
 pub(super) struct Sampling {
     ratio: f64,
-    /// Records without a trace before the next one that has one.
+    /// The number of records to skip before the next sampled one.
     left_out: u64,
 }
 
@@ -16,7 +17,7 @@ impl Sampling {
         sampling
     }
 
-    /// Counts the record only if it is left out.
+    /// Returns whether the next record is unsampled, and counts it only in that case.
     #[inline]
     pub(super) fn skips_next(&mut self) -> bool {
         let is_left_out = self.left_out > 0;
@@ -32,7 +33,8 @@ impl Sampling {
         true
     }
 
-    /// How many records are left out before one is taken, if each is taken with the same probability.
+    /// Draws the number of records to skip from a geometric distribution, so that every record is equally likely to be
+    /// sampled.
     fn choose(&mut self) {
         self.left_out = if self.ratio >= 1.0 {
             0

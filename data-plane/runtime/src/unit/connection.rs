@@ -1,5 +1,4 @@
-//! What a task does about a connection to Kafka that does not work: it says so and waits, or it fails if waiting cannot
-//! help.
+//! Handles a task's broken connection to Kafka. The task reports the error and waits, or fails if waiting cannot help.
 
 use std::time::Duration;
 
@@ -8,20 +7,21 @@ use towpath_connect::{ConnectorError, Result};
 use crate::clients::Trouble;
 use crate::diagnostics::UnitHistory;
 
-/// A refusal that lasts for this long was no accident of a broker that starts.
+/// An authentication or authorization error must last this long to fail the task, because a starting broker can cause
+/// one briefly.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(5);
 
-/// The connection of one client.
+/// The connection state of one client.
 #[derive(Debug, Default)]
 pub(in crate::unit) struct Connection {
     is_cut_off: bool,
 }
 
 impl Connection {
-    /// Takes what the client says now.
+    /// Updates the unit's wait state from the client's current connection error.
     ///
     /// # Errors
-    /// `Config` when a person has to change a certificate, a login or a right.
+    /// `Config` when a certificate, credential or ACL must be changed.
     pub(in crate::unit) fn heed(&mut self, trouble: Option<Trouble>, history: &UnitHistory) -> Result<()> {
         let Some(trouble) = trouble else {
             if std::mem::take(&mut self.is_cut_off) {

@@ -1,5 +1,5 @@
-//! A connector instance: started, asked for its tasks, paused, resumed, stopped. Runs in the unit's task; stopped by
-//! the unit's token.
+//! The loop of a connector instance: starts, pauses, resumes and stops it, and requests its task configurations. Runs
+//! in the unit's Tokio task until the unit's token is cancelled.
 
 mod offsets;
 
@@ -25,16 +25,16 @@ use crate::secrets::{Provided, only_passwords, references, with_references};
 use crate::topic_creation::TopicCreation;
 use crate::validation::{SettingsCheck, Warning, WarningKind, WorkerContext};
 
-/// First wait after `task_configs` failed.
+/// The initial retry delay after `task_configs` fails.
 const FIRST_RETRY: Duration = Duration::from_millis(250);
-/// Longest wait after `task_configs` failed.
+/// The maximum retry delay after `task_configs` fails.
 const MAX_RETRY: Duration = Duration::from_secs(60);
 
-/// What the instance said through its context.
+/// The requests and errors that the instance raised through its context.
 #[derive(Default)]
 struct Said {
     wake: Notify,
-    /// A std mutex: held for a flag, never across an await.
+    /// A std mutex: held briefly, never across an await.
     state: Mutex<SaidState>,
 }
 
@@ -69,7 +69,8 @@ impl ConnectorEvents for Said {
     }
 }
 
-/// Kafka clients log their own warnings, and the worker logs those of its configuration when it starts.
+/// Logs warnings about the connector's settings. Kafka clients log their own, and warnings about the worker
+/// configuration are logged at startup.
 fn log_warnings(context: &UnitContext, resolved: &ConfigMap, plugin: &InstalledPlugin) {
     let plugins = &context.environment.plugins;
     let check = SettingsCheck {
@@ -96,10 +97,10 @@ struct ConnectorUnit {
     config: ConfigMap,
     started: bool,
     start_retry: StartRetry,
-    /// Not before this it is started: a start that did not work is not repeated at once.
+    /// The earliest time of the next start attempt, so that a failed start is not retried immediately.
     start_at: Instant,
     reported: Option<UnitState>,
-    /// `task_configs` is to be asked.
+    /// `task_configs` needs to be called.
     tasks_due: bool,
     backoff: Backoff,
 }
@@ -123,13 +124,13 @@ pub(super) async fn run(context: UnitContext, plugin: InstalledPlugin) -> Result
         context,
     };
     let outcome = unit.follow().await;
-    // `stop` is called also after a failed start, so that nothing stays open.
+    // Call `stop` even after a failed start, so that nothing stays open.
     unit.instance.stop().await;
     outcome
 }
 
 impl ConnectorUnit {
-    /// Until it is stopped, makes the instance what is wanted of it.
+    /// Keeps the instance in its target state until the unit is stopped.
     async fn follow(&mut self) -> Result<()> {
         while !self.context.stop.is_cancelled() {
             let target = *self.context.target.borrow_and_update();
@@ -165,7 +166,7 @@ impl ConnectorUnit {
         Ok(())
     }
 
-    /// `Some(wait)`: it is not there yet, again after this time.
+    /// Moves the instance to the target state. `Some(wait)` means that the caller should retry after `wait`.
     async fn reach(&mut self, target: TargetState) -> Result<Option<Duration>> {
         let state = match target {
             TargetState::Running => UnitState::Running,
@@ -195,12 +196,13 @@ impl ConnectorUnit {
         Ok(None)
     }
 
-    /// `Some(wait)`: it has not started, because what it needs is away or because something else is wanted of it.
+    /// Returns `Some(wait)` if the instance did not start, because a dependency is unavailable or the target state
+    /// changed.
     async fn start(&mut self) -> Result<Option<Duration>> {
         if matches!(self.instance, ConnectorInstance::Source(_))
             && self.context.environment.settings.topic_creation
         {
-            // Its tasks create the topics; a wrong key is the connector's error.
+            // The tasks create the topics, but an invalid setting should fail the connector.
             TopicCreation::of(&self.config)?;
         }
         let name = self.context.spec.unit.connector_name().as_str();
@@ -229,7 +231,7 @@ impl ConnectorUnit {
                 return Ok(None);
             }
             Some(Err(error)) if begins_again(error.kind()) || is_interrupted(&error) => {
-                // RESTARTING was said, so the next state is news.
+                // RESTARTING is about to be reported, so the next state must be reported too.
                 self.reported = None;
                 self.start_retry.next_wait(&error, &self.context)
             }
@@ -240,7 +242,7 @@ impl ConnectorUnit {
         Ok(Some(wait))
     }
 
-    /// The instance is of no more use, and what it may still say is not the next one's.
+    /// Replaces the instance with a new one, and ignores any further events from the old one.
     async fn replace(&mut self, wait: Duration) -> Result<()> {
         self.instance.stop().await;
         self.instance = ConnectorInstance::new(&self.plugin)?;
@@ -250,7 +252,7 @@ impl ConnectorUnit {
         Ok(())
     }
 
-    /// Asks for the tasks and reports them. `Some(wait)`: it did not work, again after this time.
+    /// Requests the task configurations and reports them. `Some(wait)` means that the caller should retry after `wait`.
     async fn publish_tasks(&mut self) -> Result<Option<Duration>> {
         let max = self
             .config
@@ -274,7 +276,8 @@ impl ConnectorUnit {
         self.backoff.reset();
         self.tasks_due = false;
         self.check_count(configs.len(), max)?;
-        // Not all provided values: a user's name may also be a schema's, which must not change with the login.
+        // Only passwords are turned back into references. A user name may also be a schema name, which must not change
+        // when the credentials do.
         let plugins = self.context.environment.plugins.set.current();
         let passwords = only_passwords(self.context.secrets.provided(), &self.config, &plugins);
         let configs = configs
@@ -314,7 +317,8 @@ impl ConnectorUnit {
         )))
     }
 
-    /// The task's configuration as it is stored: with the class, a sink's topics, and references to secrets put back.
+    /// Prepares a task configuration for storage: adds the task class and a sink's topics, and restores references to
+    /// secrets.
     fn complete(&self, mut config: ConfigMap, passwords: &Provided) -> ConfigMap {
         config.insert("task.class", self.instance.task_class());
         // The tasks run where the connector does.
@@ -331,7 +335,7 @@ impl ConnectorUnit {
             }
         }
         let raw = &self.context.spec.connector_config;
-        // Invariant 8: what the user wrote as a reference leaves the worker as a reference.
+        // A value that the user wrote as a reference must leave the worker as a reference.
         for (key, value) in config.clone().iter() {
             match (raw.get(key), value) {
                 (Some(written), _) if references(written).next().is_some() => config.insert(key, written),

@@ -1,7 +1,8 @@
-//! Runs of tasks that can go on with nothing, while the task could: what it needs to start is away, another run has
-//! taken their place in the consumer group or behind the transactional id, or their producer is beyond repair. A place
-//! may be taken by a task of ours which begins late what it was once told, or this may be one that was told to run once
-//! and no longer is: only the control plane can tell, so it is asked, and waited for, before the task starts over.
+//! Restarts a task whose current run cannot continue: a dependency was unavailable at startup, another run took over
+//! its group membership or transactional id, or its producer is no longer usable.
+//!
+//! After such a takeover, either run may be the one with a stale assignment. Only the control plane knows which, so the
+//! task waits for its confirmation before restarting.
 
 use std::time::Duration;
 
@@ -16,16 +17,16 @@ use crate::errors::is_interrupted;
 use crate::offsets::OffsetCommit;
 use crate::offsets::topics::retry_backoff;
 
-/// First wait before a task that was fenced begins again.
+/// The initial delay before a fenced task restarts.
 const FIRST_RESTART: Duration = Duration::from_millis(100);
-/// Longest wait before a task that was fenced begins again.
+/// The maximum delay before a fenced task restarts.
 const MAX_RESTART: Duration = Duration::from_secs(10);
 
 /// How a run of a task ended before it was asked to stop.
 pub(super) enum Ended {
-    /// What it needs to start is away for the moment.
+    /// A dependency was temporarily unavailable at startup.
     NotStarted(ConnectorError),
-    /// Another run has its place, or its producer is beyond repair.
+    /// Another run has taken over, or the task's Kafka client is no longer usable.
     Fenced(ConnectorError),
     Failed(ConnectorError),
 }
@@ -36,7 +37,8 @@ impl From<ConnectorError> for Ended {
     }
 }
 
-/// Runs a task, and again when it could not start yet, or was fenced and is still to run here.
+/// Runs a task, and restarts it after a transient start failure, or after fencing if it is still assigned to this
+/// worker.
 pub(super) async fn while_wanted<'a>(
     context: &'a UnitContext,
     kind: &str,
@@ -62,7 +64,7 @@ pub(super) async fn while_wanted<'a>(
                 return Ok(());
             }
             Err(Ended::Failed(error)) if is_interrupted(&error) => {
-                // Only a task that crashes without making progress waits longer each time.
+                // The delay grows only if the task keeps crashing without making progress.
                 if context.history.meter.commits.get() > commits || began.elapsed() > MAX_RESTART {
                     start.reset();
                 }
@@ -87,16 +89,16 @@ pub(super) async fn while_wanted<'a>(
     }
 }
 
-/// Returns once the control plane has said that this run is the wanted one, and knows the topics that it keeps its
-/// offsets in, if any are given; waits while it is away.
+/// Waits until the control plane confirms that this run is still the assigned one. The control plane also records
+/// `topics`, if any, as the run's offsets topics. Waits while the control plane is unavailable.
 ///
 /// # Errors
-/// When another run is wanted.
+/// When the task has been revoked from this worker.
 pub(super) async fn holds(context: &UnitContext, kind: &str, topics: Vec<String>) -> Result<()> {
     let unit = &context.spec.unit;
     let mut backoff = retry_backoff();
     loop {
-        // A commit of nothing: accepted or refused like one of offsets.
+        // An empty commit is accepted or rejected like any other.
         let nothing = OffsetCommit {
             unit: unit.clone(),
             epoch: context.spec.epoch,

@@ -1,4 +1,5 @@
-//! The secrets that a run of a unit started with, and `config.action.reload`: noticing when their files change.
+//! Tracks the secrets that a unit started with, and implements `config.action.reload` by watching their files for
+//! changes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::worker_config::{ProviderSettings, config_providers};
 
 const RELOAD: &str = "config.action.reload";
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// A change counts once it has lasted this long, so that a half-written file is not used.
+/// A change must be stable for this long, so that a half-written file is not used.
 const SETTLE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -25,7 +26,7 @@ pub(super) struct UnitSecrets {
 
 impl UnitSecrets {
     /// # Errors
-    /// When a provider cannot read what it is asked for.
+    /// When a config provider cannot read a referenced value.
     pub(super) fn resolve(&self, environment: &Environment, raw: &ConfigMap) -> Result<ConfigMap> {
         let resolved = environment
             .resolved(raw)
@@ -39,7 +40,7 @@ impl UnitSecrets {
         Ok(resolved.config)
     }
 
-    /// A file that cannot be read yet counts as changed once it can.
+    /// Watches files that cannot be read yet, so that they count as changed once they become readable.
     fn await_missing_files(&self, environment: &Environment, raw: &ConfigMap) {
         let prefixes = file_prefixes(&environment.plugins.worker);
         let unresolved: Provided = raw
@@ -98,7 +99,8 @@ impl UnitSecrets {
     }
 }
 
-/// How references to files begin. Other providers are not polled: they may charge for each call, or issue new credentials.
+/// Returns the prefixes of references to file-based providers. Other providers are not polled, because they may charge
+/// for each call or issue new credentials.
 fn file_prefixes(worker: &ConfigMap) -> Vec<String> {
     let providers = config_providers(worker)
         .into_iter()
@@ -108,7 +110,8 @@ fn file_prefixes(worker: &ConfigMap) -> Vec<String> {
         .collect()
 }
 
-/// `None` if nothing has changed. A value that has gone missing is an error: a working task is better off with the old one.
+/// Returns `None` if nothing has changed. A value that has disappeared is an error, so that a working task keeps the
+/// old one.
 async fn new_values(environment: &Environment, old: &Provided) -> Result<Option<ConfigMap>> {
     let asked: ConfigMap = old.keys().map(|reference| (reference, reference)).collect();
     let resolve = Arc::clone(&environment.resolve);

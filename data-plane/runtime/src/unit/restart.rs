@@ -1,4 +1,4 @@
-//! `restart.policy`: whether a unit that failed is started again by itself, and when.
+//! `restart.policy`: whether and when a failed unit is restarted automatically.
 
 use std::time::Duration;
 
@@ -7,23 +7,23 @@ use towpath_connect::ConfigMap;
 use crate::backoff::Backoff;
 use crate::errors::Prospect;
 
-/// The key. `on-failure` unless it is set; `none` is what Kafka Connect does.
+/// Defaults to `on-failure`. `none` matches Kafka Connect's behaviour.
 pub(crate) const RESTART_POLICY: &str = "restart.policy";
-/// First wait: long enough for an alert on FAILED to see it.
+/// The initial delay, long enough for an alert to notice the FAILED state.
 const FIRST_WAIT: Duration = Duration::from_secs(10);
-/// Longest wait.
+/// The maximum delay.
 const MAX_WAIT: Duration = Duration::from_secs(600);
-/// After so many failures in a row somebody has to look, unless it is a service that is away.
+/// The limit on consecutive restarts. Failures caused by an unavailable service do not count.
 const MAX_RESTARTS: u32 = 10;
-/// A unit that ran for this long has recovered: its next failure is a first one.
+/// A unit that ran for this long has recovered, so its backoff and failure count are reset.
 const RECOVERED_AFTER: Duration = Duration::from_secs(600);
 
-/// The restarts of one unit.
+/// The restart state of one unit.
 #[derive(Debug)]
 pub(super) struct Restarts {
     is_enabled: bool,
     backoff: Backoff,
-    /// Failures in a row for which nobody knows whether they pass.
+    /// The number of consecutive failures that are not known to be either transient or permanent.
     unexplained: u32,
 }
 
@@ -37,7 +37,7 @@ impl Restarts {
         }
     }
 
-    /// The wait before a unit that has failed is started again; `None` if it is not.
+    /// Returns the delay before a failed unit is restarted, or `None` if it stays FAILED.
     pub(super) fn next_wait(&mut self, prospect: Prospect, ran_for: Duration) -> Option<Duration> {
         if ran_for >= RECOVERED_AFTER {
             self.backoff.reset();

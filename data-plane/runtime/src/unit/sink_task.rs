@@ -1,5 +1,5 @@
-//! The loop of a sink task: consume, process, put, and commit what the task says is written. Runs in the unit's task;
-//! stopped by the unit's token, after which it commits, closes and leaves the group.
+//! The loop of a sink task: consume, process, put, and commit the offsets that the task reports as written. Runs in the
+//! unit's Tokio task until the unit's token is cancelled, then commits, closes the task and leaves the group.
 
 mod asking;
 mod assignment;
@@ -34,11 +34,11 @@ use crate::meter::TaskMeter;
 use crate::pipeline::{ErrorPolicy, SinkPipeline};
 use crate::plugin::NewSink;
 
-/// How long one wait for records may take: pauses and stops wake it anyway.
+/// The maximum duration of one consumer poll. A pause or stop interrupts it.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
-/// First wait before a batch is put again.
+/// The initial delay before a `put` is retried.
 const FIRST_PUT_RETRY: Duration = Duration::from_millis(100);
-/// Longest wait before a batch is put again.
+/// The maximum delay before a `put` is retried.
 const MAX_PUT_RETRY: Duration = Duration::from_secs(10);
 
 struct SinkLoop {
@@ -49,23 +49,24 @@ struct SinkLoop {
     policy: ErrorPolicy,
     consumer: Box<dyn GroupConsumer>,
     assigned: Assigned,
-    /// Bytes as consumed, until records are made of them.
+    /// Consumed records that have not been converted yet.
     consumed: Vec<ConsumedRecord>,
-    /// What is left of `consumed` while one of it is tried again.
+    /// The remainder of `consumed` while one of its records is being retried.
     unprocessed: Unprocessed,
-    /// The batch for `put`; kept as it is while `put` is repeated.
+    /// The batch for `put`. It stays unchanged while `put` is retried.
     records: Vec<SinkRecord>,
-    /// One past the last record of `consumed`, per partition: taken over when the batch was put.
+    /// The offset after the last consumed record of each partition. These become the delivered offsets once `put`
+    /// succeeds.
     positions: TopicPartitionOffsets,
-    /// A record or the batch waits to be tried again, and all partitions are paused.
+    /// The time of the next retry of a record or the batch. All partitions are paused while this is set.
     again_at: Option<Instant>,
     put_backoff: Backoff,
     commit_due_at: Instant,
-    /// The wait asked for through the task's context; holds once.
+    /// The timeout that the task requested through its context. It applies once.
     requested_timeout: Option<Duration>,
-    /// Whether records are to be put, as the loop has seen it last.
+    /// The target state was RUNNING when the loop last checked.
     is_wanted: bool,
-    /// Another run of the task has its place in the group.
+    /// The run must restart without committing, for example because another run took over its group membership.
     is_fenced: bool,
     meter: Arc<TaskMeter>,
     connection: Connection,
@@ -153,7 +154,7 @@ async fn run_once(
     })
 }
 
-/// What the task asks for comes through this.
+/// Creates the context through which the task makes requests.
 fn requests_of(start: &TaskStart, policy: &ErrorPolicy, has_dead_letters: bool) -> SinkTaskContext {
     SinkTaskContext::new(Arc::clone(&start.connector), start.number)
         .tolerating_errors(policy.tolerance == Tolerance::All)
@@ -191,14 +192,14 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// What is to be done between two looks at the group, whether records are read or wait.
+    /// Housekeeping between consumer polls, which also runs while records wait for a retry.
     async fn attend(&mut self) -> Result<()> {
         self.follow_target().await?;
         self.take_requests().await?;
         self.meter.set_partitions(self.assigned.by_partition.len());
         self.meter.set_active(self.assigned.uncommitted());
         let trouble = self.consumer.trouble();
-        // Without Kafka the partitions' ends are out of date, so a lag of zero means nothing.
+        // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
         self.meter
             .set_lag(self.consumer.lag().filter(|lag| *lag > 0 || trouble.is_none()));
         self.connection.heed(trouble, &self.context.history)?;
@@ -210,7 +211,7 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Pauses or goes on as the user wants.
+    /// Pauses or resumes according to the target state.
     async fn follow_target(&mut self) -> Result<()> {
         let state = Activity::wanted(&mut self.context);
         self.is_wanted = state == UnitState::Running;
@@ -221,8 +222,7 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// The next event of the consumer; `None` when there is something else to look at first, such as what `interrupted`
-    /// waits for.
+    /// Returns the next consumer event, or `None` if `interrupted` completes or the target state changes first.
     async fn next_event(&mut self, interrupted: impl Future<Output = ()>) -> Result<Option<ConsumerEvent>> {
         let now = Instant::now();
         let mut wait = MAX_POLL_WAIT.min(self.commit_due_at.saturating_duration_since(now));
@@ -233,7 +233,8 @@ impl SinkLoop {
             wait = wait.min(timeout);
         }
         let mut late = Vec::new();
-        // While something waits to be tried again all partitions are paused; what still arrives is read again after a seek.
+        // All partitions are paused while a retry is pending. Any records that still arrive are consumed again after a
+        // seek.
         let batch = if self.again_at.is_none() {
             &mut self.consumed
         } else {
@@ -252,7 +253,7 @@ impl SinkLoop {
         Ok(Some(event))
     }
 
-    /// What ends the task; whether it starts over depends on it.
+    /// Converts a client error that ends the run, and notes whether the task should restart.
     fn consumer_error(&mut self, error: ClientError) -> ConnectorError {
         self.is_fenced |= matches!(error, ClientError::Fenced(_));
         super::client_error(error)
@@ -260,9 +261,9 @@ impl SinkLoop {
 
     async fn handle(&mut self, event: ConsumerEvent) -> Result<()> {
         match event {
-            // An empty put lets a task write what it gathers.
+            // An empty `put` lets the task flush its buffered records.
             ConsumerEvent::Idle if self.again_at.is_none() => self.put().await,
-            // While something waits, records are put back where they arrive.
+            // `next_event` has already rewound any records that arrived while a retry is pending.
             ConsumerEvent::Idle | ConsumerEvent::Records => Ok(()),
             ConsumerEvent::Assigned(partitions) => self.open(partitions).await,
             ConsumerEvent::Revoked(partitions) => self.revoke(&partitions).await,
@@ -270,8 +271,8 @@ impl SinkLoop {
         }
     }
 
-    /// Commits what is written, closes, and leaves the group. After an error nothing more is put, but what the task has
-    /// taken before is committed: it would come again with each restart.
+    /// Commits, closes the task and leaves the group. After an error nothing more is put, but records that the task had
+    /// accepted are committed, or every restart would deliver them again.
     async fn finish(&mut self) {
         let partitions = self.assigned.partitions();
         self.meter.set_partitions(0);

@@ -1,5 +1,5 @@
-//! The loop of a source task: poll, process, send, and commit what Kafka has acknowledged. Runs in the unit's task;
-//! stopped by the unit's token, after which it waits for what is in flight and commits once more.
+//! The loop of a source task: poll, process, send, and commit the offsets that Kafka has acknowledged. Runs in the
+//! unit's Tokio task until the unit's token is cancelled, then waits for in-flight records and commits once more.
 
 mod acknowledged;
 mod commit;
@@ -62,7 +62,7 @@ async fn run_once(
     task: Box<dyn SourceTask>,
 ) -> Result<(), Ended> {
     let environment = context.environment.clone();
-    // An earlier attempt of this run may have left offsets, which the task must see when it reads its own.
+    // An earlier attempt may have left uncommitted offsets. Commit them before the task reads its offsets.
     let committed = context.retained.commit(&*environment.offsets);
     if !context.retained.is_empty() && context.stop.run_until_cancelled(committed).await.is_none() {
         return Ok(());
@@ -121,7 +121,7 @@ async fn run_once(
     outcome.map_err(if is_fenced { Ended::Fenced } else { Ended::Failed })
 }
 
-/// A task that is aborted, as at the end of a lease, never reaches or completes its last commit.
+/// Retains the acknowledged offsets, because an aborted task, such as one whose lease expired, misses its final commit.
 impl Drop for SourceLoop {
     fn drop(&mut self) {
         // After a panic the tracker may be inconsistent.
@@ -156,8 +156,8 @@ impl SourceLoop {
         Ok(())
     }
 
-    /// While records with a trace are on their way, their answers are looked at at once: the trace says how long they took.
-    /// So it is if the task waits for them.
+    /// Polls the task. Delivery reports are handled during the poll if traced records are in flight, to time their
+    /// spans accurately, or if the task is waiting for the reports.
     async fn poll(&mut self) -> Result<Option<Vec<SourceRecord>>> {
         let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
         let mut polled = pin!(self.polling.poll(MAX_POLL_WAIT, &outcomes.meter, &self.context));
@@ -183,10 +183,10 @@ impl SourceLoop {
         }
     }
 
-    /// Resolves what Kafka has answered.
+    /// Handles the available delivery reports.
     ///
     /// # Errors
-    /// The first record that was not written and is not tolerated.
+    /// When a record was not written and the failure is not tolerated.
     fn settle(&mut self) -> Result<()> {
         let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
         self.sending
@@ -228,7 +228,7 @@ impl SourceLoop {
         }
     }
 
-    /// Waits for what is in flight, commits once more and releases the task.
+    /// Waits for in-flight records, commits once more and stops the task.
     async fn finish(&mut self) {
         let deadline = Instant::now() + self.context.environment.settings.offset_flush_timeout;
         let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
@@ -244,7 +244,7 @@ impl SourceLoop {
             );
         }
         if let Err(error) = self.settle() {
-            // What ended the task was returned already, or it was asked to stop.
+            // The task is already failing with another error, or was asked to stop.
             debug!(error = %towpath_connect::error::Chain(&error), "a record was not written; it will be read again");
         }
         self.commit().await;

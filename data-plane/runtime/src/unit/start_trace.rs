@@ -1,5 +1,5 @@
-//! The trace of the command that a unit is started for: a span until the unit runs, and one for the first question which
-//! tasks a connector has. Other units have none of this.
+//! Adds spans to the trace of the command that started a unit: one until the unit runs, and one for a connector's first
+//! `task_configs` call. Not used if the command is not traced.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -12,14 +12,14 @@ use towpath_types::{TaskNumber, UnitState};
 
 use super::{UnitReport, UnitSpec};
 
-/// As the command's other spans have it.
+/// The same instrumentation scope as the command's other spans.
 const SCOPE: &str = "towpath";
 
 #[derive(Debug)]
 pub(super) struct StartTrace {
-    /// Of the command.
+    /// The context of the command's span.
     parent: Context,
-    /// With the span.
+    /// The context that holds the start span.
     starting: Context,
     is_over: AtomicBool,
     has_said_tasks: AtomicBool,
@@ -47,10 +47,10 @@ impl StartTrace {
         }))
     }
 
-    /// The unit has said its state.
+    /// Ends the start span once the unit reports that it has started or failed.
     pub(super) fn heed(&self, report: &UnitReport) {
         match report.state {
-            // It is not there yet.
+            // The unit is still starting.
             UnitState::Unassigned | UnitState::Restarting => return,
             UnitState::Failed => {
                 let why = report.trace.as_deref().and_then(|trace| trace.lines().next());
@@ -64,7 +64,7 @@ impl StartTrace {
         }
     }
 
-    /// Runs the unit. What it logs until it has started belongs to the trace.
+    /// Runs the unit. Logs written before it has started belong to the trace.
     pub(super) async fn around<F: Future>(self: Arc<Self>, unit: F) -> F::Output {
         let mut unit = pin!(unit);
         poll_fn(|task| {
@@ -75,7 +75,7 @@ impl StartTrace {
         .await
     }
 
-    /// Asks a connector for its tasks. Only the first time belongs to the command.
+    /// Awaits a connector's `task_configs` call. Only the first call is part of the command's trace.
     pub(super) async fn task_configs<F: Future>(&self, question: F) -> F::Output {
         let is_first = !self.has_said_tasks.swap(true, Ordering::Relaxed);
         let asking = is_first.then(|| span("task_configs", Vec::new(), &self.parent));

@@ -1,4 +1,4 @@
-//! Runs each unit in a task of its own; a panic or an error makes that unit FAILED and touches no other.
+//! Runs each unit in its own Tokio task. A panic or an error fails only that unit.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -25,7 +25,7 @@ use crate::offsets::RetainedOffsets;
 use crate::plugin::Constructor;
 use crate::secrets::SecretScope;
 
-/// What a unit's own code is given beside the environment.
+/// The state that a unit's loop shares with its supervisor.
 #[derive(Clone)]
 pub(super) struct UnitContext {
     pub(super) environment: Environment,
@@ -33,7 +33,7 @@ pub(super) struct UnitContext {
     pub(super) target: watch::Receiver<TargetState>,
     pub(super) stop: CancellationToken,
     pub(super) history: Arc<UnitHistory>,
-    /// A std mutex: held for a copy, never across an await.
+    /// The last report. A std mutex: held briefly, never across an await.
     said: Arc<Mutex<Option<UnitReport>>>,
     pub(super) start_trace: Option<Arc<StartTrace>>,
     pub(super) secrets: Arc<UnitSecrets>,
@@ -41,7 +41,7 @@ pub(super) struct UnitContext {
 }
 
 impl UnitContext {
-    /// Says that the unit is in this state now.
+    /// Reports the unit's new state.
     pub(super) fn report(&self, state: UnitState, version: Option<&str>) {
         self.say(self.state(state, version));
     }
@@ -55,12 +55,12 @@ impl UnitContext {
         self.environment.reports.unit(report);
     }
 
-    /// The last report of the unit's own.
+    /// Returns the last report that the unit itself made.
     fn said(&self) -> Option<UnitReport> {
         self.said.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Says that the unit is in this state, and what it waits for.
+    /// Reports the unit's state, with a trace that explains what it is waiting for.
     pub(super) fn report_reason(&self, state: UnitState, trace: &str, version: &str) {
         let report = self.state(state, Some(version));
         self.say(UnitReport {
@@ -81,7 +81,7 @@ impl UnitContext {
     }
 }
 
-/// A unit whose run ended in an error, with the version of its class if that was known.
+/// The error that ended a unit's run, with the plugin version if known.
 #[derive(Debug)]
 pub(super) struct UnitFailure {
     pub(super) error: ConnectorError,
@@ -94,17 +94,17 @@ impl From<ConnectorError> for UnitFailure {
     }
 }
 
-/// A unit that was started. Dropping it stops nothing.
+/// A handle to a running unit. Dropping it does not stop the unit.
 #[derive(Debug)]
 pub struct UnitHandle {
-    /// Which run.
+    /// Identifies the run.
     pub epoch: Epoch,
     target: watch::Sender<TargetState>,
     stop: CancellationToken,
     abort: AbortHandle,
 }
 
-/// The units of a worker. Owned by one task; whoever starts units here also calls [`Units::next_ended`].
+/// The units of a worker. A single task owns this, starts the units and calls [`Units::next_ended`].
 #[derive(Debug, Default)]
 pub struct Units {
     running: HashMap<UnitId, UnitHandle>,
@@ -113,13 +113,13 @@ pub struct Units {
 }
 
 impl Units {
-    /// No units.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Starts a unit. The caller has seen an earlier run of it end; if that was aborted, its Kafka clients may still be
-    /// ending, which Kafka fences (a static member, a transactional id) or which sends nothing any more.
+    /// Starts a unit. Any earlier run of it must have ended. An aborted run's Kafka clients may still be shutting down,
+    /// but they either send nothing more or are fenced by Kafka (through static membership or the transactional id).
     ///
     /// Once the unit has ended, the result holds the source offsets that it could not commit.
     pub fn start(&mut self, environment: &Environment, spec: UnitSpec) -> RetainedOffsets {
@@ -140,7 +140,7 @@ impl Units {
             retained: retained.clone(),
         };
         context.history.set_spec(&context.spec);
-        // ERROR, so that errors say whom they are about when nothing else is logged.
+        // The span has the ERROR level so that errors still name their unit when lower levels are filtered out.
         let span = tracing::error_span!(
             "unit",
             unit = %unit,
@@ -170,17 +170,17 @@ impl Units {
         retained
     }
 
-    /// The run of a unit that is here, also one that is stopping.
+    /// Returns the epoch of a unit that is running or stopping on this worker.
     pub fn epoch_of(&self, unit: &UnitId) -> Option<Epoch> {
         self.running.get(unit).map(|handle| handle.epoch)
     }
 
-    /// The units that are here.
+    /// Iterates over the units on this worker.
     pub fn iter(&self) -> impl Iterator<Item = (&UnitId, Epoch)> {
         self.running.iter().map(|(unit, handle)| (unit, handle.epoch))
     }
 
-    /// Tells a unit what is wanted of it.
+    /// Sets a unit's target state.
     pub fn set_target(&self, unit: &UnitId, target: TargetState) {
         if let Some(handle) = self.running.get(unit) {
             handle
@@ -203,14 +203,14 @@ impl Units {
             .is_some_and(|handle| handle.stop.is_cancelled())
     }
 
-    /// Ends a unit that did not stop in time, wherever it is.
+    /// Aborts a unit that did not stop in time.
     pub fn abort(&self, unit: &UnitId) {
         if let Some(handle) = self.running.get(unit) {
             handle.abort.abort();
         }
     }
 
-    /// Waits for a unit to be gone; `None` when there is none. Dropping the future loses nothing.
+    /// Waits for any unit to end. Returns `None` if there are no units. Cancel-safe.
     pub async fn next_ended(&mut self) -> Option<(UnitId, Epoch)> {
         let joined = self.set.join_next_with_id().await?;
         let id = match &joined {
@@ -224,7 +224,7 @@ impl Units {
         Some((unit, epoch))
     }
 
-    /// Stops all units and waits; those that take longer than `deadline` are ended where they are.
+    /// Stops all units and waits for them. Units that take longer than `deadline` are aborted.
     pub async fn stop_all(&mut self, deadline: Duration) {
         for handle in self.running.values() {
             handle.stop.cancel();
@@ -242,7 +242,7 @@ impl Units {
     }
 }
 
-/// Runs a unit to its end, again after failures that may pass, and says what becomes of it.
+/// Runs a unit until it is stopped, reporting its failures and restarting it according to its restart policy.
 async fn supervised(mut context: UnitContext) {
     let mut restarts = Restarts::of(&context.spec.connector_config);
     loop {
@@ -285,7 +285,7 @@ async fn run_until_reload(context: &UnitContext) -> RunEnd {
         stop: context.stop.child_token(),
         ..context.clone()
     };
-    // Before the run is first polled, which may already skip records.
+    // Take the first sample before the run is polled, because that poll may already skip records.
     let streak = SkipStreak::new((&*context.history.meter).into());
     let mut run = Box::pin(run_to_end(&this_run));
     tokio::select! {
@@ -303,10 +303,10 @@ async fn run_until_reload(context: &UnitContext) -> RunEnd {
     RunEnd::Reload
 }
 
-/// A wait that lasts for less is nobody's business.
+/// Shorter waits are not shown in the status.
 const SHOWN_AFTER: Duration = Duration::from_secs(3);
 
-/// Shows in the unit's status why it does nothing though there is work, while that lasts.
+/// While the unit is blocked, shows the reason in its status.
 async fn show_waits(context: &UnitContext) -> Infallible {
     loop {
         context.history.wait_begins().await;
@@ -314,11 +314,11 @@ async fn show_waits(context: &UnitContext) -> Infallible {
         loop {
             tokio::time::sleep(SHOWN_AFTER).await;
             let reason = context.history.wait_reason();
-            // One that starts says itself why it waits.
+            // A starting unit reports the reason for its wait itself.
             if let Some(said) = context.said()
                 && said.state != UnitState::Restarting
             {
-                // A pause or resume has replaced the trace that was shown.
+                // A pause or resume replaces the trace that was shown.
                 let state = said.state;
                 let current = shown.filter(|(shown_in, _)| *shown_in == state);
                 if reason != current.map(|(_, trace)| trace) {
@@ -336,7 +336,7 @@ async fn show_waits(context: &UnitContext) -> Infallible {
     }
 }
 
-/// Marks the task while it skips every record; `show_waits` puts that into its status.
+/// Flags the task while it skips every record. `show_waits` adds the flag to its status.
 async fn watch_skips(history: &UnitHistory, mut streak: SkipStreak) -> Infallible {
     loop {
         tokio::time::sleep(SHOWN_AFTER).await;
@@ -376,8 +376,8 @@ async fn run_to_end(context: &UnitContext) -> Option<Failed> {
     }
 }
 
-/// A FAILED unit does nothing until it is to run again: after this wait, when a secret changes, or when a connector that
-/// was stopped is resumed. `false`: it is given up.
+/// Keeps a FAILED unit idle until `wait` has elapsed, a secret changes, or a stopped connector is resumed. Returns
+/// `false` if the unit must end instead of restarting.
 async fn rests(context: &mut UnitContext, wait: Option<Duration>, version: Option<&str>) -> bool {
     let is_connector = matches!(context.spec.unit, UnitId::Connector(_));
     let waited = async {

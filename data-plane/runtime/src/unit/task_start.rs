@@ -1,5 +1,4 @@
-//! What a source task and a sink task begin with, what happens when it cannot begin yet, and how each follows what is
-//! wanted of it.
+//! Startup code shared by source and sink tasks: their configurations, start retries, and tracking of the target state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +15,12 @@ use crate::clients::ClientOwner;
 use crate::errors::{begins_again, trace};
 use crate::pipeline::hosted::PipelineOwner;
 
-/// First wait after a start that did not work for the moment.
+/// The initial delay after a transient start failure.
 const FIRST_START_RETRY: Duration = Duration::from_secs(1);
-/// Longest wait after such a start: what is back should not be kept waiting.
+/// The maximum delay. It is short so that the unit starts soon after its dependency recovers.
 const MAX_START_RETRY: Duration = Duration::from_secs(10);
 
-/// A task's configurations, with what providers give in them: they stay in memory and are not logged.
+/// A task's configurations with secrets resolved. They stay in memory and are never logged.
 pub(crate) struct TaskStart {
     pub(crate) connector: Arc<str>,
     pub(crate) number: u32,
@@ -31,7 +30,7 @@ pub(crate) struct TaskStart {
 
 impl TaskStart {
     /// # Errors
-    /// When a provider has no value for a reference.
+    /// When a config provider has no value for a reference.
     pub(super) fn of(context: &UnitContext) -> Result<Self> {
         let spec = &context.spec;
         let resolve = |raw| context.secrets.resolve(&context.environment, raw);
@@ -55,7 +54,7 @@ impl TaskStart {
         }
     }
 
-    /// The task as the owner of a client whose overrides begin with this prefix.
+    /// Returns the task as a client owner, with the overrides under `prefix`.
     pub(crate) fn owner(&self, prefix: &str) -> ClientOwner {
         ClientOwner {
             connector: Arc::clone(&self.connector),
@@ -65,10 +64,10 @@ impl TaskStart {
     }
 }
 
-/// What a step of a task's start gives; `None` if the task was told to stop before.
+/// Awaits one step of a task's start. Returns `None` if the task is asked to stop first.
 ///
 /// # Errors
-/// When the task cannot start, or not yet.
+/// `NotStarted` for a transient error, and `Failed` for any other.
 pub(super) async fn begun<T>(
     start: impl Future<Output = Result<T>>,
     stop: &CancellationToken,
@@ -83,11 +82,11 @@ pub(super) async fn begun<T>(
     }
 }
 
-/// Of a unit whose `start` ends in errors that pass: how long it waits, and what it says meanwhile.
+/// The backoff and status reporting for a unit whose `start` fails with transient errors.
 pub(super) struct StartRetry {
     version: &'static str,
     backoff: Backoff,
-    /// What was last said, so that it is said once.
+    /// The last reported trace, so that the same error is reported only once.
     told: Option<String>,
 }
 
@@ -100,12 +99,12 @@ impl StartRetry {
         }
     }
 
-    /// Says why the unit did not start; returns the wait before it begins again.
+    /// Reports why the unit did not start, and returns the delay before the next attempt.
     pub(super) fn next_wait(&mut self, error: &ConnectorError, context: &UnitContext) -> Duration {
         let trace = trace::of(error);
         if self.told.as_ref() != Some(&trace) {
             tracing::warn!(error = %Chain(error), "not started yet; trying again until it works");
-            // Not UNASSIGNED, which gives the unit back to the control plane.
+            // Not UNASSIGNED, which would hand the unit back to the control plane.
             context.report_reason(UnitState::Restarting, &trace, self.version);
             context.history.waits(error);
             self.told = Some(trace);
@@ -113,29 +112,30 @@ impl StartRetry {
         self.backoff.next_wait()
     }
 
-    /// As [`Self::next_wait`], for a unit whose process has ended. Its history keeps the reason after it is back.
+    /// Like [`Self::next_wait`], for a unit whose host process died. The failure stays in its history after the
+    /// restart.
     pub(super) fn after_interruption(&mut self, error: &ConnectorError, context: &UnitContext) -> Duration {
         context.history.failed(&trace::of(error), None);
-        // It has been RUNNING since the last report.
+        // The unit has been RUNNING since the last report, so report the error even if it is the same.
         self.told = None;
         self.next_wait(error, context)
     }
 
-    /// It runs, or nothing is to run.
+    /// Resets the backoff after a successful start, or when the unit is paused or stopped.
     pub(super) fn reset(&mut self) {
         self.backoff.reset();
         self.told = None;
     }
 }
 
-/// What is wanted of a task, and what was said of it: each state once.
+/// Tracks a task's target state and reports each state change once.
 pub(super) struct Activity {
     version: &'static str,
     reported: Option<UnitState>,
 }
 
 impl Activity {
-    /// Of a task that has just begun.
+    /// Call this when the task has started.
     pub(super) fn begin(version: &'static str) -> Self {
         tracing::info!("task started");
         Self {
@@ -144,7 +144,7 @@ impl Activity {
         }
     }
 
-    /// RUNNING or PAUSED.
+    /// Returns the state that the task should be in: RUNNING or PAUSED.
     pub(super) fn wanted(context: &mut UnitContext) -> UnitState {
         Self::state_for(*context.target.borrow_and_update())
     }
@@ -156,12 +156,12 @@ impl Activity {
         }
     }
 
-    /// Whether nobody was told of this state yet.
+    /// Returns whether `state` differs from the last reported state.
     pub(super) fn is_new(&self, state: UnitState) -> bool {
         self.reported != Some(state)
     }
 
-    /// Reports a pause or its end while the task is in a long call. `shown` is what was last reported during this call.
+    /// Reports a pause or resume while the task is in a long call. `shown` is the state last reported during this call.
     pub(super) fn report_while_busy(&mut self, shown: &mut Option<UnitState>, context: &UnitContext) {
         let state = Self::state_for(*context.target.borrow());
         if shown.or(self.reported) == Some(state) {
@@ -180,7 +180,7 @@ impl Activity {
         }
     }
 
-    /// The task is in this state now.
+    /// Reports `state` if it has changed.
     pub(super) fn report(&mut self, state: UnitState, context: &UnitContext) {
         if self.is_new(state) {
             self.reported = Some(state);

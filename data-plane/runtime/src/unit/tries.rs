@@ -1,4 +1,4 @@
-//! A record that is tried again, and what follows when a service that its converter asks does not answer.
+//! The retry state of a record, including retries while a converter's lookup service is unavailable.
 
 use std::time::Duration;
 
@@ -11,21 +11,22 @@ use crate::diagnostics::UnitHistory;
 use crate::errors::RecordFailure;
 use crate::pipeline::ErrorPolicy;
 
-/// Answers that a converter may need one after another for one record, such as schemas that refer to others.
+/// The limit on consecutive lookups for one record. Several are needed if, for example, schemas reference other
+/// schemas.
 const MAX_ANSWERS: u32 = 1_000;
 
-/// Since when a record is tried, and how often.
+/// When a record first failed, and how often it has failed since.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tries {
     first: Instant,
     failed: u32,
     answers: u32,
-    /// The log says that there is no answer.
+    /// The outage of the lookup service has been logged.
     is_away: bool,
 }
 
 impl Tries {
-    /// Of a record that has just failed for the first time.
+    /// Creates the state for a record that has just failed for the first time.
     pub(super) fn begin() -> Self {
         Self {
             first: Instant::now(),
@@ -35,26 +36,26 @@ impl Tries {
         }
     }
 
-    /// Whether nothing is known yet of why it waits, but that its converter has to ask.
+    /// Returns whether the record has failed only once, so that no lookup error has been reported for it yet.
     pub(super) fn are_first(&self) -> bool {
         self.failed == 1
     }
 
-    /// It has failed once more.
+    /// Counts another failure.
     pub(super) fn add(&mut self) {
         self.failed = self.failed.saturating_add(1);
     }
 
-    /// The wait before the next try; `None` when `errors.retry.timeout` is over.
+    /// Returns the delay before the next attempt, or `None` once `errors.retry.timeout` has expired.
     pub(super) fn next_wait(&self, policy: &ErrorPolicy) -> Option<Duration> {
         policy.next_retry(self.failed, self.first.elapsed())
     }
 
-    /// The wait before the record is converted again, now that its converter has an answer or has none. No record is left
-    /// out for want of one, whatever `errors.tolerance` says: nothing is wrong with it.
+    /// Returns the delay before the record is converted again, after its converter's lookup has succeeded or failed. A
+    /// failed lookup never causes a skip, regardless of `errors.tolerance`, because the record is not at fault.
     ///
     /// # Errors
-    /// What the task ends with.
+    /// When the lookup failed permanently or the retries are exhausted. The task then fails.
     pub(super) fn after_lookup(
         &mut self,
         answer: Result<()>,
@@ -85,7 +86,7 @@ impl Tries {
             return Err(failure.to_lookup_error(error, hint));
         };
         if !std::mem::replace(&mut self.is_away, true) {
-            // Once an outage, not once an attempt.
+            // Log once per outage, not once per attempt.
             warn!(class = failure.class, error = %Chain(&error), "a converter has no answer from its service; asking again until it has");
         }
         let failure = RecordFailure {

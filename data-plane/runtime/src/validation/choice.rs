@@ -1,4 +1,4 @@
-//! Chooses between the native connector and a jar that has the same class. The control plane stores the choice.
+//! Chooses between the native connector and a JAR with the same class. The control plane stores the choice.
 
 use towpath_connect::hosts::ALLOWED_HOSTS;
 use towpath_types::Implementation;
@@ -31,14 +31,14 @@ pub(super) async fn validate(context: Context<'_>) -> Result<Validation, Validat
         None if sets_java_only_key(&context, plugin) => java.validate().await,
         None => match context.validate().await? {
             native if native.infos.error_count == 0 => Ok(native),
-            // The Java class would reach the host.
+            // Do not fall back to the Java class, which would connect to the forbidden host.
             native if native.infos.errors().any(|error| error.contains(ALLOWED_HOSTS)) => Ok(native),
             _refused => java.validate().await,
         },
     }
 }
 
-/// Refuses `java.host=none` for a connector that would not run natively.
+/// Rejects `java.host=none` for a connector that has no native implementation.
 pub(super) fn check(report: &mut Report, context: &Context<'_>) {
     let InstalledPlugin { class, version, .. } = context.plugin;
     if context.plugin.is_hosted() && context.config.get(JAVA_HOST).map(str::trim) == Some(NO_JAVA) {
@@ -48,10 +48,10 @@ pub(super) fn check(report: &mut Report, context: &Context<'_>) {
     }
 }
 
-/// The Java class that could run in place of the native one.
+/// Returns the Java class that could run in place of the native one.
 ///
 /// # Errors
-/// When the connector runs in Java and its jar is gone. It must not become native unasked.
+/// When the connector runs in Java and its JAR has been removed. It must not switch to the native class silently.
 fn java_alternative<'a>(
     context: &Context<'a>,
     kept: Option<Implementation>,
@@ -67,7 +67,7 @@ fn java_alternative<'a>(
     Ok(in_version.filter(|plugin| is_kept || plugin.implementation == Some(Implementation::Java)))
 }
 
-/// The native connector would ignore such a key.
+/// Returns whether the configuration sets a key that only the Java class defines. The native connector would ignore it.
 fn sets_java_only_key(native: &Context<'_>, java: &InstalledPlugin) -> bool {
     let (own, common) = (native.plugin.config_def(), framework::keys(java.kind()));
     let is_known = |name: &str| own.keys().iter().chain(&common).any(|key| key.name == name);
@@ -78,7 +78,7 @@ fn sets_java_only_key(native: &Context<'_>, java: &InstalledPlugin) -> bool {
         .any(|key| native.config.contains_key(&key.name) && !is_known(&key.name))
 }
 
-/// Adds the hint to the first error in one of the connector's own keys.
+/// Appends a hint about `java.host` to the first error among the connector's own keys.
 fn suggest_java(infos: &mut ConfigInfos, native: &InstalledPlugin) {
     let def = native.config_def();
     let values = infos

@@ -1,5 +1,5 @@
-//! The configuration keys of Kafka's Java clients, which people override per connector. Only to read and describe them:
-//! what our client makes of them is decided where it is configured.
+//! The configuration keys of Kafka's Java clients, which connectors can override. They are used here only to parse and
+//! describe overrides. The code that configures the native client decides their effect.
 
 use std::sync::LazyLock;
 
@@ -12,7 +12,7 @@ static PRODUCER: LazyLock<ConfigDef> = LazyLock::new(|| read('p'));
 static CONSUMER: LazyLock<ConfigDef> = LazyLock::new(|| read('c'));
 static ADMIN: LazyLock<ConfigDef> = LazyLock::new(|| read('a'));
 
-/// A sort of Kafka client.
+/// A kind of Kafka client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
     Producer,
@@ -30,7 +30,7 @@ impl Client {
         }
     }
 
-    /// What the keys of a connector begin with that are meant for this client.
+    /// The prefix of a connector's overrides for this client.
     pub fn override_prefix(self) -> &'static str {
         match self {
             Self::Producer => "producer.override.",
@@ -95,7 +95,7 @@ mod tests {
                 assert!(key(line, client).is_some(), "{line}");
             }
         }
-        // The consumer's only internal key is left out, and it has one of our own.
+        // The consumer's table omits its one internal key and adds one Towpath key.
         assert_eq!(Client::Producer.keys().keys().len(), 113);
         assert_eq!(Client::Consumer.keys().keys().len(), 116);
         assert_eq!(Client::Admin.keys().keys().len(), 91);

@@ -1,5 +1,5 @@
-//! Converters of a connector: the keys that name them, whose defaults are the worker's, and the keys of a converter that
-//! the connector brings itself.
+//! Validates a connector's converters: the keys that select them, which default to the worker's, and the settings of
+//! any converter that the connector selects itself.
 
 use towpath_connect::config_def::{ConfigValue, KeyResult};
 use towpath_connect::{ConfigKey, ConfigMap, ConverterRole, PluginKind};
@@ -14,7 +14,7 @@ use crate::plugin::{InstalledPlugin, InstalledPlugins};
 
 const TYPE: &str = "converter.type";
 
-/// A converter of a connector.
+/// One of a connector's three converters.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
     pub(super) key: &'static str,
@@ -22,7 +22,7 @@ pub(super) struct Slot {
     kind: PluginKind,
 }
 
-/// In the order of the framework's keys.
+/// The converters in the order of the framework's keys.
 pub(super) const SLOTS: [Slot; 3] = [
     Slot {
         key: "key.converter",
@@ -41,10 +41,10 @@ pub(super) const SLOTS: [Slot; 3] = [
     },
 ];
 
-/// The parts with converters' own keys are listed in this order.
+/// The order in which the response lists the converters' own keys.
 pub(super) const PART_ORDER: [&str; 3] = ["header.converter", "key.converter", "value.converter"];
 
-/// What came out for the two keys of a converter.
+/// The validation results for a converter's class and version keys.
 pub(super) struct Converter<'p> {
     pub(super) slot: Slot,
     class: Checked,
@@ -53,8 +53,8 @@ pub(super) struct Converter<'p> {
 }
 
 impl Slot {
-    /// Reads both keys. `worker` is missing when the connector's own version is not there: Kafka Connect knows no
-    /// defaults then and checks no versions.
+    /// Validates the class and version keys. `worker` is `None` if the requested connector version is not installed. In
+    /// that case Kafka Connect applies no defaults and checks no versions.
     pub(super) fn check<'p>(
         self,
         keys: (ConfigKey, ConfigKey),
@@ -81,7 +81,7 @@ impl Slot {
         if default.is_some() {
             version_key = match (plugin, default_plugin) {
                 (Some(_), _) => plugin_keys::with_version_of(version_key, plugin, plugins),
-                // Null stands for the worker's converter too, but offers no versions.
+                // A null value also selects the worker's converter, but no versions are recommended.
                 (None, Some(default)) if config.get(self.key).is_none() => {
                     version_key.default(default.version)
                 }
@@ -89,7 +89,7 @@ impl Slot {
             };
         }
         let mut version = evaluate(&version_key, config);
-        // A version of the worker's converter cannot be asked for.
+        // The version key applies only if the connector sets the converter itself.
         if worker.is_some() && config.contains_key(self.key) {
             match plugin_keys::in_version(&version, config, plugin, plugins) {
                 Ok(found) => plugin = found,
@@ -116,7 +116,7 @@ impl Converter<'_> {
         report.put(self.version.clone());
     }
 
-    /// The converter's own keys, if the connector names one and nothing is wrong with the name and version.
+    /// Validates the converter's own keys, if the connector sets a converter with a valid class and version.
     pub(super) async fn own_keys(&self, report: &mut Report, config: &ConfigMap) -> Option<Part> {
         config.get(self.slot.key)?;
         let plugin = self.plugin?;
@@ -143,7 +143,7 @@ impl Converter<'_> {
     }
 }
 
-/// Blanks around the name are read over, but such a class cannot be loaded.
+/// Returns an error for a class name with surrounding whitespace. Parsing ignores it, but the class cannot be loaded.
 fn untrimmed(name: Option<&str>) -> Option<String> {
     name.filter(|name| name.trim() != *name)
         .map(|name| format!("Failed to load class {name}: {name}"))

@@ -1,5 +1,5 @@
-//! The keys of transforms and predicates: for each alias that the configuration declares, `transforms.<alias>.type`, the
-//! version, and the plugin's own keys under that prefix.
+//! Validates transforms and predicates. For each declared alias, this covers `transforms.<alias>.type`, the version,
+//! and the plugin's own keys under that prefix.
 
 use std::cmp::Ordering;
 
@@ -12,10 +12,10 @@ use super::remote;
 use super::report::{Checked, Report, evaluate};
 use crate::plugin::{InstalledPlugin, InstalledPlugins};
 
-/// What can be embedded.
+/// A list of aliased plugins: either the transforms or the predicates.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chain {
-    /// The key that declares the aliases, and the first part of their keys.
+    /// The key that lists the aliases, which is also the prefix of their keys.
     key: &'static str,
     group: &'static str,
     title: &'static str,
@@ -37,7 +37,7 @@ pub(super) const CHAINS: [Chain; 2] = [
     },
 ];
 
-/// The place of the first own key in its group, after type and version.
+/// The position of a plugin's first own key in its group, after the type and version.
 const FIRST_OWN_ORDER: i32 = 2;
 
 const PREDICATE: &str = "predicate";
@@ -90,7 +90,7 @@ impl Alias<'_> {
         if let Some(unmet) = &unmet {
             version.errors.push(unmet.to_string());
         }
-        // A class that cannot be read is always said; of what follows only the first.
+        // A class that cannot be found is always reported. Among the other errors, only the first is.
         let unreadable = problem.is_some() && class.value == ConfigValue::Null;
         match (self.negates_nothing(), problem) {
             (None, Some(problem)) => class.errors.push(problem),
@@ -147,7 +147,7 @@ impl Alias<'_> {
         )
     }
 
-    /// The message for a negation without a predicate.
+    /// Returns the error message if `negate` is set without a predicate.
     fn negates_nothing(&self) -> Option<String> {
         let prefix = self.prefix();
         let set = |name: &str| self.config.contains_key(&format!("{prefix}{name}"));
@@ -160,8 +160,8 @@ impl Alias<'_> {
         })
     }
 
-    /// The plugin's keys with the prefix, sorted and numbered, and what was found. Texts that cannot be read are
-    /// reported under the whole name, failed checks under the plugin's own.
+    /// Validates the plugin's keys and returns them prefixed, sorted and numbered. Parse errors name the full key, and
+    /// validator errors name it without the prefix.
     fn own(&self, plugin: &InstalledPlugin) -> Vec<(ConfigKey, KeyResult)> {
         let mut def = plugin.config_def();
         if self.chain.kind == PluginKind::Transformation {
@@ -217,7 +217,7 @@ fn negate_key() -> ConfigKey {
         .doc("Whether the transform is applied to the records for which the predicate does not hold.")
 }
 
-/// Keys without a group, then by group, place in it, without a default first, importance, name.
+/// Sorts keys by group (ungrouped first), position in the group, required before optional, importance, and name.
 fn sorted(def: &ConfigDef) -> Vec<&ConfigKey> {
     let mut groups: Vec<&str> = Vec::new();
     for group in def.keys().iter().filter_map(|key| key.group.as_deref()) {

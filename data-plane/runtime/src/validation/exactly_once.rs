@@ -1,5 +1,4 @@
-//! What a source must promise before it may be created with `exactly.once.support=required` or
-//! `transaction.boundary=connector`.
+//! Checks that a source supports `exactly.once.support=required` or `transaction.boundary=connector` if it sets them.
 
 use towpath_connect::config_def::ConfigValue;
 use towpath_connect::{ConfigMap, ConnectorError, ExactlyOnceSupport, SourceConnector};
@@ -8,7 +7,7 @@ use super::WorkerDefaults;
 use super::framework::{EXACTLY_ONCE, TRANSACTION_BOUNDARY};
 use super::report::Report;
 
-/// Adds what speaks against it. Standalone workers have no exactly-once sources and ignore these keys.
+/// Adds any errors to `report`. Standalone workers have no exactly-once sources and ignore these keys.
 pub(super) fn check(
     report: &mut Report,
     connector: &dyn SourceConnector,

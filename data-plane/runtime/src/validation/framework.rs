@@ -1,5 +1,5 @@
-//! The keys that every connector has whatever its plugin, in the order in which answers list them. Not the keys of
-//! transforms and predicates, which depend on the configuration.
+//! The keys that every connector has, in the order in which responses list them. The keys of individual transforms and
+//! predicates are not here, because they depend on the configuration.
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigKey, PluginKind, Width};
@@ -21,7 +21,7 @@ const COMMON: &str = "Common";
 const ERRORS: &str = "Error Handling";
 const EXACTLY_ONCE_GROUP: &str = "Exactly Once Support";
 
-/// All keys of a connector of this kind, with the defaults that hold without any configuration.
+/// Returns all framework keys for this kind of connector, with their static defaults.
 pub(crate) fn keys(kind: PluginKind) -> Vec<ConfigKey> {
     let mut keys = common();
     match kind {
@@ -223,7 +223,7 @@ fn source() -> [ConfigKey; 5] {
     ]
 }
 
-/// A key that asks for a version of a plugin.
+/// Defines a key that selects a plugin version.
 pub(crate) fn version_key(name: impl Into<String>, group: &str, title: &str) -> ConfigKey {
     ConfigKey::string(name)
         .default_null()

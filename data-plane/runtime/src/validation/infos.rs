@@ -1,10 +1,10 @@
-//! The answers of the REST API about configurations: ConfigInfos and its parts, with Kafka Connect's members in its order.
+//! The REST API's `ConfigInfos` response and its parts. The fields and their order match Kafka Connect.
 
 use serde::Serialize;
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::{Default, KeyResult, Recommend, parse_value};
 
-/// What a validation found.
+/// The result of validating a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ConfigInfos {
     /// `connector.class` as submitted.
@@ -14,7 +14,7 @@ pub struct ConfigInfos {
     pub configs: Vec<ConfigInfo>,
 }
 
-/// One key: its definition, unless nobody defines it, and what was found.
+/// The definition of one key, if it has one, and its validation result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ConfigInfo {
     pub definition: Option<ConfigKeyInfo>,
@@ -57,7 +57,7 @@ impl ConfigInfos {
             .flat_map(|value| value.errors.iter().map(String::as_str))
     }
 
-    /// The message that refuses the configuration; `None` if nothing is wrong with it.
+    /// Returns the message that rejects the configuration, or `None` if it is valid.
     pub fn refusal(&self) -> Option<String> {
         if self.error_count == 0 {
             return None;
@@ -105,7 +105,7 @@ impl ConfigValueInfo {
     }
 }
 
-/// The default as it is shown: read like a value, so that lists are written alike and secrets are hidden.
+/// Formats a key's default. It is parsed like any value, so that lists are normalized and secrets are hidden.
 fn default_text(key: &ConfigKey) -> Option<String> {
     let Default::Text(text) = &key.default else {
         return None;

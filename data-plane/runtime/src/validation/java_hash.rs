@@ -1,21 +1,21 @@
-//! The order in which a Java `HashMap` lists text keys. Answers of Kafka Connect are in that order in some places, and
-//! the messages that print a whole configuration too.
+//! Reproduces the iteration order of a Java `HashMap` with string keys. Kafka Connect uses that order in parts of its
+//! responses, and in messages that print a whole configuration.
 
 const SMALLEST_GROWN: usize = 16;
 
-/// The items in the order of a map of so many buckets; `key` gives the key of an item.
+/// Sorts the items into the iteration order of a map with `buckets` buckets. `key` returns an item's key.
 pub(super) fn in_map_order<T>(mut items: Vec<T>, buckets: usize, key: impl Fn(&T) -> &str) -> Vec<T> {
-    // Stable: keys of one bucket stay in the order of insertion.
+    // The sort is stable, so keys in the same bucket stay in insertion order.
     items.sort_by_key(|item| bucket(key(item), buckets - 1));
     items
 }
 
-/// The buckets of a map that was filled key by key; it is never filled to more than three quarters.
+/// Returns the bucket count of a map that was filled key by key, with a load factor of 0.75.
 pub(super) fn grown(count: usize) -> usize {
     (count * 4).div_ceil(3).next_power_of_two().max(SMALLEST_GROWN)
 }
 
-/// The buckets of a map that was made as a copy of another one.
+/// Returns the bucket count of a map that was created as a copy of another.
 pub(super) fn copied(count: usize) -> usize {
     (count * 4 / 3 + 1).next_power_of_two()
 }

@@ -1,5 +1,4 @@
-//! Client settings of a connector: which of them apply, what the worker's policy says to them, and their place in the
-//! answer.
+//! Validates a connector's client overrides against the worker's policy, and orders them for the response.
 
 use towpath_connect::config_def::{ConfigValue, KeyResult, parse_value};
 use towpath_connect::{ConfigMap, PluginKind};
@@ -10,24 +9,24 @@ use super::java_hash::{copied, grown, in_map_order};
 use super::report::Part;
 use super::{ValidationError, WorkerDefaults, sink};
 
-/// What the worker lets connectors set for their Kafka clients (`connector.client.config.override.policy`).
+/// `connector.client.config.override.policy`: which Kafka client settings connectors may override.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum OverridePolicy {
-    /// Everything.
+    /// All settings.
     #[default]
     All,
-    /// Nothing.
+    /// No settings.
     None,
-    /// Who they log in as.
+    /// Only the authentication settings.
     Principal,
-    /// These keys.
+    /// Only the listed keys.
     Allowlist(Vec<String>),
 }
 
 const PRINCIPAL_KEYS: [&str; 3] = ["sasl.jaas.config", "sasl.mechanism", "security.protocol"];
 
 impl OverridePolicy {
-    /// The name as it is configured.
+    /// The policy's name in the worker configuration.
     pub fn name(&self) -> &'static str {
         match self {
             Self::All => "All",
@@ -37,10 +36,10 @@ impl OverridePolicy {
         }
     }
 
-    /// Checks a key of a client (without the prefix).
+    /// Checks whether a client key (without its prefix) may be overridden.
     ///
     /// # Errors
-    /// The message for the user.
+    /// A user-facing message if the policy forbids the key.
     pub fn check(&self, key: &str) -> Result<(), String> {
         let allowed = match self {
             Self::All => true,
@@ -58,8 +57,8 @@ impl OverridePolicy {
     }
 }
 
-/// Reads the overrides of every client that the connector uses, and those that the policy forbids, in the order of the
-/// answer.
+/// Validates the overrides of every client that the connector uses, plus any that the policy forbids, in response
+/// order.
 pub(super) fn parts(
     kind: PluginKind,
     config: &ConfigMap,
@@ -79,8 +78,8 @@ pub(super) fn parts(
         .collect()
 }
 
-/// The policy is not asked again when a client is built, and there are more clients than [`uses`] knows: a sink writes
-/// reports with a producer, and its offsets are altered with an admin client.
+/// Reports forbidden overrides for a client that [`uses`] does not list. The policy is not checked again when clients
+/// are created, and a sink still writes reports with a producer and has its offsets altered with an admin client.
 fn forbidden(client: Client, config: &ConfigMap, policy: &OverridePolicy) -> Part {
     let mut part = Part::default();
     for (name, _) in in_order(client, config) {
@@ -113,8 +112,8 @@ fn uses(client: Client, kind: PluginKind, config: &ConfigMap, worker: &WorkerDef
     }
 }
 
-/// The overrides of a client without the prefix. They are picked out of the map of the whole configuration, whose order
-/// decides where two fall into one bucket.
+/// Returns a client's overrides without the prefix, in Kafka Connect's order. Ties within a hash bucket follow the
+/// order of the whole configuration's map, from which they are copied.
 fn in_order(client: Client, config: &ConfigMap) -> Vec<(&str, Option<&str>)> {
     let whole = in_map_order(config.iter().collect(), copied(config.len()), |(key, _)| key);
     let picked: Vec<_> = whole

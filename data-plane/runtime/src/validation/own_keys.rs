@@ -1,5 +1,5 @@
-//! Keys that Kafka Connect does not have. They are part of the answer only when they are set, so that it stays the same for
-//! everybody else.
+//! Connector keys that Kafka Connect does not have. They appear in the response only when set, so that other responses
+//! match Kafka Connect's.
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigKey, ConfigMap, Width};
@@ -12,7 +12,7 @@ use crate::unit::RESTART_POLICY;
 
 const WORKER_SELECTOR: &str = "worker.selector";
 
-/// Takes the configuration as submitted: the control plane reads the selector, and it resolves no references.
+/// Checks the configuration as submitted, because the control plane reads the selector without resolving references.
 pub(super) fn check(report: &mut Report, raw: &ConfigMap) {
     for key in keys().into_iter().filter(|key| raw.contains_key(&key.name)) {
         let found = Some(evaluate(&key, raw));

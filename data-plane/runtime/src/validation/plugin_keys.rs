@@ -1,4 +1,4 @@
-//! Keys that name a plugin, with the key of its version beside them: converters, transforms, predicates.
+//! Validates a key that names a converter, transform or predicate, along with its version key.
 
 use towpath_connect::config_def::{ConfigValue, KeyResult};
 use towpath_connect::{ConfigKey, ConfigMap, LookupError, PluginKind};
@@ -7,17 +7,17 @@ use super::report::evaluate;
 use super::versions::{self, VersionError};
 use crate::plugin::{InstalledPlugin, InstalledPlugins};
 
-/// What came out for such a key.
+/// The validation result for a key that names a plugin.
 pub(super) struct Named<'p> {
     pub(super) result: KeyResult,
-    /// The plugin, if the name leads to one of the right kind.
+    /// The plugin, if the name resolves to one of the right kind.
     pub(super) plugin: Option<&'p InstalledPlugin>,
-    /// What is wrong with the name.
+    /// The lookup error, if any.
     pub(super) problem: Option<String>,
 }
 
-/// Reads the key and looks the class up. The problem of the lookup is not yet among the errors of the result: it may
-/// have to stand back behind another. A default needs no lookup to be right.
+/// Validates the key and looks up its class. A lookup error is returned separately from the result's errors, because
+/// another error may take precedence. A default value is accepted even if the lookup fails.
 pub(super) fn look_up<'p>(
     key: &ConfigKey,
     kind: PluginKind,
@@ -61,7 +61,7 @@ pub(super) fn look_up<'p>(
     }
 }
 
-/// Fills in what depends on the plugin: the default and the versions that a form offers.
+/// Sets the version key's default and recommended values from the installed versions of the plugin.
 pub(super) fn with_version_of(
     mut key: ConfigKey,
     plugin: Option<&InstalledPlugin>,
@@ -80,7 +80,7 @@ pub(super) fn with_version_of(
     key
 }
 
-/// The plugin in the version that the configuration itself asks for.
+/// Returns the plugin in the version that the configuration explicitly requests, if it requests one.
 pub(super) fn in_version<'p>(
     result: &KeyResult,
     config: &ConfigMap,

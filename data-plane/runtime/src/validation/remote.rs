@@ -1,4 +1,4 @@
-//! Checks that run in a plugin's own process. They also yield recommended values, and say which keys are visible.
+//! Runs validation in a plugin's own process. The results also include recommended values and each key's visibility.
 
 use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
@@ -7,7 +7,8 @@ use super::ConfigValueInfo;
 use super::report::Report;
 use crate::plugin::InstalledPlugin;
 
-/// `None` if the plugin has no such checks, or if they failed: that is reported under `class_key`, which names the plugin.
+/// Returns `None` if the plugin has no remote validator or the call failed. A failure is reported under `class_key`,
+/// the key that names the plugin.
 pub(super) async fn results(
     plugin: &InstalledPlugin,
     prefix: &str,

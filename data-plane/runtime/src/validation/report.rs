@@ -1,4 +1,4 @@
-//! What is found while a configuration is validated, before it becomes the answer.
+//! Collects validation results and assembles them into the response.
 
 use towpath_connect::config_def::{ConfigValue, KeyResult, Recommend};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap};
@@ -8,7 +8,7 @@ use super::java_hash::{grown, in_map_order};
 
 const NULL_VALUE: &str = "Null value can not be supplied as the configuration value.";
 
-/// A defined key and what was found; nothing when the connector took its result away.
+/// A defined key and its result. `found` is `None` if the connector removed the result.
 #[derive(Clone, Debug)]
 pub(super) struct Checked {
     pub(super) key: ConfigKey,
@@ -16,7 +16,7 @@ pub(super) struct Checked {
     pub(super) visible: bool,
 }
 
-/// The findings of the framework and the connector, in the order of the answer.
+/// The results for the framework's and the connector's keys, in response order.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     undefined: Vec<KeyResult>,
@@ -26,7 +26,8 @@ pub(super) struct Report {
     groups: Vec<String>,
 }
 
-/// The findings of a part that is listed after those: client overrides, converters. Errors count once a key here.
+/// The results for a client's overrides or a converter, listed after the main ones. Here, each key with errors counts
+/// as one error.
 #[derive(Debug, Default)]
 pub(super) struct Part {
     pub(super) configs: Vec<ConfigInfo>,
@@ -34,7 +35,7 @@ pub(super) struct Part {
 }
 
 impl Report {
-    /// Adds the result of a key; one of the same name is replaced in its place.
+    /// Adds a key's result. An existing result with the same name is replaced in place.
     pub(super) fn put(&mut self, checked: Checked) {
         add_group(&mut self.groups, checked.key.group.as_deref());
         self.undefined.retain(|result| result.name != checked.key.name);
@@ -48,12 +49,12 @@ impl Report {
         }
     }
 
-    /// The result of a key that nobody defines.
+    /// Adds the result of a key that has no definition.
     pub(super) fn put_undefined(&mut self, result: KeyResult) {
         self.undefined.push(result);
     }
 
-    /// Defines a key whose result comes later. What the framework found for a key of the same name stays until then.
+    /// Defines a key whose result arrives later. Until then, the framework's result for a key of the same name is kept.
     pub(super) fn define(&mut self, key: ConfigKey) {
         let found = self.found(&key.name).cloned();
         self.put(Checked {
@@ -63,7 +64,7 @@ impl Report {
         });
     }
 
-    /// Takes a result from another process in place of what was found here.
+    /// Replaces the local result for a key with one from another process.
     pub(super) fn revise(&mut self, value: ConfigValueInfo) {
         match self
             .checked
@@ -83,7 +84,7 @@ impl Report {
         }
     }
 
-    /// What was found for a key.
+    /// Returns the result for a key.
     pub(super) fn found(&mut self, name: &str) -> Option<&mut KeyResult> {
         let defined = self
             .checked
@@ -106,7 +107,7 @@ impl Report {
         self.found(name).is_some_and(|result| !result.errors.is_empty())
     }
 
-    /// Adds a message to a key, defined or not.
+    /// Adds an error to a key, whether or not it is defined.
     pub(super) fn add_error(&mut self, name: &str, message: impl Into<String>) {
         let message = message.into();
         match self.found(name) {
@@ -119,7 +120,7 @@ impl Report {
         }
     }
 
-    /// Adds the message for a null value to each of these keys. Comes after all other checks of the framework.
+    /// Adds the null-value error to each of these keys. Must be called after all other framework checks.
     pub(super) fn refuse_nulls<'k>(&mut self, keys: impl Iterator<Item = &'k str>) {
         for key in keys {
             self.add_error(key, NULL_VALUE);
@@ -129,7 +130,7 @@ impl Report {
         self.undefined = in_map_order(undefined, buckets, |result| &result.name);
     }
 
-    /// The whole answer.
+    /// Builds the complete response.
     pub(super) fn finish(self, name: &str, parts: impl IntoIterator<Item = Part>) -> ConfigInfos {
         let undefined = self.undefined.iter();
         let configs: Vec<ConfigInfo> = undefined
@@ -164,7 +165,7 @@ impl Report {
 }
 
 impl Part {
-    /// As [`Report::revise`], for a result that lacks the prefix.
+    /// Like [`Report::revise`], for a result whose name lacks the prefix.
     pub(super) fn revise(&mut self, prefix: &str, mut value: ConfigValueInfo) {
         value.name.insert_str(0, prefix);
         let mut values = self.configs.iter_mut().filter_map(|config| config.value.as_mut());
@@ -173,7 +174,7 @@ impl Part {
         }
     }
 
-    /// Adds a result under its name with the prefix.
+    /// Adds a result, prefixing its name.
     pub(super) fn put(&mut self, prefix: &str, key: Option<&ConfigKey>, mut result: KeyResult) {
         add_group(&mut self.groups, key.and_then(|key| key.group.as_deref()));
         result.name = format!("{prefix}{}", result.name);
@@ -185,7 +186,7 @@ impl Part {
     }
 }
 
-/// Reads and checks one key.
+/// Parses and validates one key.
 pub(super) fn evaluate(key: &ConfigKey, config: &ConfigMap) -> KeyResult {
     let found = ConfigDef::new().define(key.clone()).validate(config);
     found

@@ -1,5 +1,5 @@
-//! Keeps secrets out of what validation says (invariant 8): values that came from a config provider are shown as they
-//! were submitted, and a configuration that has to be printed whole is printed without passwords.
+//! Keeps secrets out of validation results. Values from a config provider are shown as they were submitted, and a
+//! configuration that is printed in full has its passwords hidden.
 
 use towpath_connect::ConfigMap;
 
@@ -11,10 +11,11 @@ use crate::secrets::{HIDDEN, masked};
 const INVALID_VALUE: &str = "Invalid value ";
 const FOR_CONFIGURATION: &str = " for configuration ";
 
-/// Shorter texts are not looked for elsewhere in a message: they are found in ordinary words.
+/// Shorter secrets are not searched for in the rest of a message, because they occur in ordinary words.
 const SHORTEST_SECRET: usize = 4;
 
-/// A configuration is printed only when its connector is not known, and so neither are its keys of type PASSWORD.
+/// Words that mark a key as secret. A configuration is printed only when its connector, and hence its PASSWORD keys,
+/// are unknown.
 const SECRET_WORDS: [&str; 8] = [
     "password",
     "passwd",
@@ -26,7 +27,7 @@ const SECRET_WORDS: [&str; 8] = [
     "key.pem",
 ];
 
-/// The configuration as Java prints a map.
+/// Formats the configuration as Java prints a map.
 pub(super) fn printed(config: &ConfigMap) -> String {
     let entries = in_map_order(config.iter().collect(), copied(config.len()), |(key, _)| key);
     let entries: Vec<String> = entries
@@ -45,7 +46,7 @@ fn is_secret(key: &str) -> bool {
     SECRET_WORDS.iter().any(|word| key.contains(word))
 }
 
-/// Puts the submitted text in the place of each value that was resolved.
+/// Replaces each resolved value with the submitted text.
 pub(super) fn hide_resolved(infos: &mut ConfigInfos, request: Request<'_>) {
     for value in infos
         .configs
@@ -64,7 +65,7 @@ pub(super) fn hide_resolved(infos: &mut ConfigInfos, request: Request<'_>) {
     }
 }
 
-/// A message without passwords and provided values. `values` are the submitted and the resolved value of its key.
+/// Removes passwords and provided values from a message. `values` holds the submitted and resolved values of its key.
 pub(super) fn hidden_in(message: &str, values: Option<(&str, &str)>) -> String {
     let message = masked(message);
     match values {
@@ -73,7 +74,7 @@ pub(super) fn hidden_in(message: &str, values: Option<(&str, &str)>) -> String {
     }
 }
 
-/// Hides the resolved value of an override that cannot be read.
+/// Hides the resolved value of an override that cannot be parsed.
 pub(super) fn hide_in_error(error: ValidationError, request: Request<'_>) -> ValidationError {
     match error {
         ValidationError::Override {
@@ -102,7 +103,7 @@ fn hide(info: &mut ConfigValueInfo, raw: &str, resolved: &str) {
     }
 }
 
-/// Most messages begin with the value, in a form that depends on its type.
+/// Replaces the resolved value in an error. Most errors start with the value, formatted according to its type.
 fn with_submitted_text(error: &str, raw: &str, resolved: &str) -> String {
     let shown = error
         .strip_prefix(INVALID_VALUE)

@@ -1,4 +1,4 @@
-//! What must hold between the keys of a sink: its topics, its dead letters, its consumer group.
+//! Cross-key checks for a sink's topics, dead letter topic and consumer group.
 
 use towpath_connect::config_def::{ConfigValue, KeyResult};
 use towpath_connect::{ConfigMap, Pattern};
@@ -9,12 +9,12 @@ use super::report::Report;
 
 const GROUP_OVERRIDE: &str = "consumer.override.group.id";
 
-/// The topic for dead letters, if one is set.
+/// Returns the dead letter topic, if one is set.
 pub(super) fn dead_letter_topic(config: &ConfigMap) -> Option<&str> {
     set(config, DLQ_TOPIC).map(str::trim)
 }
 
-/// Adds what is wrong to the keys concerned.
+/// Adds any errors to the keys concerned.
 pub(super) fn check(report: &mut Report, config: &ConfigMap, worker: &WorkerDefaults) {
     let (topics, regex) = (set(config, TOPICS), set(config, TOPICS_REGEX));
     let problem = match (topics, regex) {
@@ -53,7 +53,7 @@ fn check_dead_letters(report: &mut Report, dead_letters: &str, topics: Option<&s
             ),
         );
     }
-    // A pattern that cannot be compiled has its own message already.
+    // An invalid pattern has already been reported.
     let pattern = regex.and_then(|regex| Pattern::compile(regex.trim()).ok());
     if let Some(pattern) = pattern.filter(|pattern| pattern.is_full_match(dead_letters)) {
         report.add_error(
@@ -70,7 +70,7 @@ fn check_dead_letters(report: &mut Report, dead_letters: &str, topics: Option<&s
 /// The connector's consumer group must not be the group of the workers.
 fn check_group(report: &mut Report, config: &ConfigMap, worker_group: &str) {
     if let Some(group) = config.get(GROUP_OVERRIDE) {
-        // Kafka Connect lists the key here too, beside its place among the overrides.
+        // Kafka Connect lists the key here as well as among the overrides.
         report.put_undefined(KeyResult {
             name: GROUP_OVERRIDE.to_owned(),
             value: ConfigValue::String(group.to_owned()),

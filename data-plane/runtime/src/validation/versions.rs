@@ -1,5 +1,5 @@
-//! Which versions of a plugin a configuration asks for: one version, a range in Maven's notation (`[4,5)`, `(,5]`,
-//! `[1,2],[4,)`), or `latest`.
+//! Parses the plugin version that a configuration requests: an exact version, a range in Maven's notation (`[4,5)`,
+//! `(,5]`, `[1,2],[4,)`), or `latest`.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -8,33 +8,33 @@ use towpath_types::compare_versions;
 
 use crate::plugin::{InstalledPlugin, InstalledPlugins};
 
-/// Stands for the newest version.
+/// Selects the newest version.
 pub(crate) const LATEST: &str = "latest";
 
-/// Why a version does not do. `Display` has Kafka Connect's words.
+/// An error from selecting a plugin version. Messages use Kafka Connect's wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
-    /// The text is no range.
+    /// The text is not a valid version range.
     #[error("{0}")]
     NotARange(String),
-    /// The class is not there in such a version.
+    /// No installed version of the class is in the range.
     #[error(
         "Plugin {class} not found that matches the version range {range}, available versions: [{available}]"
     )]
     NotInstalled {
         /// The class.
         class: &'static str,
-        /// What is asked for.
+        /// The requested range.
         range: String,
-        /// What is there.
+        /// The installed versions.
         available: String,
     },
 }
 
-/// The key of a version, after the prefix of the plugin's own keys.
+/// The name of the version key under a plugin's prefix.
 pub(crate) const PLUGIN_VERSION: &str = "plugin.version";
 
-/// The newest version of a plugin's class that is asked for; the plugin itself if nothing is asked for.
+/// Returns the newest version of a plugin that matches `asked`, or `newest` if no version is requested.
 pub(crate) fn chosen<'p>(
     plugins: &'p InstalledPlugins,
     newest: &'p InstalledPlugin,
@@ -52,14 +52,14 @@ pub(crate) fn chosen<'p>(
             .list(false)
             .iter()
             .filter(|listed| listed.class == newest.class)
-            // A version never leads from the jar back to the native class.
+            // Requesting a version never switches from a JAR to the native class.
             .filter(|listed| listed.is_hosted() || !newest.is_hosted())
     };
-    // In ascending order.
+    // The list is in ascending order, so the last match is the newest.
     let mut found =
         same_class().filter(|listed| listed.kind() == newest.kind() && range.contains(listed.version));
     found.next_back().ok_or_else(|| {
-        // Of a class with several kinds each is listed.
+        // A class with several plugin kinds is listed once per kind.
         let available: Vec<&str> = same_class().map(|listed| listed.version).collect();
         VersionError::NotInstalled {
             class: newest.class,
@@ -75,7 +75,7 @@ pub(crate) fn available(plugins: &InstalledPlugins, plugin: &InstalledPlugin) ->
     let listed = plugins.list(false).iter().filter(same);
     let mut versions: Vec<String> = listed.map(|listed| listed.version.to_owned()).collect();
     versions.sort_by(|one, other| compare_versions(one, other));
-    // One may be there natively and in Java.
+    // The same version may be installed both natively and in Java.
     versions.dedup();
     versions
 }
@@ -93,7 +93,7 @@ struct Interval {
 }
 
 impl VersionRange {
-    /// Reads a range; `None` for `latest`. A version on its own is the only one that will do.
+    /// Parses a range, or returns `None` for `latest`. A bare version matches only itself.
     pub(crate) fn parse(text: &str) -> Result<Option<Self>, String> {
         let text = text.trim();
         if text == LATEST {
@@ -184,7 +184,7 @@ fn intervals(text: &str) -> Result<Vec<Interval>, String> {
     }
 }
 
-/// Reads one interval with its brackets.
+/// Parses one interval, including its brackets.
 fn interval(text: &str) -> Result<Interval, String> {
     let (includes_low, includes_high) = (text.starts_with('['), text.ends_with(']'));
     let inner = text

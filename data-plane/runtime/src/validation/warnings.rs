@@ -1,5 +1,5 @@
-//! Finds the settings of a connector that are not honored. This is the one source of the warnings in validation, `kcctl`,
-//! the web UI and the log. It connects to nothing and creates no plugin.
+//! Finds the connector settings that are not honored. All such warnings in validation, `kcctl`, the web UI and the log
+//! come from here. The checks make no connections and create no plugin instances.
 
 mod clients;
 mod keys;
@@ -31,18 +31,18 @@ pub struct Warning {
     pub kind: WarningKind,
 }
 
-/// What a warning is about, which decides where it is shown and what it stops.
+/// The kind of a warning, which determines where it is shown and whether it blocks the connector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WarningKind {
     /// Nothing reads the key.
     Unknown,
     /// The key is known, but is unsupported or has a surprising effect.
     Advisory,
-    /// An unsupported key decides what is written or where. A new connector is refused.
+    /// An unsupported key would affect what is written or where. A new connector with this key is rejected.
     Blocking,
-    /// The value has a `${provider:…}` reference that stays as text.
+    /// The value has a `${provider:…}` reference that was not resolved.
     Unresolved,
-    /// A setting that the connector inherits from the worker configuration. One that blocks is `Blocking` instead.
+    /// A setting that the connector inherits from the worker configuration. Blocking settings use `Blocking` instead.
     Worker,
 }
 
@@ -51,7 +51,7 @@ pub enum WarningKind {
 pub struct WorkerContext<'a> {
     /// The worker configuration. Without it, inherited settings are not checked.
     pub config: Option<&'a ConfigMap>,
-    /// Without them, the settings of Kafka clients are not checked.
+    /// If `None`, Kafka client settings are not checked.
     pub clients: Option<&'a dyn KafkaClients>,
     /// Whether source tasks write in transactions.
     pub is_exactly_once: bool,
@@ -66,9 +66,10 @@ impl std::fmt::Debug for WorkerContext<'_> {
 /// A connector configuration to check.
 #[derive(Clone, Copy, Debug)]
 pub struct SettingsCheck<'a> {
-    /// As submitted.
+    /// The configuration as submitted.
     pub raw: &'a ConfigMap,
-    /// With the values of config providers. `None` if a provider failed; references are then not checked.
+    /// The configuration with references resolved. `None` if a provider failed, in which case references are not
+    /// checked.
     pub resolved: Option<&'a ConfigMap>,
     pub plugins: &'a InstalledPlugins,
     pub worker: WorkerContext<'a>,
@@ -92,7 +93,7 @@ impl Warning {
         Self::new(format!("{prefix}{}", warning.key), warning.message, kind)
     }
 
-    /// The same warning for a key of the worker configuration.
+    /// Marks the warning as being about a key in the worker configuration.
     fn inherited(self) -> Self {
         let kind = if self.kind == WarningKind::Blocking {
             WarningKind::Blocking
@@ -138,7 +139,8 @@ impl SettingsCheck<'_> {
         self.resolved.unwrap_or(self.raw)
     }
 
-    /// The message quotes nothing of the value: a password may look like a reference.
+    /// Warns about unresolved references. The message does not quote the value, because a password may look like a
+    /// reference.
     fn unresolved_references(&self) -> Vec<Warning> {
         let providers = self.worker.config.map(config_providers).unwrap_or_default();
         let check = |(key, raw): (&str, Option<&str>)| {

@@ -1,4 +1,4 @@
-//! What only a worker of a cluster has.
+//! The settings that apply only to a distributed worker.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use super::{WorkerConfigError, keys};
 use crate::clients::NewTopic;
 
 const PREFIX: &str = "offset.storage.";
-/// What below the prefix is no configuration of the topic.
+/// The keys under the prefix that are not topic-level configuration.
 const NOT_OF_THE_TOPIC: [&str; 4] = ["topic", "partitions", "replication.factor", "file.filename"];
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
@@ -16,29 +16,30 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExactlyOnceSource {
     Disabled,
-    /// As disabled, and what is altered or reset by the user reaches the offsets topic already.
+    /// Like `Disabled`, except that altering or resetting offsets already fences tasks and writes to the offsets topic
+    /// in a transaction.
     Preparing,
     Enabled,
 }
 
-/// How the workers of a cluster keep source offsets in Kafka, if they do.
+/// How the workers of a cluster store source offsets in Kafka, if they do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetsInKafka {
     pub support: ExactlyOnceSource,
-    /// `group.id`: transactional ids begin with it.
+    /// `group.id`, which is the prefix of transactional ids.
     pub group_id: String,
-    /// `offset.storage.*`: the topic with the offsets of all connectors; there unless support is disabled. Connectors'
-    /// own ones are created like it.
+    /// `offset.storage.*`: the offsets topic that all connectors share. Always set unless `support` is `Disabled`.
+    /// Per-connector offsets topics are created with the same settings.
     pub topic: Option<NewTopic>,
 }
 
 impl OffsetsInKafka {
-    /// The producer of a task has this id for as long as the task is one of the connector's.
+    /// Returns a task's transactional id, which stays the same for as long as the task exists.
     pub fn transactional_id(&self, connector: &str, task: u32) -> String {
         format!("{}-{connector}-{task}", self.group_id)
     }
 
-    /// Where a connector's offsets are written: the topic of `offsets.storage.topic` first, then the worker's.
+    /// Returns a connector's offsets topics: its own `offsets.storage.topic` first, then the worker's.
     pub fn topics(&self, connector_config: &ConfigMap) -> Vec<NewTopic> {
         let own = connector_config
             .get("offsets.storage.topic")
@@ -53,7 +54,7 @@ impl OffsetsInKafka {
         topics
     }
 
-    /// A topic of this name for offsets.
+    /// Returns an offsets topic with this name and the settings of the worker's offsets topic.
     pub fn like(&self, name: &str) -> NewTopic {
         let model = self.topic.clone().unwrap_or(NewTopic {
             name: String::new(),
@@ -68,16 +69,16 @@ impl OffsetsInKafka {
     }
 }
 
-/// What to do with source tasks that nothing but the lease fences, when the lease is lost (`lease.lost.policy`).
+/// `lease.lost.policy`: what happens to source tasks that only the lease fences when the worker loses its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseLost {
-    /// They stop: another worker may run them by now.
+    /// The tasks stop, because another worker may be running them by now.
     Stop,
-    /// They go on: duplicates are preferred to a pause.
+    /// The tasks keep running, which risks duplicates but avoids a pause.
     Continue,
 }
 
-/// What only a worker of a cluster has.
+/// The settings that apply only to a distributed worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSettings {
     pub group_id: String,
@@ -85,9 +86,9 @@ pub struct ClusterSettings {
     /// The topic with the source offsets, for exactly-once sources and migrations.
     pub offsets_topic: Option<NewTopic>,
     pub control_plane_endpoints: Vec<String>,
-    /// As configured; else the advertised address is the id.
+    /// The configured worker id. If `None`, the advertised address is used.
     pub worker_id: Option<String>,
-    /// Where metrics and health are served; `None`: nowhere.
+    /// The address of the metrics and health endpoints. `None` disables them.
     pub admin_listener: Option<SocketAddr>,
     pub lease_lost: LeaseLost,
 }
@@ -103,7 +104,7 @@ impl ClusterSettings {
 }
 
 /// # Errors
-/// When a key is missing that another one asks for.
+/// When a key that another setting requires is missing.
 pub(super) fn of(parsed: &ParsedConfig, file: &ConfigMap) -> Result<ClusterSettings, WorkerConfigError> {
     let is = |key: &str, word: &str| parsed.string(key).eq_ignore_ascii_case(word);
     let exactly_once = "exactly.once.source.support";
@@ -133,7 +134,7 @@ pub(super) fn of(parsed: &ParsedConfig, file: &ConfigMap) -> Result<ClusterSetti
     })
 }
 
-/// `None` if no topic is named.
+/// Returns `None` if no offsets topic is configured.
 fn offsets_topic(parsed: &ParsedConfig, file: &ConfigMap) -> Option<NewTopic> {
     let name = parsed.optional_string(keys::OFFSETS_TOPIC)?;
     let number = |key| parsed.optional_long(key).and_then(|n| i32::try_from(n).ok());

@@ -1,4 +1,5 @@
-//! What is wrong with the keys of the worker's own converters. Kafka Connect says so when a task uses them, or never.
+//! Checks the settings of the worker's default converters. Kafka Connect reports such errors only when a task uses the
+//! converter, if at all.
 
 use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
@@ -8,8 +9,8 @@ use crate::plugin::InstalledPlugins;
 use crate::validation::{CONVERTERS, converter_warnings};
 
 impl WorkerConfig {
-    /// Keys of the worker's own converters that are misspelled, and converters whose keys cannot be used, with the reason.
-    /// The worker may still run: connectors can name converters of their own.
+    /// Returns the misspelled or invalid settings of the worker's default converters, each with a reason. The worker
+    /// can still run, because connectors may set their own converters.
     pub fn converter_problems(&self, plugins: &InstalledPlugins) -> Vec<(String, String)> {
         let warnings = converter_warnings(&self.file, plugins).into_iter();
         let mut problems: Vec<_> = warnings.map(|warning| (warning.key, warning.message)).collect();

@@ -1,12 +1,13 @@
-//! Keys that are known, that a user would expect to have an effect, and that have none.
+//! Known worker keys that have no effect, although a user would expect one.
 
 use super::{WorkerConfig, config_providers, keys, providers_of};
 
-/// Why keys of the REST API have no effect.
+/// The reason why the HTTP header keys have no effect.
 const NO_HEADERS: &str = "the REST API sets no such headers: put a proxy in front of it that does";
 
 impl WorkerConfig {
-    /// Keys that a user would expect to have an effect, and what happens instead. Not those that ask for what happens.
+    /// Returns the keys that have no effect, each with what happens instead. Keys whose value matches the actual
+    /// behaviour are omitted.
     pub fn keys_without_effect(&self) -> Vec<(String, &'static str)> {
         let keys = self.file.iter();
         let mut found: Vec<(String, &'static str)> = keys

@@ -1,5 +1,5 @@
-//! The keys of worker files: those that mean something here, and those that people have in their files for the Java
-//! worker and that are taken without a word.
+//! The keys of the worker configuration: those that Towpath uses, and those of the Java worker that it silently
+//! ignores.
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey};
@@ -28,7 +28,7 @@ pub(super) const OFFSET_FILE: &str = "offset.storage.file.filename";
 
 const DEFAULT_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
-/// The keys that are used, with their limits.
+/// Defines the keys that Towpath uses, with their validators.
 pub(super) fn definition(kind: WorkerKind) -> ConfigDef {
     let of_kind = match kind {
         WorkerKind::Distributed => distributed().to_vec(),
@@ -71,7 +71,7 @@ fn data() -> Vec<ConfigKey> {
             .default("")
             .valid(Validator::Custom(labels))
             .low(),
-        // Read where Java plugins are started, before anything else of the file.
+        // The Java plugin host reads these keys before the rest of the file is parsed.
         ConfigKey::string("plugin.path").default_null().low(),
         ConfigKey::string("java.home").default_null().low(),
         ConfigKey::string("java.options").default("").low(),
@@ -157,8 +157,8 @@ fn distributed() -> [ConfigKey; 9] {
     ]
 }
 
-/// Keys of the Java worker that have nothing to do here: groups and rebalances, its internal topics, class loading,
-/// JMX. What looks like a setting of a Kafka client is known from the clients' tables.
+/// Java worker keys that do not apply to Towpath: group membership and rebalances, internal topics, class loading and
+/// JMX. Kafka client settings are recognized through the client key tables instead.
 const WITHOUT_MEANING: [&str; 25] = [
     "plugin.discovery",
     "metrics.sample.window.ms",
@@ -187,7 +187,7 @@ const WITHOUT_MEANING: [&str; 25] = [
     OFFSET_FILE,
 ];
 
-/// What stands before the names of things with settings of their own.
+/// The prefixes of components that have their own settings.
 const PREFIXES: [&str; 15] = [
     "key.converter.",
     "value.converter.",
@@ -206,10 +206,10 @@ const PREFIXES: [&str; 15] = [
     "rest.extension.",
 ];
 
-/// Keys that were taken out of Kafka Connect long ago.
+/// Keys that were removed from Kafka Connect long ago.
 const REMOVED: [&str; 2] = ["internal.key.converter", "internal.value.converter"];
 
-/// Whether a key is one of Kafka Connect's or ours, for a worker of whatever kind.
+/// Returns whether Kafka Connect or Towpath defines the key for any kind of worker.
 pub(super) fn is_known(key: &str) -> bool {
     WITHOUT_MEANING.contains(&key)
         || PREFIXES.iter().any(|prefix| key.starts_with(prefix))
@@ -220,7 +220,7 @@ pub(super) fn is_known(key: &str) -> bool {
         || is_removed(key)
 }
 
-/// Whether a key, or a setting below it, once had a meaning.
+/// Returns whether the key is a removed key or a setting under one.
 pub(super) fn is_removed(key: &str) -> bool {
     REMOVED.iter().any(|removed| {
         key.strip_prefix(removed)

@@ -1,9 +1,9 @@
-//! Where the REST API is served, and the address that a worker is known by.
+//! The REST API's listeners and the worker's advertised address.
 
 use std::fmt;
 use std::net::IpAddr;
 
-/// What a listener speaks.
+/// A listener's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
     Http,
@@ -11,7 +11,7 @@ pub enum Scheme {
 }
 
 impl Scheme {
-    /// Lower-case, as in a URL.
+    /// Returns the lowercase name used in URLs.
     pub fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
@@ -30,17 +30,17 @@ impl Scheme {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     pub scheme: Scheme,
-    /// Empty for every interface; an IPv6 address without brackets.
+    /// Empty means all interfaces. An IPv6 address has no brackets.
     pub host: String,
     /// 0 for any free port.
     pub port: u16,
 }
 
 impl Listener {
-    /// Reads `http://host:port`.
+    /// Parses `http://host:port`.
     ///
     /// # Errors
-    /// The message for the user.
+    /// A user-facing message if the format or protocol is invalid.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         const FORMAT: &str = "Listener doesn't have the right format (protocol://hostname:port).";
         let (scheme, address) = text.rsplit_once("://").ok_or(FORMAT)?;
@@ -62,7 +62,7 @@ impl Listener {
     }
 }
 
-/// What the worker says of its own address (`rest.advertised.*`).
+/// The `rest.advertised.*` settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advertised {
     pub host: Option<String>,
@@ -70,7 +70,7 @@ pub struct Advertised {
     pub scheme: Option<Scheme>,
 }
 
-/// The address by which others reach the worker; printed as its URL.
+/// The address at which others reach the worker. `Display` prints it as a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvertisedUrl {
     pub scheme: Scheme,
@@ -79,8 +79,8 @@ pub struct AdvertisedUrl {
 }
 
 impl AdvertisedUrl {
-    /// What is advertised, else what is listened on. `bound_port` is the port that was found if the listener names
-    /// none.
+    /// Uses the advertised settings, falling back to the listener's. `bound_port` is the port that was bound if the
+    /// listener's port is 0.
     pub(super) fn of(
         advertised: &Advertised,
         listeners: &[Listener],
@@ -113,9 +113,8 @@ impl AdvertisedUrl {
         }
     }
 
-    /// `host:port`, the worker's id in statuses. An address that stands for every interface (`0.0.0.0`, `::`) is the same
-    /// on all machines, so this machine's name takes its place: two workers with one id would take each other for a
-    /// restarted one.
+    /// Returns `host:port`, the worker's id in statuses. A wildcard address (`0.0.0.0`, `::`) is replaced with this
+    /// machine's name. Otherwise all workers would share one id, and each would be mistaken for a restart of another.
     pub fn worker_id(&self, local_host: &str) -> String {
         let is_everywhere = self
             .host

@@ -1,4 +1,4 @@
-//! Offsets that the user alters and resets.
+//! Tests of altering and resetting offsets.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn numbers_to(n: i64) -> Change {
     to(json!({"source": "numbers"}), json!({"n": n}))
 }
 
-/// A run of the source up to this number.
+/// Runs the source until it has produced `count` numbers, then stops it.
 async fn run_to(harness: &mut Harness, count: i64) {
     harness.script.with(|s| s.numbers = count);
     harness.start_source(&[]);
@@ -71,7 +71,7 @@ async fn an_exactly_once_source_goes_on_from_the_offset_that_was_set_in_kafka() 
 #[tokio::test(start_paused = true)]
 async fn a_reset_leaves_nothing_in_kafka_whichever_runtime_has_written_it() {
     let mut harness = Harness::exactly_once("reset-eos");
-    // Java's order of members, and a partition that is no more.
+    // An offset with Java's field order, for a partition that no longer exists.
     let java = r#"["reset-eos",{"z":1,"a":2}]"#;
     harness
         .kafka

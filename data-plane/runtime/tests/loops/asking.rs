@@ -1,4 +1,5 @@
-//! Converters that ask a service: a record waits for the answer, and none is lost, doubled or blamed for it.
+//! Tests of converters that make lookups in an external service. A record waits for the lookup, and is never lost,
+//! duplicated or treated as a bad record because of it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,19 +13,19 @@ use towpath_types::{TargetState, UnitState};
 use crate::harness::Harness;
 use crate::plugins::{Script, script};
 
-/// What the service does, and was asked.
+/// The scripted behaviour of the service, and the requests that it received.
 #[derive(Debug, Default)]
 pub(crate) struct Service {
     is_away: bool,
-    /// How long it takes for an answer.
+    /// The service's response time.
     takes: Duration,
-    /// The questions of each request that was answered.
+    /// The characters looked up in each successful request.
     requests: Vec<String>,
     refused: u64,
 }
 
-/// Converts a text once it has asked about its first character. Writes the character as a header, and expects it when it
-/// reads.
+/// A converter that must look up a text's first character before converting the text. It writes that character as a
+/// header, and expects the header when reading.
 #[derive(Debug)]
 struct Asking {
     script: Arc<Script>,
@@ -127,7 +128,7 @@ const TOLERANT: [(&str, &str); 2] = [
     ("errors.deadletterqueue.topic.name", "dead"),
 ];
 
-/// Keys of a connector with the converter, and with a transform that says what it sees.
+/// Returns connector settings with the lookup converter and a transform that records what it sees.
 fn keys(harness: &Harness, more: &[(&'static str, &'static str)]) -> Vec<(&'static str, &'static str)> {
     let converter = [
         ("value.converter", "test.AskingConverter"),
@@ -136,7 +137,7 @@ fn keys(harness: &Harness, more: &[(&'static str, &'static str)]) -> Vec<(&'stat
     [&harness.scripted_transform()[..], &converter, &TOLERANT, more].concat()
 }
 
-/// Written with the header that the converter expects.
+/// Appends records with the header that the converter expects.
 async fn append(harness: &Harness, texts: &str) {
     let owner = ClientOwner {
         connector: "test".into(),
@@ -158,7 +159,7 @@ async fn append(harness: &Harness, texts: &str) {
     };
     let records: Vec<OutgoingRecord> = texts.split(' ').map(record).collect();
     assert_eq!(producer.send(&records).await.unwrap(), records.len());
-    // Kafka in memory has them once it was asked.
+    // The in-memory Kafka stores the records once their deliveries are drained.
     producer.drain_deliveries(&mut Vec::new());
 }
 
@@ -174,7 +175,7 @@ fn seen(harness: &Harness) -> String {
     harness.script.with(|s| s.transformed.join(" "))
 }
 
-/// Not that it asks again: that says less.
+/// Asserts that the status keeps showing the connection error, and never reverts to the less useful "trying again".
 fn says_all_along_what_is_wrong(harness: &Harness) {
     let reports = harness.seen.reports.lock().unwrap();
     let traces = reports.iter().filter_map(|report| report.trace.as_deref());

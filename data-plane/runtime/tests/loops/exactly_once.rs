@@ -1,4 +1,4 @@
-//! Exactly-once source tasks: records and offsets are there together or not at all, whatever happens in between.
+//! Tests of exactly-once source tasks: records and offsets are committed atomically, whatever failure occurs.
 
 use bytes::Bytes;
 use towpath_connect::{ConnectorError, OffsetMap, TransactionEnd};
@@ -8,7 +8,7 @@ use towpath_types::{Epoch, TargetState, UnitState};
 
 use crate::harness::Harness;
 
-/// The offset in Kafka, as written last.
+/// Returns the last offset written to Kafka.
 fn written(harness: &Harness) -> Option<String> {
     let value = harness.kafka.values("offsets").pop()?;
     Some(String::from_utf8(value?.to_vec()).unwrap())
@@ -145,7 +145,7 @@ async fn a_record_that_kafka_refuses_fails_the_task_and_takes_its_transaction_al
     let mut harness = Harness::exactly_once("eos-refused");
     harness.kafka.refuse_value("7");
     harness.script.with(|s| s.numbers = 10);
-    // Not even a tolerant task may leave it out: the others would claim to be complete.
+    // Even a tolerant task must not skip the record, or the transaction would be committed without it.
     harness.start_source(&[("errors.tolerance", "all")]);
     harness
         .until("the task has failed", |h| {
@@ -285,7 +285,7 @@ async fn a_task_that_fails_commits_nothing_more() {
 #[tokio::test(start_paused = true)]
 async fn the_connector_decides_where_transactions_end_if_it_was_asked() {
     let mut harness = Harness::exactly_once("eos-connector");
-    // Commit after record 3; drop 4 to 6; the rest of the batch is left open.
+    // Commit after record 3, abort records 4 to 6, and leave the rest of the batch open.
     harness.script.with(|s| {
         s.numbers = 10;
         s.ends_after = vec![(3, TransactionEnd::Commit), (6, TransactionEnd::Abort)];

@@ -1,4 +1,4 @@
-//! Source tasks that want to know what becomes of each record, and those whose process goes.
+//! Tests of source tasks that follow each record's outcome, and of tasks whose host process dies.
 
 use towpath_connect::ConnectorError;
 use towpath_connect::error::Interruption;
@@ -7,7 +7,7 @@ use towpath_types::UnitState;
 
 use crate::harness::Harness;
 
-/// 25 numbers, of which the converter cannot write one.
+/// The source emits 25 numbers, one of which the converter cannot serialize.
 async fn every_record_ends_once(mut harness: Harness) {
     harness.script.with(|s| {
         s.follows = true;

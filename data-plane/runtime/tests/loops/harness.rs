@@ -1,4 +1,4 @@
-//! One worker's worth of units over Kafka in memory.
+//! A test harness that runs one worker's units against an in-memory Kafka.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,7 +20,7 @@ use towpath_types::{ConnectorName, Epoch, Revision, TargetState, UnitId, UnitSta
 
 use crate::plugins::{Script, plugins, script};
 
-/// Longer than any test should wait, in paused time.
+/// Longer than any test should wait, measured on Tokio's paused clock.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl Reports for Seen {
     }
 }
 
-/// A store that can be out of reach.
+/// An offset store that can be made unavailable.
 #[derive(Default)]
 pub(crate) struct FlakyStore {
     pub(crate) inner: MemoryOffsetStore,
@@ -52,7 +52,7 @@ pub(crate) struct FlakyStore {
 }
 
 impl FlakyStore {
-    /// Commits are refused as those of a run that is over.
+    /// Rejects commits as if the run had ended.
     pub(crate) fn refuse_commits(&self) {
         self.refuses.store(true, Ordering::SeqCst);
     }
@@ -86,14 +86,14 @@ pub(crate) struct Harness {
     pub(crate) environment: Environment,
     name: &'static str,
     epoch: u64,
-    /// What the next start is to fence.
+    /// The fence order for the next start.
     pub(crate) fence: Option<FenceOrder>,
-    /// Of the last start.
+    /// The retained offsets of the last started run.
     pub(crate) retained: RetainedOffsets,
 }
 
 impl Harness {
-    /// `name` is the connector's and the script's, so it has to be the test's own.
+    /// `name` identifies both the connector and its script, so it must be unique to the test.
     pub(crate) fn new(name: &'static str) -> Self {
         let kafka = MemoryKafka::new();
         let store = Arc::new(FlakyStore::default());
@@ -142,14 +142,14 @@ impl Harness {
         }
     }
 
-    /// The same on a worker whose sources deliver exactly once.
+    /// Like `new`, with exactly-once source support enabled.
     pub(crate) fn exactly_once(name: &'static str) -> Self {
         let mut harness = Self::new(name);
         harness.support(ExactlyOnceSource::Enabled);
         harness
     }
 
-    /// From the next start on, the worker is configured so.
+    /// Sets `exactly.once.source.support` for later starts.
     pub(crate) fn support(&mut self, support: ExactlyOnceSource) {
         self.environment.offsets_in_kafka = Some(Arc::new(OffsetsInKafka {
             support,
@@ -167,7 +167,7 @@ impl Harness {
         self.name
     }
 
-    /// Of the last start.
+    /// Returns the epoch of the last started run.
     pub(crate) fn epoch(&self) -> u64 {
         self.epoch
     }
@@ -201,7 +201,7 @@ impl Harness {
         self.start("test.NumberSourceConnector", extra);
     }
 
-    /// The connector itself, without a task.
+    /// Starts the connector instance without a task.
     pub(crate) fn start_connector(&mut self) {
         self.start_unit(self.connector(), "test.NumberSourceConnector", &[]);
     }
@@ -216,7 +216,7 @@ impl Harness {
         self.start("test.ListSinkConnector", &all);
     }
 
-    /// Keys that put the scripted transform into a connector.
+    /// Returns the settings that add the scripted transform to a connector.
     pub(crate) fn scripted_transform(&self) -> [(&'static str, &'static str); 3] {
         [
             ("transforms", "t"),
@@ -271,20 +271,20 @@ impl Harness {
             .collect()
     }
 
-    /// What is known of the unit beyond its state.
+    /// Returns the unit's diagnostics.
     pub(crate) fn diagnostics(&self) -> UnitDiagnostics {
         let name = ConnectorName::new(self.name).unwrap();
         self.environment.diagnostics.of_connector(&name).remove(0)
     }
 
-    /// What was produced, as numbers.
+    /// Returns the produced values as numbers.
     pub(crate) fn produced(&self) -> Vec<i64> {
         let number =
             |value: Option<bytes::Bytes>| std::str::from_utf8(&value.unwrap()).unwrap().parse().unwrap();
         self.kafka.values("numbers").into_iter().map(number).collect()
     }
 
-    /// What the sink has taken, as one text.
+    /// Returns the values that the sink has accepted, joined with spaces.
     pub(crate) fn taken(&self) -> String {
         self.script.with(|s| s.taken.join(" "))
     }

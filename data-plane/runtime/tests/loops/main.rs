@@ -1,5 +1,5 @@
-//! The loops of source and sink tasks against Kafka in memory, with faults where they hurt. Time is paused: a test
-//! waits for a state, never for the clock.
+//! Tests of the source and sink task loops against an in-memory Kafka, with injected faults. Tokio's clock is paused,
+//! and tests wait for states rather than for time to pass.
 
 #[cfg(test)]
 mod alteration;

@@ -1,4 +1,4 @@
-//! What tasks do is counted and timed.
+//! Tests of task counters and timings.
 
 use std::sync::Arc;
 

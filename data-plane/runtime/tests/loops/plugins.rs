@@ -1,4 +1,4 @@
-//! A source and a sink that do what a script says, and write down what is done to them.
+//! A scripted source and sink that record the calls they receive.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -10,7 +10,7 @@ use towpath_connect::*;
 
 use crate::asking::Service;
 
-/// What a plugin is to do, and what happened to it. Found by the key `script` of the configuration.
+/// A plugin's scripted behaviour and recorded calls. The `script` configuration key selects it.
 #[derive(Debug, Default)]
 pub(crate) struct Script {
     state: Mutex<ScriptState>,
@@ -18,47 +18,47 @@ pub(crate) struct Script {
 
 #[derive(Debug, Default)]
 pub(crate) struct ScriptState {
-    /// Numbers that the source emits; it begins after its stored offset.
+    /// How many numbers the source emits. It resumes after its stored offset.
     pub(crate) numbers: i64,
-    /// Errors of the next starts, of connectors and tasks.
+    /// Errors that the next connector or task starts return.
     pub(crate) start_errors: Vec<ConnectorError>,
-    /// Starts take until somebody gives up.
+    /// `start` never returns.
     pub(crate) start_hangs: bool,
     pub(crate) starts: u64,
     pub(crate) poll_errors: Vec<ConnectorError>,
     pub(crate) poll_panics: bool,
     pub(crate) open_errors: Vec<ConnectorError>,
-    /// Errors of the next puts.
+    /// Errors that the next `put` calls return.
     pub(crate) put_errors: Vec<ConnectorError>,
     pub(crate) pre_commit_errors: Vec<ConnectorError>,
-    /// The sink says in `open` that it goes on there.
+    /// The offset that the sink seeks to in `open`.
     pub(crate) goes_on_at: Option<i64>,
-    /// The sink says that only offsets up to this are written.
+    /// The highest offset that the sink reports as written.
     pub(crate) written_up_to: Option<i64>,
-    /// Offsets that `SourceTask::commit` was told are durable.
+    /// The offsets passed to `SourceTask::commit`.
     pub(crate) durable: Vec<i64>,
-    /// Everything that was done to the sink, in order.
+    /// The calls that the sink received, in order.
     pub(crate) events: Vec<String>,
-    /// Values that a `put` took.
+    /// The values that `put` accepted.
     pub(crate) taken: Vec<String>,
     pub(crate) polls: u64,
-    /// Numbers with which a transaction is to end, and how.
+    /// The numbers after which the source commits or aborts its transaction.
     pub(crate) ends_after: Vec<(i64, TransactionEnd)>,
-    /// Values that the sink reports in place of taking them.
+    /// Values that the sink reports as errant instead of accepting.
     pub(crate) refused: Vec<String>,
-    /// Values that the converter cannot write.
+    /// Values that the converter cannot serialize.
     pub(crate) unwritable: Vec<&'static str>,
-    /// What the transform sees, in order.
+    /// The values that the transform saw, in order.
     pub(crate) transformed: Vec<String>,
-    /// Errors of the transform, each with the value that it is about. The last one comes first.
+    /// Errors that the transform returns, each with the value that triggers it. They are used last to first.
     pub(crate) transform_errors: Vec<(&'static str, ConnectorError)>,
-    /// How transactions are to end with each batch.
+    /// Whether the source commits or aborts its transaction after each batch.
     pub(crate) end_after_batches: Option<TransactionEnd>,
-    /// What a converter asks.
+    /// The lookup service that the converter uses.
     pub(crate) service: Service,
-    /// The source wants to know what becomes of each record.
+    /// The source has a `RecordFollower`.
     pub(crate) follows: bool,
-    /// What it was told, by the records' numbers.
+    /// The outcomes reported to the follower, with their record numbers.
     pub(crate) ended: Vec<(u64, RecordEnd)>,
 }
 
@@ -73,7 +73,7 @@ impl Script {
         f(&mut self.state.lock().unwrap())
     }
 
-    /// What a start does.
+    /// Performs the scripted `start`.
     async fn start(&self) -> Result<()> {
         let (hangs, error) = self.with(|s| {
             s.starts += 1;
@@ -88,7 +88,7 @@ impl Script {
 
 static SCRIPTS: OnceLock<Mutex<HashMap<String, Arc<Script>>>> = OnceLock::new();
 
-/// The script of this name; made when it is first asked for.
+/// Returns the script with this name, creating it on first use.
 pub(crate) fn script(name: &str) -> Arc<Script> {
     let all = SCRIPTS.get_or_init(Mutex::default);
     Arc::clone(all.lock().unwrap().entry(name.to_owned()).or_default())
@@ -132,7 +132,7 @@ pub(crate) fn plugins() -> Vec<Plugin> {
     ]
 }
 
-/// Fails as the script says.
+/// A converter and transform that fails according to the script.
 #[derive(Debug)]
 struct Scripted(Arc<Script>);
 

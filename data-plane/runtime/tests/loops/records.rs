@@ -1,5 +1,5 @@
-//! Records that cannot be processed: kept, left out or the end of the task, and nothing committed past one whose fate is
-//! not decided.
+//! Tests of records that cannot be processed. Such a record becomes a dead letter, is skipped, or fails the task, and
+//! no offset is committed past it until then.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Sink tasks: nothing lost, order kept, commits never ahead of what is written.
+//! Tests of sink tasks: no record is lost, order is preserved, and commits never run ahead of the written records.
 
 use towpath_connect::ConnectorError;
 use towpath_types::{TargetState, UnitState};

@@ -1,4 +1,4 @@
-//! Source tasks: invariants 1 to 4.
+//! Tests of at-least-once source tasks: delivery, ordering, offset commits and failure handling.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,4 @@
-//! Connectors and tasks whose start does not work, for the moment or for good.
+//! Tests of connectors and tasks whose start fails, either transiently or permanently.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use towpath_types::{TargetState, UnitState};
 
 use crate::harness::Harness;
 
-/// The next two starts find that what they need is away.
+/// Makes the next two starts fail with a retriable error.
 fn away(harness: &Harness) {
     let error =
         || ConnectorError::retriable("the database does not answer").with_source("connection refused");
@@ -75,7 +75,7 @@ async fn source_task_starts_when_it_can(harness: &mut Harness) {
     assert_eq!(told(harness), [waiting(), runs()], "the same reason is said once");
     assert_eq!(harness.script.with(|s| s.starts), 3);
     harness.stop().await;
-    // The next run goes on where this one has left.
+    // The next run resumes where this one stopped.
     away(harness);
     harness.script.with(|s| s.numbers = 20);
     harness.start_source(&[]);

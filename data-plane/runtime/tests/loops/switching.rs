@@ -1,4 +1,5 @@
-//! Sources that go over from at-least-once to exactly-once and back: each goes on from the newest offset of both stores.
+//! Tests of sources that switch between at-least-once and exactly-once. Each run resumes from the latest offset in
+//! either store.
 
 use towpath_connect::OffsetMap;
 use towpath_memory_kafka::CommitFault;
@@ -13,7 +14,7 @@ fn numbers(n: i64) -> Vec<i64> {
     (0..n).collect()
 }
 
-/// One run up to this number, then an orderly stop.
+/// Runs the source until it has produced `count` numbers, then stops it cleanly.
 async fn run_to(harness: &mut Harness, count: i64) {
     harness.script.with(|s| s.numbers = count);
     harness.start_source(&[]);
@@ -53,7 +54,7 @@ async fn what_an_exactly_once_run_has_left_in_kafka_only_is_found_by_the_next_at
     harness.support(Disabled);
     run_to(&mut harness, 25).await;
     assert_eq!(harness.produced(), numbers(25));
-    // Nothing of the run before the last is newer than what this one has left.
+    // The first run's offsets must not take precedence over those of the run that just ended.
     harness.support(Enabled);
     run_to(&mut harness, 40).await;
     assert_eq!(harness.produced(), numbers(40));
@@ -93,7 +94,7 @@ async fn an_at_least_once_run_ends_the_transactions_that_a_killed_one_has_left_o
     assert_eq!(harness.produced(), numbers(10));
 }
 
-/// What Kafka Connect would write.
+/// Writes an offset as Kafka Connect would.
 fn java_writes(harness: &Harness, n: i64) {
     let key = format!(r#"["{}",{{"source":"numbers"}}]"#, harness.name());
     let value = format!(r#"{{"n":{n}}}"#);

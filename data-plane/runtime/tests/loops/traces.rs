@@ -1,4 +1,4 @@
-//! The trace of a record leads from the poll that gave it to the task that took it.
+//! Tests that a record's trace leads from the source's poll to the sink's `put`.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,7 +17,7 @@ const FOREIGN: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 struct Spans(Arc<Mutex<Vec<Span>>>);
 
 impl Spans {
-    /// Of the trace that has a span of this name: `name < parent`, sorted.
+    /// Returns the spans of the trace that contains a span called `name`, as sorted `name < parent` lines.
     fn shape_of(&self, name: &str) -> Vec<String> {
         let spans = self.0.lock().unwrap();
         let found = spans.iter().find(|span| span.name == name);
@@ -37,7 +37,7 @@ impl Spans {
         shape
     }
 
-    /// Of the spans with this name, what went wrong, or nothing; sorted.
+    /// Returns the sorted error statuses of the spans called `name`. A successful span has an empty status.
     fn failures_of(&self, name: &str) -> Vec<String> {
         let mut spans = self.0.lock().unwrap().clone();
         spans.retain(|span| span.name == name);
@@ -114,7 +114,7 @@ async fn one_trace_leads_from_the_source_to_the_sink() {
     sink.stop().await;
 }
 
-/// A record with a trace goes through Kafka to a sink with these keys, which commits it.
+/// Sends a traced record through Kafka to a sink with these settings, and waits for the sink's commit.
 async fn through(names: [&'static str; 2], keys: &[(&str, &str)], errors: ScriptedErrors) -> (Spans, String) {
     let mut source = Harness::new(names[0]);
     let spans = traced(&mut source, 1.0);
@@ -255,7 +255,8 @@ async fn the_trace_of_a_record_that_is_aborted_does_not_say_that_it_was_sent() {
     harness.stop().await;
 }
 
-/// Three records, to which a transform adds the header `traceparent`. Each keeps that one and gets no other.
+/// Produces three records to which a transform adds a `traceparent` header. Each must keep that header and get no
+/// other.
 async fn with_header(ratio: f64, traceparent: &str) -> Spans {
     let mut harness = Harness::new("before");
     let spans = traced(&mut harness, ratio);

@@ -1,4 +1,4 @@
-//! Plugins that are known only when the process runs, in several versions.
+//! Tests of plugins that are discovered at run time in several versions.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use towpath_types::UnitState;
 
 use crate::harness::Harness;
 
-/// Puts its version in front of each value.
+/// A transform that prefixes each value with its version.
 #[derive(Debug)]
 struct Stamp(Arc<str>);
 
@@ -27,7 +27,7 @@ fn stamp(version: &str) -> InstalledPlugin {
     InstalledPlugin::new("test.Stamp", version, ConfigDef::new, new).with_aliases(["OldStamp"])
 }
 
-/// With versions 9 and 10 of a transform, and versions 1 and 2 of the source.
+/// Creates a harness with versions 9 and 10 of a transform, and versions 1 and 2 of the source.
 fn harness(name: &'static str) -> Harness {
     let harness = Harness::new(name);
     harness.script.with(|s| s.numbers = 3);

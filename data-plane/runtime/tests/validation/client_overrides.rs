@@ -1,4 +1,4 @@
-//! Client overrides: connector-config.md section 5.
+//! Tests of the validation of client overrides.
 
 use serde_json::{Value, json};
 use towpath_runtime::validation::{Mode, OverridePolicy, WorkerDefaults};

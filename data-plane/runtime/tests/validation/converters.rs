@@ -1,4 +1,4 @@
-//! Converters that a connector names itself: their keys, and the rules of rest-api.md section 9 about them.
+//! Tests of the validation of converters that a connector sets itself, including the order of their keys.
 
 use serde_json::json;
 use towpath_runtime::validation::WorkerDefaults;

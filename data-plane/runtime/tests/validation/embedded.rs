@@ -1,4 +1,4 @@
-//! Keys of transforms and predicates: the tables of connector-config.md section 2.
+//! Tests of the validation of transform and predicate keys.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ const CAST: &str = "org.apache.kafka.connect.transforms.Cast$Value";
 const NO_PREDICATE: &str = "Config 'transforms.a.negate' was provided but there is no config 'transforms.a.predicate' \
                             defining a predicate to be negated.";
 
-/// A source with a transform `a` of this class and these keys.
+/// Validates a source with a transform `a` that has this class and these keys.
 fn transform(class: &str, keys: &[(&str, Value)]) -> Answer {
     let mut more = json!({"transforms": "a", "transforms.a.type": class});
     for (key, value) in keys {
@@ -90,7 +90,7 @@ fn own_keys_are_sorted_by_group_place_default_importance_and_name() {
             "transforms.a.required | STRING | required | MEDIUM | Transforms: a/2 | NONE | required",
             "transforms.a.b | STRING | null | HIGH | Transforms: a/3 | NONE | b",
             "transforms.a.negate | BOOLEAN | =false | MEDIUM | Transforms: a/4 | NONE | negate",
-            // The transform's own key of that name is masked.
+            // The framework's key hides the transform's own key of the same name.
             "transforms.a.predicate | STRING | null | MEDIUM | Transforms: a/5 | NONE | predicate",
             "transforms.a.z | STRING | null | LOW | Transforms: a/6 | NONE | z",
             "transforms.a.first | STRING | =x | MEDIUM | Transforms: a: Second/7 | LONG | First",

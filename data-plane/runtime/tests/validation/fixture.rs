@@ -1,4 +1,5 @@
-//! Validates configurations written as JSON against the real plugins, with the worker that the golden answers are from.
+//! Validates JSON configurations against the real plugins, with the worker settings that the golden responses were
+//! recorded with.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ pub(crate) const ROUTER: &str = "org.apache.kafka.connect.transforms.RegexRouter
 pub(crate) const VERSIONED: &str = "test.Versioned";
 pub(crate) const GROUP: &str = "connect-cluster";
 
-/// The plugins of the product, and those of these tests that it lacks.
+/// Returns the built-in plugins, plus test stand-ins for the Kafka Connect plugins that are not built in.
 pub(crate) fn plugins() -> InstalledPlugins {
     let mut plugins = towpath_builtins::plugins();
     plugins.extend(towpath_file::plugins());
@@ -35,7 +36,7 @@ pub(crate) fn plugins() -> InstalledPlugins {
     InstalledPlugins::of(plugins)
 }
 
-/// As [`plugins`], with plugins that no product has.
+/// Like [`plugins`], with the test-only plugins added.
 pub(crate) fn plugins_with_odd_ones() -> InstalledPlugins {
     let mut all = plugins().list(false).to_vec();
     all.extend(local_plugins::of_these_tests().into_iter().map(Into::into));
@@ -66,7 +67,7 @@ pub(crate) fn worker() -> WorkerDefaults {
     }
 }
 
-/// A JSON object of texts, numbers, booleans and nulls.
+/// Builds a configuration from a JSON object of strings, numbers, booleans and nulls.
 pub(crate) fn config(object: &Value) -> ConfigMap {
     let mut config = ConfigMap::new();
     for (key, value) in object.as_object().unwrap() {
@@ -102,7 +103,7 @@ pub(crate) fn check(object: &Value, worker: &WorkerDefaults) -> Result<Validatio
     run(&config, &config, worker)
 }
 
-/// What validation answers.
+/// A validation result, with helpers for assertions.
 #[derive(Debug)]
 pub(crate) struct Answer(pub(crate) ConfigInfos);
 
@@ -119,7 +120,7 @@ pub(crate) fn source_config(more: &Value) -> Value {
     merged(base, more)
 }
 
-/// A file source without problems but for these keys.
+/// Validates a valid file source with these keys added.
 pub(crate) fn source(more: Value) -> Answer {
     source_on(&worker(), more)
 }
@@ -128,7 +129,7 @@ pub(crate) fn source_on(worker: &WorkerDefaults, more: Value) -> Answer {
     Answer(check(&source_config(&more), worker).unwrap().infos)
 }
 
-/// A file sink without problems but for these keys; it has no topics.
+/// Validates a file sink with these keys added. The base configuration sets no topics.
 pub(crate) fn sink(more: Value) -> Answer {
     sink_on(&worker(), more)
 }
@@ -138,7 +139,7 @@ pub(crate) fn sink_on(worker: &WorkerDefaults, more: Value) -> Answer {
     Answer(check(&merged(base, &more), worker).unwrap().infos)
 }
 
-/// The connector of these tests in a mode.
+/// Validates the test-only `OddSource` connector in the given mode.
 pub(crate) fn odd(mode: &str, more: Value) -> Result<Validation, ValidationError> {
     let base = json!({"name": "x", "connector.class": "OddSource", "mode": mode});
     check(&merged(base, &more), &worker())
@@ -162,7 +163,7 @@ impl Answer {
         self.0.configs.iter().map(name_of).collect()
     }
 
-    /// The definitions of the keys that begin so, in order.
+    /// Returns the definitions of the keys that start with `prefix`, in order.
     pub(crate) fn described(&self, prefix: &str) -> Vec<String> {
         let definitions = self
             .0
@@ -175,7 +176,7 @@ impl Answer {
             .collect()
     }
 
-    /// The names that begin so, in order.
+    /// Returns the key names that start with `prefix`, in order.
     pub(crate) fn names_with(&self, prefix: &str) -> Vec<&str> {
         let mut names = self.names();
         names.retain(|name| name.starts_with(prefix));
@@ -225,7 +226,7 @@ impl Answer {
     }
 }
 
-/// A definition as a row of the contract: name, type, default, importance, group and place, width, title.
+/// Formats a definition as a table row: name, type, default, importance, group and position, width, display name.
 pub(crate) fn described(definition: &ConfigKeyInfo) -> String {
     let default = match &definition.default_value {
         Some(text) => format!("={text}"),

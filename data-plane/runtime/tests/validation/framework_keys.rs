@@ -1,5 +1,4 @@
-//! The keys of every connector: connector-config.md sections 2 to 4, each row, and the rules of rest-api.md section 9
-//! about groups and order.
+//! Tests of the keys that every connector has: their definitions, groups and order.
 
 use serde_json::json;
 
@@ -43,7 +42,7 @@ const SINK: [&str; 5] = [
     "errors.deadletterqueue.context.headers.enable | BOOLEAN | =false | MEDIUM | Error Handling/8 | MEDIUM | Enable Error Context Headers",
 ];
 
-/// The answer begins with these keys; says how many.
+/// Asserts that the response starts with these keys, and returns their number.
 fn assert_begins_with(answer: &Answer, rows: impl Iterator<Item = &'static str>) -> usize {
     let mut count = 0;
     for (config, row) in answer.0.configs.iter().zip(rows) {

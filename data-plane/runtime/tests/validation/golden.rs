@@ -1,5 +1,5 @@
-//! Replays the recorded requests that validate configurations or show plugins, and compares what Kafka Connect 4.3.1
-//! answered: status, values and the order of the members.
+//! Replays recorded validation and plugin requests, and compares the responses with those of Kafka Connect 4.3.1:
+//! status, values and field order.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ fn validated(submitted: &ConfigMap) -> (u64, Value) {
     }
 }
 
-/// What creating or changing a connector answers when its configuration is refused.
+/// Returns the response to creating or updating a connector if its configuration is rejected.
 fn refusal(submitted: &ConfigMap) -> Option<(u64, Value)> {
     match fixture::run(submitted, submitted, &fixture::worker()) {
         Ok(validation) => validation.infos.refusal().map(|message| error(400, &message)),
@@ -61,7 +61,7 @@ fn refusal(submitted: &ConfigMap) -> Option<(u64, Value)> {
     }
 }
 
-/// Where Kafka Connect's answer is a defect, the one that is wanted.
+/// Returns the expected response: the recorded one, corrected where Kafka Connect has a bug.
 fn wanted(line: &Line) -> (u64, Value) {
     let mut answer = line.answer.clone();
     let mut status = line.status;
@@ -79,7 +79,7 @@ fn wanted(line: &Line) -> (u64, Value) {
     (status, answer)
 }
 
-/// Takes out what may differ: documentation, and plugins that only one side has.
+/// Removes the parts that may differ: documentation, and plugins that only one of the two runtimes has.
 fn normalized(mut answer: Value, common: &BTreeSet<String>) -> Value {
     restrict(&mut answer, common);
     answer
@@ -102,7 +102,7 @@ fn restrict_object(object: &mut Map<String, Value>, common: &BTreeSet<String>) {
             ("documentation", _) => *value = json!("…"),
             ("recommended_values", Value::Array(offered)) => offered.retain(|offered| {
                 let offered = offered.as_str().unwrap();
-                // Else a version.
+                // A value that does not start with a letter is a version.
                 !offered.starts_with(char::is_alphabetic) || common.contains(offered)
             }),
             ("message", Value::String(message)) => {
@@ -117,7 +117,7 @@ fn restrict_object(object: &mut Map<String, Value>, common: &BTreeSet<String>) {
     }
 }
 
-/// The classes that both sides have.
+/// Returns the classes that both Kafka Connect and Towpath have.
 fn common() -> BTreeSet<String> {
     let recorded = lines().into_iter().find(|line| line.n == 7).unwrap().answer;
     let recorded: BTreeSet<String> = recorded
@@ -134,7 +134,7 @@ fn common() -> BTreeSet<String> {
 fn assert_same(line: &Line, ours: (u64, Value), common: &BTreeSet<String>) {
     let (status, answer) = wanted(line);
     assert_eq!(ours.0, status, "status of line {}: {}", line.n, ours.1);
-    // As text, so that the order of the members counts.
+    // Compare as text, so that field order matters.
     let text = |answer| serde_json::to_string_pretty(&normalized(answer, common)).unwrap();
     assert_eq!(text(ours.1), text(answer), "line {}", line.n);
 }
@@ -180,7 +180,7 @@ fn recorded_validations_are_the_same() {
         }
         let body: Value = serde_json::from_str(&line.body).unwrap();
         if body.as_object().unwrap().values().any(Value::is_object) {
-            // A nested value is refused where bodies are read.
+            // Nested values are rejected earlier, when the request body is parsed.
             continue;
         }
         let message = line.answer["message"].as_str().unwrap_or_default();
@@ -195,8 +195,8 @@ fn recorded_validations_are_the_same() {
     assert_eq!(replayed, all_but_21.collect::<Vec<u64>>());
 }
 
-/// The configuration of a recorded request, with the connector's name in it; `None` if the body is refused before it is
-/// validated.
+/// Returns a recorded request's configuration, including the connector name. Returns `None` if the body is rejected
+/// before validation.
 fn submitted(line: &Line) -> Option<ConfigMap> {
     let body: Value = serde_json::from_str(&line.body).ok()?;
     let (name, mut object) = if line.path == "/connectors" {
@@ -229,7 +229,7 @@ fn recorded_configurations_are_accepted_and_refused_alike() {
         match (line.status, refusal(&submitted)) {
             (200 | 201, None) => accepted += 1,
             (200 | 201, Some(ours)) => panic!("line {} is accepted by Kafka Connect: {}", line.n, ours.1),
-            // Known bodies, media types and names that are refused for other reasons than the configuration.
+            // These requests are rejected for their body, media type or name rather than for the configuration.
             (_, None) => assert!([39, 49, 50, 51, 55].contains(&line.n), "line {}", line.n),
             (_, Some(ours)) => {
                 assert_same(&line, ours, &common);

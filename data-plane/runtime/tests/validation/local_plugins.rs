@@ -1,5 +1,5 @@
-//! Plugins that only these tests have: transforms and predicates of Kafka Connect that the contract's examples use but
-//! the built-ins may lack, and connectors that misbehave.
+//! Test-only plugins: stand-ins for Kafka Connect transforms and predicates that may not be built in, and connectors
+//! that misbehave.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ pub(crate) fn header_converter(class: &'static str, config_def: fn() -> ConfigDe
     )
 }
 
-/// Those of Kafka Connect, to be used where the built-ins have none of the name.
+/// Returns stand-ins for Kafka Connect plugins, which are used unless a built-in plugin has the same name.
 pub(crate) fn of_kafka_connect() -> Vec<Plugin> {
     vec![
         transform("org.apache.kafka.connect.transforms.RegexRouter", regex_router),
@@ -112,7 +112,7 @@ fn has_header_key() -> ConfigDef {
     ConfigDef::new().define(ConfigKey::string("name").valid(Validator::NonEmptyString))
 }
 
-/// Plugins that no one else has.
+/// Returns the plugins that exist only in these tests.
 pub(crate) fn of_these_tests() -> Vec<Plugin> {
     vec![
         transform("test.Grouped", grouped),
@@ -130,8 +130,8 @@ pub(crate) fn of_these_tests() -> Vec<Plugin> {
     ]
 }
 
-/// Keys in groups and with an integer, a key that depends on another, one that users do not see, and one that every
-/// transform has.
+/// Defines grouped keys, including an integer key, a dependent key, an internal key, and a key that the framework also
+/// defines for every transform.
 fn grouped() -> ConfigDef {
     ConfigDef::new()
         .define(
@@ -162,8 +162,8 @@ fn strict_converter() -> ConfigDef {
         )
 }
 
-/// Has the framework's key `tasks.max` with other limits, a secret, and a mode that decides how it behaves when it is
-/// asked: see [`Odd`].
+/// Defines `tasks.max` with different limits than the framework's, a secret, and a mode that selects the connector's
+/// behaviour during validation. See [`Odd`].
 fn odd_keys() -> ConfigDef {
     ConfigDef::new()
         .define(

@@ -1,5 +1,5 @@
-//! Validation of connector configurations, through the public functions: what Kafka Connect 4.3.1 answered (`golden`),
-//! and each rule on its own.
+//! Tests of connector configuration validation through the public functions. `golden` compares against Kafka Connect
+//! 4.3.1, and the other modules test individual rules.
 #![cfg(test)]
 
 mod client_overrides;

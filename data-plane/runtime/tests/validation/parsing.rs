@@ -1,4 +1,4 @@
-//! How texts are read, key by key: connector-config.md section 1.
+//! Tests of how configuration values are parsed.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,8 @@ use crate::fixture::{Answer, sink, source};
 
 const NULL_VALUE: &str = "Null value can not be supplied as the configuration value.";
 
-/// Key | value as JSON | value in the answer | what is wrong with the value; with null; `NULL` for the message about it.
+/// Columns: key, submitted JSON value, value in the response, and errors. Errors are separated by `;`. The prefix
+/// `null:` marks an error about the resulting null value, and `NULL` stands for `NULL_VALUE`.
 const OF_A_SOURCE: [&str; 25] = [
     r#"tasks.max | "abc" | - | Not a number of type INT; null: Value must be non-null"#,
     r#"tasks.max | "5.0" | - | Not a number of type INT; null: Value must be non-null"#,
@@ -95,7 +96,7 @@ fn control_characters_in_a_name_are_listed_by_their_codes() {
              had the following ASCII chars: 7, 27, 133"
         ]
     );
-    // At the ends they are blanks, as in Java.
+    // As in Java, leading and trailing control characters are trimmed like whitespace.
     assert_eq!(source(json!({"name": "\u{1b} a\n"})).value("name"), Some("a"));
 }
 

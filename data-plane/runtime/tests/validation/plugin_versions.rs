@@ -1,4 +1,4 @@
-//! The `*.plugin.version` keys: each row of the table in connector-config.md section 2.
+//! Tests of the `*.plugin.version` keys.
 
 use serde_json::json;
 
@@ -61,7 +61,7 @@ fn a_version_that_is_not_there_is_an_error_of_two_keys() {
 
 #[test]
 fn without_the_connectors_version_only_the_common_keys_are_checked() {
-    // Twice: the second answer is the same.
+    // Run twice to check that the second response is the same.
     for _ in 0..2 {
         let answer = source(json!({
             "connector.plugin.version": "9", "tasks.max": "abc", "transforms": "a", "transforms.a.type": ROUTER,

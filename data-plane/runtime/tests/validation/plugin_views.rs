@@ -1,4 +1,4 @@
-//! The list of plugins and the keys of one: rest-api.md section 9, endpoints 24 and 25.
+//! Tests of the plugin list and of the keys listed for one plugin.
 
 use crate::fixture::{ROUTER, plugins, plugins_with_odd_ones};
 use towpath_runtime::plugin_view::{PluginViewError, config_keys, plugin_infos};

@@ -1,4 +1,4 @@
-//! When there is nothing to list, and the messages that refuse a configuration: rest-api.md sections 6 and 13.
+//! Tests of errors that prevent validation, and of the messages that reject a configuration.
 
 use serde_json::{Value, json};
 use towpath_connect::PluginKind;

@@ -1,5 +1,4 @@
-//! No answer and no message shows what a config provider gave, nor a password in a configuration that is printed
-//! (invariant 8).
+//! Tests that responses and messages never reveal a config provider's value, or a password in a printed configuration.
 
 use serde_json::{Value, json};
 
@@ -7,7 +6,7 @@ use crate::fixture::{config, run, source_config, worker};
 
 const SECRET: &str = "s3cret-text";
 
-/// Validates with the secret in the place of `${file:/f:k}` and gives the answer as text.
+/// Validates with `${file:/f:k}` resolved to the secret, and returns the response as text.
 fn answered(more: Value) -> String {
     let raw = config(&source_config(&more));
     let mut resolved = raw.clone();

@@ -1,4 +1,4 @@
-//! What must hold between the keys of a sink: each row of the table in connector-config.md section 3.
+//! Tests of the cross-key checks for sinks.
 
 use serde_json::{Value, json};
 use towpath_runtime::validation::{Mode, WorkerDefaults};

@@ -1,4 +1,4 @@
-//! What must hold for sources: connector-config.md section 4, each row of its tables, and the connector's own checks.
+//! Tests of the validation rules for sources, and of a connector's own checks.
 
 use serde_json::{Value, json};
 use towpath_runtime::validation::{Mode, ValidationError, WorkerDefaults};

@@ -1,4 +1,5 @@
-//! Settings that are not honored: each is named, and one that decides what is written refuses a new connector.
+//! Tests of warnings about settings that are not honored. Each is reported, and one that affects the written data
+//! blocks a new connector.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,7 @@ fn partial_def() -> ConfigDef {
         })
 }
 
-/// Adds a source, a converter and a transform with unsupported keys, and two sources that stand for jars.
+/// Adds a source, a converter and a transform with unsupported keys, and two sources that simulate JARs.
 fn plugins() -> InstalledPlugins {
     let mut all = fixture::plugins().list(false).to_vec();
     let constructor = |name| fixture::plugins().find_any(name).unwrap().constructor.clone();

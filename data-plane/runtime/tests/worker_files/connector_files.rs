@@ -1,4 +1,4 @@
-//! The connector files of a standalone worker: the table in worker-config.md section 4.
+//! Tests of the connector files of a standalone worker.
 
 use towpath_connect::error::Chain;
 use towpath_runtime::connector_file::{ConnectorFile, parse};

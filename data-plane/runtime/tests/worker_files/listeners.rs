@@ -1,4 +1,4 @@
-//! Listeners and the advertised address: worker-config.md, REST keys.
+//! Tests of listeners and the advertised address.
 
 use towpath_runtime::worker_config::{Listener, Scheme};
 

@@ -1,4 +1,4 @@
-//! The files that a worker is started with: properties, worker configurations, connector files (worker-config.md).
+//! Tests of the files that a worker starts with: properties, worker configurations and connector files.
 #![cfg(test)]
 
 mod connector_files;

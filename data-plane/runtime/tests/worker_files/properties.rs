@@ -1,4 +1,4 @@
-//! Java's properties syntax. The expected values are what Java's own reader gives.
+//! Tests of Java's properties syntax. The expected values come from Java's own parser.
 
 use proptest::prelude::*;
 use towpath_connect::ConfigMap;
@@ -65,7 +65,7 @@ fn a_backslash_at_the_end_goes_on_in_the_next_line() {
     }
 }
 
-/// A quarter of a megabyte. Each line used to take as long as all before it.
+/// The input is 250 KB, to catch parsing time that is quadratic in the number of continuation lines.
 #[test]
 fn very_many_lines_may_go_on() {
     let text = format!("k={}end", "\\\\\\\n".repeat(60_000));
@@ -114,7 +114,7 @@ fn bytes_are_utf_8_or_else_latin_1() {
     assert_eq!(entries(&parse_bytes(b"k=\xfc").unwrap()), [("k", "ü")]);
 }
 
-/// Writes a text so that every syntax that could be in it is escaped.
+/// Escapes every character, so that none is read as syntax.
 fn escaped(text: &str) -> String {
     let unit = |unit: &u16| format!("\\u{unit:04x}");
     let units: Vec<u16> = text.encode_utf16().collect();
@@ -145,7 +145,7 @@ proptest! {
     }
 }
 
-/// A text as editors save it.
+/// Returns the text in each of the encodings that editors save in.
 pub(crate) fn saved(text: &str) -> Vec<Vec<u8>> {
     let little = |text: &str| {
         text.encode_utf16()

@@ -1,12 +1,12 @@
-//! Which keys of a worker file are warned of, by name, and which are not.
+//! Tests of which worker configuration keys produce a warning.
 
 use towpath_runtime::plugin::InstalledPlugins;
 use towpath_runtime::worker_config::WorkerConfig;
 
 use crate::worker_keys::distributed;
 
-/// A key of each row of worker-config.md sections 1 to 3 that this worker has no use for, with a value that would be
-/// wrong if it had.
+/// Kafka Connect worker keys that Towpath ignores. Each is tested with a value that would be invalid if the key were
+/// used.
 const TAKEN_WITHOUT_A_WORD: [&str; 64] = [
     "client.dns.lookup",
     "key.converter.schemas.enable",
@@ -74,7 +74,7 @@ const TAKEN_WITHOUT_A_WORD: [&str; 64] = [
     "header.converter.plugin.version",
 ];
 
-/// Those that mean something, with values that they take.
+/// The keys that Towpath uses, with valid values.
 const USED: [&str; 24] = [
     "offset.storage.partitions=5",
     "offset.storage.replication.factor=-1",

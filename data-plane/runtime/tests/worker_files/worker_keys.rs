@@ -1,4 +1,4 @@
-//! Every key of worker-config.md sections 1 to 3: taken, and read if it means something.
+//! Tests that every Kafka Connect worker key is accepted, and is parsed if Towpath uses it.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn read(file: &str, kind: WorkerKind) -> Result<WorkerConfig, WorkerConfigError>
     WorkerConfig::parse(parse(file).unwrap(), kind, &plugins)
 }
 
-/// The configuration of a cluster's worker with these lines.
+/// Parses a distributed worker configuration with these lines added.
 pub(crate) fn distributed(lines: &str) -> WorkerConfig {
     read(&format!("{DISTRIBUTED}{lines}"), WorkerKind::Distributed).unwrap()
 }
@@ -48,7 +48,7 @@ fn cluster(lines: &str) -> ClusterSettings {
     }
 }
 
-/// What is said of a file with these lines.
+/// Returns the error message for a configuration with these lines added.
 pub(crate) fn refused(lines: &str) -> String {
     let error = read(&format!("{DISTRIBUTED}{lines}"), WorkerKind::Distributed).unwrap_err();
     Chain(&error).to_string()

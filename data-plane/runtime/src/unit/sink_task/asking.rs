@@ -1,5 +1,5 @@
-//! Records whose converter lacks an answer of a service: the batch waits for it, while the task keeps its place in the group
-//! however long that takes.
+//! Handles records whose converter is waiting for a lookup in an external service. The batch waits, and the task stays
+//! in its consumer group however long the lookup takes.
 
 use std::time::Duration;
 
@@ -11,8 +11,7 @@ use super::{MAX_POLL_WAIT, SinkLoop};
 use crate::pipeline::{Failure, SinkPipeline};
 
 impl SinkLoop {
-    /// Asks what the converters lack for the first record that is unprocessed, and for those behind it. Sets when the record
-    /// is tried again.
+    /// Runs the converter lookups for all unprocessed records, then schedules the retry of the first one.
     pub(super) async fn ask(&mut self, pipeline: &mut SinkPipeline, failure: Failure) -> Result<()> {
         let behind = if self.unprocessed.are_foreseen {
             0
@@ -34,7 +33,7 @@ impl SinkLoop {
         let mut answer = None;
         loop {
             self.attend().await?;
-            // The record goes with its partition, or when the task goes back to its last commit.
+            // The retry is cleared if the record's partition is revoked or the task rewinds to its last commit.
             if answer.is_some() || self.unprocessed.retry.is_none() || stop.is_cancelled() {
                 break;
             }
@@ -58,7 +57,7 @@ impl SinkLoop {
         let (Some(answer), Some(retry), Some(record)) =
             (answer, &mut unprocessed.retry, unprocessed.records.front())
         else {
-            // Nothing is held back if the task has gone back.
+            // After a rewind, `again_at` is `None` and stays so.
             self.again_at = self.again_at.map(|_at| Instant::now());
             return Ok(());
         };

@@ -1,4 +1,4 @@
-//! Partitions that come and go, pauses, and what the task asks for through its context.
+//! Handles partition assignment and revocation, pauses, and the requests that the task makes through its context.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use super::slow_call::attended;
 use crate::clients::{ClientError, ConsumedRecord};
 use crate::offsets::topics::retry_backoff;
 
-/// What is known of one assigned partition.
+/// The state of one assigned partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PartitionState {
-    /// One past the last record that a `put` took.
+    /// The offset after the last record that `put` accepted.
     pub(super) delivered: Option<i64>,
-    /// The last offset committed here.
+    /// The last committed offset.
     pub(super) committed: Option<i64>,
-    /// Where reading began: as far back as a rewind goes without a commit.
+    /// The offset at which consumption started. A rewind returns here if nothing has been committed.
     pub(super) start: Option<i64>,
     /// The task asked for a pause.
     pub(super) paused_by_task: bool,
@@ -30,7 +30,7 @@ pub(super) struct PartitionState {
 pub(super) struct Assigned {
     pub(super) by_partition: BTreeMap<TopicPartition, PartitionState>,
     topics_reported: Vec<towpath_connect::Topic>,
-    /// How often lists of topics had been emptied when these were reported.
+    /// The value of `topic_resets` when `topics_reported` was filled.
     resets: u64,
     tracking: bool,
 }
@@ -49,7 +49,8 @@ impl Assigned {
         self.by_partition.keys().cloned().collect()
     }
 
-    /// Records that a `put` took and that are not committed. Offsets without a record count as one.
+    /// Returns the number of records that `put` accepted but that are not committed. Gaps in the offsets count as
+    /// records.
     pub(super) fn uncommitted(&self) -> usize {
         let uncommitted = |state: &PartitionState| {
             let from = state.committed.or(state.start)?;
@@ -58,7 +59,7 @@ impl Assigned {
         self.by_partition.values().filter_map(uncommitted).sum()
     }
 
-    /// Reading goes on there because the task wants it.
+    /// Applies a seek that the task requested.
     fn goes_on_at(&mut self, offsets: &TopicPartitionOffsets) {
         for (partition, offset) in offsets {
             if let Some(state) = self.by_partition.get_mut(partition) {
@@ -69,7 +70,7 @@ impl Assigned {
         }
     }
 
-    /// Topics of these offsets that were not reported before.
+    /// Returns the topics in `offsets` that have not been reported yet.
     pub(super) fn new_topics(
         &mut self,
         offsets: &TopicPartitionOffsets,
@@ -105,7 +106,7 @@ impl SinkLoop {
         if !partitions.is_empty() && !self.call_open(&partitions).await? {
             return Ok(());
         }
-        // A task that keeps its own offsets says in `open` where it is.
+        // A task that stores its own offsets seeks to them in `open`.
         let sought = self.requests.take_seeks(&partitions);
         self.assigned.goes_on_at(&sought);
         start.extend(sought);
@@ -117,7 +118,7 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Repeats `open` while the task's system is away; `false` when the task is to stop.
+    /// Calls `open`, retrying while the external system is unavailable. Returns `false` if the task is stopping.
     async fn call_open(&mut self, partitions: &[TopicPartition]) -> Result<bool> {
         let stop = self.context.stop.clone();
         let mut backoff = retry_backoff();
@@ -145,8 +146,8 @@ impl SinkLoop {
         Ok(true)
     }
 
-    /// Where the group is in these partitions; `None` when the task is to stop. Waits for a coordinator that is away: without
-    /// an answer nobody knows which records were written.
+    /// Returns the group's committed offsets, or `None` if the task is stopping. Waits while the coordinator is
+    /// unavailable, because the task cannot know where to resume without them.
     async fn committed(&mut self, partitions: &[TopicPartition]) -> Result<Option<TopicPartitionOffsets>> {
         let stop = self.context.stop.clone();
         let mut backoff = retry_backoff();
@@ -178,7 +179,7 @@ impl SinkLoop {
         }
     }
 
-    /// Invariant: a revoked partition is committed before it is closed, and closed before it is given up.
+    /// Invariant: a revoked partition is committed, then closed, and only then released.
     pub(super) async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions revoked");
         if let Err(error) = self.closing_commit(partitions).await {
@@ -214,7 +215,7 @@ impl SinkLoop {
         forget_records(&mut self.unprocessed, &mut self.records, gone);
     }
 
-    /// Pauses or resumes everything for the target state.
+    /// Pauses or resumes all partitions for the target state.
     pub(super) async fn set_paused(&mut self, paused: bool) -> Result<()> {
         let all = self.assigned.partitions();
         if paused {
@@ -226,7 +227,7 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Resumes what neither the task nor the user wants paused.
+    /// Resumes the partitions that neither the task nor the user has paused.
     pub(super) fn resume_wanted(&mut self) -> Result<()> {
         if !self.is_wanted {
             return Ok(());
@@ -240,7 +241,7 @@ impl SinkLoop {
         self.consumer.resume(&wanted).map_err(client_error)
     }
 
-    /// Does what the task asked for through its context.
+    /// Applies the requests that the task made through its context.
     pub(super) async fn take_requests(&mut self) -> Result<()> {
         let requests = self.requests.take_requests();
         self.take_reported().await?;
@@ -281,7 +282,7 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Goes back to records that arrived while their partition was paused, so that they come again in order.
+    /// Seeks back to records that arrived while their partition was paused, so that they are redelivered in order.
     pub(super) async fn put_back(&mut self, late: &[ConsumedRecord]) -> Result<()> {
         let mut first = TopicPartitionOffsets::new();
         for record in late {
@@ -295,7 +296,7 @@ impl SinkLoop {
         sought.map_err(|error| self.consumer_error(error))
     }
 
-    /// Reads on from the last committed offsets, after a commit was refused by the task.
+    /// Rewinds to the last committed offsets after the task's `pre_commit` has failed.
     pub(super) async fn rewind(&mut self) -> Result<()> {
         let committed = self.assigned.by_partition.iter();
         let offsets: TopicPartitionOffsets = committed
@@ -306,7 +307,8 @@ impl SinkLoop {
         self.positions.clear();
         self.seek(offsets).await?;
         if self.again_at.take().is_some() {
-            // The batch that waited comes again too, and that it waited was why nothing else was read.
+            // The batch that was waiting for a retry will be consumed again, so the partitions no longer need to be
+            // paused.
             self.context.history.moves();
             self.put_backoff.reset();
             self.resume_wanted()?;

@@ -1,4 +1,4 @@
-//! Offset commits of a sink task: what the task says is written, never more than it was given.
+//! Commits a sink task's offsets: those that the task reports as written, but never beyond the records it was given.
 
 use tokio::time::{Instant, timeout};
 use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
@@ -10,7 +10,7 @@ use super::slow_call::attended;
 use crate::clock::now;
 
 impl SinkLoop {
-    /// The regular commit. What the task refuses is logged, and its records come again.
+    /// The periodic commit. If `pre_commit` fails, the error is logged and the uncommitted records are redelivered.
     pub(super) async fn commit(&mut self) -> Result<()> {
         let settings = self.context.environment.settings;
         self.commit_due_at = Instant::now() + settings.offset_flush_interval;
@@ -64,7 +64,7 @@ impl SinkLoop {
             .collect()
     }
 
-    /// Leaves out what is not assigned, lies beyond what was delivered, or is committed already.
+    /// Drops offsets that are for unassigned partitions, are beyond the delivered records, or are already committed.
     fn allowed(
         &self,
         delivered: &TopicPartitionOffsets,

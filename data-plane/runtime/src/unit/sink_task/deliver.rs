@@ -1,5 +1,5 @@
-//! From consumed bytes to `put`. A record or a batch that waits to be tried again keeps its place: partitions are paused,
-//! and the loop goes on to poll the group meanwhile.
+//! Converts consumed records and delivers them to `put`. While a record or batch waits for a retry, the partitions are
+//! paused to preserve order, and the loop keeps polling the consumer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::errors::{Disposition, RecordFailure, Retries, Stage, decide};
 use crate::pipeline::{Failure, Reached, SinkPipeline, place_of};
 use crate::unit::tries::Tries;
 
-/// The records behind one that could not be processed, and that one.
+/// A record that failed and the records after it.
 #[derive(Default)]
 pub(super) struct Unprocessed {
-    /// In order; the first is the one that `retry` is about, if there is one.
+    /// The records in order. If `retry` is set, it refers to the first one.
     pub(super) records: VecDeque<ConsumedRecord>,
     pub(super) retry: Option<Retry>,
-    /// The converters have seen all of them, so that what they ask is asked together.
+    /// The converters have already seen all the records, so their lookups have been requested together.
     pub(super) are_foreseen: bool,
 }
 
@@ -38,7 +38,7 @@ impl Unprocessed {
     }
 }
 
-/// A record that is tried again.
+/// The retry state of a record.
 #[derive(Debug)]
 pub(super) struct Retry {
     reached: Option<Box<Reached>>,
@@ -55,7 +55,7 @@ impl Retry {
 }
 
 impl SinkLoop {
-    /// Makes records of what was consumed, and puts them.
+    /// Converts the consumed records and puts them.
     pub(super) async fn process(&mut self, pipeline: &mut SinkPipeline) -> Result<()> {
         self.take_positions();
         self.records.clear();
@@ -63,7 +63,7 @@ impl SinkLoop {
         pipeline.begin_batch(&self.consumed);
         let mut consumed = std::mem::take(&mut self.consumed);
         let mut records = consumed.drain(..);
-        // Each is dropped as soon as its record is made: it is still in the processor's cache then.
+        // Drop each consumed record right after converting it, while it is still in the CPU cache.
         let failed = if self.traces.is_none() {
             records.find_map(|record| self.convert(pipeline, record))
         } else {
@@ -79,7 +79,7 @@ impl SinkLoop {
         }
     }
 
-    /// Goes on with what waited: a record, what is behind it, or the whole batch.
+    /// Retries the failed record and those after it, or the `put` of the whole batch.
     pub(super) async fn try_again(&mut self, pipeline: &mut SinkPipeline) -> Result<()> {
         if let Some(retry) = self.unprocessed.retry.take()
             && let Some(record) = self.unprocessed.records.pop_front()
@@ -104,7 +104,7 @@ impl SinkLoop {
         }
     }
 
-    /// Gives the record back if it cannot be processed.
+    /// Returns the record with its failure if it cannot be processed.
     fn convert(
         &mut self,
         pipeline: &mut SinkPipeline,
@@ -113,7 +113,7 @@ impl SinkLoop {
         self.convert_by(consumed, |consumed, records| pipeline.process(consumed, records))
     }
 
-    /// Until one fails. Only a record with headers can have a trace; the others go the way of untraced tasks.
+    /// Converts records until one fails. Only records with headers can be traced, so the others take the untraced path.
     fn convert_all_traced(
         &mut self,
         pipeline: &mut SinkPipeline,
@@ -135,7 +135,7 @@ impl SinkLoop {
         }
     }
 
-    /// As [`Self::convert`], for a task whose records may have traces.
+    /// Like [`Self::convert`], for a task with tracing enabled.
     fn convert_traced(
         &mut self,
         pipeline: &mut SinkPipeline,
@@ -187,7 +187,7 @@ impl SinkLoop {
         None
     }
 
-    /// A record that could not be processed: again after a while, left out, or the end of the task.
+    /// Handles a record that could not be processed: retries it later, skips it, or fails the task.
     async fn recover(
         &mut self,
         pipeline: &mut SinkPipeline,
@@ -226,7 +226,7 @@ impl SinkLoop {
         }
     }
 
-    /// The task ends with a record.
+    /// Fails the task because of this record.
     async fn fail_with(&mut self, record: ConsumedRecord, failure: &Failure) -> Result<()> {
         let error = if failure.error.kind().breaks_pipeline() {
             // Nothing is wrong with the record, so it gets no dead letter.
@@ -241,7 +241,7 @@ impl SinkLoop {
         error.map_or(Ok(()), Err)
     }
 
-    /// Before the task ends with the first record that is unprocessed: nothing is wrong with those before it.
+    /// Puts the records that precede the first unprocessed one, before that record fails the task.
     pub(super) async fn put_those_before(&mut self) -> Result<()> {
         for unread in &self.unprocessed.records {
             if let Some(next) = self.positions.get_mut(&partition_of(unread)) {
@@ -262,7 +262,8 @@ impl SinkLoop {
         }
     }
 
-    /// A task with offsets of its own commits in `put`, which must not pass a dead letter that Kafka does not have yet.
+    /// A task that stores its own offsets commits them in `put`, so all earlier dead letters must be acknowledged
+    /// first.
     async fn may_put(&mut self) -> Result<bool> {
         Ok(!self.requests.has_own_offsets() || self.is_written().await?)
     }
@@ -272,7 +273,7 @@ impl SinkLoop {
         attended(call, &mut *self.consumer, &mut self.activity, &self.context).await
     }
 
-    /// Hands the batch to the task. `Retriable` keeps it, pauses, and sets when it comes again.
+    /// Hands the batch to the task. On a retriable error, keeps the batch, pauses the partitions and schedules a retry.
     pub(super) async fn put(&mut self) -> Result<()> {
         if !self.may_put().await? {
             return self.wait(super::FIRST_PUT_RETRY);
@@ -290,7 +291,7 @@ impl SinkLoop {
         let wait = self.retry_pause();
         self.meter.repeats.add(1);
         if self.again_at.is_none() {
-            // Once an outage, not once an attempt.
+            // Log once per outage, not once per attempt.
             let chain = towpath_connect::error::Chain(&error);
             warn!(error = %chain, "the sink cannot take records now; trying again until it can");
         }
@@ -298,8 +299,9 @@ impl SinkLoop {
         self.wait(wait)
     }
 
-    /// A sink that counts its attempts relies on getting the pause that it asked for. Kafka Connect retries at the next commit
-    /// at the latest, so a pause that is longer than the commit interval may be shortened.
+    /// Returns the delay before `put` is retried. A sink that counts its attempts relies on the timeout it requested.
+    /// Kafka Connect retries no later than the next commit, so a timeout longer than the commit interval may be
+    /// shortened.
     fn retry_pause(&mut self) -> Duration {
         let backoff = self.put_backoff.next_wait();
         let commit_interval = self.context.environment.settings.offset_flush_interval;
@@ -309,7 +311,7 @@ impl SinkLoop {
             .map_or(backoff, |requested| requested.min(longest))
     }
 
-    /// Nothing is read until something is tried again after this time.
+    /// Pauses all partitions and schedules a retry after `wait`.
     pub(super) fn wait(&mut self, wait: Duration) -> Result<()> {
         if self.again_at.is_none() {
             let all = self.assigned.partitions();
@@ -319,7 +321,7 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Of a `put` that began then.
+    /// Records the success of a `put` that started at `began`.
     fn delivered_batch(&mut self, began: Instant) -> Result<()> {
         if !self.records.is_empty() {
             self.meter
@@ -345,8 +347,8 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// One past the last record of each partition, and where reading began. Records of a partition are in order, and
-    /// mostly stand together.
+    /// Records each partition's next offset, and the offset at which consumption started. A partition's records are in
+    /// order and usually contiguous.
     fn take_positions(&mut self) {
         self.positions.clear();
         let same = |a: &ConsumedRecord, b: &ConsumedRecord| a.partition == b.partition && a.topic == b.topic;
@@ -377,7 +379,7 @@ pub(super) fn partition_of(record: &ConsumedRecord) -> TopicPartition {
     }
 }
 
-/// The failure, with the record's place.
+/// Combines a failure with the record's position.
 pub(super) fn named<'a>(record: &ConsumedRecord, failure: &'a Failure) -> RecordFailure<'a> {
     RecordFailure {
         stage: failure.stage,
@@ -387,7 +389,7 @@ pub(super) fn named<'a>(record: &ConsumedRecord, failure: &'a Failure) -> Record
     }
 }
 
-/// Records of these partitions are no longer the task's.
+/// Discards the records of partitions that are no longer assigned.
 pub(super) fn forget_records(
     unprocessed: &mut Unprocessed,
     records: &mut Vec<SinkRecord>,

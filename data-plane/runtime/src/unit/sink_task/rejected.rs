@@ -1,4 +1,4 @@
-//! Records that a sink task cannot process or write: said, counted, and kept as dead letters.
+//! Logs and counts the records that a sink task cannot process or write, and sends them to the dead letter topic.
 
 use std::sync::Arc;
 
@@ -15,11 +15,12 @@ use crate::diagnostics::{RecordOutcome, RecordSource};
 use crate::errors::{RecordFailure, Stage, Tolerance};
 use crate::pipeline::Failure;
 
-/// The class that dead letters of `put` name.
+/// The class name in the dead letters of records that `put` reported.
 const SINK_TASK: &str = "org.apache.kafka.connect.sink.SinkTask";
 
 impl SinkLoop {
-    /// A record that no converter or transform could process; it is tolerated, or the task fails with the error returned.
+    /// Reports a record that a converter or transform could not process. Unless it is tolerated, returns the error that
+    /// fails the task.
     pub(super) async fn reject(
         &mut self,
         consumed: &ConsumedRecord,
@@ -32,10 +33,11 @@ impl SinkLoop {
         Ok((!is_tolerated).then(|| failure.to_task_error()))
     }
 
-    /// Takes what the task reported and wrote since the last look.
+    /// Handles the errant records that the task has reported since the last call, and sends the records that it has
+    /// written.
     ///
     /// # Errors
-    /// When it reported a record that is not tolerated.
+    /// When a reported record is not tolerated.
     pub(super) async fn take_reported(&mut self) -> Result<()> {
         let outgoing = self.requests.take_outgoing();
         let mut refused = outgoing.failure;
@@ -93,7 +95,8 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Whether everything that the task and its dead letters wrote is in Kafka: only then may offsets be committed.
+    /// Flushes the dead letters and the task's own records, waiting up to `offset.flush.timeout.ms`. Offsets may be
+    /// committed only if this returns `true`.
     pub(super) async fn is_written(&mut self) -> Result<bool> {
         let deadline = Instant::now() + self.context.environment.settings.offset_flush_timeout;
         let written = self.writer.written_by(deadline).await;
@@ -119,7 +122,7 @@ impl SinkLoop {
     }
 }
 
-/// What was read of a record. Slices: nothing is copied.
+/// Returns a record's consumed bytes without copying them.
 pub(super) fn original_of(consumed: &ConsumedRecord) -> OriginalRecord {
     OriginalRecord {
         key: consumed.key.clone(),

@@ -1,4 +1,5 @@
-//! A call of the task may take minutes. Meanwhile its consumer stays in the group, and the status follows a pause.
+//! A call into the task may take minutes. This keeps the consumer in its group meanwhile, and updates the status if the
+//! task is paused.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::unit::task_start::Activity;
 /// Well below any usable `max.poll.interval.ms`.
 const TICK: Duration = Duration::from_millis(500);
 
-/// Awaits a call of the task.
+/// Awaits a call into the task while keeping the consumer in its group.
 pub(super) async fn attended<T>(
     call: impl Future<Output = T>,
     consumer: &mut dyn GroupConsumer,
@@ -20,7 +21,7 @@ pub(super) async fn attended<T>(
     context: &UnitContext,
 ) -> T {
     tokio::select! {
-        // A call that returns at once costs no timer.
+        // Poll the call first, so that no timer is created if it returns immediately.
         biased;
         outcome = call => outcome,
         never = attend(consumer, activity, context) => match never {},

@@ -1,5 +1,5 @@
-//! What a sink task writes to Kafka: dead letters, and records for topics of the sink's own. Offsets behind them are
-//! committed only when all of it is acknowledged.
+//! Writes a sink task's dead letters, and the records that the sink produces to its own topics. Offsets are committed
+//! only after all these records are acknowledged.
 
 use std::collections::{HashMap, HashSet};
 use std::pin::pin;
@@ -16,14 +16,14 @@ use crate::clients::{
 use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
 
-/// Wait before records that could not be handed to the producer are tried again.
+/// The delay before a failed send is retried.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Kafka may take this long to have room for a record. Then the task starts over, and creates the topic if it is gone: its
-/// group would not wait for it much longer.
+/// How long to wait for the producer to accept a record. The group would not wait much longer, so the task then
+/// restarts, which recreates the topic if it was deleted.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Something that could not be written, and what it is about.
+/// A failed write, with a description of the record.
 #[derive(Clone)]
 pub(super) struct NotWritten {
     pub(super) about: String,
@@ -34,19 +34,19 @@ pub(super) struct TopicWriter {
     clients: Arc<dyn KafkaClients>,
     owner: ClientOwner,
     admin: ClientOwner,
-    /// Made when there is something to write.
+    /// Created on first use.
     producer: Option<Box<dyn RecordProducer>>,
-    /// What is on its way, by token.
+    /// Descriptions of the in-flight records, by token.
     in_flight: HashMap<u64, String>,
     next_token: u64,
-    /// The first failure. Nothing may be committed past it, however often it is asked.
+    /// The first failure. Every later call returns it, so that no offset is committed past it.
     failed: Option<NotWritten>,
     stop: CancellationToken,
     /// How long a record may still wait for the producer once the task is asked to stop. The last commit depends on it.
     stop_grace: Duration,
     /// Reused between drains.
     deliveries: Vec<Delivery>,
-    /// Topics of the sink's own that are known to be there.
+    /// The sink's own topics that are known to exist.
     known: HashSet<Topic>,
 }
 
@@ -61,14 +61,14 @@ impl TopicWriter {
             next_token: 0,
             failed: None,
             stop: context.stop.clone(),
-            // The commit itself needs the other half.
+            // The final commit needs the other half of the timeout.
             stop_grace: context.environment.settings.offset_flush_timeout / 2,
             deliveries: Vec::new(),
             known: HashSet::new(),
         }
     }
 
-    /// Writes a record to a topic of the sink's own, which is created if it is not there.
+    /// Writes a record to one of the sink's own topics, creating the topic if necessary.
     pub(super) async fn write_own(&mut self, record: TopicRecord) -> Result<(), NotWritten> {
         let about = format!("a record for topic \"{}\"", record.topic);
         if !self.known.contains(&record.topic) {
@@ -95,7 +95,7 @@ impl TopicWriter {
         self.write(about, record).await
     }
 
-    /// Hands a record to the producer; waits for room there.
+    /// Hands a record to the producer, waiting for buffer space.
     pub(super) async fn write(&mut self, about: String, record: OutgoingRecord) -> Result<(), NotWritten> {
         match self.hand_over(record).await {
             Ok(token) => {
@@ -148,7 +148,7 @@ impl TopicWriter {
         }
     }
 
-    /// Waits until Kafka has acknowledged everything; `false` if it has not by then.
+    /// Waits until Kafka has acknowledged every record. Returns `false` if the deadline passes first.
     pub(super) async fn written_by(&mut self, deadline: Instant) -> Result<bool, NotWritten> {
         self.settle()?;
         while !self.in_flight.is_empty() {

@@ -1,4 +1,4 @@
-//! The traces of consumed records that come with one: from when they were read until the task has taken them.
+//! Traces consumed records that carry a trace context, from consumption until `put` accepts them.
 
 use std::time::SystemTime;
 
@@ -16,23 +16,23 @@ pub(super) struct SinkTraces {
     task: TaskTraces,
     polled_at: SystemTime,
     consumed_at: SystemTime,
-    /// Records that the task has not taken.
+    /// Records that `put` has not accepted yet.
     waiting: Vec<Followed>,
-    /// Records that it has taken and whose offsets are not committed.
+    /// Records that `put` has accepted but whose offsets are not committed.
     uncommitted: Vec<TraceContext>,
 }
 
-/// A record with a trace.
+/// A traced record.
 struct Followed {
     consumed: Consumed,
     stages: StageTimes,
-    /// `false`: a transform dropped it, or it could not be processed.
+    /// The record is passed to `put`. False if a transform dropped it or it could not be processed.
     is_given: bool,
-    /// Why it could not be processed. It is tried again, left out, or the end of the task.
+    /// The stage and class that failed on the record, if any.
     failed: Option<String>,
 }
 
-/// Of a task that begins; `None` if its records have no traces.
+/// Creates the tracing state of a starting task, or returns `None` if tracing is disabled.
 pub(super) fn of(context: &UnitContext, start: &TaskStart) -> Option<SinkTraces> {
     let exporter = context.environment.traces.as_ref();
     let task = TaskTraces::of(exporter, &context.spec.unit, &start.config)?;
@@ -47,17 +47,17 @@ pub(super) fn of(context: &UnitContext, start: &TaskStart) -> Option<SinkTraces>
 }
 
 impl SinkTraces {
-    /// Records are waited for from now on.
+    /// Marks the start of a consumer poll.
     pub(super) fn polls(&mut self) {
         self.polled_at = now();
     }
 
-    /// Records have come.
+    /// Marks the arrival of records.
     pub(super) fn consumed(&mut self) {
         self.consumed_at = now();
     }
 
-    /// Processes a record as the pipeline does.
+    /// Runs a record through the pipeline, tracing it if it is sampled.
     pub(super) fn process(
         &mut self,
         pipeline: &mut SinkPipeline,
@@ -88,7 +88,7 @@ impl SinkTraces {
         processed
     }
 
-    /// The record that was processed last had failed, and has not when it was tried again.
+    /// Clears the failure of the last processed record after a successful retry.
     pub(super) fn recovered(&mut self, consumed: &ConsumedRecord, is_given: bool) {
         let last = self.waiting.last_mut();
         if let Some(record) = last.filter(|record| record.is(consumed)) {
@@ -97,7 +97,7 @@ impl SinkTraces {
         }
     }
 
-    /// The task has taken a batch of so many records, after a `put` that began then.
+    /// Records the spans for a batch of `records` records, whose successful `put` started at `began`.
     pub(super) fn put(&mut self, records: usize, began: SystemTime) {
         if self.waiting.is_empty() {
             return;
@@ -134,12 +134,12 @@ impl SinkTraces {
         self.task.export();
     }
 
-    /// Offsets were committed since then.
+    /// Records the span of an offset commit that started at `from`.
     pub(super) fn committed(&mut self, from: SystemTime) {
         self.task.committed(from, &mut self.uncommitted);
     }
 
-    /// The task has not taken what it was given last, and will not.
+    /// Ends the spans of records that `put` never accepted.
     pub(super) fn end(mut self) {
         for record in &self.waiting {
             let failure = spans::Failure {

@@ -1,5 +1,5 @@
-//! What Kafka has told of the records of an at-least-once source task: which offsets may be committed, and what ends the
-//! task.
+//! Handles the delivery reports of an at-least-once source task, which determine the committable offsets and whether
+//! the task fails.
 
 use std::collections::{HashMap, HashSet};
 
@@ -17,19 +17,19 @@ use crate::unit::client_error;
 #[derive(Default)]
 pub(super) struct Acknowledged {
     pub(super) tracker: Tracker,
-    /// Tokens of dead letters that are on their way.
+    /// The tokens of in-flight dead letters.
     pub(super) dead_letters: HashSet<u64>,
-    /// Records on their way, as they were polled, by token; none without a dead letter topic.
+    /// In-flight records as they were polled, by token. Empty unless there is a dead letter topic.
     pub(super) originals: HashMap<u64, Box<ConnectRecord>>,
-    /// Refused by Kafka, and to be written as dead letters.
+    /// Records that Kafka rejected and that must be written as dead letters.
     pub(super) refused: Vec<Refused>,
-    /// Tokens of records that Kafka has not written, until [`Self::tell`]; `None` if the task has no traces.
+    /// The tokens of failed records, kept until [`Self::tell`]. `None` if tracing is disabled.
     pub(super) unwritten: Option<HashSet<u64>>,
-    /// The first delivery that failed; the task ends with it at the next look.
+    /// The first delivery failure. The next `check` returns it, which ends the task.
     failed: Option<ConnectorError>,
-    /// Records that Kafka has since the last [`Self::count`].
+    /// The number of records acknowledged since the last [`Self::count`].
     delivered: usize,
-    /// The producer can write nothing more, but another one could.
+    /// The producer is no longer usable, so the task must restart with a new one.
     pub(super) is_fenced: bool,
     pub(super) following: Option<Box<Following>>,
 }
@@ -65,7 +65,7 @@ impl Acknowledged {
         }
     }
 
-    /// Once a batch.
+    /// Updates the metrics. Called once per batch.
     pub(super) fn count(&mut self, meter: &TaskMeter) {
         let delivered = std::mem::take(&mut self.delivered);
         if delivered > 0 {
@@ -74,7 +74,7 @@ impl Acknowledged {
         meter.set_active(self.tracker.in_flight());
     }
 
-    /// Ends the spans of the records that Kafka has answered for.
+    /// Ends the spans of records whose delivery reports have arrived.
     pub(super) fn tell(&mut self, traces: Option<&mut SourceTraces>) {
         if let (Some(traces), Some(unwritten)) = (traces, &mut self.unwritten) {
             if !unwritten.is_empty() {
@@ -84,8 +84,7 @@ impl Acknowledged {
         }
     }
 
-    /// Kafka has not written a record. As long as it is not acknowledged in the tracker, its offset is not committed
-    /// (invariant 1).
+    /// Handles a failed delivery. The record's offset is not committed unless it is acknowledged in the tracker.
     fn refuse(
         &mut self,
         token: u64,
@@ -94,7 +93,7 @@ impl Acknowledged {
         outcomes: &Outcomes,
     ) {
         let is_lost = matches!(error, ClientError::Fenced(_));
-        // Everything else is not the record's fault: brokers that are away, a right that is missing.
+        // Other errors, such as unavailable brokers or a missing ACL, are not caused by the record.
         let is_of_record = matches!(error, ClientError::Refused(_));
         let error = client_error(error);
         let place = self.tracker.place_of(token);
@@ -142,7 +141,7 @@ impl Acknowledged {
     }
 
     /// # Errors
-    /// The first record that was not written and is not tolerated.
+    /// When a record was not written and the failure is not tolerated.
     pub(super) fn check(&mut self) -> Result<()> {
         self.failed.take().map_or(Ok(()), Err)
     }

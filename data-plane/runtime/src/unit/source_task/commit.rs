@@ -1,4 +1,4 @@
-//! The offset commits of a source task: when, and with what time-out.
+//! Schedules the offset commits of a source task and enforces their timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,8 +41,8 @@ impl Committer {
         self.due_at
     }
 
-    /// Commits what is acknowledged. `Some`: these offsets are durable (none if nothing had moved). `None`: it did not
-    /// work; the offsets are tried again next time.
+    /// Commits the acknowledged offsets and returns them once they are durable. The list is empty if none had advanced.
+    /// Returns `None` if the commit failed, in which case the next commit retries them.
     pub(super) async fn commit(&mut self, tracker: &mut Tracker) -> Option<Vec<Committable>> {
         self.in_flight = tracker.take_committable();
         let committed = if self.in_flight.is_empty() {
@@ -57,14 +57,14 @@ impl Committer {
         // A fixed delay between commits, as in Kafka Connect.
         self.due_at = Instant::now() + self.interval;
         if committed {
-            // Invariant 2: the offsets are durable here.
+            // The offsets are durable at this point, so the source may be notified.
             return Some(offsets);
         }
         tracker.put_back(offsets);
         None
     }
 
-    /// Keeps what is acknowledged and not committed beyond the end of the task.
+    /// Retains the acknowledged but uncommitted offsets, so that they can be committed after the task has ended.
     pub(super) fn retain(&mut self, tracker: &mut Tracker) {
         tracker.put_back(std::mem::take(&mut self.in_flight));
         let offsets = tracker.take_committable();

@@ -9,7 +9,7 @@ use crate::clients::{ClientError, OutgoingRecord};
 use crate::tracker::MAX_QUEUES;
 
 impl SourceLoop {
-    /// Sends a batch, or less when the task is asked to stop.
+    /// Sends a batch, or only part of it if the task is stopping.
     pub(super) async fn dispatch(&mut self, records: Vec<SourceRecord>) -> Result<()> {
         let Some(mut traces) = self.traces.take() else {
             return self.dispatch_watched(records, &mut Untraced).await;
@@ -31,7 +31,7 @@ impl SourceLoop {
         self.processing.begin_batch(&mut records);
         let mut outgoing = Vec::with_capacity(records.len());
         let mut records = records.into_iter();
-        // Looking at a record before it is taken saves a copy of it.
+        // Peeking at the record before taking it avoids a copy.
         while let Some(next) = records.as_slice().first() {
             let is_passed_over = watching.passes_over(next);
             if let Some(following) = &mut self.acknowledged.following {
@@ -48,7 +48,7 @@ impl SourceLoop {
                 Ok(Some(processed)) => self.submit(processed, &mut outgoing, watching)?,
                 Ok(None) => self.leave_out(),
                 Err(unprocessed) => {
-                    // Nothing is wrong with those before it, and this one may take its time.
+                    // Send the preceding records first, because recovering this one may take a while.
                     self.send(&std::mem::take(&mut outgoing)).await?;
                     match self.processing.recover(unprocessed, &self.context).await? {
                         Recovered::Record(processed) => self.submit(*processed, &mut outgoing, watching)?,
@@ -63,7 +63,7 @@ impl SourceLoop {
 
     fn leave_out(&mut self) {
         let tracker = &mut self.acknowledged.tracker;
-        // Invariant 1: through the tracker, so that it waits for the records before it.
+        // Go through the tracker, so that the offset is not committed before the preceding records are acknowledged.
         if let Some((partition, offset)) = self.processing.filtered.take()
             && let Some(token) = tracker.submit(partition.as_ref(), offset)
         {
@@ -114,7 +114,8 @@ impl SourceLoop {
         Ok(())
     }
 
-    /// Writes the dead letters of records that Kafka has refused. Their offsets wait for that.
+    /// Writes dead letters for records that Kafka rejected. Their offsets are not committed until the dead letters are
+    /// acknowledged.
     pub(super) async fn keep_refused(&mut self) -> Result<()> {
         if self.acknowledged.refused.is_empty() {
             return Ok(());

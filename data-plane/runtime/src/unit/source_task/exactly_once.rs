@@ -1,7 +1,7 @@
-//! The loop of a source task that delivers exactly once: records and their source offsets are written in one transaction.
-//! Runs in the unit's task; stopped by the unit's token, after which it commits what it may and releases the task.
+//! The loop of an exactly-once source task, which writes records and their source offsets in one transaction. Runs in
+//! the unit's Tokio task until the unit's token is cancelled, then commits if it can and stops the task.
 //!
-//! Kafka fences a second run of the task, so this one goes on while the control plane is away.
+//! Kafka fences duplicate runs of a task, so this loop keeps running while the control plane is unavailable.
 
 mod boundary;
 mod copies;
@@ -36,7 +36,7 @@ use crate::unit::task_start::{Activity, TaskStart, begun};
 const SOURCE: &str = "source";
 
 impl Ended {
-    /// What an error of the task's producer leads to.
+    /// Classifies an error from the task's producer as a restart or a failure.
     fn of(error: ClientError, attempt: &str, task: &str) -> Self {
         let is_fenced = matches!(error, ClientError::Fenced(_));
         let attempt = if matches!(error, ClientError::TransactionExpired(_)) {
@@ -153,7 +153,7 @@ impl ExactlyOnceLoop {
             .poll(wait, &self.processing.outcomes.meter, &self.context)
             .await?;
         if stop.is_cancelled() {
-            // What was polled is read again; what is sent already is for the last commit.
+            // The records just polled will be read again. The final commit covers those already sent.
             return Ok(());
         }
         let records = polled.unwrap_or_default();
@@ -180,7 +180,7 @@ impl ExactlyOnceLoop {
         dispatched
     }
 
-    /// Sends a batch. Waiting for room in the producer is the back-pressure.
+    /// Sends a batch. Waiting for producer buffer space provides backpressure.
     async fn dispatch_watched(
         &mut self,
         mut records: Vec<SourceRecord>,
@@ -203,14 +203,15 @@ impl ExactlyOnceLoop {
                 Ok(Some(processed)) => self.push(processed, &mut batch, watching),
                 Ok(None) => self.leave_out(&mut batch),
                 Err(unprocessed) => {
-                    // A transaction that is left open while this one waits could expire.
+                    // Commit first, because an open transaction could expire while this record waits.
                     if unprocessed.may_wait() && !self.boundary.is_the_connectors() {
                         self.commit(stop).await?;
                     }
                     match self.processing.recover(unprocessed, &self.context).await? {
                         Recovered::Record(processed) => self.push(*processed, &mut batch, watching),
                         Recovered::LeftOut => self.leave_out(&mut batch),
-                        // The batch is read again: a part of it would be a transaction of its own.
+                        // Send nothing and let the batch be read again, because a partial batch would become its own
+                        // transaction.
                         Recovered::Stopped => return Ok(()),
                     }
                 }
@@ -222,7 +223,7 @@ impl ExactlyOnceLoop {
         self.transaction
             .send(batch, &self.processing.outcomes.meter, stop)
             .await?;
-        // A task that is to stop may have sent less than it was given.
+        // A stopping task may have sent only part of the batch.
         if let Some(following) = self.following.as_mut().filter(|_| !stop.is_cancelled()) {
             following.batch_is_sent();
         }
@@ -251,7 +252,7 @@ impl ExactlyOnceLoop {
         }
     }
 
-    /// Sends a batch in which the task may have marked the ends of transactions.
+    /// Sends a batch, committing or aborting at the transaction boundaries that the task requested.
     async fn dispatch_to_ends(
         &mut self,
         records: Vec<SourceRecord>,
@@ -276,7 +277,7 @@ impl ExactlyOnceLoop {
 
     async fn end(&mut self, end: TransactionEnd, stop: &CancellationToken) -> Result<(), Ended> {
         if stop.is_cancelled() {
-            // Not all of it may have been sent.
+            // Some of the transaction's records may not have been sent.
             return Ok(());
         }
         if end == TransactionEnd::Abort {
@@ -294,7 +295,7 @@ impl ExactlyOnceLoop {
         self.commit(stop).await
     }
 
-    /// Commits what was sent, with its source offsets.
+    /// Commits the sent records together with their source offsets.
     async fn commit(&mut self, stop: &CancellationToken) -> Result<(), Ended> {
         let began = self.traces.as_ref().map(|_| now());
         let durable = self
@@ -304,7 +305,7 @@ impl ExactlyOnceLoop {
         if let Some(following) = &mut self.following {
             following.committed(&self.transaction.take_positions());
         }
-        // Invariant 2: the offsets are durable here.
+        // The offsets are durable at this point, so the source may be notified.
         self.boundary.begin_anew();
         if let (Some(traces), Some(began)) = (&mut self.traces, began) {
             traces.settled(|_| false);
@@ -328,11 +329,11 @@ impl ExactlyOnceLoop {
         }
     }
 
-    /// Commits or aborts what is open, and releases the task.
+    /// Commits or aborts the open transaction, and stops the task.
     async fn finish(&mut self, outcome: Result<(), Ended>) -> Result<(), Ended> {
         let stop = self.context.stop.clone();
         let outcome = match outcome {
-            // The connector has not said that this transaction is whole.
+            // The connector has not marked this transaction as complete.
             Ok(()) if self.boundary.is_the_connectors() => {
                 self.transaction.abandon().await;
                 Ok(())

@@ -1,4 +1,4 @@
-//! Tells the follower of a task what became of each record. Tasks without one have none of this.
+//! Notifies a task's `RecordFollower` of each record's outcome. Not used for tasks without a follower.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,18 +8,18 @@ use towpath_connect::{SourceTask, Topic};
 
 pub(super) struct Following {
     follower: Arc<dyn RecordFollower>,
-    /// Records that the task gave, up to the one that is looked at.
+    /// The number of records polled so far, including the current one.
     polled: u64,
-    /// The numbers and topics of those on their way, by the producer's token.
+    /// The numbers and topics of in-flight records, by producer token.
     sent: HashMap<u64, (u64, Topic)>,
-    /// Of a transaction that is open: numbers and, unless they are left out, topics.
+    /// The number and topic of each uncommitted record. Skipped records have no topic.
     uncommitted: Vec<(u64, Option<Topic>)>,
-    /// How many of these were sent. A commit in the middle of a batch does not include the rest.
+    /// How many entries of `uncommitted` have been sent. A commit in the middle of a batch covers only these.
     in_transaction: usize,
 }
 
 impl Following {
-    /// Of a task that was started.
+    /// Call this after the task has started. Returns `None` if it has no follower.
     pub(super) fn of(task: &dyn SourceTask) -> Option<Box<Self>> {
         let follower = task.follower()?;
         Some(Box::new(Self {
@@ -31,7 +31,7 @@ impl Following {
         }))
     }
 
-    /// The next record is looked at.
+    /// Advances to the next record.
     pub(super) fn take_next(&mut self) {
         self.polled += 1;
     }
@@ -40,12 +40,12 @@ impl Following {
         self.polled.saturating_sub(1)
     }
 
-    /// The record that is looked at goes to the producer.
+    /// Records that the current record is being sent to the producer.
     pub(super) fn is_sent(&mut self, token: u64, topic: &Topic) {
         self.sent.insert(token, (self.number(), Topic::clone(topic)));
     }
 
-    /// The record that is looked at goes nowhere.
+    /// Reports that the current record was filtered or skipped.
     pub(super) fn is_left_out(&self) {
         self.follower.ended(self.number(), RecordEnd::LeftOut);
     }
@@ -54,7 +54,7 @@ impl Following {
         !self.sent.is_empty()
     }
 
-    /// The producer is done with a record; `None` if it was left out.
+    /// Reports a record's outcome. `position` is `None` if the record was skipped.
     pub(super) fn ended(&mut self, token: u64, position: Option<Position>) {
         let Some((record, topic)) = self.sent.remove(&token) else {
             return;
@@ -65,18 +65,20 @@ impl Following {
         }
     }
 
-    /// The record that is looked at goes to this topic, or nowhere, if the transaction is committed. Returns its number.
+    /// Defers the current record's outcome until the commit, and returns its number. `topic` is `None` if it is
+    /// skipped.
     pub(super) fn ends_with_transaction(&mut self, topic: Option<&Topic>) -> u64 {
         self.uncommitted.push((self.number(), topic.cloned()));
         self.number()
     }
 
-    /// All records so far are part of the open transaction.
+    /// Marks all records so far as part of the open transaction.
     pub(super) fn batch_is_sent(&mut self) {
         self.in_transaction = self.uncommitted.len();
     }
 
-    /// `positions` are by record number. Records of a transaction that the task has aborted may have none.
+    /// Reports the outcomes of a committed transaction. `positions` is keyed by record number, and may lack records
+    /// that the task aborted.
     pub(super) fn committed(&mut self, positions: &HashMap<u64, Position>) {
         for (record, topic) in self.uncommitted.drain(..std::mem::take(&mut self.in_transaction)) {
             match (topic, positions.get(&record)) {

@@ -1,5 +1,5 @@
-//! The source offsets of an at-least-once task: those that it goes on from, and those that it commits. The control plane
-//! keeps them, and Kafka Connect finds them in its offsets topic. Whoever was last there counts.
+//! Reads and commits the source offsets of an at-least-once task. The control plane stores them, and they are also
+//! written to Kafka Connect's offsets topic. The most recently written offset wins.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,10 +20,11 @@ use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
 use crate::unit::{Environment, UnitSpec, client_error};
 
-/// How long Kafka may take to say what Kafka Connect has left there, if there are offsets to go on from without.
+/// How long to wait for the offsets topic when the control plane has offsets to fall back on.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What the control plane keeps for a connector. Waits while it is away: a task may start just when its leader is lost.
+/// Reads a connector's offsets from the control plane. Waits while it is unavailable, because a task may start during a
+/// leader election.
 pub(in crate::unit) async fn kept(environment: &Environment, connector: &str) -> Result<KeptOffsets> {
     let mut backoff = retry_backoff();
     loop {
@@ -43,7 +44,7 @@ pub(super) struct SourceOffsets {
     environment: Environment,
     start: Arc<TaskStart>,
     spec: Arc<UnitSpec>,
-    /// As last read. A std mutex: held for a copy, never across an await.
+    /// The offsets topics as last read. A std mutex: held briefly, never across an await.
     in_kafka: Mutex<Option<Arc<SharedOffsets>>>,
 }
 
@@ -57,11 +58,11 @@ impl SourceOffsets {
         }
     }
 
-    /// Returns once the control plane has them. Kafka gets them first, unless it is away: then the control plane remembers
-    /// that it has the newer ones.
+    /// Returns once the control plane has stored the offsets. They are written to Kafka first. If that fails, the
+    /// control plane records that its own offsets are newer.
     ///
     /// # Errors
-    /// As [`OffsetStore::commit`](crate::offsets::OffsetStore::commit).
+    /// The same as [`OffsetStore::commit`](crate::offsets::OffsetStore::commit).
     pub(super) async fn commit(&self, offsets: &[Committable]) -> Result<()> {
         let in_kafka = self.write_to_kafka(offsets).await;
         self.environment
@@ -84,7 +85,7 @@ impl SourceOffsets {
         }
     }
 
-    /// The topics that have them now.
+    /// Writes the offsets to Kafka and returns the topics that now have them.
     async fn write_to_kafka(&self, offsets: &[Committable]) -> Vec<String> {
         if self.environment.offsets_in_kafka.is_none() {
             return Vec::new();
@@ -105,7 +106,7 @@ impl SourceOffsets {
             topics.write(&changes).await.map_err(client_error)?;
             Ok::<_, ConnectorError>(topics.names())
         };
-        // The control plane needs its part of the time, too.
+        // Leave half of the timeout for the commit to the control plane.
         let limit = self.environment.settings.offset_flush_timeout / 2;
         let error = match timeout(limit, write).await {
             Ok(Ok(names)) => return names,
@@ -119,7 +120,7 @@ impl SourceOffsets {
         Vec::new()
     }
 
-    /// Reads the topics as they are now.
+    /// Reads the current content of the offsets topics.
     async fn open(&self, kept: &KeptOffsets) -> Result<Arc<SharedOffsets>> {
         let opened = match &kept.in_kafka {
             Some(marks) if marks.tasks > 0 => self.after_transactions(marks).await,
@@ -146,7 +147,7 @@ impl SourceOffsets {
         }
     }
 
-    /// The newest offsets are in the topics for certain, and maybe nowhere else.
+    /// Reads the offsets topics after exactly-once runs, when they may hold the only copy of the latest offsets.
     async fn after_transactions(&self, marks: &KafkaMarks) -> Result<SharedOffsets, TopicsError> {
         let Some(topics) = OffsetsTopics::of_task(&self.environment, &self.start) else {
             warn!("the connector has left offsets in Kafka, which only a worker of a cluster reads");
@@ -160,7 +161,7 @@ impl SourceOffsets {
             .collect();
         topics.ensure(&wanted).await?;
         if let Err(error) = self.end_transactions(&topics).await {
-            // Without it, what they have not committed yet is waited for, and read again at the worst.
+            // Without fencing, the read waits for their open transactions. At worst, some records are sent again.
             warn!(error = %error, "the producers of earlier tasks could not be fenced");
         }
         let found = topics.read(&wanted).await?;
@@ -168,7 +169,7 @@ impl SourceOffsets {
         Ok(SharedOffsets::of_transactions(environment, self.whose(), found))
     }
 
-    /// Of tasks that were killed or cut off before they could end theirs.
+    /// Aborts the open transactions of tasks that were killed or disconnected.
     async fn end_transactions(&self, topics: &OffsetsTopics<'_>) -> Result<(), ClientError> {
         if let Some(order) = self.spec.fence {
             topics.fence(order).await?;
@@ -176,7 +177,8 @@ impl SourceOffsets {
         topics.producer().await.map(drop)
     }
 
-    /// What is in Kafka, or `None` if it does not answer and there is something to go on from without.
+    /// Reads the offsets topics. Returns `None` if Kafka does not respond and the control plane's offsets can be used
+    /// instead.
     async fn look(&self, kept: &KeptOffsets) -> Result<Option<Arc<SharedOffsets>>> {
         let has_transactions = kept.in_kafka.as_ref().is_some_and(|marks| marks.tasks > 0);
         if kept.offsets.is_empty() || has_transactions {
@@ -193,7 +195,8 @@ impl SourceOffsets {
         Ok(None)
     }
 
-    /// Puts these offsets where they are missing, so that the API shows them, and Kafka Connect could go on from them.
+    /// Copies the offsets to the stores that lack them, so that the API shows them and Kafka Connect could resume from
+    /// them.
     async fn spread(&self, offsets: &[Committable]) {
         let limit = self.environment.settings.offset_flush_timeout;
         let error = match timeout(limit, self.commit(offsets)).await {

@@ -1,4 +1,4 @@
-//! Polls a source task, and waits out what is retriable.
+//! Polls a source task, and backs off after retriable errors.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use crate::errors::{Disposition, Retries, Stage, Tolerance, decide};
 use crate::meter::TaskMeter;
 use crate::unit::supervise::UnitContext;
 
-/// How long one `poll` may wait: commits, pauses and stops are looked at in between.
+/// The maximum duration of one `poll`. Commits, pauses and stops are handled between polls.
 pub(super) const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
-/// First wait after `poll` failed with something retriable.
+/// The initial delay after a retriable `poll` error.
 const FIRST_POLL_RETRY: Duration = Duration::from_millis(100);
-/// Longest wait after `poll` failed with something retriable.
+/// The maximum delay after a retriable `poll` error.
 const MAX_POLL_RETRY: Duration = Duration::from_secs(10);
 
 pub(super) struct Polling {
@@ -31,10 +31,10 @@ impl Polling {
         }
     }
 
-    /// The next records; `None` when the unit is to stop or there is something else to look at first.
+    /// Returns the next records, or `None` if there are none, the poll must be retried, or the unit is stopping.
     ///
     /// # Errors
-    /// When the task ends with it.
+    /// When `poll` fails with an error that is not retriable.
     pub(super) async fn poll(
         &mut self,
         max_wait: Duration,
@@ -44,7 +44,7 @@ impl Polling {
         let began = Instant::now();
         let polled = tokio::select! {
             biased;
-            // The task is about to be stopped: what it had read is not committed and will be read again.
+            // The task is stopping. Anything it has read is uncommitted and will be read again.
             () = context.stop.cancelled() => return Ok(None),
             polled = self.task.poll(max_wait) => polled,
         };
@@ -67,7 +67,7 @@ impl Polling {
                 let wait = self.backoff.next_wait();
                 meter.repeats.add(1);
                 context.history.waits(&error);
-                // Once an outage, not once an attempt.
+                // Log once per outage, not once per attempt.
                 if self.backoff.attempts() == 1 {
                     let chain = towpath_connect::error::Chain(&error);
                     warn!(error = %chain, "the source cannot be polled now; trying again until it can");

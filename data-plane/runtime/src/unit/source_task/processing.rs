@@ -1,4 +1,4 @@
-//! Transforms and converters of a source task, and what becomes of a record that they cannot process.
+//! Applies a source task's transforms and converters, and handles the records on which they fail.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,26 +18,26 @@ use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
 use crate::unit::tries::Tries;
 
-/// A record that is ready for the producer, and what has to be known of it when Kafka has it.
+/// A record that is ready for the producer, with the data needed to handle its delivery report.
 #[derive(Debug)]
 pub(super) struct Processed {
-    /// The token is still to be set.
+    /// The caller must set the token.
     pub(super) record: OutgoingRecord,
     pub(super) source_partition: Option<Arc<OffsetMap>>,
     pub(super) source_offset: Option<OffsetMap>,
-    /// It goes to the dead letter topic, in place of one that could not be processed.
+    /// The record is the dead letter for one that could not be processed.
     pub(super) is_dead_letter: bool,
-    /// As polled, if there is a dead letter topic: Kafka may refuse the record.
+    /// The record as polled, in case Kafka rejects it. Kept only if there is a dead letter topic.
     pub(super) original: Option<Box<ConnectRecord>>,
 }
 
-/// What became of a record that could not be processed at once.
+/// The outcome for a record whose first processing attempt failed.
 #[derive(Debug)]
 pub(super) enum Recovered {
-    /// The record after all, or its dead letter.
+    /// The successfully retried record, or its dead letter.
     Record(Box<Processed>),
     LeftOut,
-    /// The task is to stop before that is decided: nothing from this record on may be sent.
+    /// The task is stopping before the outcome is known. Neither this record nor later ones may be sent.
     Stopped,
 }
 
@@ -46,11 +46,11 @@ pub(super) struct Processing {
     pub(super) outcomes: Outcomes,
     dead_letters: Option<DeadLetters>,
     commits_filtered_offsets: bool,
-    /// Of the record that a transform has just dropped, if its offset is to be committed.
+    /// The source position of the record that a transform has just dropped, if its offset must be committed.
     pub(super) filtered: Option<SourcePlace>,
 }
 
-/// What is counted and said of the records of a task.
+/// Counts and reports the outcomes of a task's records.
 pub(super) struct Outcomes {
     pub(super) policy: ErrorPolicy,
     pub(super) meter: Arc<TaskMeter>,
@@ -65,19 +65,19 @@ struct DeadLetters {
 /// A record that could not be processed.
 pub(super) struct Unprocessed {
     failure: Failure,
-    /// Where it was to go. Not known of one that a transform took with it.
+    /// The topic before the transforms, for when a failed transform has consumed the record.
     topic: Option<Topic>,
-    /// As polled, if there is a dead letter topic.
+    /// The record as polled. Kept only if there is a dead letter topic.
     original: Option<Box<ConnectRecord>>,
     source_partition: Option<Arc<OffsetMap>>,
     source_offset: Option<OffsetMap>,
 }
 
 impl Processing {
-    /// Of a task that begins; creates the dead letter topic if there is to be one.
+    /// Builds the pipeline of a starting task, and creates its dead letter topic if one is configured.
     ///
     /// # Errors
-    /// `Config` when a plugin cannot be used, or why the dead letter topic cannot be had.
+    /// `Config` when a plugin cannot be used. Also fails when the dead letter topic cannot be created.
     pub(super) async fn prepare(context: &UnitContext, start: &TaskStart) -> Result<Self> {
         let environment = &context.environment;
         let mut pipeline = environment
@@ -123,7 +123,7 @@ impl Processing {
         }
     }
 
-    /// Once the task was started.
+    /// Must be called after the task has started.
     pub(super) fn begin(&mut self, task: &dyn SourceTask) {
         self.commits_filtered_offsets = task.commits_filtered_offsets();
         if task.stamps_with_now() {
@@ -131,14 +131,14 @@ impl Processing {
         }
     }
 
-    /// The record for Kafka; `None` if it is dropped. What could not be processed is for [`Self::recover`]; nothing here
-    /// waits, so that records are not moved in and out of futures.
+    /// Processes a record, or returns `None` if a transform drops it. Pass failures to [`Self::recover`]. This is not
+    /// async, so that records are not moved in and out of futures.
     #[inline]
     pub(super) fn process(&mut self, source: SourceRecord) -> Result<Option<Processed>, Box<Unprocessed>> {
         self.process_by(source, SourcePipeline::process)
     }
 
-    /// As [`Self::process`], with another way through the pipeline.
+    /// Like [`Self::process`], but uses `run` to call the pipeline.
     #[inline]
     pub(super) fn process_by(
         &mut self,
@@ -174,10 +174,11 @@ impl Processing {
         }
     }
 
-    /// A record that could not be processed: again, kept as a dead letter, left out, or the end of the task.
+    /// Handles a record that could not be processed: retries it, turns it into a dead letter, skips it, or fails the
+    /// task.
     ///
     /// # Errors
-    /// When the task ends with it.
+    /// When the failure is not tolerated.
     pub(super) async fn recover(
         &mut self,
         mut unprocessed: Box<Unprocessed>,
@@ -212,8 +213,8 @@ impl Processing {
         Ok(self.give_up(*unprocessed))
     }
 
-    /// The wait before a record is tried again, `None` if it is given up. Returns once its converter knows what it has to
-    /// ask, if that is why it failed. Dropping the future loses nothing.
+    /// Returns the delay before the record is retried, or `None` if it is skipped. If the converter needs a lookup,
+    /// waits for that first. Cancel-safe.
     async fn next_try(
         &mut self,
         unprocessed: &Unprocessed,
@@ -288,7 +289,7 @@ impl Processing {
 }
 
 impl Processing {
-    /// The dead letter of a record that Kafka has refused.
+    /// Builds the dead letter for a record that Kafka rejected.
     pub(super) fn letter_of(&mut self, refused: &Refused) -> Option<OutgoingRecord> {
         let letters = self.dead_letters.as_mut()?;
         let failure = refused.named();
@@ -300,7 +301,7 @@ impl Processing {
     }
 }
 
-/// A record that Kafka has refused for good, where that is tolerated.
+/// A record that Kafka rejected permanently, in a task that tolerates errors.
 pub(super) struct Refused {
     pub(super) token: u64,
     pub(super) error: ConnectorError,
@@ -330,20 +331,20 @@ fn by_kafka(error: &ConnectorError, topic: Option<Topic>, place: SourcePlace) ->
 }
 
 impl Outcomes {
-    /// A record that Kafka has refused and that is left out.
+    /// Reports a record that Kafka rejected and that is skipped.
     pub(super) fn left_out(&self, error: &ConnectorError, place: SourcePlace) {
         self.meter.skipped.add(1);
         self.reporter
             .report(&by_kafka(error, None, place), RecordOutcome::Skipped);
     }
 
-    /// A record that Kafka has refused and that is kept as a dead letter.
+    /// Reports a record that Kafka rejected and that goes to the dead letter topic.
     pub(super) fn kept(&self, refused: &Refused) {
         self.meter.skipped.add(1);
         self.reporter.report(&refused.named(), RecordOutcome::DeadLetter);
     }
 
-    /// What the task fails with if a record that Kafka has refused is not tolerated.
+    /// Reports a rejected record that is not tolerated, and returns the error that fails the task.
     pub(super) fn refuse(&self, error: &ConnectorError, place: SourcePlace) -> ConnectorError {
         let failure = by_kafka(error, None, place);
         self.reporter.report(&failure, RecordOutcome::Failed);
@@ -352,7 +353,7 @@ impl Outcomes {
 }
 
 impl Unprocessed {
-    /// Whether it may pass, so that it may be tried again for a while.
+    /// Returns whether the error is retriable, so that recovery may take a while.
     pub(super) fn may_wait(&self) -> bool {
         self.failure.error.kind() == ErrorKind::Retriable
     }

@@ -1,5 +1,5 @@
-//! Hands records to the producer, in order and as it has room, and takes what it tells of them. Waiting for room is the
-//! back-pressure of every source.
+//! Hands records to the producer in order and collects their delivery reports. Waiting for producer buffer space
+//! provides backpressure for every source.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::diagnostics::UnitHistory;
 use crate::meter::TaskMeter;
 use crate::unit::connection::Connection;
 
-/// Wait before a send that failed with something retriable is tried again.
+/// The delay before a send is retried after a retriable error.
 const SEND_RETRY: Duration = Duration::from_millis(100);
 pub(super) struct Sending<P: ?Sized> {
     pub(super) producer: Box<P>,
-    /// Taken by the producer and not told of yet.
+    /// The number of sent records that have no delivery report yet.
     in_flight: usize,
     /// Reused between drains.
     deliveries: Vec<Delivery>,
@@ -42,18 +42,18 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
     }
 
     /// # Errors
-    /// `Config` when the producer cannot reach Kafka until a person has changed something.
+    /// `Config` when the producer cannot reach Kafka until a certificate, credential or ACL is changed.
     pub(super) fn check_connection(&mut self) -> Result<(), ConnectorError> {
         self.connection.heed(self.producer.trouble(), &self.history)
     }
 
-    /// Nothing of what was sent will be told of.
+    /// Stops expecting delivery reports for the records sent so far.
     pub(super) fn forget(&mut self) {
         self.in_flight = 0;
     }
 
-    /// Sends all of them, or as many as were taken when the task is asked to stop; says how many. `delivered` gets what is
-    /// told of earlier records meanwhile.
+    /// Sends the records and returns how many were sent, which is fewer than all only if the task is stopping. Delivery
+    /// reports that arrive meanwhile are passed to `delivered`.
     pub(super) async fn send(
         &mut self,
         records: &[OutgoingRecord],
@@ -67,7 +67,8 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
                 self.history.waits_for_room(&first.topic);
             }
             let taken = tokio::select! {
-                // A stop only ends the wait for room. Records that fit are sent, since not every source can read them again.
+                // A stop only ends the wait for buffer space. Records that fit are sent, since not every source can
+                // read them again.
                 biased;
                 taken = self.producer.send(rest) => taken,
                 () = stop.cancelled() => return Ok(sent),
@@ -94,14 +95,14 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         Ok(sent)
     }
 
-    /// Takes what Kafka has answered.
+    /// Passes the available delivery reports to `delivered`.
     pub(super) fn settle(&mut self, delivered: impl FnMut(Delivery)) {
         self.producer.drain_deliveries(&mut self.deliveries);
         self.in_flight = self.in_flight.saturating_sub(self.deliveries.len());
         self.deliveries.drain(..).for_each(delivered);
     }
 
-    /// Waits until everything is told of; `false` if it is not by then.
+    /// Waits for all delivery reports. Returns `false` if the deadline passes first.
     pub(super) async fn settle_all(
         &mut self,
         deadline: Option<Instant>,

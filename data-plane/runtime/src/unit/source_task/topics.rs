@@ -1,4 +1,4 @@
-//! The topics that a task writes to: created as the connector asks, and named for `GET /connectors/{c}/topics`.
+//! Creates the topics that a source task writes to, and reports them for `GET /connectors/{c}/topics`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::topic_creation::TopicCreation;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
 
-/// First and longest wait before a topic that could not be created is tried again.
+/// The initial and maximum delay before topic creation is retried.
 const RETRY: (std::time::Duration, std::time::Duration) = (
     std::time::Duration::from_millis(250),
     std::time::Duration::from_secs(10),
@@ -20,19 +20,19 @@ const RETRY: (std::time::Duration, std::time::Duration) = (
 /// The topics of a task.
 pub(super) struct TaskTopics {
     known: Vec<Topic>,
-    /// Not reported yet.
+    /// Topics that have not been reported yet.
     news: Vec<Topic>,
-    /// Not created yet.
+    /// Topics that have not been created yet.
     wanted: Vec<Topic>,
     creation: Option<TopicCreation>,
     admin: ClientOwner,
-    /// How often lists of topics had been emptied when these were named.
+    /// The value of `topic_resets` when `known` was filled.
     resets: u64,
 }
 
 impl TaskTopics {
     /// # Errors
-    /// `Config` when `topic.creation.*` is wrong.
+    /// `Config` when a `topic.creation.*` setting is invalid.
     pub(super) fn of(context: &UnitContext, start: &TaskStart) -> Result<Self> {
         let creation = if context.environment.settings.topic_creation {
             TopicCreation::of(&start.config)?
@@ -49,7 +49,7 @@ impl TaskTopics {
         })
     }
 
-    /// Before each batch: topics are named again after the user has emptied their list.
+    /// Call before each batch, so that topics are reported again after the user resets the connector's active topics.
     pub(super) fn follow_resets(&mut self, context: &UnitContext) {
         let resets = context.environment.reports.topic_resets();
         if std::mem::replace(&mut self.resets, resets) != resets {
@@ -61,7 +61,7 @@ impl TaskTopics {
         !self.news.is_empty()
     }
 
-    /// Says the topics that are new, once a record was acknowledged.
+    /// Reports the new topics, once at least one record has been acknowledged.
     pub(super) fn report(&mut self, context: &UnitContext, delivered: u64) {
         if self.news.is_empty() || delivered == 0 || !context.environment.settings.topic_tracking {
             return;
@@ -72,10 +72,10 @@ impl TaskTopics {
             .topics(&context.spec.unit, std::mem::take(&mut self.news));
     }
 
-    /// A record goes to this topic.
+    /// Notes that a record is being sent to this topic.
     #[inline]
     pub(super) fn note(&mut self, topic: &Topic) {
-        // Nearly every record goes where the last one went.
+        // Search from the end, since nearly every record has the same topic as the previous one.
         let is_same = |known: &Topic| Arc::ptr_eq(known, topic) || known == topic;
         if !self.known.iter().rev().any(is_same) {
             self.known.push(Topic::clone(topic));
@@ -86,10 +86,11 @@ impl TaskTopics {
         }
     }
 
-    /// Creates the noted topics that are not there; waits for brokers that are away. `false`: the task is to stop.
+    /// Creates the noted topics that are missing, waiting while the brokers are unavailable. Returns `false` if the
+    /// task is stopping.
     ///
     /// # Errors
-    /// Why a topic cannot be created.
+    /// When a topic cannot be created.
     pub(super) async fn create(&mut self, context: &UnitContext) -> Result<bool> {
         let Some(creation) = &mut self.creation else {
             return Ok(true);

@@ -1,5 +1,5 @@
-//! The traces of a source task's records: from the poll that gave a record until Kafka has it. Without an exporter the loop
-//! is built with [`Untraced`], which is nothing.
+//! Traces a source task's records from the poll until Kafka acknowledges them. Without an exporter, the loop uses the
+//! no-op [`Untraced`].
 
 use std::collections::HashSet;
 use std::time::SystemTime;
@@ -14,23 +14,23 @@ use crate::traces::{Message, Period, StageTimes, TaskTraces, headers, keep};
 use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
 
-/// Looks on while a batch is made ready for Kafka.
+/// Tracing hooks that are called while a batch is prepared for Kafka.
 pub(super) trait Watching {
-    /// Whether the next record is known to have no trace. It is then processed directly, which saves a copy of it.
+    /// Returns whether the record is known to be untraced. The caller then processes it directly, which avoids a copy.
     fn passes_over(&mut self, record: &SourceRecord) -> bool;
 
-    /// Processes any other record.
+    /// Processes a record that may be traced.
     fn process(
         &mut self,
         processing: &mut Processing,
         record: SourceRecord,
     ) -> Result<Option<Processed>, Box<Unprocessed>>;
 
-    /// The record that was processed last is ready, its token set.
+    /// Called when the last processed record is ready to send and has its token.
     fn is_ready(&mut self, record: &mut OutgoingRecord);
 }
 
-/// No traces at all.
+/// Disables tracing.
 pub(super) struct Untraced;
 
 impl Watching for Untraced {
@@ -55,17 +55,17 @@ impl Watching for Untraced {
 pub(super) struct SourceTraces {
     task: TaskTraces,
     polled: Period,
-    /// The record that is being processed: what its spans belong to.
+    /// The parent context for the spans of the record being processed.
     current: Option<TraceContext>,
     /// Records that Kafka has not acknowledged, by token.
     in_flight: Vec<(u64, Message)>,
-    /// Records of the batch.
+    /// The traced records of the current batch.
     batch: Vec<TraceContext>,
-    /// Records that Kafka has and whose offsets are not committed.
+    /// Acknowledged records whose offsets are not committed.
     uncommitted: Vec<TraceContext>,
 }
 
-/// Of a task that begins; `None` if its records have no traces.
+/// Creates the tracing state of a starting task, or returns `None` if tracing is disabled.
 pub(super) fn of(context: &UnitContext, start: &TaskStart) -> Option<SourceTraces> {
     let exporter = context.environment.traces.as_ref();
     TaskTraces::of(exporter, &context.spec.unit, &start.config).map(SourceTraces::new)
@@ -83,17 +83,17 @@ impl SourceTraces {
         }
     }
 
-    /// The task is polled from now on.
+    /// Marks the start of a poll.
     pub(super) fn polls(&mut self) {
         self.polled.from = now();
     }
 
-    /// A poll gave records.
+    /// Marks the end of a poll that returned records.
     pub(super) fn polled(&mut self) {
         self.polled.to = now();
     }
 
-    /// A batch of so many records is with the producer.
+    /// Records the spans for a batch of `records` records that was handed to the producer.
     pub(super) fn sent(&mut self, records: usize) {
         self.let_go();
         if self.batch.is_empty() {
@@ -113,7 +113,7 @@ impl SourceTraces {
         !self.in_flight.is_empty()
     }
 
-    /// Kafka has not written the records with these tokens.
+    /// Ends the spans of the records with these tokens as failed.
     pub(super) fn refused(&mut self, tokens: &HashSet<u64>) {
         let refused = self.in_flight.extract_if(.., |(token, _)| tokens.contains(token));
         for (_, message) in refused.collect::<Vec<_>>() {
@@ -121,14 +121,14 @@ impl SourceTraces {
         }
     }
 
-    /// The transaction with all records that are in flight was aborted.
+    /// Ends the spans of all in-flight records after their transaction was aborted.
     pub(super) fn aborted(&mut self) {
         for (_, message) in std::mem::take(&mut self.in_flight) {
             self.fail(&message, "aborted", "the connector has aborted the transaction");
         }
     }
 
-    /// Kafka has answered for some records; `waits` tells of a token whether it still waits.
+    /// Ends the spans of acknowledged records. `waits` returns whether a token is still in flight.
     pub(super) fn settled(&mut self, waits: impl Fn(u64) -> bool) {
         let mut answered_at = None;
         for (_, message) in self.in_flight.extract_if(.., |(token, _)| !waits(*token)) {
@@ -139,12 +139,12 @@ impl SourceTraces {
         }
     }
 
-    /// Offsets were committed since then.
+    /// Records the span of an offset commit that started at `from`.
     pub(super) fn committed(&mut self, from: SystemTime) {
         self.task.committed(from, &mut self.uncommitted);
     }
 
-    /// The task ends; what Kafka has not acknowledged is read again.
+    /// Ends the spans of unacknowledged records when the task ends. Those records will be read again.
     pub(super) fn end(mut self) {
         for (_, message) in std::mem::take(&mut self.in_flight) {
             self.fail(&message, "unanswered", "not acknowledged when the task ended");
@@ -156,7 +156,7 @@ impl SourceTraces {
         self.task.export();
     }
 
-    // The cold functions keep the path of the other records short enough to be inlined.
+    // The cold functions keep the path for unsampled records short enough to be inlined.
     #[cold]
     fn process_sampled(
         &mut self,
@@ -168,7 +168,7 @@ impl SourceTraces {
         let processed = processing.process_by(source, |pipeline, record| {
             pipeline.process_timed(record, &mut stages)
         });
-        // A transform may have added a context, as from the column of an outbox table.
+        // A transform may have added a trace context, for example from a column of an outbox table.
         let ready = processed.as_ref().ok().and_then(Option::as_ref);
         let context = match ready.and_then(|ready| headers::of_kafka(&ready.record.headers)) {
             Some(found) if found.is_sampled() => found.child(),
@@ -197,7 +197,7 @@ impl SourceTraces {
         self.in_flight.push((record.token, message));
     }
 
-    /// The last record went nowhere: a transform dropped it, or it could not be processed.
+    /// Ends the trace of the previous record if it was dropped by a transform or could not be processed.
     #[cold]
     fn let_go(&mut self) {
         if let Some(poll) = self.current.take() {

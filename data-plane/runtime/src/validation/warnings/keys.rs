@@ -9,7 +9,7 @@ use crate::validation::framework::{self, PREDICATES, TOPIC_CREATION_PREFIX, TRAN
 use crate::validation::own_keys;
 use crate::validation::versions::{self, PLUGIN_VERSION};
 
-/// Bounds the size of an answer for a configuration that is mostly garbage.
+/// Limits the size of the response for a configuration that is mostly garbage.
 const MAX_UNKNOWN_KEYS: usize = 100;
 const TOPIC_GROUPS: &str = "topic.creation.groups";
 const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
@@ -42,7 +42,7 @@ impl Scope {
     }
 
     fn for_connector(plugin: &InstalledPlugin) -> Self {
-        // Sources do not list the dead letter keys, but honor them.
+        // A source's key definitions omit the dead letter keys, but sources honor them.
         let of_sinks = framework::keys(PluginKind::Sink).into_iter();
         let dead_letters = of_sinks.filter(|key| key.name.starts_with("errors.deadletterqueue."));
         let keys = framework::keys(plugin.kind()).into_iter();
@@ -52,7 +52,8 @@ impl Scope {
         scope
     }
 
-    /// A converter, transform or predicate. `None` if its class is not installed, which is an error of validation.
+    /// Creates the scope of a converter, transform or predicate. Returns `None` if its class is not installed, which
+    /// validation reports as an error.
     fn for_part(
         config: &ConfigMap,
         prefix: String,
@@ -99,7 +100,7 @@ impl Scope {
         warnings
     }
 
-    /// Why nothing reads this key, which has the scope's prefix.
+    /// Returns a warning message if nothing reads `key`. The key must start with the scope's prefix.
     fn unknown(&self, key: &str, config: &ConfigMap) -> Option<String> {
         let (prefix, name) = (&self.prefix, key.strip_prefix(&self.prefix)?);
         if self.def.knows(name) || self.framework_keys.iter().any(|known| known == name) {
@@ -125,7 +126,7 @@ impl Scope {
     }
 }
 
-/// `consumer.override.x` for `consumer.x`, which is how a worker configuration spells it.
+/// Suggests `consumer.override.x` for `consumer.x`, which is the spelling for worker configurations.
 fn as_override(key: &str) -> Option<String> {
     let (client, name) = key.split_once('.')?;
     let prefix = format!("{client}.override.");
@@ -169,7 +170,8 @@ impl<'a> Pipeline<'a> {
             .flat_map(|scope| scope.declared_warnings(self.config))
     }
 
-    /// Why nothing reads this key, which the pipeline [owns](Self::owns).
+    /// Returns a warning message if no converter, transform or predicate reads `key`. The key must be one that the
+    /// pipeline [owns](Self::owns).
     fn unknown(&self, key: &str) -> Option<String> {
         // An alias may contain dots, so several prefixes can match.
         let matching = self.scopes.iter().filter(|scope| key.starts_with(&scope.prefix));
@@ -231,7 +233,7 @@ pub(super) fn of_pipeline(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec
     warnings
 }
 
-/// Empty if the configuration does not name this converter.
+/// Returns the warnings for one converter, or none if the configuration does not set it.
 pub(super) fn of_converter(
     config: &ConfigMap,
     (key, kind): (&str, PluginKind),
@@ -252,7 +254,7 @@ fn unknown_keys(config: &ConfigMap, reason: impl Fn(&str) -> Option<String>) -> 
         .collect()
 }
 
-/// Why a key has no effect if `rest`, its alias and name, begins with no alias of the list.
+/// Returns a warning message if `rest`, which has the form `ALIAS.KEY`, does not start with an alias in `list`.
 fn unlisted(config: &ConfigMap, list: &str, rest: &str) -> Option<String> {
     if aliases(config, list).any(|alias| below(rest, alias).is_some()) {
         return None;

@@ -1,9 +1,10 @@
 //! Finds the key that a user probably meant.
 
-/// From this length on, a key may differ by two edits. Shorter keys that differ by two are other words.
+/// Keys of at least this length may differ by two edits. Shorter keys that differ that much are usually unrelated
+/// words.
 const LONG_KEY_CHARS: usize = 10;
 
-/// The closest candidate within one or two edits. Case, and `_` or `-` in place of a dot, are not counted.
+/// Returns the closest candidate within one or two edits, ignoring case and treating `_` and `-` as dots.
 pub(super) fn closest<'c>(key: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
     let key = normalized(key);
     let allowed = if key.len() < LONG_KEY_CHARS { 1 } else { 2 };
@@ -17,7 +18,7 @@ pub(super) fn closest<'c>(key: &str, candidates: impl IntoIterator<Item = &'c st
         .map(|(_, candidate)| candidate)
 }
 
-/// Whether so many insertions, deletions, replacements or swaps of neighbors turn one text into the other.
+/// Returns whether at most `edits` insertions, deletions, substitutions or adjacent swaps turn one text into the other.
 fn is_within(one: &[u8], other: &[u8], edits: usize) -> bool {
     let common = one.iter().zip(other).take_while(|(a, b)| a == b).count();
     let (one, other) = (&one[common..], &other[common..]);

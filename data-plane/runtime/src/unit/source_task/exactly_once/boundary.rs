@@ -8,14 +8,14 @@ use towpath_connect::{ConfigMap, SourceRecord, TransactionContext};
 pub(super) enum Boundary {
     /// After each batch that was polled.
     Poll,
-    /// After the batch with which the time is over.
+    /// After the first batch once the interval has elapsed.
     Interval { length: Duration, since: Instant },
-    /// When the task says so.
+    /// When the task requests it.
     Connector(TransactionContext),
 }
 
 impl Boundary {
-    /// Of a validated configuration.
+    /// Reads the boundary from a validated configuration.
     pub(super) fn of(config: &ConfigMap, default_interval: Duration) -> Self {
         let boundary = config
             .get("transaction.boundary")
@@ -49,7 +49,7 @@ impl Boundary {
         matches!(self, Self::Connector(_))
     }
 
-    /// How long a poll may wait, so that a boundary is not missed while nothing comes.
+    /// Limits the duration of a poll, so that an idle source does not miss a boundary.
     pub(super) fn max_wait(&self, most: Duration) -> Duration {
         match self {
             Self::Poll | Self::Connector(_) => most,
@@ -57,7 +57,7 @@ impl Boundary {
         }
     }
 
-    /// A transaction was committed.
+    /// Restarts the interval after a commit.
     pub(super) fn begin_anew(&mut self) {
         if let Self::Interval { since, .. } = self {
             *since = Instant::now();
@@ -65,7 +65,7 @@ impl Boundary {
     }
 }
 
-/// Where a record goes, for a message.
+/// Formats a record's destination for error messages.
 pub(super) fn place_of(record: &SourceRecord) -> String {
     let record = &record.record;
     match record.partition {

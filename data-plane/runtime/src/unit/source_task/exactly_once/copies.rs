@@ -1,5 +1,5 @@
-//! Copies of the committed offsets for the control plane, which shows them. Sent beside the loop: a control plane that is
-//! away holds up nothing.
+//! Sends copies of the committed offsets to the control plane, which serves them in the API. They are sent in the
+//! background, so an unavailable control plane does not block the task.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,16 +20,16 @@ pub(super) struct Copies {
     store: Arc<dyn OffsetStore>,
     unit: UnitId,
     epoch: Epoch,
-    /// Where the offsets are, of which these are copies.
+    /// The Kafka topics that hold the authoritative offsets.
     topics: Vec<String>,
     interval: Duration,
     timeout: Duration,
     due_at: Instant,
     /// Bounded by the number of source partitions.
     pending: NewestOffsets,
-    /// One at most.
+    /// Holds at most one request.
     sending: JoinSet<Result<()>>,
-    /// What is being sent.
+    /// The offsets of the request in flight.
     sent: Vec<PartitionOffset>,
 }
 
@@ -58,14 +58,14 @@ impl Copies {
         self.due_at
     }
 
-    /// These offsets are committed.
+    /// Queues committed offsets to be copied.
     pub(super) fn add(&mut self, durable: Vec<Committable>) {
         for (partition, offset) in durable {
             self.pending.put((Some(partition), Some(offset)));
         }
     }
 
-    /// Sends what has gathered, if it is time and the last copy was answered.
+    /// Sends the queued offsets if the interval has elapsed and the previous request has completed.
     pub(super) fn send_if_due(&mut self) {
         if Instant::now() >= self.due_at {
             self.due_at = Instant::now() + self.interval;
@@ -113,7 +113,7 @@ impl Copies {
         }
     }
 
-    /// Sends the rest and waits for the answer, but not for long: Kafka has the offsets.
+    /// Sends the remaining offsets. The wait is short, because Kafka already has them.
     pub(super) async fn finish(&mut self) {
         let timeout = self.timeout;
         let last = async {

@@ -1,4 +1,4 @@
-//! The source offsets of one transaction: the newest of each source partition.
+//! The source offsets of one transaction: the latest offset of each source partition.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ pub(super) type PartitionOffset = (Option<Arc<OffsetMap>>, Option<OffsetMap>);
 
 #[derive(Debug, Default)]
 pub(super) struct NewestOffsets {
-    /// In the order in which the partitions came up; few, and mostly the same one again and again.
+    /// In order of first appearance. A list suffices because there are few partitions and one usually repeats.
     entries: Vec<PartitionOffset>,
 }
 
@@ -21,7 +21,7 @@ impl NewestOffsets {
         }
     }
 
-    /// Puts an older offset back, unless a newer one is there.
+    /// Restores an older offset, unless the partition already has a newer one.
     pub(super) fn put_back(&mut self, older: PartitionOffset) {
         if self.position(older.0.as_ref()).is_none() {
             self.entries.push(older);
@@ -46,7 +46,7 @@ impl NewestOffsets {
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,
         };
-        // Sources share one allocation a partition, so this nearly always hits.
+        // Sources share one `Arc` per partition, so the pointer comparison nearly always hits.
         self.entries.iter().position(is_shared).or_else(|| {
             self.entries
                 .iter()

@@ -1,4 +1,4 @@
-//! The steps before an exactly-once task can start: nobody else writes for it, and its offsets are known.
+//! Prepares an exactly-once task to start, by fencing other writers and then reading its offsets.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ pub(super) struct Opened {
     pub(super) stored: Arc<StoredOffsets>,
 }
 
-/// Waits while brokers or the control plane are away. The order matters: what the offsets are is certain only after
-/// everybody who might write them is fenced.
+/// Waits while the brokers or the control plane are unavailable. The order of steps matters, because the offsets are
+/// final only after every possible writer has been fenced.
 pub(super) async fn open(context: &UnitContext, start: &TaskStart) -> Result<Opened, Ended> {
     let topics = OffsetsTopics::of_task(&context.environment, start)
         .ok_or_else(|| ConnectorError::bug("an exactly-once task was started on a worker that has none"))?;
@@ -28,17 +28,17 @@ pub(super) async fn open(context: &UnitContext, start: &TaskStart) -> Result<Ope
     if let Some(order) = context.spec.fence {
         topics.fence(order).await.map_err(cannot_begin)?;
     }
-    // Being fenced here means that two of us begin at once: the control plane knows which one is to.
+    // Being fenced here means that two runs are starting concurrently. The control plane decides which one continues.
     let producer = topics.producer().await.map_err(cannot_begin)?;
-    // A worker that was stopped for a while may begin what it was told long ago. After this, a later run fences this one,
-    // and whoever runs the task after it looks into these topics.
+    // A worker that was suspended may be acting on a stale assignment, so confirm it. From then on, any later run
+    // fences this one and reads its offsets from these topics.
     let names = wanted.iter().map(|topic| topic.name.clone()).collect();
     holds(context, SOURCE, names).await?;
     let found = topics.read(&wanted).await.map_err(|error| match error {
         TopicsError::Client(error) => cannot_begin(error),
         TopicsError::Offset(error) => error.into(),
     })?;
-    // What at-least-once runs of the connector have left, and which of it is newer than what Kafka has.
+    // The control plane has the offsets from at-least-once runs, and knows which of them are newer than Kafka's.
     let kept = kept(&context.environment, &start.connector).await?;
     let connector = Arc::clone(&start.connector);
     let stored = StoredOffsets::new(connector, found, kept, context.spec.epoch);

@@ -1,4 +1,4 @@
-//! The source offsets as they were when the task began, and the records that put new ones in their place.
+//! The source offsets as of the task's start, and the records that update them.
 
 use std::sync::Arc;
 
@@ -13,13 +13,14 @@ use crate::offsets::KeptOffsets;
 use crate::offsets::newest::newest;
 use crate::offsets::topic_form::{self, TopicOffsets};
 
-/// Read once: nobody but this connector's tasks writes them, and each begins after the others of earlier sets are fenced.
+/// The offsets are read only once. Only this connector's tasks write them, and each starts after earlier task sets are
+/// fenced.
 pub(super) struct StoredOffsets {
     connector: Arc<str>,
     /// The connector's own topic comes first, then the worker's.
     topics: Vec<(Topic, TopicOffsets)>,
     kept: KeptOffsets,
-    /// Says which run has written an offset.
+    /// The header that identifies the run that wrote an offset.
     epoch: RawHeader,
 }
 
@@ -42,12 +43,12 @@ impl StoredOffsets {
         self.topics.iter().map(|(topic, _)| topic.to_string()).collect()
     }
 
-    /// Whether source records may not go to this topic.
+    /// Returns whether this is an offsets topic, to which source records must not be sent.
     pub(super) fn is_offsets_topic(&self, topic: &str) -> bool {
         self.topics.iter().any(|(name, _)| name.as_ref() == topic)
     }
 
-    /// One record a topic.
+    /// Builds one offset record for each offsets topic.
     pub(super) fn records(
         &self,
         (partition, offset): &PartitionOffset,
@@ -63,8 +64,8 @@ impl StoredOffsets {
         })
     }
 
-    /// What the control plane does not know: the last copies of a task that was killed, or offsets that the Java
-    /// runtime has left.
+    /// Returns the offsets that the control plane lacks: the last ones of a killed task, or those that Kafka Connect
+    /// wrote.
     pub(super) fn missing_at_control_plane(&self) -> Vec<PartitionOffset> {
         let mut missing: Vec<PartitionOffset> = Vec::new();
         for (partition, _) in self.topics.iter().flat_map(|(_, offsets)| offsets.iter()) {

@@ -1,4 +1,4 @@
-//! One transaction after another: the records of a task, and with them their source offsets.
+//! Manages a task's successive transactions, each of which holds records and their source offsets.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,24 +20,24 @@ use crate::unit::source_task::processing::Processed;
 use crate::unit::source_task::sending::Sending;
 use crate::unit::supervise::UnitContext;
 
-/// The token of an offset's record; those of the source have 0.
+/// The token of an offset record. Ordinary source records have the token 0.
 pub(super) const OFFSET_TOKEN: u64 = 1;
 /// The token of a dead letter.
 const DEAD_LETTER_TOKEN: u64 = 2;
-/// If the task follows its records, the token of each is its number plus this.
+/// If the task has a `RecordFollower`, a record's token is its number plus this value.
 pub(super) const FIRST_FOLLOWED_TOKEN: u64 = 3;
 
-/// Records on their way to the producer, each with its source offset.
+/// Records to be sent, each with its source offset.
 #[derive(Default)]
 pub(super) struct Batch {
     records: Vec<OutgoingRecord>,
     offsets: Vec<PartitionOffset>,
-    /// For each offset that has no record, how many records come before it.
+    /// For each filtered record's offset, the number of records that precede it.
     filtered: Vec<usize>,
 }
 
 impl Batch {
-    /// The offset of a record that a transform has dropped.
+    /// Adds the offset of a record that a transform dropped.
     pub(super) fn push_filtered(&mut self, offset: PartitionOffset) {
         self.filtered.push(self.records.len());
         self.offsets.push(offset);
@@ -57,13 +57,13 @@ pub(super) struct Transaction {
     sending: Sending<dyn TransactionalProducer>,
     answers: Answers,
     stored: Arc<StoredOffsets>,
-    /// Begun, and neither committed nor aborted.
+    /// A transaction has begun and has not been committed or aborted.
     is_open: bool,
-    /// Of the records that were sent.
+    /// The latest offsets of the sent records.
     offsets: NewestOffsets,
-    /// Records of the transaction that is open.
+    /// The number of records in the open transaction.
     sent: usize,
-    /// `connector-0`, for messages.
+    /// The task id, such as `connector-0`, for messages.
     task: String,
     /// How long a commit may still take once the task is asked to stop.
     patience: Duration,
@@ -87,7 +87,7 @@ impl Transaction {
         }
     }
 
-    /// Where followed records were written, by their numbers.
+    /// Takes the Kafka positions of followed records, keyed by record number.
     pub(super) fn take_positions(&mut self) -> HashMap<u64, Position> {
         std::mem::take(&mut self.answers.positions)
     }
@@ -96,8 +96,8 @@ impl Transaction {
         self.is_open
     }
 
-    /// Sends in order; begins a transaction if none is open. Less than all when the task is asked to stop: the offsets
-    /// of the others are not tracked.
+    /// Sends the batch in order, beginning a transaction if none is open. A stopping task may send only part of it, and
+    /// the offsets of unsent records are not tracked.
     pub(super) async fn send(
         &mut self,
         batch: Batch,
@@ -170,7 +170,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Commits what was sent and its source offsets; gives the offsets, none if nothing was open.
+    /// Commits the sent records and their source offsets. Returns the offsets, which are empty if no transaction was
+    /// open.
     pub(super) async fn commit(
         &mut self,
         meter: &TaskMeter,
@@ -204,7 +205,7 @@ impl Transaction {
     async fn write(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
         self.send_offsets(meter).await?;
         self.delivered(meter).await?;
-        // Invariant 1: every record of the transaction is acknowledged here, and its offsets are part of it.
+        // At this point every record of the transaction, including its offsets, has been acknowledged.
         self.sending
             .producer
             .commit()
@@ -218,12 +219,12 @@ impl Transaction {
             .iter()
             .flat_map(|offset| self.stored.records(offset))
             .collect();
-        // All of them or none: a task that is to stop is given time for its last commit by whoever waits for it.
+        // All offsets must be sent, so ignore a stop here. `commit` limits how long a stopping task waits.
         let to_the_end = CancellationToken::new();
         self.hand_over(&records, meter, &to_the_end).await.map(drop)
     }
 
-    /// Waits for all reports.
+    /// Waits for all delivery reports.
     async fn delivered(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
         self.sending
             .settle_all(None, |delivery| self.answers.take(delivery))
@@ -232,7 +233,7 @@ impl Transaction {
         self.check()
     }
 
-    /// Drops the records that were sent; their offsets are kept for the transaction that is begun here.
+    /// Aborts the sent records and begins a new transaction, which keeps their offsets.
     pub(super) async fn drop_records(&mut self) -> Result<(), Ended> {
         let aborted = self.sending.producer.abort().await;
         aborted.map_err(|error| Ended::of(error, &flush_failed(&self.task), &self.task))?;
@@ -242,8 +243,8 @@ impl Transaction {
         self.begin().await
     }
 
-    /// Aborts what is open, so that readers of committed records do not wait for it. If that does not work, Kafka does it
-    /// when the next run begins or the transaction's time is over.
+    /// Aborts the open transaction, so that `read_committed` consumers do not wait for it. If this fails, Kafka aborts
+    /// it when the next run starts or the transaction times out.
     pub(super) async fn abandon(&mut self) {
         if !self.is_open {
             return;
@@ -258,14 +259,14 @@ impl Transaction {
     }
 }
 
-/// What Kafka has answered.
+/// The accumulated delivery reports.
 #[derive(Default)]
 struct Answers {
-    /// The first record that could not be written: the transaction cannot be committed without it, tolerated or not.
+    /// The first delivery failure. It prevents the commit regardless of `errors.tolerance`.
     failed: Option<ClientError>,
-    /// Records that Kafka has since that was last counted.
+    /// The number of records acknowledged since the metrics were last updated.
     delivered: usize,
-    /// Of followed records, by their numbers.
+    /// The Kafka positions of followed records, keyed by record number.
     positions: HashMap<u64, Position>,
 }
 
