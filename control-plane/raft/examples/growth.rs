@@ -1,5 +1,5 @@
-//! How much memory and disk a node takes while large configurations are changed again and again: `growth DIR CHANGES BYTES`
-//! changes five connectors in turn.
+//! Measures a node's memory and disk usage while large configurations change repeatedly. `growth DIR CHANGES BYTES`
+//! updates five connectors in turn.
 
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -62,7 +62,7 @@ fn on_disk(dir: &Path) -> std::io::Result<u64> {
     files.map(|file| Ok(file?.metadata()?.blocks() * 512)).sum()
 }
 
-/// The most that this process has had, in MB.
+/// The peak resident memory of this process, in MB.
 fn memory() -> Result<u64, Box<dyn std::error::Error>> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,5 +1,6 @@
-//! A node that creates connectors as fast as it can and says which were acknowledged, one number a line. For tests that
-//! kill it: `writer DIR FIRST` goes on until it is killed or its disk fails; then it says why and ends with 3.
+//! A node for crash tests. It creates connectors as fast as it can and prints the number of each acknowledged one on
+//! its own line. `writer DIR FIRST` runs until it is killed; if its disk fails, it prints the reason and exits with
+//! code 3.
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -10,7 +11,7 @@ use towpath_raft::{ClusterStore as _, Member, RaftConfig, RaftStore, StoreError}
 use towpath_state::{Command, Expect};
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, NodeId, TargetState};
 
-/// So many proposals at a time, so that some share an entry.
+/// Number of concurrent writers, so that some proposals share a log entry.
 const WRITERS: u64 = 4;
 
 #[tokio::main]
@@ -77,7 +78,7 @@ async fn create(store: &RaftStore, number: u64) -> Result<(), StoreError> {
 
 fn say(line: &str) {
     let mut out = std::io::stdout().lock();
-    // The reader may be gone; then there is nobody to tell.
+    // Ignore errors: the reading process may have exited.
     drop(
         out.write_all(format!("{line}\n").as_bytes())
             .and_then(|()| out.flush()),

@@ -1,4 +1,4 @@
-//! What openraft's errors mean to callers.
+//! Converts openraft's errors to [`StoreError`].
 
 use std::error::Error;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl Answers {
     }
 }
 
-/// What stopped a node by itself; `None` for an ordinary shutdown.
+/// Returns why the node failed, or `None` for a normal shutdown.
 pub(crate) fn failure(fatal: &Fatal<u64>) -> Option<String> {
     match fatal {
         Fatal::Stopped => None,
@@ -74,7 +74,8 @@ pub(crate) fn failure(fatal: &Fatal<u64>) -> Option<String> {
     }
 }
 
-/// The error and its causes as one text. openraft's errors repeat their cause, ours do not.
+/// Formats the error and its causes as one string. Skips causes that are already included, as openraft's errors repeat
+/// theirs.
 fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

@@ -1,17 +1,17 @@
-//! Which members of the group do not answer this node. The task of `origins.rs`, which asks them all the time, tells it; the
-//! log says it once for each outage.
+//! Tracks which group members are unreachable from this node, and logs each outage once. The polling task in
+//! `origins.rs` supplies the results.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// So many unanswered questions in a row are an outage, and not a short pause or a restart.
+/// Number of consecutive failed probes that count as an outage rather than a short pause or a restart.
 const OUTAGE: u32 = 2;
 
 #[derive(Debug)]
 pub(crate) struct Attendance {
-    /// This node.
+    /// This node's ID.
     node: u64,
-    /// How many questions in a row each of the others has not answered, if any. A std mutex: held for one look.
+    /// Consecutive failed probes per peer. A std mutex: held only briefly.
     unanswered: Mutex<BTreeMap<u64, u32>>,
 }
 
@@ -23,10 +23,10 @@ impl Attendance {
         }
     }
 
-    /// One round of questions: which members were asked, and whether they answered.
+    /// Records one round of probes: each member's ID and whether it responded.
     pub(crate) fn note(&self, asked: impl IntoIterator<Item = (u64, bool)>) {
         let mut unanswered = self.lock();
-        // Those that are members no more are forgotten.
+        // Rebuilding the map drops the nodes that are no longer members.
         let before = std::mem::take(&mut *unanswered);
         for (other, answers) in asked {
             let count = before.get(&other).copied().unwrap_or_default();

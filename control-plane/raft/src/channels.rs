@@ -7,15 +7,15 @@ use std::time::Duration;
 use tonic::transport::{Channel, Error};
 use towpath_transport::Dialer;
 
-/// Local networks connect in milliseconds; a node that is gone must not hold up the others' heartbeats.
+/// A local network connects in milliseconds. A dead node must not delay heartbeats to the others.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Interval and timeout of pings, so that a shared connection that has gone dead is replaced.
+/// Ping interval and timeout, so that a dead shared connection is replaced.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Channels {
     dialer: Dialer,
-    /// By address. A std mutex: never held across an await.
+    /// Cached channels by address. A std mutex: never held across an await.
     shared: Mutex<BTreeMap<String, Channel>>,
 }
 
@@ -27,7 +27,7 @@ impl Channels {
         }
     }
 
-    /// Connects at the first message, so that an address without a server is found out there.
+    /// Returns a lazy channel: an unreachable address fails on the first request, not here.
     pub(crate) fn to(&self, address: &str) -> Result<Channel, Error> {
         let endpoint = self.dialer.endpoint(address)?.connect_timeout(CONNECT_TIMEOUT);
         if !self.dialer.has_tls() {

@@ -1,4 +1,4 @@
-//! How a node is set up.
+//! Configuration of a Raft node.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::types::Member;
 pub struct RaftConfig {
     pub node: NodeId,
     pub member: Member,
-    /// Belongs to this node alone.
+    /// The data directory. It must not be shared with another node.
     pub dir: PathBuf,
     pub timing: Timing,
     pub log: LogLimits,
-    /// How the other nodes are reached.
+    /// Opens connections to the other nodes.
     pub dialer: Dialer,
 }
 
@@ -34,15 +34,17 @@ impl RaftConfig {
     }
 }
 
-/// A leader that is killed is replaced in about a second: when it has been silent for long enough, by one round of votes.
+/// Raft timeouts. By default, a killed leader is replaced in about a second: one election timeout plus one round of
+/// votes.
 #[derive(Debug, Clone)]
 pub struct Timing {
-    /// Also how long one message to another node may take, its `fdatasync` included.
+    /// The heartbeat interval. Also the timeout for one message to another node, including its `fdatasync`.
     pub heartbeat: Duration,
-    /// How long a leader may be silent before another is elected. One that no majority has answered for so long leads no more.
-    /// Several heartbeats long, so that a late one does not start an election.
+    /// The election timeout: how long followers wait for the leader before they elect another. A leader stops acting as
+    /// one after this long without a response from a majority. It spans several heartbeats, so that a late one does not
+    /// start an election.
     pub silence: Duration,
-    /// For one part of a snapshot; the last one includes installing it.
+    /// Timeout for sending one snapshot chunk. For the last chunk, it includes installing the snapshot.
     pub snapshot_part: Duration,
     /// How long a proposal or a linearizable read may wait for a majority.
     pub quorum: Duration,
@@ -51,7 +53,7 @@ pub struct Timing {
 pub const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(800);
 
 impl Timing {
-    /// Scales all times with the election timeout. A write to disk must take less than a quarter of it.
+    /// Derives all timeouts from the election timeout. A disk write must take less than a quarter of it.
     pub fn with_election_timeout(silence: Duration) -> Self {
         let long_operation = Duration::from_secs(10).max(4 * silence);
         Self {
@@ -69,16 +71,16 @@ impl Default for Timing {
     }
 }
 
-/// Whichever limit is met first counts.
+/// When to write a snapshot and how much log to keep. The first limit reached applies.
 #[derive(Debug, Clone)]
 pub struct LogLimits {
-    /// So many entries after the last snapshot, the next one is written. An entry takes less than a kilobyte as a rule
-    /// and is read in microseconds, so a restart stays fast.
+    /// Number of entries between snapshots. An entry is usually under a kilobyte and is read in microseconds, so
+    /// restarts stay fast.
     pub snapshot_every: u64,
-    /// So many bytes after the last snapshot, the next one is written; as many as the last one had, if that is more: a
-    /// snapshot holds the whole state, and is not to cost more than the changes.
+    /// Bytes of log between snapshots. If the last snapshot is larger, its size is used instead: a snapshot holds the
+    /// whole state and should not cost more than the changes did.
     pub snapshot_every_bytes: u64,
-    /// Entries that are kept although a snapshot includes them, for followers that are a little behind.
+    /// Number of entries to keep after a snapshot includes them, for followers that lag slightly.
     pub keep: u64,
     pub keep_bytes: u64,
 }
@@ -94,10 +96,10 @@ impl Default for LogLimits {
     }
 }
 
-/// A part of a snapshot on its way to another node.
+/// Maximum size of a snapshot chunk sent to another node.
 const SNAPSHOT_PART_BYTES: u64 = 1024 * 1024;
 
-/// Entries in one message to a follower; their size is limited where they are read.
+/// Maximum entries per message to a follower. The byte limit is applied when the entries are read from disk.
 const ENTRIES_PER_MESSAGE: u64 = 300;
 
 impl RaftConfig {
@@ -111,8 +113,9 @@ impl RaftConfig {
         let config = openraft::Config {
             cluster_name: "towpath".to_owned(),
             heartbeat_interval: millis(*heartbeat),
-            // `election.rs` decides who stands for election, and when. openraft uses these times for something else: how long
-            // a node that has heard a leader votes for nobody else. That must end before `silence` does.
+            // `election.rs` decides when to start an election. openraft uses these timeouts only for the leader lease:
+            // how long a node refuses votes after hearing from a leader. The lease must expire before our election
+            // timeout does.
             enable_elect: false,
             election_timeout_min: millis(*silence / 2),
             election_timeout_max: millis(*silence * 3 / 4),
@@ -121,7 +124,7 @@ impl RaftConfig {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.log.snapshot_every),
             max_in_snapshot_log_to_keep: self.log.keep,
             snapshot_max_chunk_size: SNAPSHOT_PART_BYTES,
-            // Beyond this a follower gets a snapshot; below, the entries are still there.
+            // A follower that lags further gets a snapshot. Below this lag, the entries are still in the log.
             replication_lag_threshold: self.log.snapshot_every + self.log.keep,
             ..openraft::Config::default()
         };

@@ -1,14 +1,14 @@
-//! Who stands for election, and when.
+//! Decides when a node starts an election.
 //!
-//! openraft's own timers wait for the old leader's lease to be over and then for a time that each node has drawn once, look
-//! at the clock every one and a half heartbeats, and wait for twice as long again after a node with more of the log has
-//! refused its vote: a leader that was killed was missed for two to seven seconds. They are off here.
+//! openraft's election timers are disabled, because failover with them took two to seven seconds. They wait for the old
+//! leader's lease plus a random delay that each node draws once, tick only every 1.5 heartbeats, and wait twice as long
+//! again after a node with a longer log refuses its vote.
 //!
-//! Instead, a node that has heard from no leader for long enough holds a pre-vote: it asks the others whether they would vote
-//! for it. A node says yes if it has heard from no leader either and has no more of the log. With a majority behind it the
-//! node stands for election. So a node that only lost its own connection does not depose a leader that the others still
-//! hear, and one that cannot win does not get in the way of one that can. Votes and leases are openraft's: this only decides
-//! when to ask for them.
+//! Instead, a node that has not heard from a leader within the election timeout holds a pre-vote: it asks the others
+//! whether they would vote for it. A node agrees if it has not heard from a leader either and its own log is not ahead.
+//! The candidate starts a real election only if a majority agrees. So a node that has merely lost its own connection
+//! cannot depose a healthy leader, and a node that cannot win does not obstruct one that can. openraft still handles
+//! votes and leases.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,14 +29,15 @@ use crate::types::{LogId, Member, Raft};
 
 /// How often a node checks whether there is a leader.
 const CHECK_EVERY: Duration = Duration::from_millis(25);
-/// How long a node may take to answer a pre-vote. Those that are gone are not waited for if a majority has answered.
+/// Timeout for a pre-vote response. Once a majority has agreed, the remaining nodes are not awaited.
 const ANSWER: Duration = Duration::from_millis(300);
-/// The pause of the first node before its next pre-vote, of the second twice that, and so on: not all at the same time.
+/// Delay before the next pre-vote, multiplied by the node's rank so that nodes do not all retry at once.
 const STAGGER: Duration = Duration::from_millis(40);
 
 type Metrics = RaftMetrics<u64, Member>;
 
-/// The question whether a node would vote for another. It changes nothing but a promise that is soon over.
+/// Asks a node whether it would vote for the candidate. The only side effect is a short-lived promise to that
+/// candidate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PreVote {
     pub(crate) candidate: u64,
@@ -46,35 +47,35 @@ pub(crate) struct PreVote {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PreVoteAnswer {
     pub(crate) granted: bool,
-    /// The node can read commands that come in parts; versions before them do not say it.
+    /// The node can read multi-part commands. Older versions omit this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) reads_parts: bool,
-    /// The node makes events of the origins of commands; versions before them do not say it.
+    /// The node creates events from command origins. Older versions omit this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_events: bool,
-    /// The node keeps earlier configurations; older versions do not say it.
+    /// The node keeps configuration history. Older versions omit this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_history: bool,
 }
 
-/// When a leader was last heard, and to whom a pre-vote was granted.
+/// Tracks when this node last heard from a leader, and which candidate it granted a pre-vote.
 #[derive(Debug)]
 pub(crate) struct ElectionTimer {
     silence: Duration,
-    /// After a yes to one candidate, a node says no to the others for so long, and does not stand for election itself. It
-    /// covers the time that the candidate needs to write its vote.
+    /// After granting a pre-vote, a node refuses other candidates and starts no election itself for this long. This
+    /// covers the time that the candidate needs to persist its vote.
     promise: Duration,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// When this node started, as long as it has heard from no leader.
+    /// When this node last heard from a leader. Initially the node's start time.
     leader_heard_at: Instant,
-    /// When the last message of a leader arrived. Unlike `leader_heard_at`, only another node can set it.
+    /// When the last message from a leader arrived. Unlike `leader_heard_at`, only another node can set it.
     reached_at: Option<Instant>,
     promised: Option<(u64, Instant)>,
-    /// Not once the node is about to stop.
+    /// False once the node is about to stop.
     may_stand: bool,
 }
 
@@ -92,13 +93,13 @@ impl ElectionTimer {
         }
     }
 
-    /// To be called for each message of a leader of this or a later term.
+    /// Must be called for each message from a leader of the current or a later term.
     pub(crate) fn note_leader_message(&self) {
         self.restart();
         self.lock().reached_at = Some(Instant::now());
     }
 
-    /// Whether a message of a leader has arrived within the election timeout.
+    /// Whether a message from a leader has arrived within the election timeout.
     pub(crate) fn is_reached_by_leader(&self) -> bool {
         let reached_at = self.lock().reached_at;
         reached_at.is_some_and(|at| at.elapsed() < self.silence)
@@ -108,7 +109,7 @@ impl ElectionTimer {
         self.lock().leader_heard_at = Instant::now();
     }
 
-    /// This node does not stand for election any more.
+    /// Stops this node from starting any further election.
     pub(crate) fn disable(&self) {
         self.lock().may_stand = false;
     }
@@ -140,7 +141,7 @@ impl ElectionTimer {
     }
 }
 
-/// What this node answers to the pre-vote of another.
+/// Decides this node's response to a pre-vote.
 pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> PreVoteAnswer {
     let leads = raft.metrics().borrow().state == ServerState::Leader;
     let granted = !leads
@@ -155,7 +156,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
     }
 }
 
-/// Runs as one task of a store until it stops.
+/// The election task. Runs until the store stops.
 pub(crate) async fn run(
     raft: Raft,
     timer: Arc<ElectionTimer>,
@@ -169,7 +170,7 @@ pub(crate) async fn run(
         }
         let mut pause = CHECK_EVERY;
         if metrics.state == ServerState::Leader {
-            // When it no longer leads, it waits as long as the others.
+            // After losing leadership, this node waits a full election timeout like the others.
             timer.restart();
         } else if is_due(&metrics, &timer) {
             tokio::select! {
@@ -196,13 +197,13 @@ fn is_due(metrics: &Metrics, timer: &ElectionTimer) -> bool {
     voters.contains(&metrics.id) && timer.may_stand() && (is_alone || timer.has_run_out())
 }
 
-/// The first has 1.
+/// This node's 1-based position among the voters, ordered by ID.
 fn rank(metrics: &Metrics) -> u32 {
     let before = voters(metrics).into_iter().filter(|other| *other <= metrics.id);
     u32::try_from(before.count()).unwrap_or(u32::MAX)
 }
 
-/// Stands for election if a majority would vote for this node; says whether it did.
+/// Starts an election if this node wins the pre-vote. Returns whether it started one.
 async fn stand(raft: &Raft, peer_disks: &Arc<PeerDisks>, metrics: &Metrics) -> Result<bool, Fatal<u64>> {
     let question = PreVote {
         candidate: metrics.id,
@@ -221,7 +222,7 @@ async fn stand(raft: &Raft, peer_disks: &Arc<PeerDisks>, metrics: &Metrics) -> R
 
 async fn wins_pre_vote(peer_disks: &Arc<PeerDisks>, metrics: &Metrics, question: &PreVote) -> bool {
     let membership = metrics.membership_config.membership();
-    // While the membership changes, a majority of both the old and the new members.
+    // A membership change requires a majority of both the old and the new members.
     let groups = membership.get_joint_config();
     let mut supporters = BTreeSet::from([metrics.id]);
     let is_majority = |supporters: &BTreeSet<u64>| {

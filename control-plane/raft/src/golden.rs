@@ -1,5 +1,5 @@
-//! What is on the disks of version 1 must stay readable, and what nodes of version 1 say to each other must stay understood.
-//! A member that is added needs a default for those who do not send it, and is skipped by those who do not know it.
+//! Compatibility tests: data on disk and peer messages written by version 1 must stay readable. A new field needs a
+//! default for nodes that do not send it, and must be ignored by nodes that do not know it.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -22,12 +22,12 @@ use crate::types::{Entry, ItemWork, SnapshotMeta, TypeConfig, Vote};
 const ENTRIES: &str = include_str!("../tests/golden/entries-v1.jsonl");
 const VOTE: &str = include_str!("../tests/golden/vote-v1.json");
 const SNAPSHOT_META: &str = include_str!("../tests/golden/snapshot-meta-v1.json");
-/// Without and with a revision.
+/// Samples with and without a revision.
 const KNOWN: &str = include_str!("../tests/golden/known-v1.jsonl");
-/// The name of a message or of its answer, and its body.
+/// Each line holds the name of a request or response, followed by its body.
 const PEERS: &str = include_str!("../tests/golden/peers-v1.txt");
 
-/// What was read, after it was written as ever, and read again as a later version may write it.
+/// Parses `text`, and checks that it round-trips unchanged and that unknown fields from a later version are ignored.
 fn checked<T: Serialize + DeserializeOwned + Debug>(text: &str) -> T {
     let read: T = serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"));
     assert_eq!(serde_json::to_string(&read).unwrap(), text);
@@ -39,7 +39,8 @@ fn checked<T: Serialize + DeserializeOwned + Debug>(text: &str) -> T {
     read
 }
 
-/// Where members have fixed names: one of a kind is never the only one, and none is a number.
+/// Adds an unknown field to every object that represents a struct. Objects with one key may be enum variants, and
+/// objects with numeric keys are maps, so both are skipped.
 fn add_members(value: &mut Value) {
     match value {
         Value::Object(members) => {

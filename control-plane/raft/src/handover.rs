@@ -1,10 +1,10 @@
-//! A leader that stops asks the follower that has most of the log to lead, instead of leaving the others to find out by
-//! their time-outs that it is gone.
+//! Leadership transfer: a leader that is shutting down asks the most up-to-date follower to take over, so that the
+//! group need not wait for an election timeout.
 //!
-//! openraft has no transfer of leadership, and followers grant no vote while they still hear a leader. So the leader stops
-//! taking proposals and tells all nodes, itself last, that the next term belongs to its heir; that frees them from their
-//! promise to the present leader. Then the heir stands for election by the usual rules: it needs a majority, and gets no vote
-//! from a node with more of the log. If the heir is lost in the middle, the others elect after their time-outs.
+//! openraft has no leadership transfer, and followers grant no vote while the leader's lease is valid. So the leader
+//! stops accepting proposals and tells all nodes, itself last, that the next term belongs to its successor, which ends
+//! the lease. The successor then starts a normal election: it needs a majority, and gets no vote from a node with a
+//! longer log. If the successor fails midway, the others hold an election after their timeouts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
 use crate::types::{Member, Raft, SnapshotMeta, Vote};
 
-/// The next term, and who is to lead in it.
+/// Announces the next term and its intended leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HandOver {
     pub(crate) vote: Vote,
@@ -30,14 +30,14 @@ pub(crate) struct HandOver {
 
 type Metrics = RaftMetrics<u64, Member>;
 
-/// Whether this node leads and there is another one that could.
+/// Whether this node is the leader and another voter could take over.
 pub(crate) fn is_possible(raft: &Raft) -> bool {
     let metrics = raft.metrics().borrow().clone();
     metrics.state == ServerState::Leader && furthest(&metrics).is_some()
 }
 
-/// Ends when another node leads, or when it is not worth waiting for any longer. To be called when no proposal is under
-/// way: the heir must have all of the log.
+/// Transfers leadership. Returns when another node is the leader, or on a timeout or failure. Call it only when no
+/// proposal is in flight, because the successor needs the complete log.
 pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDisks>, timing: &Timing) {
     let Some(heir) = heir(raft, timing.silence).await else {
         return;
@@ -51,7 +51,7 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
     let voters: BTreeSet<u64> = members.voter_ids().collect();
     let others = voters.into_iter().filter(|id| ![node.get(), heir].contains(id));
     let told = others.filter_map(peer).map(async |peer| {
-        // A node that cannot be reached cannot vote either.
+        // An unreachable node cannot vote either, so the failure is harmless.
         if let Err(error) = peer.hand_over(&message, timing.heartbeat).await {
             tracing::debug!(%node, %error, "a node was not told of the hand-over");
         }
@@ -80,14 +80,14 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
     }
 }
 
-/// The follower that has all of the log, or the one that has most of it if none gets there in time; `None` if there is
-/// nobody who could lead, or this node does not lead itself.
+/// Chooses the successor: a follower with the complete log or, if none catches up in time, the most up-to-date one.
+/// Returns `None` if there is no candidate or this node is not the leader.
 async fn heir(raft: &Raft, patience: Duration) -> Option<u64> {
     let is_settled = |metrics: &Metrics| {
         metrics.state != ServerState::Leader
             || furthest(metrics).is_none_or(|(matched, _)| matched >= metrics.last_log_index)
     };
-    // If it takes too long, try all the same: openraft elects nobody who lacks a committed entry.
+    // Proceed even after a timeout: openraft never elects a node that lacks a committed entry.
     let settled = raft
         .wait(Some(patience))
         .metrics(is_settled, "a follower with all of the log")
@@ -99,7 +99,7 @@ async fn heir(raft: &Raft, patience: Duration) -> Option<u64> {
     furthest(&metrics).map(|(_, id)| id)
 }
 
-/// How far the voter is that has most of the log, apart from this node.
+/// Returns the matched log index and the ID of the most up-to-date voter other than this node.
 fn furthest(metrics: &Metrics) -> Option<(Option<u64>, u64)> {
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let followers = metrics.replication.iter().flatten();
@@ -109,9 +109,9 @@ fn furthest(metrics: &Metrics) -> Option<(Option<u64>, u64)> {
         .max()
 }
 
-/// Called on a node that is told of a hand-over.
+/// Handles a leadership transfer message.
 pub(crate) async fn obey(raft: &Raft, node: u64, message: &HandOver) -> Result<(), Fatal<u64>> {
-    // A message that was delayed must not start an election.
+    // A delayed message must not start an election.
     let current_term = raft.metrics().borrow().current_term;
     let asked_term = message.vote.leader_id().term;
     if current_term >= asked_term {
@@ -125,8 +125,9 @@ pub(crate) async fn obey(raft: &Raft, node: u64, message: &HandOver) -> Result<(
     release(raft, message).await
 }
 
-/// Ends this node's promise to the leader that it follows, or its own lead. openraft does that for a message with a higher
-/// vote. An empty snapshot is one: it is older than what is here, so only its vote has an effect.
+/// Ends the current leader's lease on this node, or this node's own leadership. openraft does so on any message with a
+/// higher vote. An empty snapshot serves as that message: it is older than the local state, so only its vote has an
+/// effect.
 async fn release(raft: &Raft, message: &HandOver) -> Result<(), Fatal<u64>> {
     let nothing = Snapshot {
         meta: SnapshotMeta::default(),

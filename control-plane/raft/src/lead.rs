@@ -1,4 +1,5 @@
-//! Whether a leader still leads: by the time of the last answer of a majority, not by what openraft's metrics said some time ago.
+//! Decides whether this node is still the leader from the time of the last quorum acknowledgement, because openraft's
+//! metrics may be stale.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -11,8 +12,8 @@ use crate::types::Member;
 #[derive(Debug)]
 pub(crate) struct Lead {
     silence: Duration,
-    /// No later than when the last answer of a majority was asked for; `None` when another leads. A std mutex: never held
-    /// across an await.
+    /// A lower bound on when the last request that a majority acknowledged was sent. `None` if this node is not the
+    /// leader. A std mutex: never held across an await.
     answered: Mutex<Option<Instant>>,
 }
 
@@ -24,8 +25,8 @@ impl Lead {
         }
     }
 
-    /// `before` is a moment before openraft wrote these metrics. They say how long ago the majority had answered at that
-    /// time, and this process may have been suspended since.
+    /// Records the last quorum acknowledgement. `before` must precede the time at which openraft wrote `metrics`: they
+    /// give the acknowledgement's age at that time, and this process may have been suspended since.
     pub(crate) fn note(&self, metrics: &RaftMetrics<u64, Member>, before: Instant) {
         let leads = metrics.state == ServerState::Leader && metrics.running_state.is_ok();
         let silent = metrics.millis_since_quorum_ack.filter(|_| leads);
@@ -34,8 +35,8 @@ impl Lead {
         *self.answered.lock().unwrap_or_else(PoisonError::into_inner) = answered;
     }
 
-    /// Another node is elected no sooner than the followers stop listening to this one, and gives every worker a whole lease
-    /// from then on.
+    /// Whether this node is certainly still the leader. No other node can be elected before the followers' election
+    /// timeout has passed, and a new leader grants every worker a full lease from then on.
     pub(crate) fn is_certain(&self) -> bool {
         let answered = *self.answered.lock().unwrap_or_else(PoisonError::into_inner);
         answered.is_some_and(|answered| answered.elapsed() <= self.silence)
@@ -62,12 +63,12 @@ mod tests {
         let before = Instant::now();
         lead.note(&metrics(ServerState::Leader, Some(99)), before);
         assert!(lead.is_certain());
-        // What SIGSTOP does: nothing is noted any more, and time goes on.
+        // Simulate SIGSTOP: time passes, but no metrics are recorded.
         tokio::time::advance(Duration::from_millis(700)).await;
         assert!(lead.is_certain());
         tokio::time::advance(Duration::from_millis(1)).await;
         assert!(!lead.is_certain());
-        // The same metrics, looked at only now, say nothing of now.
+        // Stale metrics do not renew the lease, even if they are only read now.
         lead.note(&metrics(ServerState::Leader, Some(99)), before);
         assert!(!lead.is_certain());
     }

@@ -21,7 +21,8 @@ impl LogStore {
     }
 }
 
-/// openraft stops the node at any of these, which is what must happen: it must not serve what it cannot keep.
+/// Converts a disk error. openraft stops the node on any storage error, as it must: a node must not serve data that it
+/// cannot persist.
 pub(crate) fn storage_error(subject: ErrorSubject<u64>, verb: ErrorVerb, error: &DiskError) -> StorageError {
     StorageIoError::new(subject, verb, AnyError::new(error)).into()
 }
@@ -91,7 +92,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         vote.map_err(|error| storage_error(ErrorSubject::Vote, ErrorVerb::Read, &error))
     }
 
-    /// Not synced: it only saves a restarted node from waiting for an election before it knows its own state.
+    /// Not synced: the commit index only lets a restarted node restore its state without waiting for an election.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         let saved = self
             .disk

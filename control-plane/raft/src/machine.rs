@@ -1,4 +1,4 @@
-//! The state machine: applies committed entries to the state in memory, writes and installs snapshots of it.
+//! The state machine: applies committed entries to the in-memory state, and builds and installs snapshots.
 
 use std::io::Cursor;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -16,10 +16,10 @@ use crate::types::{
     TypeConfig,
 };
 
-/// What readers see of the state machine.
+/// The applied state, shared with readers.
 #[derive(Debug)]
 pub(crate) struct Applied {
-    /// A std lock: held while entries are applied or somebody looks, never across an await.
+    /// A std lock: held while entries are applied or the state is read, never across an await.
     state: RwLock<ClusterState>,
     revision: watch::Sender<Revision>,
 }
@@ -68,7 +68,7 @@ pub enum LoadError {
 }
 
 impl Machine {
-    /// As the snapshot left it; openraft applies the rest of the log.
+    /// Loads the state from the snapshot. openraft then applies the rest of the log.
     pub(crate) fn load(disk: &Arc<Disk>) -> Result<Self, LoadError> {
         let (state, meta) = match disk.read_snapshot()? {
             Some(stored) => (ClusterState::decode(&stored.bytes)?, stored.meta),
@@ -86,7 +86,7 @@ impl Machine {
         self.applied.clone()
     }
 
-    /// Of the first log entry that is not applied yet.
+    /// The index of the first log entry that is not yet applied.
     pub(crate) fn next_index(&self) -> u64 {
         self.last_applied.map_or(0, |last| last.index + 1)
     }
@@ -175,7 +175,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             bytes: snapshot.into_inner(),
         };
         let installed = self.disk.run(move |disk| {
-            // Decoded before it is stored: a snapshot that cannot be read must not replace one that can.
+            // Decode before storing: an unreadable snapshot must not replace a readable one.
             let state = ClusterState::decode(&stored.bytes);
             if state.is_ok() {
                 disk.write_snapshot(&stored)?;
@@ -220,7 +220,7 @@ fn apply_item(state: &mut ClusterState, item: &Item) -> Result<ItemOutcome, Deco
     })
 }
 
-/// A copy of the state, being written while the state goes on.
+/// Writes a snapshot from a copy of the state, so that entries can be applied concurrently.
 #[derive(Debug)]
 pub(crate) struct Builder {
     disk: Arc<Disk>,

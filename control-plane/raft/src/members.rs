@@ -1,4 +1,4 @@
-//! Who belongs to the group: reading it, and changing it one node at a time.
+//! Lists the group's members, and adds or removes one node at a time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::peers::Peer;
 use crate::types::{Member, Raft};
 use crate::{GroupMember, StoreError};
 
-/// How long a new node may take to get the state and the log. It keeps what it has got, so asking again goes on.
+/// Timeout for a new node to catch up with the state and the log. The node keeps its progress, so a retry resumes.
 const CATCH_UP: Duration = Duration::from_secs(60);
 
-/// How long a member may take to answer whether it is there, and still has its old disk.
+/// Timeout for probing whether a member is up and still has its original disk.
 const GREETING: Duration = Duration::from_secs(1);
 
 pub(crate) fn list(raft: &Raft) -> Vec<GroupMember> {
@@ -36,7 +36,7 @@ pub(crate) fn list(raft: &Raft) -> Vec<GroupMember> {
     described.collect()
 }
 
-/// First as a learner, so that an empty node with a vote does not hold the group up.
+/// Adds the node as a learner first, so that a voter with an empty log does not stall the group.
 pub(crate) async fn add(
     raft: &Raft,
     peer_disks: &Arc<PeerDisks>,
@@ -53,7 +53,7 @@ pub(crate) async fn add(
                 ),
             });
         }
-        // It asks to be added although it is a member, so its disk is empty: perhaps it has lost its data.
+        // An existing member asks to join only if its disk is empty, so it may have lost its data.
         let peer = Peer::new(node.get(), &member, peer_disks.clone());
         if let Some(reason) = peer.objection(GREETING).await {
             return Err(StoreError::Membership { reason });
@@ -100,7 +100,7 @@ pub(crate) async fn remove(
     let leads = members
         .iter()
         .any(|known| known.is_leader && known.node.get() == peer_disks.node());
-    // Another node would only answer who leads.
+    // Only the leader checks. On any other node, the change below fails with `NotLeader`.
     if leaving.has_vote && leads {
         let remaining = members
             .iter()
@@ -115,7 +115,7 @@ pub(crate) async fn remove(
     }
 }
 
-/// Whether a command may be written in parts. In the middle of an upgrade there are nodes that would not understand it.
+/// Whether all members can read multi-part commands. During a rolling upgrade, some may not.
 pub(crate) async fn all_read_parts(raft: &Raft, peer_disks: &Arc<PeerDisks>, patience: Duration) -> bool {
     let answers = ask_all(raft, peer_disks, patience).await;
     let all_read_parts = all_can(&answers, |answer| answer.reads_parts);
@@ -125,8 +125,8 @@ pub(crate) async fn all_read_parts(raft: &Raft, peer_disks: &Arc<PeerDisks>, pat
     all_read_parts
 }
 
-/// Whether the versions of all members can do something. One that does not answer counts as one that can: in an upgrade the
-/// node that is down is the one that comes back with the new version.
+/// Whether all members support a feature. An unreachable member is assumed to support it: during an upgrade, the node
+/// that is down comes back with the new version.
 pub(crate) fn all_can(
     answers: &[(u64, Option<PreVoteAnswer>)],
     ability: impl Fn(&PreVoteAnswer) -> bool,
@@ -135,7 +135,7 @@ pub(crate) fn all_can(
     known.all(ability)
 }
 
-/// What every other member says of itself; `None` if it does not answer.
+/// Asks every other member for its capabilities. The result is `None` for a member that does not respond.
 pub(crate) async fn ask_all(
     raft: &Raft,
     peer_disks: &Arc<PeerDisks>,
@@ -153,7 +153,8 @@ pub(crate) async fn ask_all(
     join_all(asked).await
 }
 
-/// A group without a majority could not even add a node to get one back.
+/// Checks that a majority of the remaining voters is reachable. A group without a majority could not even add a node to
+/// regain one.
 async fn check_majority(
     peer_disks: &Arc<PeerDisks>,
     leaving: NodeId,

@@ -1,4 +1,4 @@
-//! A store without a log: one node, always the leader, nothing survives it.
+//! An in-memory store without a log: a single node that is always the leader and persists nothing.
 
 use std::sync::{Mutex, PoisonError, RwLock};
 
@@ -13,11 +13,11 @@ const NODE: NodeId = NodeId(1);
 
 #[derive(Debug)]
 pub struct MemoryStore {
-    /// A std lock: held while a command is applied or somebody looks, never across an await.
+    /// A std lock: held while a command is applied or the state is read, never across an await.
     state: RwLock<ClusterState>,
     applied: watch::Sender<Revision>,
     metrics: watch::Sender<StoreMetrics>,
-    /// What every call is answered with, while it is set.
+    /// The injected error that proposals and linearizable reads return while it is set.
     trouble: Mutex<Option<StoreError>>,
 }
 
@@ -51,8 +51,8 @@ impl MemoryStore {
         }
     }
 
-    /// Makes every proposal and linearizable read fail, until it is called with `None`: what a lost quorum or another
-    /// leader looks like to the callers.
+    /// Makes every proposal and linearizable read fail until called with `None`. Simulates a lost quorum or a leader
+    /// change.
     pub fn set_trouble(&self, trouble: Option<StoreError>) {
         let is_leader = trouble.is_none();
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;

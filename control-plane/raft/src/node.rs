@@ -1,4 +1,4 @@
-//! A node of the group: openraft over this node's disk and the peers' network, behind [`ClusterStore`].
+//! A Raft node: implements [`ClusterStore`] with openraft, the local disk and the peer network.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,7 +39,7 @@ use crate::{
 /// How often a node that starts alone checks whether others have joined.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// How long a shutdown waits until nobody uses the disk any more.
+/// How long shutdown waits for the disk to be released.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct RaftStore {
@@ -49,9 +49,9 @@ pub struct RaftStore {
     inherited: Option<u64>,
     applied: Arc<Applied>,
     proposals: mpsc::Sender<Proposal>,
-    /// For proposals that wait, in KiB.
+    /// Limits the total size of pending proposals. One permit is one KiB.
     room: Arc<Semaphore>,
-    /// Counts the proposals under way. Closed when no more are accepted.
+    /// Tracks in-flight proposals. Closed when no more are accepted.
     proposing: TaskTracker,
     election_timer: Arc<ElectionTimer>,
     peer_disks: Arc<PeerDisks>,
@@ -77,8 +77,8 @@ impl std::fmt::Debug for RaftStore {
 }
 
 impl RaftStore {
-    /// Opens what is on disk and takes part. A node that was never part of a group waits for [`Self::form_group`], or
-    /// for a leader that adds it.
+    /// Opens the data directory and starts the node. A node that has never been in a group waits for
+    /// [`Self::form_group`], or for a leader to add it.
     pub async fn open(config: RaftConfig) -> Result<Self, OpenError> {
         let settings = Arc::new(config.to_openraft()?);
         let disk = Arc::new(open_disk(&config.dir).await?);
@@ -167,12 +167,12 @@ impl RaftStore {
         }
     }
 
-    /// A restarted leader keeps its term, and openraft then trusts the commit index on disk. That index is not synced, so
-    /// entries after it may have been acknowledged too.
+    /// Waits until the log that existed at startup is applied. A restarted leader keeps its term, and openraft then
+    /// trusts the commit index on disk. That index is not synced, so later entries may have been acknowledged too.
     async fn inherited_log_applied(&self) -> Result<(), StoreError> {
         let mut metrics = self.raft.metrics();
         let applied = metrics.wait_for(|now| {
-            // Another leader may have cut the log short since.
+            // Another leader may have truncated the log since.
             now.last_applied.map(|last| last.index) >= self.inherited.min(now.last_log_index)
         });
         applied
@@ -185,7 +185,7 @@ impl RaftStore {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forms a new group of these members. To be called on one of them, once; afterwards it does nothing.
+    /// Forms a new group of these members. Call it on one of them; later calls do nothing.
     pub async fn form_group(&self, members: BTreeMap<NodeId, Member>) -> Result<(), OpenError> {
         let node = self.node;
         if !members.contains_key(&node) {
@@ -196,19 +196,19 @@ impl RaftStore {
         }
         self.introduce(&members).await?;
         if !self.peer_disks.begin().await? {
-            // A leader has reached this node since, so it belongs to a group.
+            // A leader has contacted this node in the meantime, so it already belongs to a group.
             return Ok(());
         }
         match self.raft.initialize(numbered(&members)).await {
-            // Not allowed: a leader has reached this node since.
+            // `NotAllowed` means that a leader has contacted this node in the meantime.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(RaftError::APIError(InitializeError::NotInMembers(_))) => Err(OpenError::NotAMember { node }),
             Err(RaftError::Fatal(fatal)) => Err(OpenError::Start(fatal.to_string())),
         }
     }
 
-    /// Asks the members whether they know this node with another disk. To be called at its first start, when it looks like
-    /// one that has lost it; afterwards it does nothing.
+    /// Fails if a member knows this node ID with a different disk. Call it on the first start, which is locally
+    /// indistinguishable from a start after data loss. Does nothing once the node is in a group.
     pub async fn introduce(&self, members: &BTreeMap<NodeId, Member>) -> Result<(), OpenError> {
         if self.is_in_group().await? {
             return Ok(());
@@ -224,9 +224,9 @@ impl RaftStore {
         }
     }
 
-    /// Fills the empty data directory of a node that is not open, so that a new group of these members begins with this
-    /// state. On the first of them only: the others get it from there. What is not of that group must have been taken out
-    /// before.
+    /// Seeds the empty data directory of a stopped node, so that a new group of these members starts from `state`. Call
+    /// it only for the first member; the others replicate from it. The caller must first remove anything from `state`
+    /// that does not belong to the new group.
     pub async fn restore(
         config: &RaftConfig,
         members: &BTreeMap<NodeId, Member>,
@@ -235,7 +235,7 @@ impl RaftStore {
         if !members.contains_key(&config.node) {
             return Err(OpenError::NotAMember { node: config.node });
         }
-        // An empty first node forms a group of its own.
+        // With an empty disk, the first member would form a separate group.
         if let Some(first) = members
             .keys()
             .next()
@@ -259,8 +259,8 @@ impl RaftStore {
         }
     }
 
-    /// Opens a node that begins as a group of its own, and waits until it leads: it has nobody to wait for, unless others
-    /// have joined it before.
+    /// Opens a node that starts as a single-node group. Waits until it is the leader, unless other nodes have joined
+    /// the group since.
     pub async fn open_single(config: RaftConfig) -> Result<Self, OpenError> {
         let members = BTreeMap::from([(config.node, config.member.clone())]);
         let (patience, began) = (config.timing.quorum, Instant::now());
@@ -268,7 +268,7 @@ impl RaftStore {
         store.form_group(members).await?;
         let mut metrics = store.metrics();
         let is_settled = |metrics: &StoreMetrics| metrics.is_leader() || metrics.failure.is_some();
-        // The group may have grown since; then the others say who leads.
+        // If the group has grown, the election depends on the other nodes, so do not wait for it.
         let is_alone = |store: &Self| store.members().iter().all(|member| member.node == store.node);
         while is_alone(&store) {
             let leads = tokio::time::timeout(LOOK, metrics.wait_for(is_settled)).await;
@@ -282,13 +282,13 @@ impl RaftStore {
         Ok(store)
     }
 
-    /// Whether this node belongs to a group already, by what is on its disk.
+    /// Whether this node already belongs to a group, according to its disk.
     pub async fn is_in_group(&self) -> Result<bool, OpenError> {
         let initialized = self.raft.is_initialized().await;
         initialized.map_err(|fatal| OpenError::Start(fatal.to_string()))
     }
 
-    /// To be served on the port for peers.
+    /// Returns the gRPC service to serve on the peer port.
     pub fn peer_service(&self) -> RaftPeersServer<PeerService> {
         PeerService::new(
             self.raft.clone(),
@@ -306,7 +306,8 @@ impl RaftStore {
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX);
         let room = self.room.clone().try_acquire_many_owned(kib);
         let room = room.map_err(|_| StoreError::Overloaded)?;
-        // Taken before the check whether proposals are accepted, so that a hand-over waits for this one.
+        // Take the token before checking whether proposals are accepted, so that a leadership transfer waits for this
+        // proposal.
         let _proposing = self.proposing.token();
         let (to, answer) = oneshot::channel();
         let reply = Reply { to, room };
@@ -362,7 +363,7 @@ impl ClusterStore for RaftStore {
             loop {
                 match self.raft.ensure_linearizable().await {
                     Ok(_) => return self.inherited_log_applied().await,
-                    // A follower that is restarting or busy may answer the next time.
+                    // A follower that is restarting or busy may respond to a retry.
                     Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
                         tokio::time::sleep(self.timing.heartbeat).await;
                     }
@@ -411,13 +412,14 @@ impl ClusterStore for RaftStore {
     }
 
     async fn hand_over(&self) {
-        // This node will soon hear no leader, because it stops listening. It must not depose one for that.
+        // This node is about to stop listening, so it will miss heartbeats. It must not depose the leader because of
+        // that.
         self.election_timer.disable();
         if !handover::is_possible(&self.raft) {
             return;
         }
         self.proposing.close();
-        // What is not committed by then may be committed by the next leader.
+        // The next leader may still commit the proposals that are pending after this timeout.
         let decided = tokio::time::timeout(self.timing.silence, self.proposing.wait());
         if decided.await.is_err() {
             tracing::warn!(node = %self.node, undecided = self.proposing.len(), "handing over while changes are undecided");

@@ -1,4 +1,4 @@
-//! Opening a data directory, and why a node cannot be started.
+//! Opens a data directory, and defines the errors of starting a node.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,8 +10,8 @@ use crate::disk::{Disk, DiskError};
 use crate::machine::LoadError;
 use crate::peer_disks::IdentityError;
 
-/// How long a data directory that is in use is waited for: a process that was just killed, or a store that was just
-/// shut down, may still be closing it.
+/// How long to wait for a locked data directory. A process that was just killed, or a store that was just shut down,
+/// may still be closing it.
 const LOCK_PATIENCE: Duration = Duration::from_secs(2);
 const LOCK_RETRY: Duration = Duration::from_millis(50);
 

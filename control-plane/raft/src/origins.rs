@@ -1,11 +1,11 @@
-//! Whether commands may have an origin in the log, from which events are made.
+//! Decides whether logged commands may carry an origin, from which events are created.
 //!
-//! A node of a version that keeps no events skips the origin, so it would hold another state than the others once it is
-//! upgraded (invariant 6). While such a node is a member, no command has one, and nobody keeps an event. A node that does not
-//! answer counts as one that keeps them: in an upgrade it is the one that comes back with the new version. Should it come
-//! back with the old one, it misses some events and nothing else.
+//! An older version without events ignores the origin, so its state would differ from the other nodes' after its
+//! upgrade (invariant 6). While such a node is a member, origins are stripped and no node records events. An
+//! unreachable node is assumed to support events: during an upgrade, it comes back with the new version. If it comes
+//! back with the old version, it only misses some events.
 //!
-//! The same goes for the part of an origin that keeps the history of configurations.
+//! The same applies to the origin's flag for configuration history.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,7 @@ use crate::types::Raft;
 const ASK_EVERY: Duration = Duration::from_secs(2);
 const ANSWER: Duration = Duration::from_millis(500);
 
-/// What some member cannot keep. Nothing at first, so that a new group keeps everything from the start.
+/// The features that at least one member lacks. Initially none, so that a new group records everything from the start.
 #[derive(Debug, Default)]
 pub(crate) struct Unsupported {
     events: AtomicBool,
@@ -31,13 +31,13 @@ pub(crate) struct Unsupported {
 }
 
 impl Unsupported {
-    /// As much of the origin as every member understands.
+    /// Removes the parts of the origin that some member does not support.
     pub(crate) fn strip(&self, mut origin: Origin) -> Option<Box<Origin>> {
         origin.keeps_history &= !self.history.load(Ordering::Relaxed);
         (!self.events.load(Ordering::Relaxed)).then(|| Box::new(origin))
     }
 
-    /// Returns whether anything has changed.
+    /// Updates the flags from the members' responses. Returns whether any flag changed.
     fn note(&self, answers: &[(u64, Option<PreVoteAnswer>)]) -> bool {
         let events = !members::all_can(answers, |answer| answer.keeps_events);
         let history = !members::all_can(answers, |answer| answer.keeps_history);
@@ -49,7 +49,8 @@ impl Unsupported {
     }
 }
 
-/// Runs as one task of a store until it stops, also on a node that does not lead: it may have to lead in a moment.
+/// Polls the members' capabilities until the store stops. Also runs on followers, which may become the leader at any
+/// time.
 pub(crate) async fn run(
     raft: Raft,
     peer_disks: Arc<PeerDisks>,

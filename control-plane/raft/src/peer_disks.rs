@@ -1,9 +1,9 @@
-//! What a node knows of the disks of its peers. A node that has lost its disk has forgotten what it acknowledged and whom it
-//! voted for, so it must not come back under the same number as if nothing had happened.
+//! Tracks the disk IDs of a node's peers. A node that has lost its disk has forgotten its acknowledgements and votes,
+//! so it must not rejoin under the same node ID.
 //!
-//! Every disk has an id. A group has one too: the id of the disk that formed it. Each message between nodes carries both. A
-//! node remembers the first disk id that it sees for a number; a leader does so before it counts an acknowledgement from that
-//! disk, and passes on what it knows with every message. Versions that have no ids send none, and are not checked.
+//! Every disk has an ID. A group's ID is the ID of the disk that formed it. Each peer message carries both. A node
+//! remembers the first disk ID that it sees for a node ID. A leader does so before it counts an acknowledgement from
+//! that disk, and includes the IDs that it knows in every message. Older versions send no IDs and are not checked.
 
 #[cfg(test)]
 mod tests;
@@ -20,15 +20,15 @@ use towpath_wire::v1::PeerRequest;
 use crate::channels::Channels;
 use crate::disk::{Disk, DiskError, Head};
 
-/// What a node knows of the others. A member that is added here needs a default.
+/// The persisted group ID and peer disk IDs. A new field needs a serde default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownDisks {
     #[serde(default)]
     pub(crate) group: Option<String>,
-    /// By the numbers of the nodes.
+    /// Disk IDs by node ID.
     #[serde(default)]
     pub(crate) disks: BTreeMap<u64, String>,
-    /// How often it has changed; left out at first.
+    /// Incremented on each change. Omitted while zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) revision: u64,
 }
@@ -36,11 +36,11 @@ pub(crate) struct KnownDisks {
 #[derive(Debug)]
 struct Kept {
     known: KnownDisks,
-    /// The term and the revision of the newest message of a leader.
+    /// The term and revision of the newest message from a leader.
     newest: (u64, u64),
 }
 
-/// Why a node does not accept the messages of another.
+/// Why a node rejects another node's messages.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error(
@@ -66,7 +66,7 @@ pub enum IdentityError {
 }
 
 impl IdentityError {
-    /// As an answer. `AlreadyExists` is for a number that belongs to another disk, and for nothing else.
+    /// Converts the error to a gRPC status. `AlreadyExists` is reserved for a node ID that belongs to a different disk.
     pub(crate) fn status(&self) -> Status {
         match self {
             Self::Disk { .. } => Status::already_exists(self.to_string()),
@@ -83,18 +83,18 @@ pub(crate) struct PeerDisks {
     own: String,
     /// Weak: connections to peers may outlive the store, and must not keep the disk open.
     disk: Weak<Disk>,
-    /// As on disk. A std mutex: held for one look.
+    /// An in-memory copy of the persisted value. A std mutex: held only briefly.
     kept: Mutex<Kept>,
-    /// Changes are made in the order in which they were asked for, even if the request that asked has timed out since.
+    /// Ensures that changes are made in request order, even if a request has since timed out.
     turn: Arc<AsyncMutex<()>>,
-    /// The nodes about which something was logged. A std mutex: held for one look.
+    /// The nodes for which an error has been logged. A std mutex: held only briefly.
     logged: Mutex<BTreeSet<u64>>,
-    /// Here because every connection to a peer is made with this value at hand.
+    /// Stored here because all code that connects to a peer already holds this struct.
     pub(crate) channels: Channels,
 }
 
 impl PeerDisks {
-    /// Blocks.
+    /// Loads the known IDs from disk. Blocks.
     pub(crate) fn load(node: u64, disk: &Arc<Disk>, dialer: Dialer) -> Result<Self, DiskError> {
         Ok(Self {
             node,
@@ -126,7 +126,7 @@ impl PeerDisks {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a message is for this disk, and from one that has not been replaced.
+    /// Checks that a message is addressed to this disk and group, and that the sender's disk has not been replaced.
     pub(crate) fn admit(&self, request: &PeerRequest) -> Result<(), IdentityError> {
         if is_another(Some(&self.own), &request.target_disk) {
             return Err(self.log(IdentityError::Disk { node: self.node }, self.node));
@@ -143,8 +143,8 @@ impl PeerDisks {
         Ok(())
     }
 
-    /// Takes over what the leader of a term knows. Where the two differ the leader is right: a number may have been given to
-    /// another disk since. A message that was overtaken by a newer one is ignored.
+    /// Adopts the IDs that the leader of `term` sent. The leader wins any conflict, because a node ID may have been
+    /// reassigned to another disk. Ignores a message that is older than one already seen.
     pub(crate) async fn adopt(self: &Arc<Self>, term: u64, told: &PeerRequest) -> Result<(), IdentityError> {
         let at = (term, told.revision);
         if !self.is_newest(at) {
@@ -165,14 +165,14 @@ impl PeerDisks {
         .await
     }
 
-    /// Remembers a message by its term and revision, and says whether there was no newer one before.
+    /// Records a message's term and revision. Returns false if a newer message has already been seen.
     fn is_newest(&self, message: (u64, u64)) -> bool {
         let mut kept = self.lock();
         kept.newest = kept.newest.max(message);
         kept.newest == message
     }
 
-    /// Remembers the disk of a node that has answered. An error if it was another one before.
+    /// Records the disk ID of a node that has responded. Fails if the node is known with a different disk.
     pub(crate) async fn recognize(self: &Arc<Self>, node: u64, disk: &str) -> Result<(), IdentityError> {
         if disk.is_empty() {
             return Ok(());
@@ -190,7 +190,7 @@ impl PeerDisks {
         Ok(())
     }
 
-    /// A number that belongs to no member may be given to another disk.
+    /// Forgets a node's disk, so that the ID of a former member can be reused with another disk.
     pub(crate) async fn forget(self: &Arc<Self>, node: u64) -> Result<(), IdentityError> {
         self.change(move |known| {
             known.disks.remove(&node);
@@ -198,7 +198,8 @@ impl PeerDisks {
         .await
     }
 
-    /// This disk forms a new group, unless it belongs to one already; says whether it does.
+    /// Makes this disk's ID the group ID, unless the disk already belongs to a group. Returns whether this disk formed
+    /// the group.
     pub(crate) async fn begin(self: &Arc<Self>) -> Result<bool, IdentityError> {
         let own = self.own.clone();
         self.change(move |known| {
@@ -208,7 +209,7 @@ impl PeerDisks {
         Ok(self.known().group.as_ref() == Some(&self.own))
     }
 
-    /// Durable when it returns.
+    /// Applies `change` and syncs the result to disk.
     async fn change(
         self: &Arc<Self>,
         change: impl Fn(&mut KnownDisks) + Send + 'static,
@@ -223,7 +224,8 @@ impl PeerDisks {
         let turn = self.turn.clone().lock_owned().await;
         let peer_disks = self.clone();
         let kept = disk.run(move |disk| {
-            // This work goes on when the request is dropped, so the next change has to wait for it here.
+            // This closure keeps running if the request is dropped, so it must hold the lock that the next change waits
+            // for.
             let _turn = turn;
             let known = peer_disks.known();
             let mut changed = known.clone();
@@ -239,7 +241,7 @@ impl PeerDisks {
         kept.await.map_err(|source| IdentityError::Keep { node, source })
     }
 
-    /// One line in the log for each node, not one for each message.
+    /// Logs the error once per node rather than once per message, and returns it.
     fn log(&self, error: IdentityError, about: u64) -> IdentityError {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.insert(about) {
@@ -248,7 +250,7 @@ impl PeerDisks {
         error
     }
 
-    /// Another node has refused a message of this one.
+    /// Logs, once per node, that a peer rejected a message from this node.
     pub(crate) fn log_refusal(&self, by: u64, status: &Status) {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.insert(by) {
@@ -262,7 +264,7 @@ impl PeerDisks {
     }
 }
 
-/// An id that is missing on either side is no difference.
+/// Whether the two IDs differ. A missing ID on either side counts as a match.
 fn is_another(known: Option<&String>, named: &str) -> bool {
     !named.is_empty() && known.is_some_and(|known| known != named)
 }

@@ -1,4 +1,4 @@
-//! How a node asks the other nodes of the group: openraft's messages over gRPC.
+//! The peer client: sends openraft's messages to the other nodes over gRPC.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,13 +25,14 @@ use crate::peer_disks::{KnownDisks, PeerDisks};
 use crate::proposals::UNDIVIDED_BYTES;
 use crate::types::{Member, TypeConfig};
 
-/// Of the JSON in the messages.
+/// The version of the JSON format in peer messages.
 pub(crate) const FORMAT_VERSION: u32 = 1;
 
-/// Much more than a batch of entries: nodes of older versions write commands of up to 8 MiB as one entry.
+/// Maximum message size. Much larger than a batch of entries, because older versions write commands of up to 8 MiB as
+/// one entry.
 pub(crate) const MESSAGE_BYTES: usize = 2 * UNDIVIDED_BYTES;
 
-/// How long a node that could not be reached is left alone.
+/// Delay before retrying an unreachable node.
 const RETRY_UNREACHABLE: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
@@ -45,12 +46,12 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     }
 }
 
-/// The way to one node.
+/// A client for one peer.
 #[derive(Debug)]
 pub(crate) struct Peer {
     target: u64,
     peer_disks: Arc<PeerDisks>,
-    /// An error for an address that is none.
+    /// An error if the peer's address is invalid.
     channel: Result<Channel, tonic::transport::Error>,
 }
 
@@ -76,7 +77,7 @@ impl Peer {
         }
     }
 
-    /// The answer says no more than that it has arrived.
+    /// Announces a leadership transfer. The response only confirms receipt.
     pub(crate) async fn hand_over(
         &self,
         message: &HandOver,
@@ -91,7 +92,7 @@ impl Peer {
         self.target
     }
 
-    /// An older node that does not know pre-votes counts as one that would vote.
+    /// Requests a pre-vote. An older node without pre-vote support counts as granting it.
     pub(crate) async fn pre_vote(
         &self,
         message: &PreVote,
@@ -109,24 +110,24 @@ impl Peer {
         }
     }
 
-    /// Why the node refuses messages of this one: one of the two has lost its disk. `None` if it accepts them, or does not
-    /// answer.
+    /// Returns the peer's reason for rejecting this node because one of the two has lost its disk. Returns `None` if
+    /// the peer accepts messages or does not respond.
     pub(crate) async fn objection(&self, timeout: Duration) -> Option<String> {
         let refused = self.greet(timeout).await.err()?;
         (refused.code() == Code::AlreadyExists).then(|| refused.message().to_owned())
     }
 
-    /// Whether the node would take this one's messages now.
+    /// Whether the peer is reachable and accepts this node's messages.
     pub(crate) async fn is_there(&self, timeout: Duration) -> bool {
         self.greet(timeout).await.is_ok()
     }
 
-    /// What the node's version can do. `None` if it does not answer.
+    /// Returns the capabilities of the peer's version, or `None` if it does not respond.
     pub(crate) async fn introduction(&self, timeout: Duration) -> Option<PreVoteAnswer> {
         self.pre_vote(&self.greeting(), timeout).await.ok()
     }
 
-    /// A pre-vote that no node with a log grants: any node answers it, and it changes nothing.
+    /// A pre-vote that serves as a probe: every node responds, but no node with a log grants it, so it has no effect.
     fn greeting(&self) -> PreVote {
         PreVote {
             candidate: self.peer_disks.node(),
@@ -138,7 +139,7 @@ impl Peer {
         let client = self.client::<Infallible>();
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
         match client.canvass(self.request(&self.greeting(), timeout)).await {
-            // An older node, which does not know the question.
+            // An older node without pre-vote support.
             Err(status) if status.code() == Code::Unimplemented => Ok(()),
             answer => answer.map(drop),
         }
@@ -171,7 +172,7 @@ impl Peer {
         request
     }
 
-    /// A message that only a leader sends.
+    /// Builds a request that only a leader sends. It includes all known disk IDs.
     fn order(&self, body: &impl Serialize, timeout: Duration) -> Request<PeerRequest> {
         let known = self.peer_disks.known();
         let mut request = self.request_of(&known, body, timeout);
@@ -203,7 +204,7 @@ impl Peer {
     }
 }
 
-/// Unreachable means to wait before the next try, anything else to try again at once.
+/// Converts a gRPC failure. openraft backs off after `Unreachable`, and retries other errors immediately.
 fn unsent<E: std::error::Error>(status: &Status) -> PeerError<E> {
     match status.code() {
         Code::Unavailable
@@ -231,7 +232,7 @@ impl RaftNetwork<TypeConfig> for Peer {
         mut rpc: InstallSnapshotRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, PeerError<RaftError<u64, InstallSnapshotError>>> {
-        // Bytes in JSON are lists of numbers, four times as long.
+        // Send the data as an attachment: JSON encodes bytes as an array of numbers, which is four times as long.
         let part = std::mem::take(&mut rpc.data);
         let mut request = self.order(&rpc, option.hard_ttl());
         request.get_mut().attachment = part;

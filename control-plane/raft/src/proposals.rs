@@ -1,9 +1,8 @@
-//! Collects what waits at the same time into one entry of the log: whoever proposes alone pays for a whole `fdatasync`, and a
-//! hundred who propose together share one.
+//! Batches concurrent proposals into one log entry, so that they share one `fdatasync`.
 //!
-//! No entry gets long. While one is written and sent, the leader can neither write another nor say that it is there, so one
-//! of some megabytes would cost it the lead. A long command is written in parts, an entry each, together with what else has
-//! come in the meantime.
+//! Entries are kept small. While the leader writes and sends an entry, it can neither write another nor send
+//! heartbeats, so an entry of several megabytes would cost it the leadership. A large command is therefore split into
+//! parts, one per entry, and each part is batched with the small commands that have arrived in the meantime.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,34 +19,35 @@ use crate::peer_disks::PeerDisks;
 use crate::types::{Batch, Item, ItemOutcome, ItemWork, Raft};
 use crate::{StoreError, members};
 
-/// Proposals that wait for the log. More are refused at once, which the callers can bear better than waiting.
+/// Maximum number of queued proposals. Further ones are rejected immediately, which callers handle better than a long
+/// wait.
 pub(crate) const WAITING: usize = 4_096;
-/// The same for their size, in KiB.
+/// Maximum total size of queued proposals, in KiB.
 pub(crate) const WAITING_KIB: usize = 128 * 1024;
 
-/// Bounds of one entry, apart from a part of a long command.
+/// Limits for one entry, excluding the part of a large command that it may also carry.
 const BATCH_COMMANDS: usize = 512;
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// Commands up to this size are written whole, longer ones in parts of this size.
+/// Commands up to this size are written whole. Larger ones are split into parts of this size.
 const PART_BYTES: usize = 256 * 1024;
 
-/// The longest command, in its JSON form.
+/// The maximum size of a command, encoded as JSON.
 pub const MAX_COMMAND_BYTES: usize = 32 * 1024 * 1024;
 
-/// The longest command while a member of the group is of a version that cannot read parts.
+/// The maximum size of a command while any member runs a version that cannot read parts.
 pub(crate) const UNDIVIDED_BYTES: usize = 8 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) to: oneshot::Sender<Result<Outcome, StoreError>>,
-    /// Its share of [`WAITING_KIB`].
+    /// The proposal's share of [`WAITING_KIB`].
     pub(crate) room: OwnedSemaphorePermit,
 }
 
 impl Reply {
     fn send(self, answer: Result<Outcome, StoreError>) {
-        // An error means that the caller has given up meanwhile.
+        // Sending fails only if the caller has stopped waiting.
         drop(self.to.send(answer));
         drop(self.room);
     }
@@ -66,14 +66,14 @@ pub(crate) enum Work {
     Parts(Vec<CommandPart>),
 }
 
-/// What each part of a long command may take, on top of what a command may.
+/// Added to the proposal timeout for each part of a large command.
 const PART_PATIENCE: Duration = Duration::from_millis(250);
 
-/// How long another node may take to say whether it can read parts.
+/// Timeout for asking a peer whether it can read parts.
 const QUESTION: Duration = Duration::from_millis(500);
 
 impl Work {
-    /// For what stands beside a command. Parts have room for it.
+    /// Counts extra bytes stored with the command, such as its origin. Parts already leave room for them.
     pub(crate) fn add_bytes(&mut self, more: usize) {
         if let Self::Whole { bytes, .. } = self {
             *bytes += more;
@@ -88,7 +88,7 @@ impl Work {
     }
 }
 
-/// In parts if the command is long and everybody can read them.
+/// Splits the command into parts if it is large and all members can read parts.
 pub(crate) async fn divide(
     raft: &Raft,
     peer_disks: &Arc<PeerDisks>,
@@ -112,7 +112,7 @@ pub(crate) async fn divide(
     Ok(Work::Whole { command, bytes })
 }
 
-/// Runs as one task of a store until the store is shut down, or dropped.
+/// The batching task. Runs until the store is shut down or dropped.
 pub(crate) async fn run(
     raft: Raft,
     answers: Answers,
@@ -124,7 +124,7 @@ pub(crate) async fn run(
         next: None,
         long: VecDeque::new(),
     };
-    // Those who wait when it stops see their reply dropped, and say that the node has stopped.
+    // Stopping drops the reply senders, so waiting callers report that the node has stopped.
     let write_all = async { while waiting.write_next(&raft, &answers).await {} };
     tokio::select! { () = stop.cancelled() => {}, () = write_all => {} }
 }
@@ -132,9 +132,9 @@ pub(crate) async fn run(
 #[derive(Debug)]
 struct Waiting {
     queue: mpsc::Receiver<Proposal>,
-    /// It did not fit into the last entry.
+    /// A proposal that did not fit in the previous entry.
     next: Option<Short>,
-    /// Written one after the other.
+    /// Multi-part commands, written one at a time.
     long: VecDeque<Long>,
 }
 
@@ -154,7 +154,7 @@ struct Long {
 }
 
 impl Waiting {
-    /// Waits for something to write, and writes one entry. False when nobody can propose any more.
+    /// Waits for proposals and writes one entry. Returns false once the queue is closed.
     async fn write_next(&mut self, raft: &Raft, answers: &Answers) -> bool {
         if self.next.is_none() && self.long.is_empty() {
             let Some(proposal) = self.queue.recv().await else {
@@ -180,7 +180,7 @@ impl Waiting {
                 }
             }
             Err(error) => {
-                // Whatever it is, the long ones that wait fare no better.
+                // The queued multi-part commands would hit the same error, so fail them too.
                 let error = answers.of_write(error);
                 let long = self.long.drain(..).map(|long| long.reply);
                 for reply in replies.into_iter().chain(long) {
@@ -210,7 +210,7 @@ impl Waiting {
         }
     }
 
-    /// What is waiting already, in order; what does not fit goes into the next entry.
+    /// Takes the queued small commands in order, as many as fit in one entry.
     fn take_short(&mut self) -> (Vec<Item>, Vec<Reply>) {
         let (mut items, mut replies, mut total) = (Vec::new(), Vec::new(), 0);
         while items.len() < BATCH_COMMANDS {
@@ -225,7 +225,7 @@ impl Waiting {
                 self.next = Some(next);
                 break;
             }
-            // Whoever has given up is not to find the change made later.
+            // Skip a proposal whose caller has given up, so that the change is not applied unexpectedly later.
             if !next.reply.to.is_closed() {
                 total += next.bytes;
                 items.push(next.item);
@@ -275,7 +275,7 @@ fn answer(reply: Reply, outcome: ItemOutcome) {
     }
 }
 
-/// Counts the bytes of the JSON form without making it.
+/// Returns the size of the command as JSON, without allocating the JSON.
 pub fn command_bytes(command: &Command) -> usize {
     json_bytes(command)
 }

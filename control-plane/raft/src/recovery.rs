@@ -10,10 +10,10 @@ use crate::disk::{Disk, DiskError};
 use crate::machine::{LoadError, Machine};
 use crate::opening::{OpenError, open_disk};
 
-/// The snapshot in `dir` with every later log entry applied.
+/// Returns the snapshot in `dir` with every later log entry applied.
 ///
-/// That includes entries which this node does not know to be committed: the lost leader may have acknowledged them. The others
-/// among them are requests whose outcome the client never learned, so either outcome is valid.
+/// This includes entries that this node does not know to be committed, because the lost leader may have acknowledged
+/// them. For the unacknowledged ones, the client never learned the outcome, so either outcome is valid.
 pub async fn recover_state(dir: &Path) -> Result<ClusterState, OpenError> {
     let no_state = || OpenError::NoState { dir: dir.to_owned() };
     // Opening would create a database at a mistyped path.

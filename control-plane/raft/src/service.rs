@@ -1,4 +1,4 @@
-//! What a node answers to the other nodes.
+//! The gRPC service that handles messages from the other nodes.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::peer_disks::PeerDisks;
 use crate::peers::{FORMAT_VERSION, MESSAGE_BYTES, check_format, encode};
 use crate::types::{LogId, Raft, TypeConfig, Vote};
 
-/// Answers the other nodes. To be served on the port for peers, and on no other.
+/// Handles messages from the other nodes. Serve it only on the peer port.
 #[derive(Clone)]
 pub struct PeerService {
     node: u64,
@@ -50,7 +50,8 @@ impl PeerService {
             .max_encoding_message_size(MESSAGE_BYTES)
     }
 
-    /// Messages of an earlier term do not count. To be called before anything is written, which may take long.
+    /// Resets the election timer and adopts the leader's disk IDs, unless the message is from an earlier term. Call it
+    /// before writing to the log, which can be slow.
     async fn hear(&self, vote: &Vote, request: &PeerRequest) -> Result<(), Status> {
         let term = vote.leader_id().term;
         if term >= self.raft.metrics().borrow().current_term {
@@ -61,8 +62,8 @@ impl PeerService {
         Ok(())
     }
 
-    /// A node without a log may have lost it, and with it entries that the others count on. So it votes for nobody, except to
-    /// form a new group: that is when the candidate has only entries of term 0, which no leader has written.
+    /// Refuses to vote while this node has no log, because it may have lost entries that the others rely on. The
+    /// exception is forming a new group: the candidate then has only term 0 entries, which no leader wrote.
     fn check_experience(&self, candidate: Option<LogId>) -> Result<(), Status> {
         let is_empty = self.raft.data_metrics().borrow().last_log.is_none();
         if is_empty && candidate.is_some_and(|last| last.leader_id.term > 0) {
@@ -128,7 +129,7 @@ impl RaftPeers for PeerService {
         Ok(self.answered(&Ok::<(), Infallible>(())))
     }
 
-    /// The name on the wire of a pre-vote.
+    /// Handles a pre-vote. `canvass` is its name on the wire.
     async fn canvass(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message: PreVote = self.open(request.get_ref())?;
         self.check_experience(message.last_log_id)?;

@@ -1,4 +1,4 @@
-//! What a store of the cluster state can do.
+//! The interface of a cluster state store.
 
 use std::future::Future;
 
@@ -9,73 +9,75 @@ use towpath_types::{NodeId, Revision};
 
 use crate::Member;
 
-/// Used as `Arc<dyn ClusterStore>`. Reading is in [`Reads`].
+/// A store of the cluster state, used as `Arc<dyn ClusterStore>`. See [`Reads`] for reading.
 #[async_trait]
 pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
-    /// Writes the command through the log. `Ok` means that it is durable on a majority and applied here; the outcome
-    /// says what came of it. Dropping the future does not take the command back: it may still be applied.
+    /// Appends the command to the log and returns its outcome. `Ok` means that it is durable on a majority and applied
+    /// on this node. Dropping the future does not cancel the command: it may still be applied.
     ///
-    /// Only the leader does this. Forwarding is the caller's business.
+    /// Only the leader accepts proposals. The caller is responsible for forwarding.
     async fn propose(&self, command: Command) -> Result<Outcome, StoreError>;
 
-    /// The same for a command of which events are kept. A store for which nobody asks for events may forget the origin.
+    /// Like [`Self::propose`], for a command that should produce events. A store whose events are never read may ignore
+    /// the origin.
     async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, StoreError> {
         drop(origin);
         self.propose(command).await
     }
 
-    /// Once this has returned, the local state includes every command whose `propose` had returned before the call, on
-    /// whatever node. Only the leader can say so.
+    /// Waits until the local state includes every command whose `propose` returned, on any node, before this call.
+    /// Succeeds only on the leader.
     async fn ensure_linearizable(&self) -> Result<(), StoreError>;
 
-    /// Shows the state as far as it is applied here. Nothing is applied until `look` returns, so it must be quick.
+    /// Calls `look` with the locally applied state. No entry is applied until `look` returns, so it must be fast.
     fn with_state(&self, look: &mut dyn FnMut(&ClusterState));
 
-    /// The revision that is applied here. A value that was missed is never needed: the state is read, not the change.
+    /// Watches the locally applied revision. Missing a value is harmless, because subscribers read the state rather
+    /// than the changes.
     fn subscribe(&self) -> watch::Receiver<Revision>;
 
     fn metrics(&self) -> watch::Receiver<StoreMetrics>;
 
-    /// Whether no other node can lead at this moment. [`Self::metrics`] may be out of date if this process was suspended. To be
-    /// checked before a promise that another leader could break.
+    /// Whether this node is certainly the only leader right now. [`Self::metrics`] may be stale if this process was
+    /// suspended. Check this before giving a guarantee that another leader could break.
     fn leads_now(&self) -> bool {
         self.metrics().borrow().is_leader()
     }
 
-    /// Whether this node takes part in replication now: it leads, or the leader's messages reach it.
+    /// Whether this node currently takes part in replication: it is the leader, or it receives the leader's messages.
     fn is_replicating(&self) -> bool {
         true
     }
 
-    /// The nodes of the group as this node knows them, and how they are reached.
+    /// The group's members and their addresses, as known to this node.
     fn members(&self) -> Vec<GroupMember> {
         Vec::new()
     }
 
-    /// Takes a node into the group: it gets the state first, and a vote once it has caught up. Adding one that is there
-    /// does nothing. Only the leader does this.
+    /// Adds a node to the group. The node receives the state first, and becomes a voter once it has caught up. Adding
+    /// an existing member does nothing. Leader only.
     async fn add_member(&self, node: NodeId, member: Member) -> Result<(), StoreError> {
         let _ = member;
         Err(StoreError::Alone { node })
     }
 
-    /// Takes a node out of the group, dead or alive. Removing one that is not there does nothing. Only the leader does
-    /// this; one that removes itself leads no more afterwards.
+    /// Removes a node, running or not, from the group. Removing a non-member does nothing. Leader only; a leader that
+    /// removes itself steps down.
     async fn remove_member(&self, node: NodeId) -> Result<(), StoreError> {
         Err(StoreError::Alone { node })
     }
 
-    /// For a node that is about to be shut down: has another one lead, if this one does, and waits until it leads. Afterwards
-    /// this one will not lead again, and a proposal is answered with [`StoreError::NotLeader`] if another can take it.
+    /// Prepares for shutdown: if this node is the leader, transfers leadership and waits for the new leader. This node
+    /// never becomes the leader again, and proposals fail with [`StoreError::NotLeader`] if another node can take them.
     async fn hand_over(&self) {}
 
-    /// Stops taking part. Afterwards everything but reading the local state answers [`StoreError::Stopped`].
+    /// Stops the node. Afterwards, everything except local reads fails with [`StoreError::Stopped`].
     async fn shutdown(&self);
 }
 
-/// Reading, for every store.
+/// Read methods, implemented for every store.
 pub trait Reads: ClusterStore {
-    /// The state as far as it is applied here, which may be behind what others have seen.
+    /// Reads the locally applied state, which may be stale.
     fn read_local<R>(&self, look: impl FnOnce(&ClusterState) -> R) -> R {
         let mut look = Some(look);
         let mut found = None;
@@ -97,30 +99,30 @@ pub trait Reads: ClusterStore {
 
 impl<S: ClusterStore + ?Sized> Reads for S {}
 
-/// Why a store refused or failed. Cheap to clone, because one failure is the answer to everybody who waits.
+/// Why a store operation failed. Cheap to clone, because one failure is returned to all waiting callers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// Nothing was done, and nothing will be. Ask the leader; with none known, try again in a moment.
+    /// The request had no effect and never will. Send it to the leader, or retry shortly if no leader is known.
     #[error("node {node} is not the leader of the control plane{}", hint(leader.as_ref()))]
     NotLeader { node: NodeId, leader: Option<Leader> },
-    /// The command may have been applied, or may be later.
+    /// The outcome is unknown: the command may have been applied, or may be applied later.
     #[error("a majority of the control plane's nodes did not answer within {waited_ms} ms: try again")]
     NoQuorum { waited_ms: u64 },
     #[error("too many changes are waiting for the log: try again")]
     Overloaded,
     #[error("the change is {bytes} bytes long, but the log takes at most {limit}: make it smaller")]
     TooLarge { bytes: usize, limit: usize },
-    /// The command is applied here, and would be forgotten at the end of the process. Proposing it again is safe.
+    /// The command is applied locally but would be lost when the process exits. Proposing it again is safe.
     #[error("the change could not be made durable and must be tried again: {reason}")]
     NotDurable { reason: String },
-    /// The store has no log that could be replicated.
+    /// The store is not replicated.
     #[error(
         "node {node} can be neither added nor removed: this control plane keeps its state in one process only"
     )]
     Alone { node: NodeId },
     #[error("the members of the control plane were not changed: {reason}")]
     Membership { reason: String },
-    /// This node has stopped for good: it was shut down, or its disk failed.
+    /// This node has stopped permanently: it was shut down, or its disk failed.
     #[error("node {node} has stopped: {reason}")]
     Stopped { node: NodeId, reason: String },
 }
@@ -135,7 +137,7 @@ fn hint(leader: Option<&Leader>) -> String {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leader {
     pub node: NodeId,
-    /// Where clients, workers and forwarded requests go.
+    /// The address for clients, workers and forwarded requests.
     pub api_address: String,
 }
 
@@ -144,10 +146,10 @@ pub struct Leader {
 pub struct GroupMember {
     pub node: NodeId,
     pub member: Member,
-    /// Counts for the majority. A node without a vote is still catching up.
+    /// Whether the node counts toward the majority. A non-voter is still catching up.
     pub has_vote: bool,
     pub is_leader: bool,
-    /// It has not answered this node for some seconds.
+    /// Whether the node has been unreachable from this node for several seconds.
     pub is_silent: bool,
 }
 
@@ -156,7 +158,7 @@ pub enum Role {
     Leader,
     Follower,
     Candidate,
-    /// Gets the log but has no vote.
+    /// Receives the log but does not vote.
     Learner,
     Stopped,
 }
@@ -172,7 +174,7 @@ pub struct StoreMetrics {
     pub applied_index: Option<u64>,
     pub snapshot_index: Option<u64>,
     pub purged_index: Option<u64>,
-    /// Why the node has stopped by itself. It must not go on serving: what it holds may be wrong.
+    /// The fatal error that stopped the node. The node must stop serving, because its state may be wrong.
     pub failure: Option<String>,
 }
 

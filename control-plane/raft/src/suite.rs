@@ -1,4 +1,4 @@
-//! openraft's own tests of a store.
+//! Runs openraft's storage test suite.
 
 use openraft::testing::{StoreBuilder, Suite};
 use tempfile::TempDir;

@@ -13,13 +13,13 @@ use crate::lead::Lead;
 use crate::types::Member;
 use crate::{Leader, Role, StoreMetrics};
 
-/// Runs as one task of a store until openraft ends, which `shutdown` makes it do.
+/// Publishes the metrics until openraft exits, which happens on `shutdown`.
 pub(crate) async fn publish(
     mut source: watch::Receiver<RaftMetrics<u64, Member>>,
     published: watch::Sender<StoreMetrics>,
     (deaf_after, lead): (Duration, Arc<Lead>),
 ) {
-    // The metrics of a round were written after the round before it had started.
+    // The metrics read in one iteration were written after the previous iteration started.
     let mut before = None;
     loop {
         let begun = Instant::now();
@@ -41,8 +41,9 @@ pub(crate) async fn publish(
     }
 }
 
-/// openraft reports a leader as one until it hears of another, even if no majority answers it any more. The others may have
-/// elected a new one, which gives the workers' units away, so the old one must not renew leases.
+/// Converts the metrics, reporting a leader without a recent quorum acknowledgement as a candidate. openraft reports it
+/// as the leader until it hears of another one. But a new leader may already be reassigning the workers' units, so the
+/// old one must not renew leases.
 pub(crate) fn summary(metrics: &RaftMetrics<u64, Member>, deaf_after: Duration) -> StoreMetrics {
     let failure = metrics.running_state.as_ref().err().and_then(failure);
     let silence = metrics.millis_since_quorum_ack.map(Duration::from_millis);

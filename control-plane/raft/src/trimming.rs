@@ -1,4 +1,4 @@
-//! Keeps the log within its limits in bytes. openraft counts entries only, and one may be a thousand times as long as another.
+//! Enforces the log's byte limits. openraft only counts entries, whose sizes can differ a thousandfold.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::LogLimits;
 use crate::disk::LogSize;
 use crate::types::{Member, Raft};
 
-/// Runs as one task of a store until it stops. Looks whenever openraft has something new to say, which it has after each entry.
+/// Runs until the store stops. Checks the limits whenever openraft's metrics change, which happens after each entry.
 pub(crate) async fn run(raft: Raft, size: Arc<LogSize>, limits: LogLimits, stop: CancellationToken) {
     let mut metrics = raft.metrics();
     let mut trimming = Trimming {
@@ -47,16 +47,16 @@ async fn changed(metrics: &mut watch::Receiver<RaftMetrics<u64, Member>>, stop: 
 struct Trimming {
     size: Arc<LogSize>,
     limits: LogLimits,
-    /// The snapshot after which another one was asked for: once is enough.
+    /// The snapshot that was current when a new one was last requested. Prevents repeated requests.
     asked_after: Option<Option<u64>>,
-    /// The snapshot whose entries were purged. Until the next one, what is kept may grow.
+    /// The snapshot for which the log was last purged. The retained log may grow until the next snapshot.
     purged_for: Option<u64>,
 }
 
 #[derive(Debug, Default, PartialEq)]
 struct Due {
     snapshot: bool,
-    /// The last entry that is to go.
+    /// The index of the last entry to purge.
     purge: Option<u64>,
 }
 

@@ -6,13 +6,14 @@ use serde::ser::SerializeStruct as _;
 use serde::{Deserialize, Serialize, Serializer};
 use towpath_state::{Command, CommandPart, FormatVersion, Origin, Outcome};
 
-/// An entry of the log: what was waiting at the same time, so that one `fdatasync` covers all of it.
+/// A log entry: a batch of concurrent proposals that share one `fdatasync`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Batch(pub(crate) Vec<Item>);
 
-/// `{"version":1,"body":…}` for a whole command, `{"version":1,"part":…}` for a part of a long one. Either may have an
-/// `origin`, of which a long command needs the one of its last part. Versions that make no events skip it.
+/// One element of a batch: `{"version":1,"body":…}` for a whole command, or `{"version":1,"part":…}` for a part of a
+/// large one. Either may have an `origin`; a multi-part command uses that of its last part. Versions without events
+/// ignore it.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(try_from = "ReadItem")]
 pub(crate) struct Item {
@@ -65,19 +66,19 @@ impl Serialize for Item {
     }
 }
 
-/// What applying an item has led to.
+/// The result of applying an item.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum ItemOutcome {
-    /// Of a command, or of the last part of one.
+    /// The outcome of a whole command, or of a multi-part command after its last part.
     Applied(Outcome),
     PartKept,
-    /// The command has to be written again from its first part on.
+    /// The command must be written again, starting from its first part.
     PartsMissing,
-    /// The parts of a command that was given up are gone.
+    /// The parts of an abandoned command were discarded.
     PartsDropped,
 }
 
-/// How a node is reached.
+/// A node's addresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// `host:port` for the other nodes.

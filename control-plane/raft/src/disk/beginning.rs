@@ -1,4 +1,4 @@
-//! A new group that begins with a state that was saved, instead of with none.
+//! Bootstraps a new group from a saved state.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use super::{Disk, DiskError, Head, StoredSnapshot};
 use crate::peer_disks::KnownDisks;
 use crate::types::{LogId, Member, SnapshotMeta, StoredMembership, Vote};
 
-/// No node has this number.
+/// A node ID that no real node has.
 const NOBODY: u64 = u64::MAX;
 
 impl Disk {
-    /// Writes a snapshot that stands for the first entry of the log, the one that names the members. False, and nothing is
-    /// written, if the disk has been used before.
+    /// Writes a snapshot in place of the first log entry, which holds the membership. Returns false and writes nothing
+    /// if the disk has been used before.
     pub(crate) fn begin_with(
         &self,
         members: BTreeMap<u64, Member>,
@@ -27,8 +27,8 @@ impl Disk {
         if is_used {
             return Ok(false);
         }
-        // Term 0, because no leader has written it. The id must differ from that of the first entry of an empty group, or a
-        // node with that entry would seem to have this state.
+        // Term 0, because no leader wrote this entry. Its ID must differ from the first log ID of an empty group, or a
+        // node with that entry would appear to have this state.
         let first = LogId::new(CommittedLeaderId::new(0, NOBODY), 0);
         let voters = members.keys().copied().collect();
         let membership = Membership::new(vec![voters], members);
@@ -45,7 +45,7 @@ impl Disk {
             disks: BTreeMap::new(),
             ..KnownDisks::default()
         };
-        // Durable with the snapshot. Without it, it is written again.
+        // This write becomes durable with the snapshot. If the snapshot is lost, the next attempt writes both again.
         self.put(Head::Known, &known)?;
         self.write_snapshot(&snapshot)?;
         Ok(true)

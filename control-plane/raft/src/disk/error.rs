@@ -1,4 +1,4 @@
-//! What goes wrong with a disk, and what is to be done then.
+//! Disk errors, with recovery advice.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,8 @@ use tokio::task::JoinError;
 
 const ADVICE: &str = "see that the disk has free space and is healthy, then start the node again";
 
-/// A damaged node must not come back under its number with less than it has acknowledged, and voted, before.
+/// A damaged node must not rejoin under its old ID, because it may have lost entries that it acknowledged and votes
+/// that it cast.
 const REPLACE: &str = "if the other nodes of the group run, start this one with an empty data directory under a new number \
                        with `--join`, then take the old number out with `kcctl cluster remove`; if the whole group is lost, \
                        begin a new one from a backup with `--restore`";
@@ -81,7 +82,7 @@ impl DiskError {
         }
     }
 
-    /// Of work on another thread that did not come to its end.
+    /// Converts the error of a blocking task that panicked or was cancelled.
     pub(crate) fn of_work(file: &Path, source: JoinError) -> Self {
         let file = file.to_owned();
         if source.is_panic() {
@@ -91,7 +92,7 @@ impl DiskError {
         }
     }
 
-    /// sled's locks outlive a database by a moment, also those of a process that was killed.
+    /// Whether opening is worth retrying. sled's file locks briefly outlive a closed database or a killed process.
     pub(crate) fn may_pass(&self) -> bool {
         matches!(
             self,

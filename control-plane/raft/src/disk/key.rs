@@ -1,20 +1,20 @@
-//! Keys in the database. Numbers are big-endian, so that keys stand in the order of the numbers.
+//! Database keys. Numbers are big-endian, so that keys sort numerically.
 
 const HEAD: u8 = b'h';
 const LOG: u8 = b'l';
 const SNAPSHOT: u8 = b's';
 
-/// The values of which there is one.
+/// Keys of the singleton values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Head {
     Vote,
     Committed,
     Purged,
-    /// Which snapshot is the current one.
+    /// Identifies the current snapshot.
     Snapshot,
     /// The id of this disk.
     Identity,
-    /// What is known of the other nodes' disks.
+    /// The known disk IDs of the other nodes.
     Known,
 }
 
@@ -45,12 +45,12 @@ impl Head {
     }
 }
 
-/// The first chunk of a log entry. Those of its other chunks follow it directly.
+/// The key of a log entry's first chunk. The keys of its other chunks sort directly after it.
 pub(super) fn log(index: u64) -> Vec<u8> {
     numbered(LOG, index)
 }
 
-/// The index in the key of a log entry, and whether it is the entry's first chunk.
+/// Parses a log key into the entry's index and whether it is the entry's first chunk.
 pub(super) fn log_index(key: &[u8]) -> Option<(u64, bool)> {
     let (number, rest) = key.strip_prefix(&[LOG])?.split_first_chunk::<8>()?;
     Some((u64::from_be_bytes(*number), rest.is_empty()))
@@ -60,12 +60,12 @@ pub(super) fn all_logs() -> [u8; 1] {
     [LOG]
 }
 
-/// A range of keys that holds the logs from `start` on.
+/// The key range of the log entries from `start` on.
 pub(super) fn logs_from(start: u64) -> std::ops::Range<Vec<u8>> {
     log(start)..vec![LOG + 1]
 }
 
-/// A range of keys that holds the logs up to and including `last`.
+/// The key range of the log entries up to and including `last`.
 pub(super) fn logs_up_to(last: u64) -> std::ops::Range<Vec<u8>> {
     vec![LOG]..last.checked_add(1).map_or_else(|| vec![LOG + 1], log)
 }

@@ -5,12 +5,12 @@ use crate::types::{Entry, LogId, Vote};
 
 const WHAT: &str = "the log";
 
-/// How much is read for one message to a follower, apart from the entry that goes beyond it. A message has to arrive and
-/// be durable within a heartbeat, or it is sent again.
+/// Soft limit on the bytes read for one message to a follower; the last entry may exceed it. A message must arrive and
+/// be durable within a heartbeat, or it is resent.
 const READ_BYTES: usize = 256 * 1024;
 
 impl Disk {
-    /// Durable when it returns.
+    /// Appends the entries and syncs them to disk.
     pub(crate) fn append(&self, entries: &[Entry]) -> Result<(), DiskError> {
         let mut batch = sled::Batch::default();
         for entry in entries {
@@ -26,12 +26,12 @@ impl Disk {
         }
     }
 
-    /// The entries of the range that are there.
+    /// Reads the existing entries in `start..end`.
     pub(crate) fn entries(&self, start: u64, end: u64) -> Result<Vec<Entry>, DiskError> {
         self.read_entries(start, end, usize::MAX)
     }
 
-    /// The first entries of the range: at least one, no more than fit into a message.
+    /// Reads the first entries in `start..end`: at least one, and no more than fit in a message.
     pub(crate) fn some_entries(&self, start: u64, end: u64) -> Result<Vec<Entry>, DiskError> {
         self.read_entries(start, end, READ_BYTES)
     }
@@ -70,20 +70,21 @@ impl Disk {
         Ok(self.entries(last, last + 1)?.pop())
     }
 
-    /// Durable together with what is appended next: a truncated entry that came back would be truncated again.
+    /// Removes the entries at and after `from`. The removal becomes durable with the next append; an entry that
+    /// reappears after a crash is truncated again.
     pub(crate) fn truncate(&self, from: u64) -> Result<(), DiskError> {
         self.mark
             .change(|durable| durable.last = durable.last.min(from.checked_sub(1)))?;
         self.log_size.truncate(from);
         let mut batch = sled::Batch::default();
-        // In one write, because a crash must not leave a hole.
+        // Use a single batch, because a crash must not leave a gap in the log.
         for key in self.db.range(key::logs_from(from)).keys() {
             batch.remove(key.map_err(|source| self.failed("read", WHAT, source))?);
         }
         self.write(batch, WHAT)
     }
 
-    /// The mark comes first, so that the removal can be finished after a crash.
+    /// Writes the purge marker before removing entries, so that the removal can be finished after a crash.
     pub(crate) fn purge(&self, upto: &LogId) -> Result<(), DiskError> {
         self.put(Head::Purged, upto)?;
         self.log_size.purge(upto.index);
@@ -101,7 +102,7 @@ impl Disk {
         self.remove_in_steps(self.db.range(key::logs_up_to(last)).keys(), WHAT)
     }
 
-    /// The index of each entry that is there, and how long it is.
+    /// Returns the index and byte length of each stored entry.
     fn log_lengths(&self) -> Result<Vec<(u64, usize)>, DiskError> {
         let mut lengths: Vec<(u64, usize)> = Vec::new();
         for item in self.db.scan_prefix(key::all_logs()) {
@@ -115,7 +116,8 @@ impl Disk {
         Ok(lengths)
     }
 
-    /// The log must go on where the purged part ends, have no hole, and reach as far as it once did.
+    /// Verifies that the log starts right after the purged part, has no gaps, and includes everything that was once
+    /// durable.
     pub(super) fn check(&self) -> Result<(), DiskError> {
         let purged: Option<LogId> = self.get(Head::Purged)?;
         let mut expected = purged.map(|purged| purged.index + 1);
@@ -175,7 +177,7 @@ mod tests {
         let disk = Disk::open(dir.path()).unwrap();
         disk.append(&(0..9).map(entry).collect::<Vec<_>>()).unwrap();
         disk.put(Head::Purged, &entry(5).log_id).unwrap();
-        // Some are gone, and the others are not.
+        // Simulate a crash in the middle of the purge.
         disk.remove_up_to(2).unwrap();
         disk.sync().unwrap();
         drop(disk);

@@ -1,8 +1,8 @@
-//! How far the log was durable, in a small file beside the database.
+//! Records the last durable log index and vote in a small file next to the database.
 //!
-//! sled takes the first damaged record for the end of its log and silently drops the rest. A node that has lost what it
-//! acknowledged must not vote or serve, so this file says what must be there. It is written after each
-//! sync, and not synced itself: after a power cut it may say less than was durable, never more.
+//! sled treats the first damaged record as the end of its log and silently drops the rest. A node that has lost
+//! acknowledged data must not vote or serve, so this file records what must be present. It is written after each sync
+//! but is not synced itself: after a power failure it may lag behind the log, but is never ahead of it.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -16,12 +16,12 @@ use crate::types::Vote;
 
 const NAME: &str = "durable";
 
-/// One write of one sector, padded with blanks.
+/// The file is padded with spaces to one sector and written in a single call.
 const MARK_BYTES: usize = 512;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Durable {
-    /// The last entry of the log.
+    /// The index of the last log entry.
     pub(super) last: Option<u64>,
     pub(super) vote: Option<Vote>,
 }
@@ -49,7 +49,7 @@ impl Mark {
             Durable::default()
         } else {
             serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                // Only a power cut in the middle of its write does this, and the file is a safeguard only.
+                // Only a power failure during the write causes this, and the file is only a safeguard.
                 tracing::warn!(%error, "the mark of how far the log was durable cannot be read, going on without it");
                 Durable::default()
             })

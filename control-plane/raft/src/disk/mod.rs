@@ -1,7 +1,6 @@
-//! The one sled database of a node: keys, records, and what it takes to make them durable. Everything here blocks;
-//! callers on the runtime go through [`Disk::run`].
+//! A node's sled database: keys, records and durability. All functions block, so async callers use [`Disk::run`].
 //!
-//! Records are cut into chunks, because sled puts a page that outgrows a quarter of a segment into a file of its own,
+//! Records are split into chunks, because sled stores a page larger than a quarter of a segment in a separate file,
 //! which it never syncs.
 
 mod beginning;
@@ -33,26 +32,26 @@ pub(crate) use self::snapshot::StoredSnapshot;
 /// The name that sled gives its data file.
 const DATA_FILE: &str = "db";
 
-/// Pages of up to 512 KiB stay in sled's own log.
+/// With this segment size, pages of up to 512 KiB stay in sled's own log.
 const SEGMENT_BYTES: usize = 2 * 1024 * 1024;
 
-/// A leaf of sled holds 16 items before it splits, and a few more for a moment: well below 512 KiB.
+/// A sled leaf splits at 16 items and briefly holds a few more, so this chunk size keeps a page well below 512 KiB.
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// sled's page cache. The state itself is in memory; the log is read once, soon after it was written.
+/// Size of sled's page cache. It can be small: the state is in memory, and the log is read once, soon after it is
+/// written.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 
-/// Chunks that are written or removed in one go where there may be thousands: whoever writes to the log meanwhile waits for
-/// a megabyte at most.
+/// Chunks per batch in bulk writes and removals, so that a concurrent log write waits for at most a megabyte.
 const CHUNKS_AT_ONCE: usize = 64;
 
-/// How often sled's own thread frees what was overwritten or deleted.
+/// How often sled's background thread frees overwritten and deleted data.
 const CLEAN_EVERY_MS: u64 = 1_000;
 
 /// The first byte of every record.
 const RECORD_FORMAT: u8 = 1;
 
-/// Format, and how many chunks there are.
+/// A record header holds the format byte and the chunk count.
 const RECORD_HEADER_BYTES: usize = 5;
 
 #[derive(Debug)]
@@ -63,10 +62,10 @@ pub(crate) struct Disk {
     file_name: PathBuf,
     mark: Mark,
     log_size: Arc<LogSize>,
-    /// Snapshots are written by two tasks of openraft: one that builds, one that installs.
+    /// Serializes snapshot access between openraft's two tasks: one builds snapshots and one installs them.
     snapshot_writer: Mutex<()>,
     closed: CancellationToken,
-    /// The last field, so that it is dropped when the database is closed.
+    /// Must be the last field, so that it is dropped after the database is closed.
     _closing: DropGuard,
 }
 
@@ -81,7 +80,7 @@ impl Disk {
             dir: dir.to_owned(),
             source,
         };
-        // Configurations are stored with their passwords, and sled makes its files readable by all.
+        // Stored configurations contain passwords, and sled makes its files world-readable.
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -110,7 +109,7 @@ impl Disk {
             _closing: closed.drop_guard(),
         };
         disk.sync()?;
-        // The names of the files must be durable as well.
+        // The directory entries must be durable too.
         let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
         for name in std::iter::once(dir).chain(parent) {
             File::open(name)
@@ -122,7 +121,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Cancelled when nobody uses the database any more and it is closed.
+    /// Returns a token that is cancelled once the last user has dropped the database and it is closed.
     pub(crate) fn closed(&self) -> CancellationToken {
         self.closed.clone()
     }
@@ -131,7 +130,7 @@ impl Disk {
         self.log_size.clone()
     }
 
-    /// Runs blocking work on a thread for it.
+    /// Runs `work` on the blocking thread pool.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, DiskError> + Send + 'static,
@@ -142,8 +141,8 @@ impl Disk {
             .map_err(|broken_off| DiskError::of_work(&self.file_name, broken_off))?
     }
 
-    /// Everything written before the call is durable after it. sled's flush on Linux ends in `sync_file_range`, which
-    /// neither writes the file's metadata nor empties the drive's cache, so it is not enough.
+    /// Makes all earlier writes durable. sled's flush is not enough: on Linux it ends in `sync_file_range`, which
+    /// neither writes the file's metadata nor flushes the drive's cache.
     pub(crate) fn sync(&self) -> Result<(), DiskError> {
         self.db
             .flush()
@@ -175,14 +174,14 @@ impl Disk {
         }
     }
 
-    /// Durable when it returns.
+    /// Stores the vote and syncs it to disk.
     pub(crate) fn put_vote(&self, vote: &Vote) -> Result<(), DiskError> {
         self.put(Head::Vote, vote)?;
         self.sync()?;
         self.mark.change(|durable| durable.vote = Some(*vote))
     }
 
-    /// The same for as long as the disk is not emptied.
+    /// Returns this disk's ID, creating it on first use. It changes only if the disk is wiped.
     pub(crate) fn identity(&self) -> Result<String, DiskError> {
         if let Some(known) = self.get(Head::Identity)? {
             return Ok(known);
@@ -193,7 +192,7 @@ impl Disk {
         Ok(new)
     }
 
-    /// A small value. Durable with the next `sync`.
+    /// Stores a small value. It becomes durable with the next `sync`.
     pub(crate) fn put<T: Serialize>(&self, head: Head, value: &T) -> Result<(), DiskError> {
         let mut batch = sled::Batch::default();
         put_head(&mut batch, head, value);
@@ -215,7 +214,7 @@ impl Disk {
             .map_err(|source| self.failed("write", what, source))
     }
 
-    /// Not at once, but a few at a time: a crash in between leaves the later ones.
+    /// Removes the keys in small batches. The removal is not atomic: a crash leaves the later keys in place.
     fn remove_in_steps(
         &self,
         keys: impl Iterator<Item = sled::Result<sled::IVec>>,
@@ -232,7 +231,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Puts a record together whose first chunk was found.
+    /// Reassembles a record, given its first chunk.
     fn assembled(&self, key: &[u8], first: &[u8], what: &'static str) -> Result<Vec<u8>, DiskError> {
         let damaged = |why: &str| self.damaged(what, why);
         let (header, body) = first
@@ -260,14 +259,14 @@ impl Disk {
     }
 }
 
-/// Cuts a record into chunks under `key`.
+/// Adds a record to the batch as chunks under `key`.
 fn put_record(batch: &mut sled::Batch, key: &[u8], bytes: &[u8]) {
     for (key, chunk) in chunks(key, bytes) {
         batch.insert(key, chunk);
     }
 }
 
-/// Keys and values, the first one with what it takes to read them.
+/// Splits a record into key-value pairs. The first value starts with the record header.
 fn chunks<'a>(key: &'a [u8], bytes: &'a [u8]) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> + 'a {
     let (first, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES));
     let rest = rest.chunks(CHUNK_BYTES);

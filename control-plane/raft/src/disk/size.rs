@@ -1,4 +1,4 @@
-//! How many bytes the log has, by entry.
+//! Tracks the byte size of the log, per entry.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,18 +6,18 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Default)]
 pub(crate) struct LogSize {
-    /// A std mutex: held for one look.
+    /// A std mutex: held only briefly.
     entries: Mutex<Entries>,
     snapshot: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// The index of the first of `ends`.
+    /// The log index of the first element of `ends`.
     first: u64,
-    /// How many bytes had been written up to and including each entry.
+    /// Cumulative bytes written up to and including each entry.
     ends: VecDeque<u64>,
-    /// The same for the last entry before them.
+    /// Cumulative bytes written before the first entry.
     before: u64,
 }
 
@@ -61,12 +61,12 @@ impl LogSize {
         self.snapshot.store(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Of the last snapshot.
+    /// The size of the last snapshot in bytes.
     pub(crate) fn of_snapshot(&self) -> u64 {
         self.snapshot.load(Ordering::Relaxed)
     }
 
-    /// Of the entries after this one.
+    /// The total bytes of the entries after `index`.
     pub(crate) fn after(&self, index: Option<u64>) -> u64 {
         let entries = self.lock();
         let Some(index) = index.filter(|index| *index >= entries.first) else {
@@ -76,7 +76,7 @@ impl LogSize {
         entries.total() - end.unwrap_or_else(|| entries.total())
     }
 
-    /// The last entry that has so many bytes or more after it.
+    /// Returns the last entry that is followed by at least `bytes` bytes of log.
     pub(crate) fn last_beyond(&self, bytes: u64) -> Option<u64> {
         let entries = self.lock();
         let count = entries.ends.partition_point(|end| entries.total() - end >= bytes);

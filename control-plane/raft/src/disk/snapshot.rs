@@ -1,4 +1,4 @@
-//! The current snapshot on disk. A new one is written beside the old one and becomes current in a single write.
+//! The current snapshot on disk. A new snapshot is written next to the old one and becomes current in a single write.
 
 use std::sync::PoisonError;
 
@@ -22,7 +22,7 @@ pub(crate) struct StoredSnapshot {
 }
 
 impl Disk {
-    /// Durable when it returns. An older snapshot than the current one is dropped: the current one serves better.
+    /// Stores the snapshot and syncs it to disk. Ignores a snapshot that is older than the current one.
     pub(crate) fn write_snapshot(&self, snapshot: &StoredSnapshot) -> Result<(), DiskError> {
         let _writer = self
             .snapshot_writer
@@ -35,7 +35,7 @@ impl Disk {
         {
             return Ok(());
         }
-        // A crash may have left another one that was never finished.
+        // A crash may have left an unfinished snapshot.
         self.remove_all_but(current.as_ref().map(|current| current.number))?;
         let number = current.map_or(0, |current| current.number + 1);
         self.write_in_steps(&key::snapshot(number), &snapshot.bytes)?;
@@ -46,7 +46,8 @@ impl Disk {
         self.remove_all_but(Some(number))
     }
 
-    /// Durable when it returns. The log is written to in between, and each of its syncs waits for what is not synced here.
+    /// Writes and syncs in small batches, because each concurrent log sync also has to flush any unsynced snapshot
+    /// data.
     fn write_in_steps(&self, key: &[u8], bytes: &[u8]) -> Result<(), DiskError> {
         let mut chunks = chunks(key, bytes).peekable();
         while chunks.peek().is_some() {
@@ -67,7 +68,7 @@ impl Disk {
         self.remove_in_steps(keys.filter(|key| !key.as_ref().is_ok_and(is_kept)), WHAT)
     }
 
-    /// The last entry that the current snapshot includes.
+    /// The index of the last entry that the current snapshot includes.
     pub(super) fn snapshot_index(&self) -> Result<Option<u64>, DiskError> {
         let current: Option<Current> = self.get(Head::Snapshot)?;
         Ok(current

@@ -1,4 +1,4 @@
-//! What is known of others is kept, told and believed in the right order.
+//! Tests that peer disk IDs are persisted, and adopted in the right order.
 
 use std::pin::pin;
 
@@ -55,7 +55,7 @@ async fn another_disk_than_the_known_one_is_refused_until_the_number_is_given_aw
     assert!(matches!(refused, IdentityError::Disk { node: 1 }), "{refused}");
     peer_disks.forget(2).await.unwrap();
     peer_disks.recognize(2, "second").await.unwrap();
-    // What a leader says is newer.
+    // The leader's information takes precedence.
     peer_disks.adopt(1, &of_leader("", "third")).await.unwrap();
     peer_disks.admit(&of_leader("", "third")).unwrap();
 }
@@ -97,7 +97,7 @@ async fn what_a_leader_has_said_before_does_not_replace_what_it_says_now() {
         (3, "first", 6, "second"),
         (2, "first", 9, "second"),
         (3, "second", 8, "second"),
-        // It said nothing else, and still it is later than this.
+        // Revision 8 changed nothing, but it still supersedes this message.
         (3, "first", 7, "second"),
         (4, "third", 1, "third"),
     ] {
@@ -108,13 +108,13 @@ async fn what_a_leader_has_said_before_does_not_replace_what_it_says_now() {
     assert_eq!(peer_disks.known().revision, 2, "the changes");
 }
 
-/// Requests are broken off when they time out, and what they began goes on.
+/// A request is cancelled when it times out, but the disk write that it started continues.
 #[tokio::test]
 async fn changes_that_are_broken_off_are_made_in_their_order_or_not_at_all() {
     let dir = TempDir::new().unwrap();
     let (_disk, peer_disks) = opened(&dir);
     let of = |disk: String| PeerRequest {
-        // Of a version that does not count.
+        // Older versions send no revision.
         revision: 0,
         ..of_leader("a", &disk)
     };

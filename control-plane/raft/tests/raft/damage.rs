@@ -1,4 +1,4 @@
-//! A damaged log: the node says so and does not start, whatever was hit.
+//! Tests that a node with a damaged log reports it and refuses to start, wherever the damage is.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -11,7 +11,7 @@ use crate::support::{config, must_put, open};
 
 const CONNECTORS: usize = 120;
 
-/// Where the file is damaged, spread over its whole length.
+/// Number of offsets to damage, spread evenly over the file.
 const PLACES: u64 = 24;
 
 async fn written() -> TempDir {
@@ -44,7 +44,7 @@ fn file(dir: &Path) -> File {
         .unwrap()
 }
 
-/// `Ok` with what a started node knows, or why it did not start.
+/// Starts a node. Returns its connector count, or the reason why it did not start.
 async fn started(dir: &Path) -> Result<usize, String> {
     let store = RaftStore::open_single(config(dir)).await.map_err(|error| {
         let cause = std::error::Error::source(&error).map(ToString::to_string);
@@ -72,7 +72,7 @@ async fn a_node_whose_log_is_damaged_does_not_start_with_less_than_it_acknowledg
             .write_all_at(&bytes.map(|byte| !byte), at)
             .unwrap();
         match started(copy.path()).await {
-            // Some of the file is not in use.
+            // Parts of the file are unused, so damage there is harmless.
             Ok(count) => assert_eq!(count, CONNECTORS, "damaged at {at} of {length}, and not noticed"),
             Err(reason) => {
                 assert!(reason.contains("is damaged"), "damaged at {at}: {reason}");

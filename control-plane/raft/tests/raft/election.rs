@@ -1,4 +1,4 @@
-//! Who stands for election.
+//! Tests of leader election.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use towpath_raft::ClusterStore as _;
 use crate::group::Group;
 use crate::support::{must_put, wait_until};
 
-/// Three of the times after which a node that hears nothing looks for another leader.
+/// Three election timeouts.
 const LONG: Duration = Duration::from_secs(6);
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Nodes that talk over loopback sockets.
+//! A test group of nodes connected over loopback sockets, and basic replication tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ impl Node {
         Self::start_without(config, listener, &[]).await
     }
 
-    /// Of an older version, which does not know these messages.
+    /// Starts a node that simulates an older version, which does not implement the `unknown` RPCs.
     pub(crate) async fn start_without(
         config: RaftConfig,
         listener: TcpListener,
@@ -58,7 +58,7 @@ impl Node {
         }
     }
 
-    /// Nobody reaches it any more, and it reaches nobody.
+    /// Stops both the server and the store, and returns the configuration for a restart.
     async fn kill(mut self) -> RaftConfig {
         self.server.shutdown().await;
         self.store.shutdown().await;
@@ -80,7 +80,7 @@ impl Group {
         Self::of_mixed(count, adjust, |_| &[]).await
     }
 
-    /// Some of them do not know all messages.
+    /// Starts a mixed-version group. `unknown` gives the RPCs that each node does not implement.
     pub(crate) async fn of_mixed(
         count: u64,
         adjust: impl Fn(&mut RaftConfig),
@@ -107,7 +107,7 @@ impl Group {
         }
     }
 
-    /// A node that is not started yet.
+    /// Creates a node's configuration and listener without starting it.
     pub(crate) async fn prepare(&mut self, id: u64) -> (RaftConfig, TcpListener) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member {
@@ -117,7 +117,7 @@ impl Group {
         let dir = TempDir::new().unwrap();
         let mut config = RaftConfig::new(NodeId(id), member, dir.path());
         self._dirs.push(dir);
-        // All of them share a machine with whatever else runs on it.
+        // Use generous timeouts, because the nodes share a machine with other workloads.
         config.timing.heartbeat = Duration::from_millis(300);
         config.timing.silence = Duration::from_millis(2_000);
         (config, listener)
@@ -136,7 +136,7 @@ impl Group {
         &self.nodes[&id].store
     }
 
-    /// Whom all running nodes hold for the leader.
+    /// Waits until all running nodes agree on a leader, and returns its ID.
     pub(crate) async fn leader(&self) -> u64 {
         let mut found = None;
         wait_until("one leader", async || {
@@ -151,7 +151,7 @@ impl Group {
         found.unwrap()
     }
 
-    /// Retries while the group elects.
+    /// Writes a connector, retrying during elections.
     pub(crate) async fn put(&self, name: &str, content: &str) {
         wait_until("a write", async || {
             let leader = self.leader().await;
@@ -169,7 +169,7 @@ impl Group {
         }
     }
 
-    /// One node that leads itself.
+    /// Starts a single-node group and waits until the node is the leader.
     pub(crate) async fn of_one() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member {
@@ -198,12 +198,12 @@ impl Group {
         self.nodes.remove(&id).unwrap().kill().await;
     }
 
-    /// For a restart.
+    /// Kills the node and returns its configuration for a restart.
     pub(crate) async fn take(&mut self, id: u64) -> RaftConfig {
         self.nodes.remove(&id).unwrap().kill().await
     }
 
-    /// Nobody reaches the node any more, but it reaches the others.
+    /// Stops the node's server. The node can still connect to the others.
     pub(crate) async fn deafen(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.stop.cancel();
@@ -258,7 +258,7 @@ async fn three_nodes_elect_replicate_and_go_on_without_their_leader() {
     group.put("c9", "2").await;
     assert_eq!(group.store(second).read(|state| state.list().len()).await, Ok(10));
 
-    // The dead one comes back with its disk, follows, and learns what it has missed.
+    // The killed node restarts with its disk, becomes a follower and catches up.
     group.restart(dead).await;
     group.everywhere("c9", "2").await;
     group.stop().await;
@@ -343,7 +343,7 @@ async fn a_node_that_missed_what_was_purged_gets_a_snapshot() {
     let leader = group.leader().await;
     let lagging = *group.nodes.keys().find(|id| **id != leader).unwrap();
     let dead = group.nodes.remove(&lagging).unwrap().kill().await;
-    // More than one part of a snapshot.
+    // Large enough that the snapshot needs several chunks.
     let padding = "x".repeat(300_000);
     let mut number = 0;
     wait_until("the log is purged", async || {

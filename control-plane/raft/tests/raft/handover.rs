@@ -1,4 +1,4 @@
-//! A leader that is about to stop has another node lead.
+//! Tests of leadership transfer before shutdown.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use towpath_raft::{ClusterStore as _, RaftConfig, StoreError};
 use crate::group::Group;
 use crate::support::{must_put, put, wait_until};
 
-/// Longer than any test: who leads after this has not waited for a time-out, neither its own nor one of a lease.
+/// Longer than any test, so a new leader cannot be the result of an election timeout or an expired lease.
 const NEVER: Duration = Duration::from_secs(600);
 
 fn without_timeouts(config: &mut RaftConfig) {

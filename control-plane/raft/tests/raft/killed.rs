@@ -1,4 +1,4 @@
-//! What was acknowledged survives a SIGKILL, and a full disk.
+//! Tests that acknowledged writes survive a SIGKILL and a full disk.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,8 @@ use towpath_raft::{ClusterStore as _, Reads as _};
 
 use crate::support::open;
 
-/// The example of this crate that writes until it is killed. `cargo test` builds it beside this test.
+/// The path of this crate's `writer` example, which writes until it is killed. `cargo test` builds it along with this
+/// test.
 fn writer() -> PathBuf {
     let this = std::env::current_exe().unwrap();
     let path = this.parent().unwrap().parent().unwrap().join("examples/writer");
@@ -50,7 +51,7 @@ async fn nothing_acknowledged_is_lost_by_a_sigkill() {
             .arg(first.to_string())
             .stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        // Different points of the life of a log: before, at and after snapshots and purges.
+        // Kill at different points in the log's life cycle: before, during and after snapshots and purges.
         let lines = acknowledged(&mut child, 60 + 37 * usize::try_from(round).unwrap());
         child.kill().unwrap();
         child.wait().unwrap();
@@ -63,7 +64,7 @@ async fn nothing_acknowledged_is_lost_by_a_sigkill() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_stops_the_node_with_a_reason_and_loses_nothing_acknowledged() {
     let dir = TempDir::new().unwrap();
-    // A limit on the size of files, in blocks of 512 bytes, stands for a full disk: writes fail in the same way.
+    // A file size limit (in 512-byte blocks) simulates a full disk: writes fail in the same way.
     let mut command = Command::new("sh");
     command
         .args(["-c", r#"trap "" XFSZ; ulimit -f 16000; exec "$0" "$@""#])

@@ -1,4 +1,4 @@
-//! Commands that are much longer than usual.
+//! Tests of very large commands.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,16 +13,16 @@ use crate::support::{config, must_put, open, put, value, wait_until};
 
 const MEGABYTE: usize = 1024 * 1024;
 
-/// Without optimization, and with three nodes in one process, reading and writing JSON takes ten times as long as it does for
-/// users.
+/// The latency limit. With an unoptimized build and three nodes in one process, JSON processing is ten times slower
+/// than in production.
 const SLOWEST: Duration = Duration::from_secs(5);
 
 fn long(bytes: usize) -> String {
-    // Quotes take two bytes in JSON, and four in a part of it.
+    // A quote takes two bytes in JSON, and four once that JSON is embedded in a part.
     "\"ab\nä".repeat(bytes / 8)
 }
 
-/// A worker that runs the instance of `connector`, so that it may say what its tasks are.
+/// Registers a worker that runs the instance of `connector`, which allows it to submit task configurations.
 async fn run_instance(store: &dyn ClusterStore, connector: &str) -> (Reporter, Epoch) {
     must_put(store, connector, "1").await;
     let unit = UnitId::Connector(ConnectorName::new(connector).unwrap());
@@ -174,7 +174,7 @@ async fn the_log_is_limited_in_bytes_and_not_only_in_entries() {
     config.log.keep_bytes = MEGABYTE as u64;
     let store = RaftStore::open_single(config.clone()).await.unwrap();
     for number in 0..600 {
-        // 60 MB altogether, far less than the 5,000 entries after which there is a snapshot in any case.
+        // 60 MB in total, but far fewer than the 5,000 entries that would trigger a snapshot by count.
         must_put(&store, &format!("c{}", number % 5), &long(100_000)).await;
     }
     let metrics = store.metrics().borrow().clone();

@@ -1,4 +1,4 @@
-//! The store as the server uses it, on real files and sockets.
+//! Integration tests of the store as the server uses it, with real files and sockets.
 
 #[cfg(test)]
 mod damage;

@@ -1,4 +1,4 @@
-//! Nodes that come and go.
+//! Tests of adding and removing nodes.
 
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -8,7 +8,7 @@ use towpath_types::NodeId;
 use crate::group::{Group, Node};
 use crate::support::{config, must_put, open, wait_until};
 
-/// A node that is in no group yet.
+/// Starts a node that is not in a group yet.
 async fn newcomer(group: &mut Group, id: u64) -> Member {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let member = Member {
@@ -46,7 +46,7 @@ async fn a_dead_node_is_replaced_and_its_substitute_counts_for_the_majority() {
     expected.sort_unstable();
     assert_eq!(voters(store), expected);
 
-    // Two of the three that count now, one of them the new one.
+    // Two of the three current voters remain, including the new one.
     group.kill(other).await;
     group.put("orders", "2").await;
     group.everywhere("orders", "2").await;
@@ -118,7 +118,7 @@ async fn five_nodes_go_on_without_two_and_become_three() {
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
     group.everywhere("orders", "1").await;
-    // The leader among them.
+    // Kill two nodes, including the leader.
     let [follower, a, b, c] = group.others(leader)[..] else {
         panic!("five nodes")
     };
@@ -131,7 +131,7 @@ async fn five_nodes_go_on_without_two_and_become_three() {
         group.store(second).remove_member(NodeId(dead)).await.unwrap();
     }
     assert_eq!(voters(group.store(second)), [a, b, c]);
-    // Two of the three are a majority now, which two of five were not.
+    // Two nodes are a majority of three, whereas they were not a majority of five.
     let last = group.others(second)[0];
     group.kill(last).await;
     group.put("orders", "3").await;
@@ -164,7 +164,7 @@ async fn nobody_is_taken_out_whom_the_majority_needs() {
     must_put(store, "orders", "2").await;
     store.remove_member(NodeId(dead)).await.unwrap();
     must_put(store, "orders", "3").await;
-    // Of two that are there, either can go.
+    // When both remaining nodes are up, either can be removed.
     store.remove_member(NodeId(alive)).await.unwrap();
     must_put(store, "orders", "4").await;
     assert_eq!(voters(store), [leader]);

@@ -1,4 +1,4 @@
-//! A group that begins with a state which was saved.
+//! Tests of starting a group from a saved state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use towpath_types::NodeId;
 use crate::group::Group;
 use crate::support::{config, must_put, open, put, value, wait_until};
 
-/// Several elections and heartbeats.
+/// Long enough for several elections and heartbeats.
 const SETTLED: Duration = Duration::from_secs(5);
 
 fn saved() -> ClusterState {
@@ -82,7 +82,7 @@ async fn a_backup_is_for_the_first_of_the_members_only() {
         "node 2 cannot begin the group with a backup, because node 1 is the first of the initial members and would begin \
          another one: start node 1 with `--restore`, and the others with empty data directories and without it"
     );
-    // Nothing was written: the node can still be one of those that begin empty.
+    // The failed restore wrote nothing, so the directory is still usable as an empty one.
     config.node = NodeId(1);
     let alone = BTreeMap::from([(NodeId(1), config.member.clone())]);
     RaftStore::restore(&config, &alone, saved()).await.unwrap();
@@ -112,7 +112,7 @@ async fn the_first_of_three_has_the_backup_and_the_others_get_it_from_there() {
     group.stop().await;
 }
 
-/// As if the members had not been given the same list.
+/// Simulates members that were started with different member lists.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_that_begin_a_group_each_are_not_taken_for_one() {
     let mut group = Group::of_none();
@@ -129,7 +129,7 @@ async fn two_nodes_that_begin_a_group_each_are_not_taken_for_one() {
     for node in [first, second, third] {
         group.start(node).await;
     }
-    // One of them has the third node for its group; it can be either.
+    // Either group may win the third node.
     group.store(1).form_group(all.into()).await.unwrap();
     let led_by = async |id: u64| group.store(id).metrics().borrow().is_leader();
     wait_until("a leader", async || led_by(1).await || led_by(2).await).await;
@@ -155,7 +155,7 @@ async fn the_state_is_recovered_from_the_snapshot_and_the_log_after_it() {
     let members = BTreeMap::from([(NodeId(1), config.member.clone())]);
     RaftStore::restore(&config, &members, saved()).await.unwrap();
     let store = open(dir.path()).await;
-    // More than one read of the log returns.
+    // Write more than a single log read returns.
     for number in 0..8 {
         must_put(&store, &format!("large-{number}"), &"x".repeat(100_000)).await;
     }

@@ -1,4 +1,4 @@
-//! A group of one.
+//! Tests of a single-node group.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -158,7 +158,7 @@ async fn large_commands_survive_and_leave_no_files_beside_the_log() {
     wait_until("a snapshot", async || metrics.borrow().snapshot_index.is_some()).await;
     store.shutdown().await;
     drop(store);
-    // sled syncs its log, but not the files of its own into which it puts large pages.
+    // sled syncs its log, but not the separate blob files in which it stores large pages.
     let blobs = std::fs::read_dir(dir.path().join("blobs")).unwrap().count();
     assert_eq!(blobs, 0);
     let store = towpath_raft::RaftStore::open_single(config).await.unwrap();

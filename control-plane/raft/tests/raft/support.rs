@@ -1,4 +1,4 @@
-//! Commands, and waiting for a state.
+//! Test helpers for building commands and waiting for a condition.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -7,19 +7,19 @@ use towpath_raft::{ClusterStore, Member, RaftConfig, RaftStore, Reads as _};
 use towpath_state::{Command, Expect};
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, NodeId, TargetState};
 
-/// Machines that run tests are slow at times.
+/// Generous, because test machines are sometimes slow.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 const POLL: Duration = Duration::from_millis(10);
 
-/// What the nodes say is shown with a test that fails. To be called before the first of them starts.
+/// Captures the nodes' logs, so that a failing test shows them. Call it before starting the first node.
 pub(crate) fn show_logs() {
     let filter = tracing_subscriber::EnvFilter::new("info,towpath_raft=debug");
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(false)
         .with_test_writer();
-    // Another test of this process may have been the first.
+    // Another test in this process may have installed the subscriber already.
     drop(logs.try_init());
 }
 

@@ -1,4 +1,4 @@
-//! Nodes of other versions.
+//! Tests of compatibility with nodes of other versions.
 
 use std::path::Path;
 
@@ -13,9 +13,10 @@ use towpath_wire::v1::raft_peers_client::RaftPeersClient;
 use crate::group::Group;
 use crate::support::{must_put, open, put, wait_until};
 
-/// A data directory of version 1, written by the example of this crate until it was killed: a snapshot, and a log after it.
+/// A version 1 data directory with a snapshot and later log entries. This crate's `writer` example wrote it until it
+/// was killed.
 const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/data-v1");
-/// So many connectors had been acknowledged.
+/// The number of connectors that had been acknowledged when the writer was killed.
 const ACKNOWLEDGED: usize = 311;
 
 fn unpacked() -> TempDir {
@@ -76,7 +77,7 @@ async fn messages_of_a_newer_format_are_refused_with_what_to_do() {
     group.stop().await;
 }
 
-/// The number of the last event after one more command.
+/// Proposes one command and returns the number of the last event.
 async fn events_after(store: &RaftStore, value: &str) -> u64 {
     let origin = Origin {
         at_ms: 1_795_377_109_392,
@@ -101,7 +102,7 @@ async fn events_are_kept_by_all_nodes_or_by_none() {
     }
     group.stop().await;
 
-    // One of them has a version that does not say that it keeps events.
+    // Node 3 simulates an older version that does not support events.
     let older = |id: u64| -> &'static [&'static str] { if id == 3 { &["/Canvass"] } else { &[] } };
     let group = Group::of_mixed(3, |_: &mut RaftConfig| {}, older).await;
     let leader = group.store(group.leader().await);
@@ -124,7 +125,7 @@ async fn a_leader_can_be_stopped_though_the_others_do_not_know_what_a_hand_over_
     group.everywhere("orders", "1").await;
     group.store(first).hand_over().await;
     group.kill(first).await;
-    // By their time-outs, as before there were hand-overs.
+    // The others elect a leader after their election timeout, as they did before leadership transfer existed.
     group.put("orders", "2").await;
     group.everywhere("orders", "2").await;
     group.stop().await;

@@ -1,4 +1,4 @@
-//! A node whose data directory is lost is not taken back under its number, and loses nothing that it acknowledged.
+//! Tests that a node with a lost data directory cannot rejoin under its old ID, and that no acknowledged write is lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use towpath_types::NodeId;
 use crate::group::Group;
 use crate::support::{must_put, value, wait_until};
 
-/// Long enough for a leader to be elected or a node to be filled several times over.
+/// Several times as long as an election or a catch-up takes.
 const LONG: Duration = Duration::from_secs(6);
 
-/// The same number and addresses, with nothing on its disk.
+/// Kills the node and returns a configuration with the same ID and addresses but an empty data directory.
 async fn emptied(group: &mut Group, id: u64) -> (RaftConfig, TempDir) {
     let mut config = group.take(id).await;
     let dir = TempDir::new().unwrap();
@@ -46,7 +46,7 @@ async fn what_a_wiped_node_had_acknowledged_is_not_lost_with_the_other_that_has_
     };
     let behind_config = group.take(behind).await;
     must_put(group.store(first), "orders", "2").await;
-    // Two have it. One of them loses its disk, the other one dies.
+    // Two nodes have the write. One of them loses its disk, and the other dies.
     let (config, _dir) = emptied(&mut group, wiped).await;
     let dead = group.take(first).await;
     group.restart(config).await;
@@ -59,7 +59,7 @@ async fn what_a_wiped_node_had_acknowledged_is_not_lost_with_the_other_that_has_
             "elected without what is acknowledged: {metrics:?}"
         );
     }
-    // Nothing is lost when it is back.
+    // No data is lost once the dead node restarts.
     group.restart(dead).await;
     for id in [first, behind] {
         wait_until("what was acknowledged", async || {
@@ -71,7 +71,7 @@ async fn what_a_wiped_node_had_acknowledged_is_not_lost_with_the_other_that_has_
     group.stop().await;
 }
 
-/// Nobody who is left has ever heard of its disk.
+/// No surviving node has ever seen the wiped node's old disk ID.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_log_elects_nobody_who_may_lack_what_it_has_lost() {
     let mut group = Group::of_none();
@@ -125,7 +125,7 @@ async fn a_number_that_was_taken_out_can_be_given_to_an_empty_node() {
         .unwrap();
     group.put("orders", "2").await;
     group.everywhere("orders", "2").await;
-    // Also for the others.
+    // The other nodes accept the new disk too.
     group.kill(leader).await;
     group.put("orders", "3").await;
     group.everywhere("orders", "3").await;
@@ -158,7 +158,7 @@ async fn a_wiped_node_finds_out_at_its_start_and_says_what_to_do() {
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
     group.everywhere("orders", "1").await;
-    // The one that formed the group: it must not form another one.
+    // Wipe the node that formed the group. It must not form a second one.
     let known = members(group.store(leader));
     let (config, _dir) = emptied(&mut group, 1).await;
     group.leader().await;
