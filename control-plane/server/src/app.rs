@@ -1,5 +1,5 @@
-//! The operations that users ask for, without a word about how they are asked: REST and gRPC are two faces of this.
-//! One file a resource; each operation reads the state or proposes one command.
+//! The application layer: user operations, independent of the protocol. The REST and gRPC APIs both call it. There is
+//! one module per resource, and each operation reads the state or proposes one command.
 
 mod certificates;
 mod cluster;
@@ -54,27 +54,28 @@ pub(crate) use views::{ConnectorView, Expansion, ListedConnector, OffsetView, St
 pub(crate) use watch::{Event, Watcher};
 pub(crate) use workers::{WorkerState, WorkerUnit, WorkerView};
 
-/// How long an operation may take, a worker's part included. What Kafka Connect allows.
+/// Timeout for an operation, including the time spent on a worker. The same as in Kafka Connect.
 pub const REQUEST_DEADLINE: std::time::Duration = std::time::Duration::from_secs(90);
 
-/// Cheap to clone: there is one for each request.
+/// A handle to the application layer. It is cloned for each request, which is cheap.
 #[derive(Debug, Clone)]
 pub(crate) struct App {
     store: Arc<dyn ClusterStore>,
     directory: Arc<Directory>,
-    /// Whether this node has ever been healthy. Until then `/health` says "starting", afterwards "unhealthy".
+    /// Whether this node has ever been healthy. A failing `/health` reports "starting" before that and "unhealthy"
+    /// afterwards.
     was_ready: Arc<AtomicBool>,
     /// False while the process that contains this node is still starting.
     is_started: Arc<AtomicBool>,
-    /// Who asks, for the events. `None`: nobody yet.
+    /// The caller to record in events. `None` until the handle is bound to a request.
     caller: Option<Arc<Caller>>,
-    /// What the guard knows of the request.
+    /// The request's identity and permissions, as established by the guard.
     permit: Option<Arc<Permit>>,
-    /// For join tokens.
+    /// The certificate authority that redeems join tokens.
     authority: Option<Arc<Authority>>,
-    /// Cancelled when this node stops, and nobody is to wait for anything any more.
+    /// Cancelled when this node stops, which ends all waiting.
     stop: CancellationToken,
-    /// Who reads logs as they are written.
+    /// Limits the number of clients that follow logs.
     log_followers: Arc<Semaphore>,
 }
 
@@ -117,7 +118,7 @@ impl App {
     }
 }
 
-/// For refusals that cannot happen in this operation.
+/// Converts a refusal that the operation should never produce into an internal error.
 fn unexpected(refusal: Refusal) -> ApiError {
     ApiError::Internal(Box::new(refusal))
 }

@@ -1,4 +1,5 @@
-//! Where the settings come from: flags first, then the environment, then a file, then what is built in.
+//! Command-line settings. The order of precedence is flags, environment variables, the configuration file, then
+//! defaults.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -22,16 +23,16 @@ const DEFAULT_DATA_DIR: &str = "towpath-data";
 const DEFAULT_LOG: &str = "info";
 const ONLY_NODE: u64 = 1;
 
-/// A node of Towpath's control plane: keeps connectors, assigns their tasks to workers, serves the REST API of Kafka
-/// Connect and the gRPC API of kcctl.
+/// A Towpath control plane node. Stores connectors, assigns their tasks to workers, and serves the Kafka Connect REST
+/// API and the gRPC API for kcctl.
 #[derive(Debug, Parser)]
 #[command(name = "towpath-control-plane", version)]
 pub(crate) struct Args {
-    /// A JSON file with settings, named as the flags: {"rest_address": "0.0.0.0:8083"}
+    /// A JSON settings file whose keys are the flag names with underscores: {"rest_address": "0.0.0.0:8083"}
     #[arg(long, env = "TOWPATH_CONFIG")]
     config: Option<PathBuf>,
-    /// Write the state in --data-dir to a backup file for --restore, then exit. The node must be stopped. It needs no other
-    /// node, so it recovers a cluster that has lost its majority
+    /// Write the state in --data-dir to a backup file for --restore, then exit. The node must be stopped. No other node
+    /// is needed, so this can recover a cluster that has lost its majority
     #[arg(long, value_name = "FILE")]
     export_backup: Option<PathBuf>,
     #[command(flatten)]
@@ -41,60 +42,60 @@ pub(crate) struct Args {
 #[derive(Debug, Default, clap::Args, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
-    /// Where the REST API listens, host:port [default: 127.0.0.1:8083]
+    /// Listen address of the REST API, host:port [default: 127.0.0.1:8083]
     #[arg(long, env = "TOWPATH_REST_ADDRESS")]
     rest_address: Option<String>,
-    /// Where clients and workers connect, host:port [default: 127.0.0.1:7083]
+    /// Listen address for gRPC clients and workers, host:port [default: 127.0.0.1:7083]
     #[arg(long, env = "TOWPATH_GRPC_ADDRESS")]
     grpc_address: Option<String>,
-    /// Where the other nodes of the control plane connect, host:port [default: 127.0.0.1:7084]
+    /// Listen address for the other control plane nodes, host:port [default: 127.0.0.1:7084]
     #[arg(long, env = "TOWPATH_PEER_ADDRESS")]
     peer_address: Option<String>,
-    /// The directory of the replicated log; made if it is not there [default: towpath-data]
+    /// Directory of the replicated log; created if missing [default: towpath-data]
     #[arg(long, env = "TOWPATH_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// The number of this node [default: 1]
+    /// Numeric ID of this node [default: 1]
     #[arg(long, env = "TOWPATH_NODE_ID")]
     node_id: Option<u64>,
-    /// The nodes that begin a group together, this one among them, the same list on each: NUMBER=HOST:PEER_PORT/GRPC_PORT
-    /// with commas between. Counts only at the first start
+    /// The nodes that form a new group, including this one, as comma-separated NUMBER=HOST:PEER_PORT/GRPC_PORT entries.
+    /// Give every node the same list. Used only on the first start
     #[arg(long, env = "TOWPATH_INITIAL_MEMBERS", conflicts_with = "join")]
     initial_members: Option<String>,
-    /// A node of a group to join at the first start, host:port of its gRPC port
+    /// Join an existing group on the first start, through the node with this gRPC address (host:port)
     #[arg(long, env = "TOWPATH_JOIN")]
     join: Option<String>,
-    /// A file of `kcctl cluster backup`: this node begins a new group with the state in it. Its data directory must be
-    /// empty, so this is for its first start only. With --initial-members it is given to the node with the lowest number
-    /// of them and to no other, and the others begin empty. Workers of the old group are forgotten, and what they still
-    /// run is stopped when they register
+    /// Start a new group from a `kcctl cluster backup` file. The data directory must be empty, so use this on the first
+    /// start only. With --initial-members, pass it only to the node with the lowest ID; the others start empty. Workers
+    /// of the old group are forgotten, and anything that they still run is stopped when they register
     #[arg(long, env = "TOWPATH_RESTORE", conflicts_with = "join")]
     restore: Option<PathBuf>,
-    /// The host by which others reach this node, if it listens on all [default: the host of --peer-address]
+    /// Host name or address at which others reach this node, if it listens on all interfaces [default: the host of
+    /// --peer-address]
     #[arg(long, env = "TOWPATH_ADVERTISED_HOST")]
     advertised_host: Option<String>,
-    /// How long a worker may be silent before its tasks go elsewhere; the same on every node [default: 3000, or 3.75 election
-    /// timeouts if that is longer]
+    /// How long a worker may miss heartbeats before its tasks are reassigned. Use the same value on every node
+    /// [default: 3000, or 3.75 election timeouts if that is longer]
     #[arg(long, env = "TOWPATH_LEASE_MS")]
     lease_ms: Option<u64>,
-    /// How long the leader may be silent before another is elected; the same on every node. On slow disks, raise it to eight
-    /// times the slowest fdatasync [default: 800]
+    /// How long the leader may be unresponsive before another is elected. Use the same value on every node. On slow
+    /// disks, raise it to eight times the slowest fdatasync [default: 800]
     #[arg(long, env = "TOWPATH_ELECTION_TIMEOUT_MS")]
     election_timeout_ms: Option<u64>,
-    /// Move the tasks of a disconnected worker at once if its port refuses connections. Turn it off if a firewall between
-    /// nodes and workers may reject connections [default: true]
+    /// Reassign the tasks of a disconnected worker immediately if its port refuses connections. Turn this off if a
+    /// firewall between nodes and workers may reject connections [default: true]
     #[arg(long, env = "TOWPATH_PROBE_WORKERS")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     probe_workers: Option<bool>,
     /// How long requests in progress may take after SIGTERM [default: 10000]
     #[arg(long, env = "TOWPATH_DRAIN_DEADLINE_MS")]
     drain_deadline_ms: Option<u64>,
-    /// What is logged: a level, or levels by module [default: info]
+    /// Log level, or log levels per module [default: info]
     #[arg(long, env = "TOWPATH_LOG")]
     log: Option<String>,
-    /// The form of the log: `text`, or `json` for one object a line [default: text]
+    /// Log format: `text`, or `json` for one object per line [default: text]
     #[arg(long, env = "TOWPATH_LOG_FORMAT")]
     log_format: Option<String>,
-    /// This node's certificate in PEM, with the common name `node:NAME`. Turns on TLS for all ports
+    /// This node's PEM certificate, with the common name `node:NAME`. Enables TLS on all ports
     #[arg(
         long,
         env = "TOWPATH_TLS_CERT",
@@ -102,16 +103,16 @@ struct Settings {
         value_name = "FILE"
     )]
     tls_cert: Option<PathBuf>,
-    /// Its private key [default: in the file of --tls-cert]
+    /// The certificate's private key [default: read from the --tls-cert file]
     #[arg(long, env = "TOWPATH_TLS_KEY", help_heading = "Security", value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// The authorities that issue the certificates of nodes, workers and users
+    /// The certificate authorities (CAs) that issue node, worker and user certificates
     #[arg(long, env = "TOWPATH_TLS_CA", help_heading = "Security", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// Their certificate revocation lists
+    /// The certificate revocation lists (CRLs) of those CAs
     #[arg(long, env = "TOWPATH_TLS_CRL", help_heading = "Security", value_name = "FILE")]
     tls_crl: Option<PathBuf>,
-    /// The key of an authority made by `towpath certs`, to issue certificates for join tokens
+    /// The private key of a CA created by `towpath certs`, used to issue certificates for join tokens
     #[arg(
         long,
         env = "TOWPATH_TLS_CA_KEY",
@@ -127,7 +128,7 @@ struct Settings {
     #[arg(long, env = "TOWPATH_REQUIRE_CLIENT_CERT", help_heading = "Security")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     require_client_cert: Option<bool>,
-    /// Accept plain text beside TLS, from anyone, while a cluster moves to TLS
+    /// Accept plain text from any client in addition to TLS, while a cluster migrates to TLS
     #[arg(long, env = "TOWPATH_ALLOW_PLAIN_TEXT", help_heading = "Security")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     allow_plain_text: Option<bool>,
@@ -139,7 +140,7 @@ struct Settings {
         value_name = "FILE"
     )]
     access_file: Option<PathBuf>,
-    /// A file to which changes and refusals are appended as JSON lines
+    /// A file to which changes and denied requests are appended as JSON lines
     #[arg(
         long,
         env = "TOWPATH_AUDIT_LOG",
@@ -147,10 +148,11 @@ struct Settings {
         value_name = "FILE"
     )]
     audit_log: Option<PathBuf>,
-    /// Per user, or per address without a login [default: 1000 with --access-file, else no limit]
+    /// Rate limit per user, or per address for anonymous clients [default: 1000 with --access-file, else no limit]
     #[arg(long, env = "TOWPATH_MAX_REQUESTS_PER_SECOND", help_heading = "Security")]
     max_requests_per_second: Option<NonZeroU32>,
-    /// Per user, or per address without a login [default: 256 with --access-file, else no limit]
+    /// Concurrency limit per user, or per address for anonymous clients [default: 256 with --access-file, else no
+    /// limit]
     #[arg(long, env = "TOWPATH_MAX_CONCURRENT_REQUESTS", help_heading = "Security")]
     max_concurrent_requests: Option<NonZeroU32>,
 }
@@ -185,7 +187,7 @@ pub(crate) struct Chosen {
     pub(crate) config: Config,
     pub(crate) log: LogLevels,
     pub(crate) log_format: LogFormat,
-    /// Set if the program is to write a backup to this file instead of running a node.
+    /// If set, the program writes a backup to this file instead of running a node.
     pub(crate) export_backup: Option<PathBuf>,
 }
 

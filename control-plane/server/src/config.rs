@@ -1,4 +1,4 @@
-//! What a node of the control plane is told at its start. Where the settings come from is the binary's business.
+//! The startup configuration of a control plane node. The binary decides where the values come from.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -20,71 +20,72 @@ pub const DEFAULT_LEASE: Duration = Duration::from_secs(3);
 /// How long requests in progress may take after the node was asked to stop.
 pub const DEFAULT_DRAIN_DEADLINE: Duration = Duration::from_secs(10);
 
-/// A lease shorter than this expires workers that only had to wait for a processor.
+/// A shorter lease would expire healthy workers that are merely waiting for CPU time.
 const MIN_LEASE: Duration = Duration::from_millis(200);
-/// From the shortest that a healthy disk can keep up with, to the longest after which anyone still waits for a leader.
+/// The allowed election timeouts: from the shortest that a healthy disk can sustain to the longest that a client would
+/// wait for a leader.
 const ELECTION_TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(200)..=Duration::from_secs(60);
-/// The part of a lease that is waited on top of it.
+/// The grace period after a lease expires is the lease divided by this value.
 const MARGIN: u32 = 6;
 
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// `host:port`; port 0 is any free one.
+    /// `host:port`. Port 0 picks a free port.
     pub rest_address: String,
     pub grpc_address: String,
     pub storage: Storage,
-    /// How long a worker may be silent before its units go elsewhere.
+    /// How long a worker may miss heartbeats before its units are reassigned.
     pub lease: Duration,
     /// Whether the ports of a disconnected worker are probed, so that the units of a dead process move before its lease ends.
     pub probes_workers: bool,
-    /// How long the leader may be silent before another one is elected.
+    /// How long the leader may be unresponsive before another is elected.
     pub election_timeout: Duration,
     pub drain_deadline: Duration,
-    /// Whether `/health` says that this node is starting until [`Running::started`](crate::Running::started) is called, for a
-    /// process that has more to do than to start the node.
+    /// Whether `/health` reports "starting" until [`Running::started`](crate::Running::started) is called. For a
+    /// process that has more startup work than this node.
     pub reports_start: bool,
     pub security: Security,
-    /// If there are any, REST is served at these addresses and not at `rest_address`, each with a protection of its own. For
-    /// the `listeners` of a standalone worker.
+    /// If not empty, REST is served at these addresses instead of `rest_address`, each with its own TLS settings.
+    /// Implements the `listeners` setting of a standalone worker.
     pub rest_listeners: Vec<(String, Protection)>,
 }
 
 #[derive(Debug, Clone)]
 pub enum Storage {
-    /// Forgotten at the end of the process.
+    /// The state is lost when the process exits.
     Memory,
     Disk {
         data_dir: PathBuf,
         node: NodeId,
         peer_address: String,
-        /// The host name or address by which the other nodes, workers and clients reach this one. Without it, the host of
-        /// `peer_address` is taken.
+        /// The host name or address at which other nodes, workers and clients reach this node. Defaults to the host of
+        /// `peer_address`.
         advertised_host: Option<String>,
         group: Group,
     },
-    /// Opened by the process itself; shut down with the node.
+    /// A store that the embedding process has opened. It is shut down with the node.
     Given(Arc<dyn ClusterStore>),
 }
 
-/// How a node finds its group the first time. Later its disk knows.
+/// How a node finds its group on the first start. Later starts read the membership from disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Group {
-    /// It begins a group of its own; others may join it.
+    /// Forms a single-node group, which others may join.
     #[default]
     Alone,
-    /// These begin a group together, this node among them.
+    /// Forms a group of these members, which include this node.
     Of(BTreeMap<NodeId, Member>),
-    /// It asks this node, `host:port` of its gRPC port, to be taken in.
+    /// Joins an existing group through the node with this gRPC address (`host:port`).
     Join(String),
-    /// It begins with the state in this file, as a group of its own or, if there are members, of these, the first of which
-    /// it must be. The others begin with empty data directories, and get the state from it.
+    /// Forms a group from the state in a backup file. If `members` is empty, the group has only this node. Otherwise
+    /// this node must be the first member; the others start with empty data directories and replicate from it.
     Restored {
         backup: PathBuf,
         members: BTreeMap<NodeId, Member>,
     },
 }
 
-/// What is wrong with one entry of the initial members.
+/// An invalid entry in the list of initial members.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "`{entry}` does not describe a member: write NUMBER=HOST:PEER_PORT/GRPC_PORT, for example `1=10.0.0.1:7084/7083`"
@@ -93,13 +94,13 @@ pub struct MemberError {
     entry: String,
 }
 
-/// Reads `1=HOST:PEER_PORT/GRPC_PORT,2=…`.
+/// Parses `1=HOST:PEER_PORT/GRPC_PORT,2=…`.
 pub fn parse_members(text: &str) -> Result<BTreeMap<NodeId, Member>, MemberError> {
     let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     entries.map(parse_member).collect()
 }
 
-/// Reads `NUMBER=HOST:PEER_PORT/GRPC_PORT`.
+/// Parses `NUMBER=HOST:PEER_PORT/GRPC_PORT`.
 fn parse_member(entry: &str) -> Result<(NodeId, Member), MemberError> {
     let read = || {
         let (number, address) = entry.split_once('=')?;
@@ -128,7 +129,7 @@ pub enum ConfigError {
 }
 
 impl Config {
-    /// On the loopback interface, in memory.
+    /// A configuration with in-memory storage that listens on the loopback interface.
     pub fn in_memory() -> Self {
         Self {
             rest_address: DEFAULT_REST_ADDRESS.to_owned(),
@@ -163,7 +164,8 @@ pub(crate) fn check_election_timeout(timeout: Duration) -> Result<(), ConfigErro
     }
 }
 
-/// Grows with the election timeout: a lease that ends during an election would stop source tasks whenever a leader fails.
+/// The default lease grows with the election timeout, because a lease that expired during an election would stop source
+/// tasks on every leader failure.
 pub(crate) fn default_lease(election_timeout: Duration) -> Duration {
     DEFAULT_LEASE.max(election_timeout.saturating_mul(15) / 4)
 }

@@ -1,7 +1,10 @@
-//! The process: everything is built first, then it listens, then it runs until it is told to stop, and drains.
+//! The life cycle of a node: it builds its components, listens, runs until it is told to stop, and then drains.
 //!
-//! Stop order: another node leads, if this one did; nothing new is taken in, worker sessions and watchers end, requests in
-//! progress finish or run into the deadline, the reconcile loop ends, the store is closed.
+//! Shutdown order:
+//! 1. Transfer leadership, if this node is the leader.
+//! 2. Stop accepting requests, and end worker sessions and watches.
+//! 3. Wait for in-flight requests, up to the drain deadline.
+//! 4. Stop the reconcile loop and close the store.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -73,7 +76,7 @@ pub enum StartError {
 pub enum RunError {
     #[error("a server ended although nobody stopped it")]
     Ended,
-    /// Its state may be wrong, so it must not answer any more requests.
+    /// The store failed. Its state may be wrong, so the node must stop serving requests.
     #[error("the store of the cluster state has stopped: {reason}")]
     Store { reason: String },
     #[error("a part of the control plane panicked")]
@@ -84,7 +87,7 @@ pub enum RunError {
 #[derive(Debug)]
 pub struct ControlPlane;
 
-/// A node that listens. Dropping it stops it at once; [`Running::join`] is the orderly way.
+/// A running node. Dropping it aborts the node; use [`Running::join`] for a graceful shutdown.
 #[derive(Debug)]
 pub struct Running {
     pub rest_address: SocketAddr,
@@ -94,19 +97,20 @@ pub struct Running {
     store: Arc<dyn ClusterStore>,
     drain_deadline: Duration,
     is_started: Arc<AtomicBool>,
-    /// Cancelled when this node is to stop.
+    /// Cancelled to request a shutdown.
     shutdown: CancellationToken,
-    /// Cancelled when its parts are to stop.
+    /// Cancelled to stop the node's background tasks.
     stop: CancellationToken,
 }
 
 impl ControlPlane {
-    /// Ready to answer when it returns. Stops when `shutdown` is cancelled and [`Running::join`] is awaited.
+    /// Starts a node, which is ready for requests when this returns. To stop it, cancel `shutdown` and await
+    /// [`Running::join`].
     ///
     /// # Errors
-    /// When an address is taken or the store cannot be opened.
+    /// Fails if an address is in use or the store cannot be opened.
     pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Running, StartError> {
-        // Before anything is opened.
+        // Validate before opening anything.
         checked_lease(config.lease)?;
         check_election_timeout(config.election_timeout)?;
         let security = &config.security;
@@ -180,17 +184,17 @@ impl ControlPlane {
 }
 
 impl Running {
-    /// The process around this node has finished its start: see [`Config::reports_start`].
+    /// Signals that the embedding process has finished starting. See [`Config::reports_start`].
     pub fn started(&self) {
         self.is_started.store(true, Ordering::Relaxed);
     }
 
-    /// Waits until the node is told to stop, or a part of it fails; then drains.
+    /// Waits until a shutdown is requested or a component fails, then drains.
     ///
     /// # Errors
-    /// When a part ended that should have gone on.
+    /// Fails if a component stopped unexpectedly.
     pub async fn join(mut self) -> Result<(), RunError> {
-        // Biased, because parts that end after a shutdown or a failure of the store have not failed themselves.
+        // Biased, so that a task that exits because of a shutdown or a store failure is not reported as the cause.
         let outcome = tokio::select! {
             biased;
             () = self.shutdown.cancelled() => Ok(()),
@@ -198,7 +202,7 @@ impl Running {
             Some(ended) = self.parts.join_next() => Err(failure(ended)),
         };
         if outcome.is_ok() {
-            // While this node still serves requests: it forwards them to the next leader.
+            // Transfer leadership while this node still serves requests, so that it can forward them to the new leader.
             self.store.hand_over().await;
         }
         self.stop.cancel();
@@ -263,7 +267,7 @@ pub(crate) fn address_of(listener: &TcpListener) -> Result<SocketAddr, StartErro
     })
 }
 
-/// At least one.
+/// Binds the REST listeners. Returns at least one.
 async fn listen_for_rest(config: &Config) -> Result<Vec<(TcpListener, Protection)>, StartError> {
     let mut listeners = Vec::new();
     for (address, protection) in &config.rest_listeners {
@@ -301,7 +305,7 @@ fn grpc_services(
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let reflection = described().build_v1().map_err(StartError::Reflection)?;
-    // What many tools ask for still.
+    // Many tools still use the v1alpha reflection API.
     let older_reflection = described().build_v1alpha().map_err(StartError::Reflection)?;
     let (health, health_service) = tonic_health::server::health_reporter();
     let mut services = tonic::service::Routes::builder();
@@ -335,7 +339,8 @@ async fn report_serving(health: &HealthReporter) {
     health.set_serving::<WorkerSessionsServer<Sessions>>().await;
 }
 
-/// The overall gRPC health status, like `GET /health`, is good only while the node takes part in replication.
+/// Updates the overall gRPC health status. Like `GET /health`, it is healthy only while the node takes part in
+/// replication.
 async fn report_replication(health: HealthReporter, store: Arc<dyn ClusterStore>, stop: CancellationToken) {
     let mut reported = ServingStatus::Serving;
     while !stop.is_cancelled() {

@@ -1,6 +1,6 @@
-//! Any node takes any request. What only the leader can answer is sent on to it, REST and gRPC alike, over the leader's gRPC
-//! port; the caller does not notice. A request is sent on once: a node that gets one from another node and does not lead says
-//! so, and the first node looks for the leader again, as long as nothing was done.
+//! Forwards requests to the leader, so that any node can accept any request. Both REST and gRPC requests are forwarded
+//! transparently through the leader's gRPC port. A request makes at most one hop: if the receiving node is not the
+//! leader, it says so, and the first node looks for the leader again, provided that the request had no effect.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,13 +26,13 @@ use towpath_transport::Dialer;
 use crate::app::{ApiError, Chain};
 use crate::{grpc, leader};
 
-/// Where a node offers its REST API to the others, on its gRPC port.
+/// The path prefix under which a node serves its REST API to other nodes, on its gRPC port.
 pub(crate) const REST_PREFIX: &str = "/towpath.v1.Rest";
-/// Marks a request that another node has sent on. The guard removes it from anyone else's request.
+/// Marks a request that another node has forwarded. The guard removes it from all other requests.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("towpath-forwarded");
-/// Marks the answer of a node that did nothing, because it does not lead: a header, or metadata of gRPC.
+/// A response header (or gRPC metadata key) meaning that the node did nothing because it is not the leader.
 pub(crate) const NOT_LED: &str = "towpath-not-led";
-/// Services whose requests the leader answers.
+/// The gRPC services that only the leader handles.
 const LED: &[&str] = &[
     "/towpath.v1.Connectors/",
     "/towpath.v1.Plugins/",
@@ -44,46 +44,46 @@ const LED: &[&str] = &[
     "/towpath.v1.Records/",
     "/towpath.v1.Workers/",
 ];
-/// gRPC requests that are answered at the same time. Others are refused as UNAVAILABLE.
+/// Maximum number of concurrent gRPC requests. Further ones are rejected with UNAVAILABLE.
 const MAX_GRPC_REQUESTS: usize = 4_096;
-/// A leader that does not accept a connection within this time counts as gone.
+/// A leader that does not accept a connection within this time is considered unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a request waits for a leader: longer than an election takes.
+/// How long a request waits for a leader. Longer than an election takes.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a request that was sent on to a node waits for it to lead.
+/// How long a forwarded request waits for the receiving node to become the leader.
 const ELECTED: Duration = Duration::from_secs(2);
-/// Between two attempts to reach a leader, while no other leader is known.
+/// Delay between attempts to reach the leader, unless a new leader becomes known.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Interval and time-out of keep-alives: a leader that is cut off is noticed after two of these at the latest.
+/// Keepalive interval and timeout. An unreachable leader is detected within twice this time.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Forward {
     store: Arc<dyn ClusterStore>,
     dialer: Dialer,
-    /// For gRPC requests in progress.
+    /// Limits concurrent gRPC requests.
     slots: Arc<Semaphore>,
-    /// The last leader that was connected to. A std mutex: never held across an await.
+    /// The cached connection to the leader, with its address. A std mutex: never held across an await.
     connected: Arc<Mutex<Option<(String, Channel)>>>,
 }
 
-/// Among the extensions of an answer that another node gave.
+/// A response extension that marks a response relayed from another node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ByLeader;
 
-/// Who answers.
+/// The node that handles a request.
 enum Answering {
     /// This node.
     Here,
     There(Channel),
 }
 
-/// What became of a request.
+/// The outcome of forwarding a request.
 enum Sent {
     Answered(Response),
-    /// It did not reach the other node.
+    /// The request did not reach the other node.
     Not,
-    /// Nobody knows whether it was carried out.
+    /// It is unknown whether the request was executed.
     Lost,
 }
 
@@ -97,7 +97,7 @@ impl Forward {
         }
     }
 
-    /// Answers a request of the REST API: with `here` if this node leads, else with the leader's answer.
+    /// Handles a REST request: calls `here` if this node is the leader, and forwards the request otherwise.
     pub(crate) async fn rest<F: Future<Output = Response>>(
         &self,
         head: &Parts,
@@ -108,7 +108,8 @@ impl Forward {
         self.relay((head, &path, body), here).await
     }
 
-    /// `here` is called again as long as it answers that this node does not lead.
+    /// Handles a request locally or forwards it. Retries until the deadline while the response says that the node is
+    /// not the leader.
     async fn relay<F: Future<Output = Response>>(
         &self,
         (head, path, body): (&Parts, &str, &Bytes),
@@ -137,7 +138,7 @@ impl Forward {
         }
     }
 
-    /// A pause before the leader is looked for again. False when there is no time left.
+    /// Drops the cached connection and pauses before the next attempt. Returns false if the deadline has passed.
     async fn turn(&self, deadline: Instant) -> bool {
         *self.lock() = None;
         let mut metrics = self.store.metrics();
@@ -149,7 +150,8 @@ impl Forward {
         Instant::now() < deadline
     }
 
-    /// Waits a moment if need be: the other nodes may learn of an election before the new leader itself.
+    /// Checks that this node is the leader. Waits briefly, because other nodes may learn an election's result before
+    /// the winner does.
     async fn lead_here(&self) -> Result<(), ApiError> {
         let mut metrics = self.store.metrics();
         let node = metrics.borrow().node;
@@ -167,7 +169,7 @@ impl Forward {
         Err(leader::elsewhere(&*self.store))
     }
 
-    /// Waits until there is a leader that can be reached.
+    /// Waits until a leader is reachable.
     async fn answering(&self, deadline: Instant) -> Result<Answering, ApiError> {
         let mut metrics = self.store.metrics();
         loop {
@@ -221,7 +223,7 @@ impl Forward {
     }
 }
 
-/// A path of the REST API as the other nodes serve it. The root has no slash of its own there.
+/// Prefixes a REST path for forwarding. The root path has no trailing slash under the prefix.
 fn nested(uri: &Uri) -> String {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let path = if uri.path() == "/" {
@@ -271,7 +273,7 @@ async fn send(mut channel: Channel, mut request: Request<tonic::body::Body>) -> 
 fn request(head: &Parts, path: &str, body: &Bytes) -> Result<Request<tonic::body::Body>, ApiError> {
     let mut request = Request::new(tonic::body::Body::new(Body::from(body.clone())));
     *request.method_mut() = head.method.clone();
-    // The prefix may make the path longer than a URI may be.
+    // The prefix may push the path over the maximum URI length.
     *request.uri_mut() = path.parse::<Uri>().map_err(ApiError::NotForwardable)?;
     let headers = request.headers_mut();
     headers.extend(
@@ -280,7 +282,7 @@ fn request(head: &Parts, path: &str, body: &Bytes) -> Result<Request<tonic::body
             .filter(|(name, _)| travels(name))
             .map(|(name, value)| (name.clone(), value.clone())),
     );
-    // Answers may contain links, which have to name this node as the caller knows it.
+    // Responses may contain links, which must use the host name that the caller used.
     if let Some(authority) = head.uri.authority()
         && !headers.contains_key(HOST)
     {
@@ -291,18 +293,18 @@ fn request(head: &Parts, path: &str, body: &Bytes) -> Result<Request<tonic::body
     Ok(request)
 }
 
-/// False for headers that are about a single connection.
+/// Whether a header is forwarded. Hop-by-hop headers are not.
 fn travels(name: &HeaderName) -> bool {
     ![CONNECTION, TRANSFER_ENCODING, UPGRADE, CONTENT_LENGTH].contains(name) && *name != "keep-alive"
 }
 
-/// Whether the request may be sent twice. A second DELETE or POST would get another answer than the first, and a second PUT
-/// could undo somebody else's change.
+/// Whether the request is safe to retry. A repeated DELETE or POST would get a different response, and a repeated PUT
+/// could undo another client's change.
 fn may_be_repeated(method: &Method) -> bool {
     method.is_safe()
 }
 
-/// Whether the other node has not seen the request.
+/// Whether the connection attempt failed, so that the other node never saw the request.
 fn was_not_connected(error: &tonic::transport::Error) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = cause {
@@ -314,7 +316,7 @@ fn was_not_connected(error: &tonic::transport::Error) -> bool {
     false
 }
 
-/// The gRPC services, with forwarding to the leader, and the REST API for the other nodes.
+/// The routes of the gRPC port: the gRPC services with leader forwarding, and the REST API for forwarded requests.
 pub(crate) fn routes(services: Router, rest: Router, forward: Forward) -> Router {
     services
         .layer(axum::middleware::from_fn_with_state(forward, to_leader))
@@ -332,7 +334,7 @@ async fn to_leader(State(forward): State<Forward>, request: Request<Body>, next:
     answer
 }
 
-/// The leader's answer, whoever leads.
+/// Handles a gRPC request on the leader, whether that is this node or another.
 async fn led(forward: Forward, request: Request<Body>, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let (head, body) = request.into_parts();
@@ -340,7 +342,7 @@ async fn led(forward: Forward, request: Request<Body>, next: Next) -> Response {
         Ok(body) => body,
         Err(status) => return status.into_http(),
     };
-    // Only now, so that a slow client holds none.
+    // Acquire the slot after reading the body, so that a slow client does not hold one.
     let Ok(_slot) = forward.slots.try_acquire() else {
         return grpc::to_status(ApiError::Overloaded).into_http();
     };

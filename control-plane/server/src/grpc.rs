@@ -1,4 +1,4 @@
-//! The gRPC face of the application layer: the same operations and errors as over REST.
+//! The gRPC API over the application layer. It has the same operations and errors as the REST API.
 
 mod cluster;
 mod connectors;
@@ -27,15 +27,15 @@ use crate::app::{ApiError, App, REQUEST_DEADLINE};
 use crate::forward;
 use crate::rest::BODY_DEADLINE;
 
-/// A request that holds a whole registration, or the commits of a thousand tasks.
+/// Large enough for a whole worker registration, or the commits of a thousand tasks.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
-/// When the caller may try again, in seconds.
+/// Metadata key for the delay in seconds after which the caller may retry.
 const RETRY_AFTER_METADATA: &str = "retry-after";
-/// Identifies the request in the log.
+/// Metadata key for the ID that identifies the request in the log.
 const REQUEST_ID_METADATA: &str = "towpath-request-id";
 
-/// The services that clients call.
+/// Implements the gRPC services that clients call.
 #[derive(Debug, Clone)]
 pub(crate) struct Face {
     app: Arc<App>,
@@ -55,7 +55,7 @@ impl Face {
     }
 }
 
-/// The body of a request that has a single message.
+/// Reads the body of a request that has a single message.
 pub(crate) async fn read_body(body: axum::body::Body) -> Result<bytes::Bytes, Status> {
     let read = tokio::time::timeout(BODY_DEADLINE, collect(body)).await;
     read.map_err(|_| Status::deadline_exceeded("the request did not arrive in time: send it again"))?

@@ -1,5 +1,5 @@
-//! Every request to any port of a node passes here first: who is it from, may they do this, are they within their limits.
-//! A forwarded request is checked twice, by the node that received it and by the leader.
+//! Middleware for authentication, authorization and rate limits. Every request to any port of a node passes through it.
+//! A forwarded request is checked twice: by the receiving node and by the leader.
 
 mod access_file;
 mod audit;
@@ -69,7 +69,7 @@ impl Guard {
         Arc::clone(&self.audit)
     }
 
-    /// A server for these routes, with the guard in front of them.
+    /// Builds a server for these routes, with the guard in front of them.
     pub(crate) fn server(self: &Arc<Self>, port: Port, routes: Router, protection: Protection) -> Server {
         let guarded = Router::new()
             .fallback_service(routes)
@@ -83,14 +83,14 @@ impl Guard {
         }
     }
 
-    /// Everything that can be decided before the body is read.
+    /// Performs all checks that do not need the request body.
     async fn admit(&self, permit: &mut Permit, head: &Parts) -> Result<Option<Slot<'_>>, Denial> {
         let need = permit.asked.rule.need;
         let subject = permit.origin.subject.as_ref();
         match (need, subject) {
             (Need::Node | Need::AdminOrNode, Some(Subject::Node(_)))
             | (Need::Worker | Need::OperatorOrItself, Some(Subject::Worker(_))) => return Ok(None),
-            // Plain text gets this far only where the port allows it.
+            // A plain-text request gets this far only if the port allows plain text.
             (Need::Node | Need::Worker, _) if !permit.origin.is_tls => return Ok(None),
             (Need::Node, _) => return Err(Denial::NotA("node")),
             (Need::Worker, _) => return Err(Denial::NotA("worker")),
@@ -101,7 +101,7 @@ impl Guard {
             permit.check_role()?;
         }
         if permit.origin.is_forwarded {
-            // The first node has counted it.
+            // The forwarding node has already applied the rate limits.
             return Ok(None);
         }
         self.limits.enter(|| permit.client())
@@ -146,14 +146,14 @@ async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Reques
     response
 }
 
-/// Reads the name as the operation will read it, and gives the body back.
+/// Extracts the target name from the body exactly as the handler will, and returns the body for reuse.
 async fn target_in_body(asked: &Asked, head: &Parts, body: Body) -> Result<(Option<String>, Body), Response> {
     if !asked.is_grpc {
         let (name, bytes) = rest::name_to_create(head, body).await?;
         return Ok((name, bytes.into()));
     }
     let bytes = grpc::read_body(body).await.map_err(tonic::Status::into_http)?;
-    // Each request has its target in field 1; a test of the table checks that against the schema.
+    // Every such request has its target in field 1. A test in `table` checks this against the schema.
     let name = first_message(&bytes).and_then(|message| match asked.rule.target {
         Target::Number => Some(v1::RemoveMemberRequest::decode(message).ok()?.node.to_string()),
         Target::Name | Target::None => Some(v1::GetConnectorRequest::decode(message).ok()?.name),
@@ -161,7 +161,7 @@ async fn target_in_body(asked: &Asked, head: &Parts, body: Body) -> Result<(Opti
     Ok((name.filter(|name| !name.is_empty()), bytes.into()))
 }
 
-/// `None` if it is compressed or cut off.
+/// Returns the first gRPC message in the body, or `None` if it is compressed or truncated.
 fn first_message(body: &[u8]) -> Option<&[u8]> {
     let (length, rest) = body.strip_prefix(&[0])?.split_first_chunk()?;
     rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)

@@ -1,10 +1,10 @@
-//! Whether this node leads the group, and who does if not.
+//! Checks whether this node is the leader, and finds the leader's address.
 
 use towpath_raft::ClusterStore;
 
 use crate::app::ApiError;
 
-/// Only the leader has sessions with workers, and knows what is true now.
+/// Fails unless this node is the leader. Only the leader has worker sessions and up-to-date state.
 pub(crate) fn check(store: &dyn ClusterStore) -> Result<(), ApiError> {
     if store.metrics().borrow().is_leader() {
         return Ok(());
@@ -12,21 +12,21 @@ pub(crate) fn check(store: &dyn ClusterStore) -> Result<(), ApiError> {
     Err(elsewhere(store))
 }
 
-/// The answer of a node that does not lead.
+/// The error that a node returns when it is not the leader.
 pub(crate) fn elsewhere(store: &dyn ClusterStore) -> ApiError {
     ApiError::NotLeader {
         leader: address(store),
     }
 }
 
-/// The answer of a node that has tried in vain to forward a request.
+/// The error that a node returns when it could not forward a request to the leader.
 pub(crate) fn unreachable(store: &dyn ClusterStore) -> ApiError {
     ApiError::LeaderUnreachable {
         leader: address(store),
     }
 }
 
-/// Where the leader is asked, if this node knows one.
+/// The leader's API address, if this node knows the leader.
 pub(crate) fn address(store: &dyn ClusterStore) -> Option<String> {
     let metrics = store.metrics();
     let metrics = metrics.borrow();

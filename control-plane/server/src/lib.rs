@@ -1,6 +1,6 @@
-//! A node of the control plane: one application layer with a REST and a gRPC face, the sessions of the workers, the
-//! reconcile loop, and the process around them. It links no connector and keeps nothing that is not in the store, apart
-//! from who is connected.
+//! A control plane node: the application layer with its REST and gRPC APIs, the worker sessions, the reconcile loop,
+//! and the process around them. It links no connector. All its state is in the store, except which workers are
+//! connected.
 
 mod app;
 mod args;

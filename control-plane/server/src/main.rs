@@ -1,4 +1,4 @@
-//! A node of the control plane.
+//! The `towpath-control-plane` binary.
 
 use std::process::ExitCode;
 

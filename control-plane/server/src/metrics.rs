@@ -1,5 +1,5 @@
-//! What a node of the control plane measures, at `/metrics` of its REST port. Each node speaks for itself: what the leader
-//! alone knows is left out elsewhere.
+//! A control plane node's metrics, served at `/metrics` on its REST port. Each node reports its own view; followers
+//! omit the metrics that only the leader knows.
 
 mod requests;
 mod store;
@@ -28,7 +28,7 @@ pub(crate) use store::Measured;
 
 const STATE: &str = "state";
 
-/// Where the numbers are.
+/// The sources of the node's metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     store: Arc<dyn ClusterStore>,
@@ -49,7 +49,7 @@ impl Metrics {
         }
     }
 
-    /// Counts the requests to the REST API, and shows all metrics beside it.
+    /// Wraps the REST API to count its requests, and adds the `/metrics` route.
     pub(crate) fn of_rest(&self, api: Router) -> Router {
         let counted = requests::counted(api, Arc::clone(&self.rest), requests::of_rest);
         let shown = Router::new()
@@ -58,12 +58,12 @@ impl Metrics {
         shown.fallback_service(counted)
     }
 
-    /// Counts the requests to the gRPC services.
+    /// Wraps the gRPC services to count their requests.
     pub(crate) fn of_grpc(&self, services: Router) -> Router {
         requests::counted(services, Arc::clone(&self.grpc), requests::of_grpc)
     }
 
-    /// Sends them to a collector too, if the environment names one.
+    /// Also exports the metrics to an OpenTelemetry collector, if the environment configures one.
     pub(crate) async fn export(self, stop: CancellationToken) {
         let collect = move |out: &mut dyn Samples| self.write(out);
         towpath_telemetry::metrics::export(collect, stop.cancelled()).await;
@@ -74,7 +74,7 @@ impl Metrics {
         write_node(out, &now);
         let members = self.store.members();
         let voters = members.iter().filter(|member| member.has_vote).count();
-        // A store in memory has no list: it is alone.
+        // An in-memory store lists no members, and counts as one node.
         let (members, voters) = (members.len().max(1), voters.max(1));
         gauge(
             out,
@@ -94,7 +94,7 @@ impl Metrics {
         Process::now().write(out);
     }
 
-    /// Only the leader knows who is connected.
+    /// Writes the worker counts. Only the leader knows which workers are connected.
     fn write_workers(&self, out: &mut dyn Samples) {
         let live = self.directory.live_workers();
         let mut workers = BTreeMap::from([("live", 0), ("silent", 0), ("draining", 0)]);
@@ -119,7 +119,7 @@ impl Metrics {
     }
 }
 
-/// Made at once: a node holds no number for each task.
+/// Serves `/metrics`. The response is not streamed, because a node has no per-task metrics and so the text is small.
 async fn show(State(metrics): State<Metrics>) -> Response {
     let mut all = String::new();
     let mut text = prometheus::Text::new(|piece: String| all.push_str(&piece));
@@ -170,7 +170,7 @@ fn write_node(out: &mut dyn Samples, now: &StoreMetrics) {
     );
 }
 
-/// Connectors and tasks by state.
+/// Counts of connectors and tasks by state.
 #[derive(Debug, Default)]
 struct Units {
     connectors: BTreeMap<&'static str, usize>,
@@ -218,7 +218,7 @@ fn state_of(unit: &Unit) -> &'static str {
         .as_str()
 }
 
-/// Durations of one kind.
+/// Writes one duration histogram.
 fn write_durations(out: &mut dyn Samples, name: &str, help: &str, durations: &Histogram) {
     out.family(name, Kind::Histogram, help);
     out.histogram(&[], &durations.counts());

@@ -1,4 +1,5 @@
-//! The whole program: settings, log, runtime, then the control plane until a signal.
+//! The program's entry point: reads the settings, sets up logging and the runtime, and runs the control plane until a
+//! signal arrives.
 
 use std::error::Error;
 use std::path::Path;
@@ -23,11 +24,11 @@ use crate::{Chain, ControlPlane, StartError, Storage};
 const BAD_CONFIGURATION: u8 = 64;
 /// The state is small and the work is short: more threads cost memory and gain nothing.
 const RUNTIME_THREADS: usize = 2;
-/// How long the last traces may take.
+/// How long to wait for the last traces to be exported.
 const TRACES_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Is the program `towpath-control-plane`: reads the arguments of the process, sets up its log, and runs until SIGTERM or
-/// SIGINT. To be called once, by `main`, whose exit code it returns.
+/// Runs `towpath-control-plane`: parses the process's arguments, sets up logging, and runs until SIGTERM or SIGINT.
+/// Call it once, from `main`. Returns the exit code.
 pub fn run() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
@@ -71,7 +72,7 @@ pub fn run() -> ExitCode {
         tracing::warn!("TLS is on, but without `--access-file` any client that connects may do anything");
     }
     let outcome = run_until_signal(chosen);
-    // What could not be sent has been complained of.
+    // Export failures have already been logged.
     traces.end(TRACES_DEADLINE);
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -93,8 +94,8 @@ fn prepare(args: Args) -> Result<(Chosen, EnvFilter), Box<dyn Error>> {
     Ok((chosen, filter))
 }
 
-/// openraft logs each message that fails, many a second while another node is away; that such a node is away is said once by
-/// towpath-raft. So the library is heard only if the levels name it.
+/// Builds the log filter, with openraft turned off unless `levels` names it. openraft logs every failed message, many
+/// per second while a node is down, whereas towpath-raft reports the outage once.
 fn log_filter(levels: &LogLevels) -> Result<EnvFilter, ParseError> {
     let text = levels.as_ref();
     if text.contains("openraft") {

@@ -1,6 +1,6 @@
-//! The reconcile loop: the only place that decides who runs what, and that a silent worker is gone. Level-triggered: it
-//! takes no other input than the state and who is connected, runs on every change and every second, and does not
-//! retry by itself, because it runs again anyway. One task; the leader's acts, the others' wait. Stopped by its token.
+//! The reconcile loop: the only code that assigns units to workers and removes expired workers. It is level-triggered:
+//! its only inputs are the state and the set of connected workers, and it runs on every change and every second, so it
+//! needs no retry logic. Each node runs it as one task until its token is cancelled, but it acts only on the leader.
 
 #[cfg(test)]
 mod tests;
@@ -18,11 +18,11 @@ use towpath_types::Revision;
 use crate::app::{Chain, by_itself};
 use crate::sessions::Directory;
 
-/// At least this often, whatever happened.
+/// The loop runs at least this often, even without changes.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A loop that wakes so much later than it should was held up: the process was stopped, or the machine is overloaded.
+/// If the loop wakes this much too late, the process was suspended or the machine is overloaded.
 const HELD_UP: Duration = Duration::from_secs(1);
-/// After a write that nobody took. Also keeps a store that is ill from being asked in a tight loop.
+/// Delay after a failed write, so that an unhealthy store is not retried in a tight loop.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct Reconciler {
     sessions: watch::Receiver<()>,
     metrics: watch::Receiver<StoreMetrics>,
     is_leader: bool,
-    /// What the last plan was made of. Most changes, offsets first of all, change nothing about it.
+    /// The inputs of the last plan. Most changes, especially offset commits, do not affect them.
     planned: Option<(Revision, LiveWorkers)>,
 }
 
@@ -48,7 +48,7 @@ impl Reconciler {
             is_leader: false,
             planned: None,
         };
-        // A node that leads already takes workers from its first moment.
+        // A node that is already the leader accepts workers immediately.
         reconciler.notice_leadership();
         reconciler
     }
@@ -57,8 +57,8 @@ impl Reconciler {
         loop {
             let pause = self.round().await;
             let wake = Instant::now() + pause.unwrap_or(INTERVAL);
-            // Biased, here and below, so that the simulation repeats a run by its seed. Whatever woke it, a round looks at
-            // everything.
+            // Biased, here and below, so that the simulation is reproducible from its seed. Each round checks
+            // everything, whatever triggered it.
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
@@ -72,7 +72,7 @@ impl Reconciler {
         }
     }
 
-    /// False when the store is gone.
+    /// Waits for a change or a lease expiry. Returns false when the store is closed.
     async fn something_changed(&mut self) -> bool {
         let due = self.store.read_local(|state| self.directory.silence(state)).next;
         tokio::select! {
@@ -84,7 +84,7 @@ impl Reconciler {
         }
     }
 
-    /// How long to wait before the next one, if it must wait.
+    /// Runs one round. Returns a delay if the next round must back off.
     async fn round(&mut self) -> Option<Duration> {
         self.changes.borrow_and_update();
         self.sessions.borrow_and_update();
@@ -93,7 +93,8 @@ impl Reconciler {
             return None;
         }
         let mut metrics = self.metrics.clone();
-        // Without a majority a write waits long for one, and sessions have to end as soon as this node leads no more.
+        // Abort the round when leadership is lost: without a majority a write blocks for a long time, but sessions must
+        // end immediately.
         let acted = tokio::select! {
             biased;
             acted = self.act() => acted,
@@ -143,7 +144,7 @@ impl Reconciler {
                 reason: RemovalReason::LeaseExpired,
             };
             match self.store.propose_from(command, by_itself()).await? {
-                // Registered anew meanwhile.
+                // The worker has registered again in the meantime.
                 Err(Refusal::SessionOver { .. }) => {}
                 Ok(_) | Err(_) => self.directory.forget(&from),
             }
@@ -172,7 +173,7 @@ impl Reconciler {
     }
 }
 
-/// For ever, if there is no such moment.
+/// Sleeps until `at`, or forever if it is `None`.
 pub(crate) async fn sleep_until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,

@@ -1,6 +1,6 @@
-//! The REST API of Kafka Connect, as `contract/rest-api.md` says. A request is matched by its raw path against the table
-//! in [`routes`], checked in the order in which Java does it (path, method, media types, body), and handed to one
-//! operation of the application layer.
+//! The Kafka Connect REST API. A request's raw path is matched against the table in [`routes`]. The request is then
+//! checked in the same order as in Kafka Connect (path, method, media types, body) and passed to one operation of the
+//! application layer.
 
 mod body;
 #[cfg(test)]
@@ -50,18 +50,18 @@ use crate::forward::Forward;
 use crate::guard::{Audit, Permit, SCHEME};
 use crate::traces;
 
-/// The largest body that is read. A configuration of a megabyte is unusual, ten are a mistake.
+/// The maximum body size. A 1 MB configuration is unusual, and 10 MB indicates a mistake.
 pub(crate) const MAX_BODY_BYTES: usize = 10 * 1024 * 1024;
 /// How long a caller may take to send a body.
 pub(crate) const BODY_DEADLINE: Duration = Duration::from_secs(30);
-/// Requests that are answered at the same time. Others are refused with 503.
+/// Maximum number of concurrent requests. Further ones are rejected with 503.
 const MAX_REQUESTS: usize = 1_024;
-/// How much of a body that is too long is read and thrown away, and for how long. A client that is still sending when the
-/// connection closes would not see the answer.
+/// Limits for reading and discarding an oversized body. A client that is still sending when the connection closes would
+/// not see the response.
 const MAX_THROWN_AWAY_BYTES: usize = 256 * 1024 * 1024;
 const THROW_AWAY_DEADLINE: Duration = Duration::from_secs(10);
 const REQUEST_ID: &str = "x-request-id";
-/// The worker that has passed a request on.
+/// The header that names the worker that proxied a request.
 const WORKER: &str = "towpath-worker";
 
 #[derive(Debug, Clone)]
@@ -81,7 +81,7 @@ pub(crate) fn router(app: Arc<App>, forward: Forward, audit: Arc<Audit>) -> Rout
     })
 }
 
-/// The pattern that a path fits, with the names that Kafka Connect has for its parts.
+/// Returns the route pattern that matches a path, with Kafka Connect's placeholder names.
 pub(crate) fn route_of(path: &str) -> Option<String> {
     let segments = path::segments(path).ok()?;
     let (route, _) = routes::find(&segments)?;
@@ -89,13 +89,13 @@ pub(crate) fn route_of(path: &str) -> Option<String> {
     Some(pattern.replace("/connectors/{name}", "/connectors/{connector}"))
 }
 
-/// The operation that a request asks for, and the name in its path.
+/// Returns a request's operation and the name in its path.
 pub(crate) fn operation_of(method: &Method, path: &str) -> Option<(Operation, String)> {
     let (route, parameters) = routes::find(&path::segments(path).ok()?)?;
     Some((route.operation(method)?, parameters.name))
 }
 
-/// Reads the body of `POST /connectors`, and the name in it.
+/// Reads the body of `POST /connectors`. Returns the connector name in it, and the body.
 pub(crate) async fn name_to_create(head: &Parts, body: Body) -> Result<(Option<String>, Bytes), Response> {
     let bytes = read_body(&head.method, &head.headers, body, MAX_BODY_BYTES)
         .await
@@ -105,7 +105,7 @@ pub(crate) async fn name_to_create(head: &Parts, body: Body) -> Result<(Option<S
     Ok((Some(request.name), bytes))
 }
 
-/// Lets a client finish sending the body of a refused request, so that it sees the answer.
+/// Drains the body of a rejected request, so that the client can finish sending and see the response.
 pub(crate) async fn discard(headers: &HeaderMap, body: Body) {
     if !headers.contains_key(EXPECT) {
         throw_away(body.into_data_stream()).await;
@@ -142,7 +142,7 @@ impl Face {
         let operation = route
             .operation(&head.method)
             .ok_or(RestError::NoSuchMethod(route))?;
-        // The guard has read the path too. Should it ever read it differently, nothing is done.
+        // The guard parsed the path independently. Fail closed if it authorized a different operation.
         if !head
             .extensions
             .get::<Arc<Permit>>()
@@ -156,7 +156,7 @@ impl Face {
             MAX_BODY_BYTES
         };
         let body = read_body(&head.method, &head.headers, body, limit).await?;
-        // Only now, so that a slow client holds none.
+        // Acquire the slot after reading the body, so that a slow client does not hold one.
         let _slot = self.slots.try_acquire().map_err(|_| ApiError::Overloaded)?;
         check_media(operation.has_body(), &body, &head.headers)?;
         let app = self.app.asked_by(&head.headers, &head.extensions);
@@ -188,8 +188,8 @@ impl Face {
     }
 }
 
-/// A body without a declared type, or of another type, is refused. Where no body is asked for, a type alone does no
-/// harm: some clients always name one.
+/// Rejects a body that is not declared as JSON. An operation without a body tolerates any `Content-Type` on an empty
+/// request, because some clients always send one.
 fn check_media(takes_body: bool, body: &[u8], headers: &HeaderMap) -> Result<(), RestError> {
     let is_refused = match media::declared(headers) {
         Declared::Json => false,
@@ -220,7 +220,7 @@ async fn read_body(
         .and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
     let is_too_long = declared.is_some_and(|length| length > limit as u64);
     if is_too_long && headers.contains_key(EXPECT) {
-        // A client that asks first has sent nothing yet.
+        // A client that sent `Expect: 100-continue` has not sent the body yet.
         return Err(RestError::TooLarge(limit));
     }
     let mut chunks = body.into_data_stream();

@@ -1,6 +1,6 @@
-//! The part of a node that decides who runs what: the sessions of the workers, their leases, and the reconcile loop, over
-//! any store and without a port. The process puts its faces around it; the simulation drives it alone, by a clock and
-//! a network of its own. Not for what users ask: that is the application layer.
+//! The scheduling part of a node: worker sessions, leases and the reconcile loop. It works with any store and opens no
+//! port. The server adds its APIs around it, while the simulation drives it alone with a simulated clock and network.
+//! User requests go to the application layer instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +22,11 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// Sessions end and the loop stops when `stop` is cancelled. `ports` tells whether a worker that is missing is dead.
+    /// Creates a scheduler. Cancelling `stop` ends the sessions and the loop. `ports` detects whether a disconnected
+    /// worker has died.
     ///
     /// # Errors
-    /// When the lease is too short to be kept.
+    /// Fails if the lease is too short.
     pub fn new(
         store: Arc<dyn ClusterStore>,
         lease: Duration,
@@ -45,12 +46,12 @@ impl Scheduler {
         })
     }
 
-    /// What workers call.
+    /// Returns the gRPC service that workers call.
     pub fn service(&self) -> WorkerSessionsServer<impl WorkerSessions + use<>> {
         WorkerSessionsServer::new(self.sessions.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// The tasks of the sessions, and of whatever else streams to somebody.
+    /// Tracks the tasks of worker sessions and other streaming calls.
     pub(crate) fn streams(&self) -> TaskTracker {
         self.sessions.tracker.clone()
     }
@@ -59,7 +60,7 @@ impl Scheduler {
         Arc::clone(&self.sessions.directory)
     }
 
-    /// The reconcile loop, until it is told to stop.
+    /// Runs the reconcile loop until it is stopped.
     pub async fn run(self) {
         self.reconciler.run(self.sessions.stop).await;
     }

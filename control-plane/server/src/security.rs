@@ -1,4 +1,4 @@
-//! The security settings of a node, and what they mean for its ports. `guard` enforces them on requests.
+//! A node's security settings, and the resulting protection of its ports. `guard` enforces them on requests.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -8,24 +8,24 @@ use towpath_transport::{
     Authority, ClientAuth, Dialer, PemFile, PemFiles, Protection, SettingError, Subject, Tls,
 };
 
-/// The default is an open node.
+/// Security settings. The default has no TLS and no authentication.
 #[derive(Debug, Clone, Default)]
 pub struct Security {
-    /// For all ports, and for connections to other nodes.
+    /// TLS for all ports, and for connections to other nodes.
     pub tls: Option<Tls>,
-    /// While a cluster moves to TLS.
+    /// Also accepts plain text, while a cluster migrates to TLS.
     pub allows_plain_text: bool,
     /// Users and their roles. Without it, any client may do anything.
     pub access_file: Option<PathBuf>,
     pub audit_log: Option<PathBuf>,
     /// Issues certificates for join tokens.
     pub authority: Option<Arc<Authority>>,
-    /// Per user or, without a login, per address.
+    /// The limit applies per user, or per address for anonymous clients.
     pub max_requests_per_second: Option<NonZeroU32>,
     pub max_concurrent_requests: Option<NonZeroU32>,
 }
 
-/// The flags and files that TLS is set up from.
+/// The TLS flags and files.
 #[derive(Debug)]
 pub(crate) struct TlsFlags {
     pub(crate) certificate: Option<PathBuf>,
@@ -100,7 +100,8 @@ fn refuse(flags: &[(&str, bool)], problem: &str) -> Result<(), SettingError> {
 }
 
 impl Security {
-    /// Logins are worthless while anyone can register as a worker or speak Raft, so they need TLS.
+    /// Validates the settings. Authentication requires TLS, because without it anyone can register as a worker or send
+    /// Raft messages.
     pub(crate) fn check(&self) -> Result<(), SettingError> {
         let logins = [("--access-file", self.access_file.is_some())];
         let Some(tls) = &self.tls else {

@@ -1,5 +1,5 @@
-//! Workers and their sessions: who is connected, who has gone silent, what each worker is told and what it reports.
-//! Which worker runs what is decided elsewhere, by the planner; [`crate::reconcile`] drives it.
+//! Worker sessions: tracks connections and leases, sends assignments, and records the workers' reports. The planner
+//! decides which worker runs what; [`crate::reconcile`] drives it.
 
 mod admission;
 mod assignments;
@@ -36,9 +36,9 @@ pub(crate) use registration::OfferedPlugin;
 
 use crate::leader;
 
-/// Messages to a worker that it has not read yet. An assignment is made only when there is room, so it is never stale.
+/// Maximum messages queued for a worker. An assignment is built only when the queue has room, so it is never stale.
 const MAX_OUTBOUND: usize = 32;
-/// Metadata with the leader's address, sent by a node that is not the leader.
+/// The metadata key under which a follower returns the leader's address.
 const LEADER_METADATA: &str = "towpath-leader";
 
 /// The gRPC service that workers call.
@@ -78,7 +78,7 @@ impl WorkerSessions for Sessions {
     }
 }
 
-/// The worker finds the leader in the answer, if this node knows one.
+/// Builds the rejection that a follower returns. It includes the leader's address, if known.
 fn not_leader(store: &dyn ClusterStore) -> Status {
     let mut status = Status::unavailable("this node of the control plane is not the leader: ask the leader");
     if let Some(leader) = leader::address(store).and_then(|address| address.parse().ok()) {

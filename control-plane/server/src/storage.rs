@@ -1,5 +1,5 @@
-//! Opens the store of the cluster state, in memory or on disk, unless the process has opened it, and finds the group that
-//! the node belongs to.
+//! Opens the cluster state store (in memory, on disk, or supplied by the embedding process) and forms or joins the
+//! node's group.
 
 mod exporting;
 mod joining;
@@ -27,7 +27,7 @@ use crate::control_plane::{StartError, address_of, listen};
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) cluster: Arc<dyn ClusterStore>,
-    /// Where the other nodes connect; a store that is not on disk has no others.
+    /// The listener and service for other nodes. `None` unless the store is on disk.
     pub(crate) peers: Option<Peers>,
     /// Set while the node still has to join its group.
     pub(crate) joining: Option<Joining>,
@@ -92,7 +92,7 @@ pub(crate) async fn open(
     })
 }
 
-/// How the others reach this node.
+/// Builds the addresses that this node advertises.
 fn member(advertised_host: Option<&str>, peer: SocketAddr, grpc: SocketAddr) -> Member {
     match advertised_host {
         Some(host) => Member {
@@ -128,7 +128,7 @@ async fn open_disk(
         Group::Of(members) => {
             let own = members.get(&node).ok_or(OpenError::NotAMember { node })?;
             let store = RaftStore::open(config(own.clone())).await?;
-            // A node that has lost its disk must not start again under the same number.
+            // A node that has lost its disk must not restart under the same node ID.
             store.introduce(members).await?;
             // Only one node forms the group.
             if members.keys().next() == Some(&node) {

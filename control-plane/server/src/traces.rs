@@ -1,6 +1,6 @@
-//! Traces of commands: the spans of requests and of proposals, and which traced change asked for the units of a connector,
-//! so that a worker that gets one goes on with the trace. That is in the leader's memory only: a trace may end at an
-//! election.
+//! Tracing of commands: spans for requests and proposals. Also remembers the last traced change of each connector, so
+//! that the workers that start its units can continue the trace. This is kept only in the leader's memory, so an
+//! election may end a trace.
 
 #[cfg(test)]
 mod tests;
@@ -19,14 +19,15 @@ use towpath_types::{ConnectorName, Epoch, Revision, UnitId};
 
 use crate::rest;
 
-/// Asked by machines every few seconds.
+/// Paths that are not traced, because monitoring systems poll them every few seconds.
 const UNTRACED: [&str; 2] = ["/health", "/metrics"];
-/// Changes that are remembered: more at once come from a script, and its last ones count.
+/// Maximum number of remembered changes. A larger burst comes from a script, and only its latest changes are kept.
 const MAX_CHANGES: usize = 1_000;
-/// A unit that starts later starts for another reason, or was waited for too long to be called part of the command.
+/// How long a change is remembered. A unit that starts later has another cause, or is too delayed to count as part of
+/// the command.
 const REMEMBERED: Duration = Duration::from_secs(300);
 
-/// Of a request to the REST API.
+/// Starts the span of a REST request.
 pub(crate) fn of_request(request: &Request<Body>) -> Operation {
     let path = request.uri().path();
     if UNTRACED.contains(&path) {
@@ -35,7 +36,7 @@ pub(crate) fn of_request(request: &Request<Body>) -> Operation {
     Operation::http_server(request.headers(), request.method(), (path, rest::route_of(path)))
 }
 
-/// Writes a command into the log, in a span of its own.
+/// Proposes a command within its own span.
 pub(crate) async fn propose(
     (command, origin): (Command, Origin),
     (store, changes): (&dyn ClusterStore, &TracedChanges),
@@ -45,7 +46,8 @@ pub(crate) async fn propose(
     if let Some(connector) = connector {
         operation.set("towpath.connector", connector.as_str().to_owned());
         if let Some(carried) = operation.span_context().as_ref().and_then(Carried::of) {
-            // Before it is written: the first unit may be assigned before this hears of it.
+            // Remember the change before writing it, because the first unit may be assigned before the proposal
+            // returns.
             let known = store.read_local(ClusterState::revision);
             changes.remember(connector, carried, known);
         }
@@ -62,7 +64,7 @@ pub(crate) async fn propose(
     outcome
 }
 
-/// What users ask for, and the connector whose units it may start.
+/// Returns the span name of a user command, and the connector whose units it may start.
 fn described(command: &Command) -> (&'static str, Option<&ConnectorName>) {
     match command {
         Command::PutConnector { name, .. } => ("PutConnector", Some(name)),
@@ -87,9 +89,9 @@ pub(crate) struct TracedChanges(Mutex<BTreeMap<ConnectorName, Change>>);
 struct Change {
     carried: Carried,
     at: Instant,
-    /// Runs of this epoch and earlier ones were asked for by others.
+    /// The revision before the change. Runs with this or an earlier epoch have other causes.
     known: Revision,
-    /// Runs that belong to the trace. A later one of the same unit has another reason.
+    /// The runs that belong to the trace. A later run of the same unit has another cause.
     runs: BTreeMap<UnitId, Epoch>,
 }
 
@@ -112,7 +114,8 @@ impl TracedChanges {
         }
     }
 
-    /// What the worker of this run goes on with. The same run gets the same answer again.
+    /// Returns the trace context for the worker that starts this run. Repeated calls for the same run return the same
+    /// context.
     pub(crate) fn context_of(&self, unit: &UnitId, epoch: Epoch) -> Option<Carried> {
         let mut changes = self.lock();
         let change = changes.get_mut(unit.connector_name())?;

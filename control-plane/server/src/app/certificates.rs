@@ -1,4 +1,4 @@
-//! Exchanges a join token for a certificate, once.
+//! Exchanges a single-use join token for a certificate.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ impl App {
         Self { authority, ..self }
     }
 
-    /// The certificate in PEM. The token alone decides which name and hosts it is for.
+    /// Returns the certificate in PEM format. Only the token determines its subject and hosts.
     pub(crate) async fn issue_certificate(&self, token: &str, public_key: &[u8]) -> Result<String, ApiError> {
         let Some(authority) = &self.authority else {
             return Err(
@@ -26,7 +26,7 @@ impl App {
         if let Some(permit) = &self.permit {
             permit.note_target(request.subject.to_string());
         }
-        // First, so that a malformed key does not use the token up.
+        // Sign before recording the use, so that a malformed key does not consume the token.
         let certificate = authority
             .certify(&request, public_key)
             .map_err(|error| self.refused(error))?;
@@ -39,7 +39,7 @@ impl App {
             .await?
         {
             Ok(_) => {
-                // It is public, and needed to revoke it if its machine is lost.
+                // The certificate is public, and operators need it for revocation if its machine is lost.
                 tracing::info!(subject = %request.subject, %certificate, "certificate issued for a join token");
                 Ok(certificate)
             }

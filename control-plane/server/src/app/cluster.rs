@@ -1,4 +1,4 @@
-//! The cluster: who it is, how it is.
+//! Cluster information and health checks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,14 +9,14 @@ use towpath_raft::Reads as _;
 
 use super::{ApiError, App, Chain};
 
-/// The version of Kafka Connect whose contract is kept: clients look at its numbers.
+/// The Kafka Connect version whose API is implemented. Clients check this version number.
 pub(crate) const CONTRACT_VERSION: &str = "4.3.1";
 /// The commit of this build: 16 hexadecimal digits, as in Kafka Connect.
 const COMMIT: &str = match option_env!("TOWPATH_COMMIT") {
     Some(commit) => commit,
     None => "0000000000000000",
 };
-/// What Kafka Connect allows for `GET /health`.
+/// Timeout for `GET /health`, the same as in Kafka Connect.
 const HEALTH_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long `GET /health` waits for a leader to reach this node: longer than an election, shorter than a probe's timeout.
@@ -27,7 +27,7 @@ const REPLICATION_POLL: Duration = Duration::from_millis(25);
 pub(crate) struct Info {
     pub(crate) version: &'static str,
     pub(crate) commit: &'static str,
-    /// Empty until a worker has said it. Clients expect a text.
+    /// Empty until a worker has reported it, because clients expect a string.
     pub(crate) kafka_cluster_id: Arc<str>,
     pub(crate) towpath_version: &'static str,
 }
@@ -35,9 +35,9 @@ pub(crate) struct Info {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Health {
     Healthy,
-    /// With what it waits for, if that is known.
+    /// Holds what the node is waiting for, if known.
     Starting(Option<String>),
-    /// With the reason, if it is known.
+    /// Holds the reason, if known.
     Unhealthy(Option<String>),
 }
 
@@ -54,8 +54,8 @@ impl App {
         }
     }
 
-    /// The part of the health check that a node cannot forward. A node that reaches the leader, but that the leader does not
-    /// reach, can answer every request and still does not count towards the majority.
+    /// The part of the health check that cannot be forwarded. A node that can reach the leader but is unreachable from
+    /// it can answer every request, yet does not count toward the majority.
     pub(crate) async fn check_replication(&self) -> Result<(), ApiError> {
         let deadline = Instant::now() + REPLICATION_DEADLINE;
         while !self.store.is_replicating() {
@@ -67,7 +67,7 @@ impl App {
         Ok(())
     }
 
-    /// Whether this node can answer what is true now, and whether the workers can do their work.
+    /// Checks that this node can serve linearizable reads and that the workers can use Kafka.
     pub(crate) async fn health(&self) -> Health {
         match tokio::time::timeout(HEALTH_DEADLINE, self.read(|_| ())).await {
             Ok(Ok(())) => {}

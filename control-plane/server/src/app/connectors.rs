@@ -1,4 +1,4 @@
-//! Connectors: create, read, change, delete.
+//! Creates, reads, updates and deletes connectors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::events::difference;
 use super::validation::Validated;
 use super::{ApiError, App, ConnectorView, Expansion, ListedConnector, TasksView, unexpected};
 
-/// How often a patch is tried again when somebody else changes the configuration at the same time.
+/// Maximum attempts for a patch that conflicts with concurrent configuration changes.
 const MAX_PATCH_ATTEMPTS: usize = 5;
 
 const NAME: &str = "name";
@@ -84,7 +84,8 @@ impl App {
             .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))
     }
 
-    /// An existing connector keeps its target state. Its tasks run on until there are new task configurations.
+    /// Creates or updates a connector. An existing connector keeps its target state, and its tasks keep running until
+    /// there are new task configurations.
     pub(crate) async fn put_config(
         &self,
         name: &str,

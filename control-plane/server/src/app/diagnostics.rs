@@ -1,4 +1,4 @@
-//! What only the workers that run a connector know of it. Nothing of it is replicated: they are asked.
+//! Connector diagnostics. This data is not replicated, so it is requested from the workers that run the connector.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,23 +16,23 @@ use towpath_wire::v1::worker_request::Request;
 use super::{ApiError, App, Chain};
 use crate::sessions::LiveSession;
 
-/// How long a worker may take to describe its units. It has them in memory.
+/// Timeout for a worker to describe its units. The data is in its memory.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// A connector and who runs what of it.
+/// A connector and the workers that run its instance and tasks.
 pub(super) struct Runs {
     name: ConnectorName,
     workers: BTreeSet<WorkerId>,
 }
 
 impl App {
-    /// Units whose worker does not answer are left out.
+    /// Returns the diagnostics of the connector's units, omitting those whose worker does not respond.
     pub(crate) async fn diagnostics(&self, name: &str) -> Result<v1::ConnectorDiagnostics, ApiError> {
         self.leader_only()?;
         let runs = self.read(|state| runs(state, name)).await?;
         let runs = runs.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
         if !runs.workers.is_empty() {
-            // After a change of leader they come back within moments.
+            // After a leader change, the workers reconnect within moments.
             self.await_workers(|_| true).await?;
         }
         let asked = self.connected(&runs);
@@ -46,7 +46,8 @@ impl App {
         })
     }
 
-    /// After the list of its topics was emptied: the tasks name again what they use. They name each topic once otherwise.
+    /// Tells the connector's tasks to report their topics again after a topic reset. Otherwise they report each topic
+    /// only once.
     pub(super) async fn forget_topics(&self, name: &str) {
         let Some(runs) = self.store.read_local(|state| runs(state, name)) else {
             return;
@@ -71,7 +72,7 @@ impl App {
             .collect()
     }
 
-    /// A worker may still have a unit that has moved on; only its owner's word counts.
+    /// Keeps only the units reported by their current owner. A worker may still hold a unit that has been reassigned.
     fn of_owners(
         &self,
         name: &ConnectorName,
@@ -111,7 +112,7 @@ async fn describe(session: &LiveSession, name: &ConnectorName) -> (WorkerId, Vec
     });
     let units = match session.ask(question, DEADLINE).await {
         Ok(Answer::UnitsDescribed(answer)) => answer.units,
-        // A worker of an older version does not know the question.
+        // An older worker does not support this request.
         Ok(_) => Vec::new(),
         Err(error) => {
             tracing::debug!(%worker, connector = %name, error = %Chain(&error), "a worker did not describe its units");

@@ -1,12 +1,12 @@
-//! What can go wrong with a request: one list for both faces. `Display` is what the caller reads, in the words of
-//! Kafka Connect where it has some; the cause is for the log only.
+//! Request errors, shared by the REST and gRPC APIs. `Display` is the message for the caller, in Kafka Connect's
+//! wording where one exists. The source error is only logged.
 
 use std::time::Duration;
 
 use http::StatusCode;
 use towpath_raft::StoreError;
 
-/// When a caller who was told 503 may try again.
+/// The `Retry-After` delay of a 503 response.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -17,10 +17,10 @@ pub(crate) enum ApiError {
     NoConnectorStatus(String),
     #[error("No status found for task {0}")]
     NoTaskStatus(String),
-    /// Of a change of the target state.
+    /// The connector of a pause, resume or stop request does not exist.
     #[error("Unknown connector {0}")]
     UnknownConnector(String),
-    /// Of a restart.
+    /// The connector of a restart request does not exist.
     #[error("Unknown connector: {0}")]
     NothingToRestart(String),
     #[error("Unknown task: {0}")]
@@ -78,7 +78,7 @@ pub(crate) enum ApiError {
     NotStopped(String),
     #[error("Task {unit} has not stopped yet, so the offsets cannot be changed: try again in a moment")]
     StillStopping { unit: String },
-    /// In the words of the worker that answered.
+    /// A rejection with its own status and message, usually from a worker.
     #[error("{message}")]
     Refused { status: StatusCode, message: String },
     #[error(
@@ -188,15 +188,15 @@ impl ApiError {
         }
     }
 
-    /// Whether nothing was done because another node leads.
+    /// Whether the request had no effect because this node is not the leader.
     pub(crate) fn is_not_led(&self) -> bool {
         matches!(self, Self::NotLeader { .. } | Self::LeaderUnreachable { .. })
     }
 
-    /// The caller gets the message, the log gets the causes; the request id leads from one to the other.
+    /// Logs the error with its causes. The caller sees only the message; the request ID links it to the log entry.
     pub(crate) fn log(&self, request_id: &str) {
         if self.is_not_led() {
-            // Not an error: another node is asked next.
+            // Not a failure: the request is retried on another node.
             tracing::debug!(request_id, error = %Chain(self), "request not answered here");
         } else if self.status().is_server_error() {
             tracing::warn!(request_id, error = %Chain(self), "request failed");
@@ -221,7 +221,7 @@ fn code_of(status: StatusCode) -> tonic::Code {
     }
 }
 
-/// An error with the whole chain of its causes, for the log.
+/// Displays an error with its whole chain of causes, for logging.
 #[derive(Debug)]
 pub struct Chain<'a>(pub &'a (dyn std::error::Error + 'static));
 

@@ -1,5 +1,6 @@
-//! Events: what has happened to connectors and workers, and who asked for it. The state keeps them; here they are asked for,
-//! and here is said what it cannot know: the time, who asks, and what may be shown of a configuration.
+//! Events: what happened to connectors and workers, and who requested it. The state machine stores them. This module
+//! queries them, and supplies what the state machine cannot know: the time, the caller, and the configuration values
+//! that are safe to show.
 
 mod caller;
 mod difference;
@@ -19,24 +20,24 @@ pub(super) use difference::{described_keys, difference};
 use super::{ApiError, App};
 use crate::guard::Permit;
 
-/// The longest time that a request waits for an event.
+/// The maximum time that a request waits for an event.
 const MAX_WAIT: Duration = Duration::from_secs(30);
-/// How often to look for one. The number of the last event is all that is looked at.
+/// How often a waiting request polls for new events. It only reads the last event number.
 const LOOK: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 pub(crate) struct EventQuery {
-    /// Empty: of all connectors, and of the workers.
+    /// If empty, selects the events of all connectors and of the workers.
     pub(crate) connector: String,
     pub(crate) task: Option<u32>,
     pub(crate) max_age: Option<Duration>,
     /// Only events with a higher number.
     pub(crate) after: u64,
-    /// How long to wait for one if there is none.
+    /// How long to wait for an event if none matches.
     pub(crate) wait: Duration,
 }
 
-/// The origin of a command that the cluster gives by itself.
+/// The origin of a command that the cluster issues automatically, without a caller.
 pub(crate) fn by_itself() -> Origin {
     Origin {
         at_ms: now_ms(),
@@ -54,7 +55,7 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 impl App {
-    /// The same application layer for somebody's request.
+    /// Returns a copy of this handle that is bound to a request's caller and permissions.
     pub(crate) fn asked_by(&self, headers: &HeaderMap, extensions: &Extensions) -> Self {
         let permit = extensions.get::<Arc<Permit>>().cloned();
         let caller = caller::caller(headers, permit.as_deref().and_then(Permit::user_name));
@@ -65,7 +66,7 @@ impl App {
         }
     }
 
-    /// Of a command that changes a configuration: with the difference.
+    /// Builds the origin of the caller's command. `difference` is set for a configuration change.
     pub(super) fn origin(&self, difference: Option<Difference>) -> Origin {
         Origin {
             by: self.caller.clone(),
@@ -74,7 +75,8 @@ impl App {
         }
     }
 
-    /// Events of a connector outlive it.
+    /// Lists the matching events, waiting for one if the query asks for that. A connector's events remain after it is
+    /// deleted.
     pub(crate) async fn events(&self, query: &EventQuery) -> Result<v1::ListEventsResponse, ApiError> {
         let deadline = Instant::now() + query.wait.min(MAX_WAIT);
         loop {

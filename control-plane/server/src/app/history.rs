@@ -1,4 +1,4 @@
-//! The configurations that a connector has had. No value is hidden, so the guard lets only editors ask.
+//! A connector's configuration history. No value is masked, so the guard allows only editors to read it.
 
 use towpath_state::{ConfigRevision, Connector};
 use towpath_wire::v1;

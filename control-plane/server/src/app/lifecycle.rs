@@ -27,20 +27,22 @@ impl App {
         }
     }
 
-    /// An instance that has FAILED does nothing any more. Only a new run of it can say that it is STOPPED.
+    /// Restarts the connector instance if it has FAILED. A failed instance is inert, so only a new run can report
+    /// STOPPED.
     async fn revive_failed(&self, name: ConnectorName) -> Result<(), ApiError> {
         let (scope, filter) = (RestartScope::Connector, RestartFilter::OnlyFailed);
         let command = Command::RestartUnits { name, scope, filter };
-        // Without an origin: nobody has asked for a restart, so there is no event of it.
+        // No origin: the user did not request a restart, so no event is recorded.
         let outcome = self.store.propose(command).await?;
         match outcome {
-            // Deleted meanwhile.
+            // The connector may have been deleted concurrently.
             Ok(_) | Err(Refusal::ConnectorNotFound { .. }) => Ok(()),
             Err(other) => Err(unexpected(other)),
         }
     }
 
-    /// The states with the chosen units shown as RESTARTING; nothing if only the instance was asked for.
+    /// Restarts the selected units and returns the status, with those units shown as RESTARTING. Returns `None` if
+    /// neither option is set.
     pub(crate) async fn restart(
         &self,
         name: &str,

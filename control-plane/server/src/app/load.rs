@@ -1,5 +1,5 @@
-//! How much every task and worker does: states from the replicated state, numbers from the workers, each of which is asked
-//! once.
+//! The load of every task and worker. States come from the replicated state, and measurements from one request to each
+//! worker.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::validation::refusal_of;
 use super::{ApiError, App, Expansion, ListedConnector, WorkerView};
 use crate::sessions::LiveSession;
 
-/// How long a worker may take: it has the numbers in memory. Whoever looks on wants the next ones soon.
+/// Timeout for a worker's response. It is short because the measurements are in memory and clients refresh often.
 const DEADLINE: Duration = Duration::from_secs(2);
 
 const WITH_STATUS: Expansion = Expansion {
@@ -24,7 +24,7 @@ const WITH_STATUS: Expansion = Expansion {
     status: true,
 };
 
-/// What the workers said of their tasks. One may still have a task that has moved on.
+/// The task loads that the workers reported. Keyed by worker too, because a worker may still hold a reassigned task.
 type Loads = HashMap<(WorkerId, UnitId), v1::TaskLoad>;
 
 impl App {
@@ -34,7 +34,7 @@ impl App {
         found.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))
     }
 
-    /// Only the connectors and workers that the caller may see.
+    /// Returns the load of the connectors and workers that the caller may view.
     pub(crate) async fn load(&self) -> Result<v1::Load, ApiError> {
         let workers = if self.may_view_cluster() {
             self.workers().await?
@@ -87,8 +87,8 @@ impl App {
     }
 }
 
-/// Sinks that have no task to report a lag, by the worker of their connector instance. The list does not depend on the
-/// caller's roles, because workers forget the sinks that it leaves out.
+/// Returns the sinks that have no task to report their lag, grouped by the worker that runs their connector instance.
+/// The result must not depend on the caller's roles, because workers stop tracking any sink that is missing from it.
 fn idle_sinks_by_worker(state: &ClusterState) -> HashMap<WorkerId, Vec<String>> {
     let mut by_worker: HashMap<_, Vec<_>> = HashMap::new();
     for name in state.list() {
@@ -116,7 +116,7 @@ fn idle_sinks_by_worker(state: &ClusterState) -> HashMap<WorkerId, Vec<String>> 
     by_worker
 }
 
-/// What the worker says, or why it does not.
+/// Requests a worker's load. Returns an error message on failure.
 async fn measure(session: &LiveSession, question: v1::MeasureLoad) -> Result<v1::LoadMeasured, String> {
     match session.ask(Request::MeasureLoad(question), DEADLINE).await {
         Ok(Answer::LoadMeasured(load)) => Ok(load),
@@ -173,7 +173,7 @@ fn task_id(connector: &ConnectorName, number: u32) -> UnitId {
     UnitId::Task(connector.clone(), TaskNumber(number))
 }
 
-/// UNASSIGNED until a worker has reported.
+/// Returns a unit's state and worker ID. The state is UNASSIGNED until a worker has reported.
 fn state_of(status: Option<&towpath_state::UnitStatus>) -> (i32, String) {
     let state = status.map_or(UnitState::Unassigned, |status| status.state);
     let worker = status.map(|status| status.worker_id.as_ref().to_owned());

@@ -1,5 +1,5 @@
-//! Log levels of the workers, changed while they run. They are the workers' own: nothing of it is replicated, and one that
-//! starts later begins with the levels it was started with.
+//! Reads and changes the log levels of running workers. Levels are not replicated: a worker that starts later uses its
+//! own configured levels.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use super::validation::refusal_of;
 use super::{ApiError, App};
 use crate::sessions::LiveSession;
 
-/// How long a worker may take: it has its levels in memory.
+/// Timeout for a worker's response. The levels are in its memory.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// From the least to the most that is logged.
+/// Ordered from least to most verbose.
 const LEVELS: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LoggerView {
-    /// Of several workers the one that logs most.
+    /// The most verbose level among the workers.
     pub(crate) level: String,
-    /// Milliseconds since the epoch; `None` if it is as the workers were started with.
+    /// Milliseconds since the epoch. `None` if the level has not changed since the workers started.
     pub(crate) last_modified: Option<i64>,
 }
 
 impl App {
-    /// By name, sorted. Of one worker, or of all that are connected.
+    /// Returns the loggers of one worker, or of all connected workers, sorted by name.
     pub(crate) async fn loggers(
         &self,
         worker: Option<&str>,
@@ -57,7 +57,7 @@ impl App {
         found.ok_or_else(|| ApiError::UnknownLogger(name.to_owned()))
     }
 
-    /// Of one worker, or of all that are connected. Answers the loggers whose level has changed, sorted.
+    /// Sets a level on one worker, or on all connected workers. Returns the sorted names of the loggers that changed.
     pub(crate) async fn set_log_level(
         &self,
         name: &str,
@@ -90,7 +90,8 @@ impl App {
         }
     }
 
-    /// The loggers of all answers. An error only when no worker could do it.
+    /// Sends the request to all `workers` and collects the loggers from their responses. Fails only if every worker
+    /// fails.
     async fn ask_all(
         &self,
         workers: &[Arc<LiveSession>],
@@ -117,7 +118,7 @@ impl App {
     }
 }
 
-/// `root` is found in any case, as in Kafka Connect.
+/// `root` is case-insensitive, as in Kafka Connect.
 fn canonical(name: &str) -> String {
     if name.eq_ignore_ascii_case("root") {
         "root".to_owned()
@@ -126,7 +127,7 @@ fn canonical(name: &str) -> String {
     }
 }
 
-/// Java's levels beyond ours mean the nearest one.
+/// Parses a level. Java's `FATAL` and `ALL` map to the nearest supported level.
 fn known_level(text: &str) -> Option<&'static str> {
     match text.to_ascii_uppercase().as_str() {
         "FATAL" => Some("ERROR"),

@@ -1,5 +1,5 @@
-//! What the workers have logged about a connector. They keep it; a reader asks each of them for what comes after the lines
-//! that it has, and puts the answers in order.
+//! Reads a connector's log lines from the workers, which store them. A reader asks each worker for the lines after its
+//! last position and merges the responses by time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,31 +21,31 @@ use super::{ApiError, App};
 use crate::leader;
 use crate::sessions::{AskError, Directory, LiveSession};
 
-/// Each holds a question at every worker, which answers 64 at a time.
+/// Maximum number of log followers. Each keeps one request pending on every worker, and a worker handles 64 at a time.
 pub(super) const MAX_FOLLOWERS: usize = 32;
-/// How long a worker waits for a line before it answers that there is none.
+/// How long a worker waits for a new line before it sends an empty response.
 const WAIT: Duration = Duration::from_secs(10);
-/// How long a worker may take beyond that: it has its lines in memory.
+/// Timeout for a worker's response, in addition to that wait. The lines are in its memory.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long to wait for workers that are registered and not connected, after a change of leader for example.
+/// How long to wait for registered workers to reconnect, for example after a leader change.
 const RECONNECT: Duration = Duration::from_secs(1);
-/// Lines that one answer has at most, the newest.
+/// Maximum lines in one response. The newest are kept.
 const MAX_LINES: u32 = 10_000;
-/// Lines of several workers that come closer than this are put in order.
+/// Lines that arrive from different workers within this window are sorted together.
 const GATHER: Duration = Duration::from_millis(50);
-/// Before a worker is asked again that was busy.
+/// Delay before retrying a busy worker.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Which lines somebody wants to read.
+/// Selects the log lines to read.
 #[derive(Debug, Clone)]
 pub(crate) struct LogQuery {
     pub(crate) connector: String,
-    /// `None`: of the connector instance and of all tasks.
+    /// `None` selects the connector instance and all tasks.
     pub(crate) task: Option<u32>,
-    /// Only so many of the newest.
+    /// Limits the result to this many of the newest lines.
     pub(crate) tail: Option<u32>,
     pub(crate) max_age: Option<Duration>,
-    /// What was read before.
+    /// The positions reached by an earlier read, from which to resume.
     pub(crate) read: Vec<v1::LogPosition>,
 }
 
@@ -56,16 +56,16 @@ pub(crate) struct LogReader {
     directory: Arc<Directory>,
     query: LogQuery,
     began: Instant,
-    /// The log of a worker and how far it was read, by the worker's name.
+    /// Each worker's log ID and the last sequence number read, by worker name.
     read: BTreeMap<String, (String, u64)>,
 }
 
-/// Reads on as lines come. Dropping it forgets the questions under way.
+/// Follows the logs as new lines arrive. Dropping it cancels the in-flight requests.
 pub(crate) struct LogFollower {
     reader: LogReader,
     changes: watch::Receiver<()>,
     asked: FuturesUnordered<BoxFuture<'static, Asked>>,
-    /// Sessions that have a question, or cannot answer any more.
+    /// Sessions that have a pending request or can no longer respond.
     busy: BTreeSet<SessionId>,
     _slot: OwnedSemaphorePermit,
 }
@@ -106,18 +106,18 @@ impl App {
         })
     }
 
-    /// For a moment: one that is dead does not come back.
+    /// Waits briefly for all registered workers to connect. The wait is bounded, because a dead worker never will.
     async fn await_all_workers(&self) {
         let mut changes = self.directory.changes();
         let connected = async {
             while !silent(&*self.store, &self.directory).is_empty() && changes.changed().await.is_ok() {}
         };
-        // Those that are missing are named in the answer.
+        // A timeout is fine: the response names the missing workers.
         let _all_there = tokio::time::timeout(RECONNECT, connected).await.is_ok();
     }
 }
 
-/// Workers that are registered and not connected.
+/// Returns the workers that are registered but not connected.
 fn silent(store: &dyn ClusterStore, directory: &Directory) -> Vec<WorkerId> {
     let live = directory.live_workers();
     store.read_local(|state| {
@@ -127,7 +127,7 @@ fn silent(store: &dyn ClusterStore, directory: &Directory) -> Vec<WorkerId> {
 }
 
 impl LogReader {
-    /// Everything that there is now.
+    /// Reads all lines that are currently available.
     pub(crate) async fn read_all(&mut self) -> v1::LogLines {
         let sessions = self.directory.sessions();
         let asked = join_all(sessions.iter().map(|session| self.read_worker(session))).await;
@@ -143,7 +143,8 @@ impl LogReader {
             }
         }
         if self.query.read.is_empty() {
-            // Whoever goes on gets their lines when they are back.
+            // Report disconnected workers only on the first read. A resuming client gets their lines when they
+            // reconnect.
             let reason = "it is not connected to the control plane";
             let silent = silent(&*self.store, &self.directory);
             missing.extend(
@@ -160,7 +161,7 @@ impl LogReader {
         self.answer(lines, missing)
     }
 
-    /// The lines of one worker in parts, and why there are not all of them.
+    /// Reads one worker's lines page by page. Also returns the error if the read is incomplete.
     async fn read_worker(&self, session: &LiveSession) -> (Vec<v1::LogRead>, Option<String>) {
         let mut question = self.question(session.reporter.worker.as_str(), Duration::ZERO);
         let mut parts = Vec::new();
@@ -183,8 +184,8 @@ impl LogReader {
     fn question(&self, worker: &str, wait: Duration) -> v1::ReadLog {
         let (log, after) = self.read.get(worker).cloned().unwrap_or_default();
         let is_first = self.read.is_empty();
-        // A worker that comes later has the lines that it has logged meanwhile, and no line is older than was asked for. To who
-        // goes on, everything is new that such a worker has.
+        // A worker that connects later returns the lines that it has logged since the read began, and none older than
+        // requested. For a resuming client, all lines of such a worker are new.
         let max_age = match self.query.max_age {
             None if is_first || !self.query.read.is_empty() => None,
             age => Some(age.unwrap_or_default() + self.began.elapsed()),
@@ -204,7 +205,7 @@ impl LogReader {
         self.query.tail.unwrap_or(MAX_LINES).min(MAX_LINES)
     }
 
-    /// Notes how far the worker's log is read now.
+    /// Records the worker's new read position and returns its lines, tagged with the worker's name.
     fn take(&mut self, worker: &str, read: v1::LogRead) -> Vec<v1::LogLine> {
         self.read.insert(worker.to_owned(), (read.log, read.read_to));
         let mut lines = read.lines;
@@ -229,10 +230,10 @@ impl LogReader {
 }
 
 impl LogFollower {
-    /// Waits for new lines, until `end`. Lines are lost when the future is dropped.
+    /// Waits until `end` for new lines. Not cancel-safe: dropping the future loses lines.
     ///
     /// # Errors
-    /// When this node leads no more: the next leader can go on from the last answer.
+    /// Fails if this node is no longer the leader. The client can resume from the last response on the new leader.
     pub(crate) async fn next(&mut self, mut end: Instant) -> Result<v1::LogLines, ApiError> {
         let (mut lines, mut missing) = (Vec::new(), Vec::new());
         let mut is_empty = true;
@@ -252,7 +253,7 @@ impl LogFollower {
                             }
                             lines.extend(self.reader.take(worker, read));
                         }
-                        // It is not asked again in this session.
+                        // The session stays in `busy`, so it is not asked again.
                         Ok(other) => missing.push(missing_lines(worker, refusal_of(other).to_string())),
                         Err(AskError::Gone) => {}
                         Err(AskError::Busy | AskError::TimedOut) => {
@@ -272,7 +273,7 @@ impl LogFollower {
         Ok(self.reader.answer(lines, missing))
     }
 
-    /// Asks every worker that is connected and has no question yet.
+    /// Sends a request to every connected worker that has none pending.
     fn ask(&mut self) {
         let sessions = self.reader.directory.sessions();
         let is_open = |id: &SessionId| sessions.iter().any(|session| session.reporter.session == *id);
@@ -294,7 +295,7 @@ async fn ask(session: Arc<LiveSession>, question: v1::ReadLog) -> Asked {
     (session, answer)
 }
 
-/// By time. Lines of one worker stay in their order, also if its clock was set back.
+/// Sorts lines by time. Each worker's lines keep their order, even if its clock was set back.
 fn sort(lines: &mut Vec<v1::LogLine>) {
     let mut latest: HashMap<String, i64> = HashMap::new();
     let mut timed: Vec<(i64, v1::LogLine)> = Vec::with_capacity(lines.len());

@@ -1,4 +1,4 @@
-//! The nodes of the control plane itself.
+//! Operations on the control plane itself: membership, cluster identity and backups.
 
 use towpath_raft::{GroupMember, Member};
 use towpath_state::{ClusterIdentity, Command};
@@ -6,7 +6,7 @@ use towpath_types::{NodeId, Revision};
 
 use super::{ApiError, App, unexpected};
 
-/// The state as a file.
+/// The cluster state, encoded as a backup file.
 #[derive(Debug)]
 pub(crate) struct Backup {
     pub(crate) revision: Revision,
@@ -49,7 +49,7 @@ impl App {
     }
 
     pub(crate) async fn backup(&self) -> Result<Backup, ApiError> {
-        // Copied first, so that the state is not locked while the file is written.
+        // Clone the state first, so that it is not locked while the backup is encoded.
         let state = self.read(Clone::clone).await?;
         let written = tokio::task::spawn_blocking(move || Backup {
             revision: state.revision(),

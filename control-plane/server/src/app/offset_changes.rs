@@ -1,6 +1,6 @@
-//! Altering and resetting offsets of a stopped connector. A worker asks the connector, and changes what is in Kafka: the
-//! consumer group of a sink, the offsets topics of a source that delivers exactly once. What the control plane keeps of a
-//! source is changed last, so that a failure on the way leaves it as it was.
+//! Alters and resets the offsets of a stopped connector. A worker first calls the connector and updates Kafka: the
+//! consumer group of a sink, or the offsets topics of an exactly-once source. The source offsets in the control plane
+//! are changed last, so that an earlier failure leaves them intact.
 
 use std::time::Duration;
 
@@ -16,19 +16,18 @@ use super::validation::refusal_of;
 use super::{ApiError, App, Chain, OffsetView, unexpected};
 use crate::sessions::{kafka_offsets_of, offset_change, offsets_of};
 
-/// How long tasks that were told to stop are waited for. Most take a moment, and one that hangs is ended by its worker
-/// sooner than this.
+/// How long to wait for stopping tasks. Most stop quickly, and a worker aborts a hung task sooner than this.
 const STOP_PATIENCE: Duration = Duration::from_secs(30);
 
-/// What to do.
+/// The requested offset change.
 #[derive(Debug)]
 pub(crate) enum OffsetRequest {
-    /// Partitions without an offset have none afterwards.
+    /// Sets the given offsets. A partition without an offset has its offset removed.
     Alter(Vec<OffsetView>),
     Reset,
 }
 
-/// A connector that is stopped, and what a worker has to know to change its offsets.
+/// A stopped connector, with the request that a worker needs to change its offsets.
 pub(super) struct Stopped {
     name: ConnectorName,
     kind: ConnectorKind,
@@ -37,7 +36,7 @@ pub(super) struct Stopped {
 }
 
 impl App {
-    /// Returns the message for the user.
+    /// Alters or resets the offsets. Returns the success message for the user.
     pub(crate) async fn change_offsets(
         &self,
         name: &str,
@@ -75,7 +74,8 @@ impl App {
         Ok(message)
     }
 
-    /// There is nothing to keep of a sink but the event. Not as a reset: an earlier source of this name may have left offsets.
+    /// Records the event for a sink, whose offsets are not stored here. Uses an empty alteration instead of a reset,
+    /// because an earlier source with the same name may have left offsets.
     async fn note_change(&self, connector: ConnectorName) {
         let command = Command::AlterOffsets {
             connector,
@@ -91,7 +91,7 @@ impl App {
         }
     }
 
-    /// Waits until nobody can commit any more over what is changed now.
+    /// Waits until all tasks have stopped, so that no commit can overwrite the offset change.
     pub(super) async fn await_stopped(&self, name: &str) -> Result<Stopped, ApiError> {
         let known = ConnectorName::new(name).map_err(|_| ApiError::ConnectorNotFound(name.to_owned()))?;
         let deadline = Instant::now() + STOP_PATIENCE;

@@ -1,4 +1,5 @@
-//! Offsets: of sources from the state, of sinks from their consumer group, which only a worker can reach.
+//! Reads offsets. Source offsets come from the state, and sink offsets from the consumer group, which only a worker can
+//! reach.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::validation::refusal_of;
 use super::{ApiError, App, OffsetView};
 use crate::sessions::LiveSession;
 
-/// Where the offsets of a connector are.
+/// Where a connector's offsets are stored.
 enum Kept {
     Here(Vec<OffsetView>),
     InGroup {
@@ -22,7 +23,7 @@ enum Kept {
 }
 
 impl App {
-    /// Those of a connector that was just stopped are complete once its tasks have committed.
+    /// Returns a connector's offsets. If it was just stopped, first waits for its tasks' final commits.
     pub(crate) async fn offsets(&self, name: &str) -> Result<Vec<OffsetView>, ApiError> {
         match self.await_stopped(name).await {
             Ok(_) | Err(ApiError::NotStopped(_)) => {}
@@ -45,7 +46,7 @@ impl App {
         }
     }
 
-    /// First the worker that runs the connector: it can surely reach the Kafka cluster.
+    /// Returns the connected workers with the connector's owner first, because it is known to reach the Kafka cluster.
     pub(super) async fn owner_first(
         &self,
         owner: Option<&WorkerId>,

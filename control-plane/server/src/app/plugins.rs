@@ -1,4 +1,4 @@
-//! What the connected workers can run.
+//! The plugins that the connected workers offer.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -16,12 +16,13 @@ pub(crate) struct PluginView {
     pub(crate) kind: PluginKind,
     pub(crate) class: String,
     pub(crate) version: Option<String>,
-    /// `native`, `java` or `both`. Only for a class that is installed both ways: other entries stay as in Kafka Connect.
+    /// `native`, `java` or `both`. Set only for a class that has both implementations, so that other entries match
+    /// Kafka Connect.
     pub(crate) implementation: Option<&'static str>,
 }
 
 impl App {
-    /// Sorted by kind, class and version. Empty while no worker is connected.
+    /// Lists the plugins, sorted by kind, class and version. Empty while no worker is connected.
     pub(crate) async fn plugins(&self, connectors_only: bool) -> Result<Vec<PluginView>, ApiError> {
         self.await_workers(|_| true).await?;
         let workers = self.directory.sessions();
@@ -34,7 +35,7 @@ impl App {
         Ok(classes.flat_map(views_of).collect())
     }
 
-    /// The configuration keys of a plugin, a JSON array.
+    /// Returns a plugin's configuration keys as a JSON array.
     pub(crate) async fn plugin_keys(
         &self,
         name: &str,
@@ -44,7 +45,8 @@ impl App {
         let mut named: Vec<&OfferedPlugin> = offered(&workers)
             .filter(|plugin| plugin.is_called(name))
             .collect();
-        // If plugins of two kinds share a name, the first in the list counts. Of one class the native one, else the newest.
+        // If plugins of two kinds share a name, the first in list order wins. Within a class, prefer the native plugin,
+        // then the newest.
         named.sort_by(|a, b| {
             (a.kind, &a.class)
                 .cmp(&(b.kind, &b.class))
@@ -78,7 +80,7 @@ fn by_version(a: &OfferedPlugin, b: &OfferedPlugin) -> Ordering {
     compare_versions(a, b).then(a.cmp(b))
 }
 
-/// One entry for each version of a class.
+/// Returns one entry for each version of a class.
 fn views_of(class: &[&OfferedPlugin]) -> Vec<PluginView> {
     let has_both = implementation_of(class) == Some(BOTH);
     let versions = class.chunk_by(|a, b| a.version == b.version);
@@ -106,7 +108,7 @@ fn offered(workers: &[Arc<LiveSession>]) -> impl Iterator<Item = &OfferedPlugin>
     workers.iter().flat_map(|worker| &worker.offer.plugins)
 }
 
-/// A class of two kinds is listed twice, as in Kafka Connect.
+/// Lists the versions of a class. A class with two plugin kinds is listed twice, as in Kafka Connect.
 fn versions_of(class: &str, named: &[&OfferedPlugin]) -> String {
     let same = named.iter().filter(|plugin| plugin.class == class);
     let mut versions: Vec<(&PluginKind, &str)> = same

@@ -1,4 +1,4 @@
-//! Records and dead letters, which only a worker can reach. They pass through this node and are not kept.
+//! Access to records and dead letters (DLQ). Only workers can read them; this node relays them and stores nothing.
 
 use http::StatusCode;
 use towpath_state::{Difference, KeyChange};
@@ -12,7 +12,7 @@ use super::validation::refusal_of;
 use super::{ApiError, App, REQUEST_DEADLINE, now_ms};
 use crate::sessions::AskError;
 
-/// A question shares the worker's session with its assignments.
+/// Size limit for a request, which shares the worker's session stream with its assignments.
 const MAX_QUESTION_BYTES: usize = 2 << 20;
 /// How far a client's clock may be ahead.
 const CLOCK_SKEW_MS: i64 = 5_000;
@@ -75,7 +75,7 @@ impl App {
         }
     }
 
-    /// Asks one worker, once: a second attempt could write the letters twice.
+    /// Replays dead letters through one worker. Never retries, because a second attempt could write duplicates.
     pub(crate) async fn replay(&self, request: v1::ReplayRequest) -> Result<v1::Replayed, ApiError> {
         let noted = audited(&request);
         let (question, owner) = self
@@ -109,7 +109,7 @@ impl App {
             .await
     }
 
-    /// The question, and the worker that runs the connector.
+    /// Builds the request for a worker. Also returns the worker that runs the connector.
     async fn records_question(
         &self,
         name: String,
@@ -139,9 +139,9 @@ impl App {
     }
 }
 
-/// Which letters, and which parts were mended; never their contents.
+/// Describes a replay for the audit log: the dead letter IDs and which parts were edited, but never the contents.
 fn audited(request: &v1::ReplayRequest) -> Difference {
-    // Room for the most letters that a worker accepts.
+    // Large enough for the maximum number of dead letters that a worker accepts.
     const MAX_CHARS: usize = 32_000;
     let change = |key: &str, after| KeyChange {
         key: key.to_owned(),

@@ -1,9 +1,9 @@
-//! A configuration inside an error message, as Java shows a map.
+//! Formats a configuration for an error message like Java's `Map.toString()`, with secrets masked.
 
 use towpath_types::ConnectorConfig;
 pub(super) use towpath_types::secrets::{HIDDEN, is_secret};
 
-/// `{name=x, file=/data/in.txt}`
+/// Formats the configuration as `{name=x, file=/data/in.txt}`.
 pub(crate) fn shown(config: &ConnectorConfig) -> String {
     let entries = config.iter().map(|(key, value)| {
         let value = match value {

@@ -1,4 +1,4 @@
-//! What connectors and tasks were last known to do, and the topics that they used.
+//! The last reported status of connectors and tasks, and the topics that they have used.
 
 use towpath_state::{Command, UnitStatus};
 use towpath_types::{ConnectorName, TaskNumber};
@@ -30,13 +30,13 @@ impl App {
             .ok_or_else(|| ApiError::NoTaskStatus(format!("{name}-{task}")))
     }
 
-    /// None of an unknown connector, as Kafka Connect answers.
+    /// Returns the connector's active topics. Empty for an unknown connector, as in Kafka Connect.
     pub(crate) async fn topics(&self, name: &str) -> Result<Vec<String>, ApiError> {
         self.read(|state| state.topics(name).into_iter().flatten().cloned().collect())
             .await
     }
 
-    /// No error for an unknown connector, as Kafka Connect answers.
+    /// Resets the connector's active topics. Succeeds for an unknown connector, as in Kafka Connect.
     pub(crate) async fn reset_topics(&self, name: &str) -> Result<(), ApiError> {
         let Ok(connector) = ConnectorName::new(name) else {
             return Ok(());

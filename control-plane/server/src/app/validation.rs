@@ -1,4 +1,4 @@
-//! Validation of configurations: asked of a worker that has the plugin, because only workers have plugins.
+//! Validates configurations. Only workers have plugins, so validation runs on a worker that has the connector's plugin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use crate::sessions::{AskError, LiveSession};
 
 const CLASS: &str = "connector.class";
 const SELECTOR: &str = "worker.selector";
-/// Class names may be written without this ending.
+/// An optional suffix of class names.
 const SUFFIX: &str = "Connector";
-/// How often to check for a worker that is awaited, even if nothing has changed.
+/// How often to poll while waiting for a worker, even without a change notification.
 const LOOK: Duration = Duration::from_millis(100);
-/// A reference that only a worker can resolve.
+/// The start of a config provider reference, which only a worker can resolve.
 const REFERENCE: &str = "${";
 
 /// A configuration that a worker has found valid.
@@ -37,15 +37,17 @@ pub(crate) struct Validated {
     pub(crate) config: Arc<ConnectorConfig>,
     pub(crate) kind: ConnectorKind,
     pub(super) implementation: Option<Implementation>,
-    /// Whether a key is described as something else than a password.
+    /// For each described key, whether its type is other than PASSWORD.
     pub(super) described_keys: BTreeMap<String, bool>,
 }
 
 impl App {
+    /// Validates a configuration before it is stored.
+    ///
     /// # Errors
-    /// With every error of the configuration.
+    /// Fails with all validation errors of the configuration.
     pub(super) async fn check(&self, name: &str, config: ConnectorConfig) -> Result<Validated, ApiError> {
-        // What a viewer has exported would otherwise replace the real values.
+        // Reject masked values. Otherwise, applying a viewer's export would overwrite the real values.
         if let Some((key, _)) = config.iter().find(|(_, value)| *value == Some(HIDDEN)) {
             return Err(ApiError::InvalidConfig {
                 count: 1,
@@ -75,7 +77,7 @@ impl App {
         })
     }
 
-    /// The result of the validation, with or without errors.
+    /// Returns the validation result, whether or not it contains errors.
     pub(crate) async fn validate(
         &self,
         plugin: &str,
@@ -93,7 +95,8 @@ impl App {
             .await
     }
 
-    /// A blocking key is an error, unless the stored connector already has it. Then it is a warning.
+    /// Validates on a worker. A key with a blocking warning is an error, unless the stored connector already has that
+    /// key; then it stays a warning.
     async fn ask_for_validation(
         &self,
         name: &str,
@@ -106,7 +109,8 @@ impl App {
         let accepted = if self.is_started.load(Ordering::Relaxed) {
             self.accepted_keys(name, config).await?
         } else {
-            // `towpath standalone` creates the connectors of its files at each start. They count as stored.
+            // `towpath standalone` creates the connectors from its files on every start, so treat them as already
+            // stored.
             let blocking = answer.warnings.iter().filter(|warning| is_blocking(warning));
             blocking.map(|warning| warning.key.clone()).collect()
         };
@@ -149,13 +153,13 @@ impl App {
         }
     }
 
-    /// Workers that a connector does not choose need not have its transforms and converters, and are asked last.
+    /// Sorts the workers that match `selector` first. The others may lack the connector's transforms and converters.
     pub(super) fn chosen_first(
         &self,
         mut workers: Vec<Arc<LiveSession>>,
         selector: &str,
     ) -> Vec<Arc<LiveSession>> {
-        // One that cannot be read is an error that any worker finds.
+        // Ignore an invalid selector: any worker reports it as a validation error.
         if let Ok(selector) = selector.parse::<Selector>() {
             self.store.read_local(|state| {
                 let is_chosen = |session: &LiveSession| {
@@ -184,12 +188,12 @@ impl App {
                 available: available(&others),
             });
         }
-        // Workers that have the jar can answer for either implementation.
+        // Prefer workers that have the JAR, because they can validate either implementation.
         able.sort_by_key(|worker| !has_jar(worker, class));
         Ok(able)
     }
 
-    /// Never empty.
+    /// Returns the connected workers, or an error if there are none.
     pub(super) async fn connected_workers(&self) -> Result<Vec<Arc<LiveSession>>, ApiError> {
         self.await_workers(|_| true).await?;
         let workers = self.directory.sessions();
@@ -200,8 +204,8 @@ impl App {
         }
     }
 
-    /// Waits until a suitable worker is connected, or no suitable worker is registered any more. After a change of leader,
-    /// workers reconnect within moments; one that does not is removed at the end of its lease.
+    /// Waits until a suitable worker is connected, or none is registered. After a leader change, workers reconnect
+    /// within moments; a worker that does not is removed when its lease expires.
     pub(super) async fn await_workers(&self, will_do: impl Fn(&Worker) -> bool) -> Result<(), ApiError> {
         let deadline = Instant::now() + self.directory.lease().patience();
         let mut changes = self.directory.changes();
@@ -213,7 +217,7 @@ impl App {
                 let able = state.workers().iter().filter(|(_, worker)| will_do(worker));
                 able.map(|(id, _)| live.contains(id)).collect()
             });
-            // In standalone mode the REST API answers a moment before the process's own worker has registered.
+            // In standalone mode, the REST API is up shortly before the embedded worker registers.
             let is_starting =
                 !self.is_started.load(Ordering::Relaxed) && self.directory.sessions().is_empty();
             if (wanted.is_empty() && !is_starting) || wanted.contains(&true) || Instant::now() >= deadline {
@@ -226,8 +230,8 @@ impl App {
         }
     }
 
-    /// Only for questions that may be asked twice. If the sessions end before there is an answer, the workers that are
-    /// connected by then are asked: they reconnect to the new leader within moments.
+    /// Sends an idempotent request, with retries. If all sessions end without a response, retries with the workers that
+    /// are connected by then, since they reconnect to a new leader within moments.
     pub(super) async fn ask_patiently<F: Future<Output = Result<Vec<Arc<LiveSession>>, ApiError>>>(
         &self,
         workers: impl Fn() -> F,
@@ -242,7 +246,7 @@ impl App {
         }
     }
 
-    /// Asks one worker after the other until one answers: a session may end at any time.
+    /// Tries the workers in order until one responds, because a session may end at any time.
     pub(super) async fn ask_first(
         &self,
         workers: &[Arc<LiveSession>],
@@ -256,13 +260,13 @@ impl App {
                 Err(error @ AskError::TimedOut) => return Err(error.into()),
             }
         }
-        // Sessions end when this node stops leading. The next leader can ask the same workers.
+        // Sessions end when this node loses leadership. Report that, so that the request is retried on the new leader.
         self.leader_only()?;
         Err(last.into())
     }
 }
 
-/// The worker refused, or gave an answer to another kind of question.
+/// Converts a worker's error response, or a response of an unexpected type, to an error.
 pub(super) fn refusal_of(answer: Answer) -> ApiError {
     match answer {
         Answer::Error(AnswerError { status, message }) => {
@@ -293,7 +297,7 @@ pub(super) fn refusal_of(answer: Answer) -> ApiError {
     }
 }
 
-/// `None` for a new connector, and for one that gets another class.
+/// The implementation that a stored connector is pinned to. `None` for a new connector, or if the class changes.
 fn kept_implementation(state: &ClusterState, name: &str, class: &str) -> Option<Implementation> {
     let connector = state.connector(name)?;
     let mut plugins = state
@@ -318,7 +322,7 @@ fn has_connector(worker: &LiveSession, class: &str) -> bool {
         .any(|plugin| plugin.kind.is_connector() && plugin.is_called(class))
 }
 
-/// In Java's format.
+/// Lists the available connectors in the format of Kafka Connect's error message.
 fn available(workers: &[Arc<LiveSession>]) -> String {
     let plugins = workers.iter().flat_map(|worker| &worker.offer.plugins);
     let connectors = plugins.filter(|plugin| plugin.kind.is_connector());

@@ -1,4 +1,4 @@
-//! Answers of the operations, before they become JSON or protobuf.
+//! Operation results, before conversion to JSON or protobuf.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,8 +58,8 @@ impl From<ConnectorStatus<'_>> for StatusView {
 }
 
 impl StatusView {
-    /// `None` for an unknown connector, and for a new one that has not reported yet. A connector that no worker can run has
-    /// a status all the same: it says why.
+    /// Returns `None` for an unknown connector, or a new one that has not reported yet. A connector that no worker can
+    /// run still gets a status, which gives the reason.
     pub(crate) fn of(state: &ClusterState, name: &str, without_kafka: &WithoutKafka) -> Option<Self> {
         let connector = state.connector(name)?;
         let obstacle = || state.obstacle_given(connector, None, without_kafka);
@@ -94,7 +94,7 @@ impl StatusView {
         })
     }
 
-    /// Gives the reason as the trace of every unit that is UNASSIGNED.
+    /// Sets `reason` as the trace of every UNASSIGNED unit.
     fn explain(&mut self, reason: &str) {
         let units = std::iter::once(&mut self.connector).chain(self.tasks.iter_mut().map(|(_, task)| task));
         for unit in units.filter(|unit| unit.state == UnitState::Unassigned) {
@@ -102,7 +102,7 @@ impl StatusView {
         }
     }
 
-    /// Shows the units of these workers as UNASSIGNED, because their leases are over.
+    /// Shows the units of the `overdue` workers as UNASSIGNED, because their leases have expired.
     pub(crate) fn without(mut self, overdue: &BTreeSet<WorkerId>, state: &ClusterState) -> Self {
         if !overdue.is_empty() {
             hide(
@@ -117,7 +117,7 @@ impl StatusView {
         self
     }
 
-    /// Shows these units as being restarted; version and trace stay those of the old run.
+    /// Shows these units as RESTARTING. They keep the version and trace of the previous run.
     pub(super) fn show_restarting(&mut self, units: &[UnitId]) {
         for unit in units {
             match unit.task_number() {
@@ -141,7 +141,7 @@ fn never_assigned() -> UnitStatus {
     }
 }
 
-/// Only if the connector's worker has the class both ways: other statuses stay as in Kafka Connect.
+/// Returns the implementation only if the connector's worker has both, so that other statuses match Kafka Connect.
 fn shown_implementation(state: &ClusterState, name: &str) -> Option<Implementation> {
     let connector = state.connector(name)?;
     let worker = state.workers().get(&connector.unit.holder.as_ref()?.worker)?;
@@ -151,7 +151,7 @@ fn shown_implementation(state: &ClusterState, name: &str) -> Option<Implementati
     connector.implementation.filter(|_| has_both)
 }
 
-/// When a worker's lease is over, nobody knows what its units do.
+/// Shows the unit as UNASSIGNED if its worker's lease has expired, because its real state is unknown.
 fn hide(status: &mut UnitStatus, (overdue, state): (&BTreeSet<WorkerId>, &ClusterState), unit: &UnitId) {
     if state.owner_of(unit).is_some_and(|owner| overdue.contains(owner)) {
         status.state = UnitState::Unassigned;
@@ -202,7 +202,7 @@ impl ListedConnector {
     }
 }
 
-/// One source partition, or partition of a consumer group, with its offset, both JSON.
+/// A source partition or consumer group partition, and its offset. Both are JSON.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OffsetView {
     pub(crate) partition: String,
@@ -218,7 +218,7 @@ mod tests {
 
     use super::*;
 
-    /// A connector that a worker has reported RUNNING.
+    /// Builds a state with a connector that a worker has reported as RUNNING.
     fn running(name: &ConnectorName, worker: &WorkerId) -> ClusterState {
         let mut state = ClusterState::new();
         let session = SessionId::new("s");

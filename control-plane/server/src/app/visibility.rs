@@ -1,5 +1,5 @@
-//! What the caller's roles let them see of connectors. A configuration may hold passwords under any key, so only editors see
-//! all its values.
+//! Filters connectors and masks configuration values according to the caller's roles. Any key may hold a password, so
+//! only editors see all values.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The warnings of a stored configuration. They depend on a worker's plugins, providers and settings, so workers are asked.
+//! Warnings about a stored configuration. Workers compute them, because they depend on a worker's plugins, config
+//! providers and settings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::diagnostics::runs;
 use super::{ApiError, App};
 use crate::sessions::LiveSession;
 
-/// How long a worker may take. It contacts nothing but its config providers.
+/// Timeout for a worker's response. The worker contacts only its config providers.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 impl App {
@@ -52,13 +53,14 @@ impl App {
         }
     }
 
-    /// The blocking keys that the stored connector of this name already has, with the values that they have in `config`.
+    /// Returns the stored connector's keys that have a blocking warning and whose values are unchanged in `config`.
     pub(super) async fn accepted_keys(
         &self,
         name: &str,
         config: &ConnectorConfig,
     ) -> Result<Vec<String>, ApiError> {
-        // Any editor may validate under any name, and must not learn the values of another team's connector that way.
+        // Any editor may validate under any name, and must not be able to probe the values of another team's connector
+        // that way.
         let may_edit = self.permit().is_none_or(|permit| permit.may_edit(name));
         let stored = self
             .store
@@ -76,7 +78,7 @@ pub(super) fn is_blocking(warning: &ConfigWarning) -> bool {
     warning.kind() == ConfigWarningKind::Blocking
 }
 
-/// `None` from a worker of an older version, which does not know the request.
+/// Requests a worker's warnings. Returns `None` for an older worker that does not support the request.
 async fn check(
     worker: &LiveSession,
     config: &ConnectorConfig,
@@ -90,7 +92,7 @@ async fn check(
     })
 }
 
-/// Each warning once. One that only some workers report names them.
+/// Merges and deduplicates the warnings. A warning that only some workers report is prefixed with their names.
 fn merged(by_worker: &[(String, Vec<ConfigWarning>)]) -> Vec<ConfigWarning> {
     let mut distinct: Vec<&ConfigWarning> = Vec::new();
     for warning in by_worker.iter().flat_map(|(_, warnings)| warnings) {

@@ -1,5 +1,5 @@
-//! Changes of connectors as they happen, level-triggered: a watcher compares what it has shown with what is now. One
-//! that is slow misses the steps between, never the outcome, and keeps one view a connector however slow it is.
+//! Level-triggered connector watches: a watcher compares what it last sent with the current state. A slow watcher
+//! misses intermediate states but never the final one, and it stores only one view per connector.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use towpath_types::{ConnectorName, Revision, WorkerId};
 use super::{App, Expansion, ListedConnector};
 use crate::reconcile::sleep_until;
 
-/// Changes that come closer than this are shown together.
+/// Changes within this interval are sent together.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
 const EVERYTHING: Expansion = Expansion {
@@ -33,7 +33,7 @@ pub(crate) struct Watcher {
     changes: watch::Receiver<Revision>,
     workers: watch::Receiver<()>,
     metrics: watch::Receiver<StoreMetrics>,
-    /// Empty: every connector.
+    /// The connectors to watch. Empty means all.
     names: BTreeSet<String>,
     shown: BTreeMap<ConnectorName, ListedConnector>,
 }
@@ -52,8 +52,9 @@ impl App {
 }
 
 impl Watcher {
-    /// Waits for changes; to a new watcher, everything that is there is one. A worker's lease that ends is a change of what it
-    /// runs. `None` when the store is gone or this node leads no more, because what it knows may then be old.
+    /// Waits for changes. The first call reports every existing connector, and an expired worker lease counts as a
+    /// change to that worker's connectors. Returns `None` when the store is closed or this node loses leadership,
+    /// because its state may then be stale.
     pub(crate) async fn next(&mut self) -> Option<(Revision, Vec<Event>)> {
         loop {
             self.changes.borrow_and_update();

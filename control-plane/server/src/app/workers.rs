@@ -1,4 +1,4 @@
-//! Workers: who they are, what runs on them, and emptying one of them.
+//! Lists workers and their units, and drains workers.
 
 use std::collections::BTreeMap;
 
@@ -7,23 +7,23 @@ use towpath_types::{Labels, ProcessId, UnitId, UnitState, WorkerId};
 
 use super::{ApiError, App, by_itself, unexpected};
 
-/// How long a worker is listed after it was lost. Names of containers do not come back.
+/// How long a lost worker stays listed. The listing must expire, because container names are never reused.
 const SHOWN_LOST_MS: u64 = 24 * 60 * 60 * 1_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WorkerState {
     Live,
-    /// Its connection is lost, but its lease is still running.
+    /// The worker is disconnected, but its lease has not expired.
     Silent,
     Draining,
-    /// It has died, or was silent for longer than its lease: it is registered no more, and its units are elsewhere.
+    /// The worker died or its lease expired. It is no longer registered, and its units have been reassigned.
     Lost,
 }
 
 #[derive(Debug)]
 pub(crate) struct WorkerView {
     pub(crate) id: WorkerId,
-    /// Empty of a worker that is lost, as are the labels.
+    /// Empty for a lost worker, as are the labels.
     pub(crate) version: String,
     pub(crate) state: WorkerState,
     pub(crate) labels: Labels,
@@ -34,9 +34,9 @@ pub(crate) struct WorkerView {
 pub(crate) struct WorkerUnit {
     pub(crate) unit: UnitId,
     pub(crate) state: UnitState,
-    /// It is being stopped, and not started there again.
+    /// The unit is stopping and will not restart on this worker.
     pub(crate) is_leaving: bool,
-    /// Why no other worker can take it, while this one drains.
+    /// Why no other worker can take the unit. Set only while this worker drains.
     pub(crate) obstacle: Option<Obstacle>,
 }
 
@@ -68,7 +68,7 @@ impl App {
             .ok_or_else(|| ApiError::WorkerNotFound(name.to_owned()))
     }
 
-    /// With `process`, only if that process of the worker is the one that is registered.
+    /// Starts or stops draining a worker. If `process` is set, acts only if it is the worker's registered process.
     pub(crate) async fn set_draining(
         &self,
         name: &str,
@@ -87,7 +87,7 @@ impl App {
         }
     }
 
-    /// Only the leader knows who is connected.
+    /// Returns the connected workers. Only the leader knows them.
     fn known_live(&self) -> Result<LiveWorkers, ApiError> {
         self.leader_only()?;
         Ok(self.directory.live_workers())
@@ -109,7 +109,7 @@ fn worker_view(state: &ClusterState, (id, worker): (&WorkerId, &Worker), live: &
     }
 }
 
-/// Workers that the events say are lost, and that have not come back.
+/// Returns the workers that were recently lost, according to the events, and have not registered again.
 fn lost(state: &ClusterState) -> impl Iterator<Item = WorkerView> {
     let since = by_itself().at_ms.saturating_sub(SHOWN_LOST_MS);
     let mut last = BTreeMap::new();

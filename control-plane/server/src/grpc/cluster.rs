@@ -1,4 +1,4 @@
-//! `towpath.v1.Cluster`.
+//! The `towpath.v1.Cluster` service.
 
 use tonic::{Request, Response, Status};
 use towpath_wire::v1;

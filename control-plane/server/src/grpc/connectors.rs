@@ -1,4 +1,4 @@
-//! `towpath.v1.Connectors`.
+//! The `towpath.v1.Connectors` service.
 
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};

@@ -1,4 +1,4 @@
-//! Views of the application layer as messages.
+//! Converts the application layer's views to protobuf messages.
 
 use towpath_state::UnitStatus;
 use towpath_wire::v1;

@@ -1,4 +1,4 @@
-//! `towpath.v1.Events`, and who sends a request over gRPC.
+//! The `towpath.v1.Events` service, and identification of gRPC callers.
 
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ impl Events for Face {
 }
 
 impl Face {
-    /// For operations of which events are kept, or whose answer depends on the caller's roles.
+    /// Binds the application layer to the request's caller. Needed for operations that record events or depend on the
+    /// caller's roles.
     pub(super) fn app_for<T>(&self, request: &Request<T>) -> App {
         let headers = request.metadata().as_ref();
         self.app.asked_by(headers, request.extensions())

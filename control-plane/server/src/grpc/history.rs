@@ -1,4 +1,4 @@
-//! `towpath.v1.History`.
+//! The `towpath.v1.History` service.
 
 use tonic::{Request, Response, Status};
 use towpath_wire::v1;

@@ -1,4 +1,4 @@
-//! `towpath.v1.Members`.
+//! The `towpath.v1.Members` service.
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -12,7 +12,7 @@ use towpath_wire::v1::members_server::Members;
 use super::{Face, answered};
 use crate::app::Backup;
 
-/// Of a backup in one message: clients take no more than 4 MB as a rule.
+/// Bytes of a backup per message. Clients usually accept at most 4 MB.
 const PART_BYTES: usize = 1024 * 1024;
 
 #[tonic::async_trait]
@@ -104,7 +104,7 @@ fn wire_identity(identity: ClusterIdentity) -> v1::ClusterIdentity {
     }
 }
 
-/// Each is copied when it is sent.
+/// Splits a backup into messages. Each part is copied lazily, when it is sent.
 fn parts(Backup { revision, file }: Backup) -> impl Iterator<Item = v1::BackupPart> {
     let file_bytes = u64::try_from(file.len()).expect("a length fits 64 bits");
     let starts = (0..file.len()).step_by(PART_BYTES);

@@ -1,4 +1,4 @@
-//! `towpath.v1.Monitoring`.
+//! The `towpath.v1.Monitoring` service.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use towpath_wire::v1::monitoring_server::Monitoring;
 use super::{Face, answered, to_status};
 use crate::app::{ApiError, LogQuery, LogReader};
 
-/// Answers that a client has not taken yet. While it takes its time, lines stay with the workers.
+/// Maximum responses buffered for a client. While the client is slow, further lines stay on the workers.
 const MAX_UNREAD: usize = 4;
 
-/// A client that follows hears something at least this often, so that it notices a connection that is dead.
+/// A following client receives a message at least this often, so that it can detect a dead connection.
 const LIFE_SIGN: Duration = Duration::from_secs(10);
 
 type Sender = mpsc::Sender<Result<v1::LogLines, Status>>;
@@ -45,7 +45,7 @@ impl Monitoring for Face {
             tokio::select! {
                 ended = face.send_lines(reader, request.follow, &sender) => {
                     if let Err(error) = ended {
-                        // A client that is gone or reads nothing sees the end of the stream.
+                        // If the client has disconnected or its buffer is full, the stream just ends.
                         let _told = sender.try_send(Err(to_status(error))).is_ok();
                     }
                 }
@@ -62,7 +62,7 @@ impl Monitoring for Face {
 }
 
 impl Face {
-    /// Ends when everything is sent, or with the client if new lines are wanted too.
+    /// Sends the existing lines. With `follow`, continues with new lines until the client disconnects.
     async fn send_lines(&self, mut reader: LogReader, follow: bool, sender: &Sender) -> Result<(), ApiError> {
         send(sender, reader.read_all().await).await;
         if !follow {
@@ -78,7 +78,7 @@ impl Face {
 
 async fn send(sender: &Sender, answer: v1::LogLines) {
     for part in in_parts(answer) {
-        // The caller notices when the client has gone.
+        // Ignore the error: the calling task detects a disconnected client.
         let _is_there = sender.send(Ok(part)).await.is_ok();
     }
 }
@@ -91,8 +91,8 @@ fn bytes_of(line: &v1::LogLine) -> usize {
     line.worker.len() + line.target.len() + line.message.len() + fields.sum::<usize>()
 }
 
-/// An answer in messages of limited size. Each says how far the logs are read with it, so that a client can go on after any
-/// of them.
+/// Splits a response into messages of limited size. Each carries its own read positions, so that a client can resume
+/// after any of them.
 fn in_parts(answer: v1::LogLines) -> Vec<v1::LogLines> {
     let v1::LogLines {
         lines,
@@ -103,7 +103,7 @@ fn in_parts(answer: v1::LogLines) -> Vec<v1::LogLines> {
     if parts.is_empty() {
         parts.push(Vec::new());
     }
-    // What the later parts begin with, by worker.
+    // For each worker, the first sequence number in the later messages.
     let mut unread: HashMap<String, u64> = HashMap::new();
     let mut messages: Vec<v1::LogLines> = Vec::new();
     for lines in parts.into_iter().rev() {

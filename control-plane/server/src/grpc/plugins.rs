@@ -1,4 +1,4 @@
-//! `towpath.v1.Plugins`.
+//! The `towpath.v1.Plugins` service.
 
 use tonic::{Request, Response, Status};
 use towpath_wire::v1;

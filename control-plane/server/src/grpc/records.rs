@@ -1,4 +1,4 @@
-//! `towpath.v1.Records`.
+//! The `towpath.v1.Records` service.
 
 use tonic::{Request, Response, Status};
 use towpath_wire::v1;

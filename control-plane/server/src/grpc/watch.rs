@@ -1,4 +1,4 @@
-//! The stream of changes. One task a watcher; it ends when the client goes or the control plane stops.
+//! The connector watch stream. Each watcher has a task, which ends when the client disconnects or the node stops.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use towpath_wire::v1::connector_event;
 use super::Face;
 use crate::app::{Event, Watcher};
 
-/// Events that a client has not taken yet. While it takes its time, changes gather in the watcher, one a connector.
+/// Maximum events buffered for a client. While the client is slow, the watcher coalesces changes to one per connector.
 const MAX_UNREAD: usize = 64;
-/// Each watcher keeps a view of every connector.
+/// Watchers are limited, because each keeps a view of every connector.
 pub(super) const MAX_WATCHERS: usize = 256;
 
 type Sender = mpsc::Sender<Result<v1::ConnectorEvent, Status>>;
@@ -50,7 +50,7 @@ async fn follow(mut watcher: Watcher, sender: &Sender) {
         }
     }
     let over = Status::unavailable("this node of the control plane leads no more: watch again");
-    // A client that is gone or reads nothing sees the end of the stream.
+    // If the client has disconnected or its buffer is full, the stream just ends.
     let _told = sender.try_send(Err(over)).is_ok();
 }
 

@@ -1,4 +1,4 @@
-//! `towpath.v1.Workers`.
+//! The `towpath.v1.Workers` service.
 
 use tonic::{Request, Response, Status};
 use towpath_types::ProcessId;

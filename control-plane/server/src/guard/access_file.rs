@@ -1,4 +1,4 @@
-//! Reads the access file: users, how they log in, and their roles. A key that is not known is an error.
+//! Parses the access file: users, their credentials and their roles. An unknown key is an error.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -37,14 +37,14 @@ pub(super) struct Account {
     pub(super) roles: Vec<Grant>,
 }
 
-/// Seconds since 1970.
+/// An expiry time, in seconds since the Unix epoch.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct Expiry(pub(super) u64);
 
 pub(super) struct Access {
     pub(super) users: BTreeMap<String, Account>,
-    /// The user of each static token.
+    /// Maps the hash of each static token to its user.
     pub(super) tokens: HashMap<TokenHash, String>,
     pub(super) password_file: Option<PasswordFile>,
     pub(super) oidc: Option<Oidc>,
@@ -62,7 +62,8 @@ impl TryFrom<String> for Expiry {
 }
 
 impl Account {
-    /// Only without a login of its own: a forgotten line in that file must not open an account that has a certificate.
+    /// Whether the account uses the password file. Only accounts without their own credentials do, so that a stale line
+    /// in that file cannot unlock an account that has a certificate.
     pub(super) fn uses_password_file(&self) -> bool {
         self.password.is_none() && self.token.is_none() && !self.certificate
     }
@@ -80,9 +81,9 @@ impl Access {
         })
     }
 
-    /// Relative paths start at `folder`.
+    /// Parses the file's text. Relative paths are resolved against `folder`.
     fn parse(text: &str, folder: &Path) -> Result<Self, String> {
-        // Only this pass notices a user who is listed twice.
+        // Only this untyped pass detects a user that is listed twice.
         serde_yaml_ng::from_str::<serde_yaml_ng::Value>(text).map_err(without_value)?;
         let file: AccessFile = serde_yaml_ng::from_str(text).map_err(without_value)?;
         if file.users.is_empty() && file.oidc.is_none() {
@@ -119,7 +120,8 @@ impl Access {
     }
 }
 
-/// serde quotes a value of the wrong type, and in `alice: s3cret` that is a password.
+/// Formats the error without the offending value. serde quotes a value of the wrong type, and in `alice: s3cret` that
+/// value is a password.
 fn without_value(error: serde_yaml_ng::Error) -> String {
     let text = error.to_string();
     match (text.split_once("invalid type: "), text.rsplit_once(", expected ")) {

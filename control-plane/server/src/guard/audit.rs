@@ -1,5 +1,5 @@
-//! The audit log of one node: what it carried out and what it refused, as JSON lines. The latest entries are also kept in memory
-//! for the API.
+//! A node's audit log: executed and denied requests, as JSON lines. The latest entries are also kept in memory for the
+//! API.
 
 use std::collections::VecDeque;
 use std::fs::OpenOptions;
@@ -17,9 +17,10 @@ use crate::app::now_ms;
 use crate::rest::iso;
 
 const MAX_IN_MEMORY: usize = 1_000;
-/// Clients choose names, so long ones are cut.
+/// Longer texts are truncated, because clients control them.
 const MAX_TEXT_BYTES: usize = 512;
-/// Strangers must not be able to fill the disk quickly. Refusals beyond these limits are only counted.
+/// Rate limit for logging denials, so that unauthenticated clients cannot quickly fill the disk. Denials over the limit
+/// are only counted.
 const REFUSALS_PER_SECOND: u32 = 10;
 const REFUSAL_BURST: u32 = 1_000;
 
@@ -29,14 +30,14 @@ pub(super) enum Outcome {
     Done,
     Failed,
     Refused,
-    /// The client hung up or the server gave up; the change may have been made.
+    /// The client disconnected or the request timed out. The change may have been applied.
     #[default]
     Unknown,
 }
 
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Entry {
-    /// Counts from 1 at each start of the node.
+    /// A sequence number that restarts at 1 when the node starts.
     pub(super) number: u64,
     pub(super) time: Option<String>,
     pub(super) user: Option<String>,
@@ -50,13 +51,13 @@ pub(crate) struct Entry {
     pub(super) reason: Option<String>,
     pub(super) changes: Vec<KeyChange>,
     pub(super) more_changes: u32,
-    /// Since the previous entry.
+    /// The number of denials that were not logged since the previous entry.
     pub(super) skipped_refusals: u64,
 }
 
 #[derive(Debug)]
 pub(crate) struct Audit {
-    /// Without a file, refusals still go to the node's log.
+    /// Without a file, denials still go to the node's log.
     file: Option<PathBuf>,
     /// A std mutex: held while a line is appended, so that lines are in order.
     latest: Mutex<Latest>,

@@ -1,4 +1,4 @@
-//! Why the guard refuses a request, and how the client is told.
+//! The reasons for which the guard denies a request, and the corresponding responses.
 
 use axum::Json;
 use axum::response::{IntoResponse as _, Response};
@@ -16,7 +16,7 @@ pub(super) enum Denial {
         "Authentication is required: send a user name and password, a bearer token or a client certificate"
     )]
     NoCredentials,
-    /// `user` is set if there is such a user. Other names are not logged: they may be mistyped passwords.
+    /// `user` is set only if that user exists. Unknown names are not logged, because they may be mistyped passwords.
     #[error("The user name or password is wrong")]
     WrongPassword { user: Option<String> },
     #[error("The bearer token is not accepted: {0}")]

@@ -29,13 +29,13 @@ struct Header {
     alg: String,
     kid: Option<String>,
     typ: Option<Value>,
-    /// Extensions that must be understood. None is.
+    /// Critical extensions. None is supported, so a token with this field is rejected.
     crit: Option<Value>,
 }
 
 pub(super) struct Jwt<'a> {
     header: Header,
-    /// Header and claims, as they were sent.
+    /// The signed part of the token: the encoded header and claims.
     signed: &'a str,
     claims: &'a str,
     signature: Vec<u8>,
@@ -67,7 +67,7 @@ impl<'a> Jwt<'a> {
         self.header.kid.is_some() && keys.iter().all(|key| key.kid != self.header.kid)
     }
 
-    /// The claims, if one of these keys has signed them.
+    /// Returns the claims if one of these keys signed the token.
     pub(super) fn verify(&self, keys: &[Jwk]) -> Option<Value> {
         let fits = |key: &&Jwk| {
             (self.header.kid.is_none() || key.kid == self.header.kid)
@@ -81,7 +81,7 @@ impl<'a> Jwt<'a> {
     fn verify_with(&self, key: &Jwk) -> Option<()> {
         let (message, signature) = (self.signed.as_bytes(), &self.signature);
         let rsa = |parameters: &RsaParameters| {
-            // Some providers put a sign byte in front, which ring refuses.
+            // Strip leading zeros: some providers prepend a sign byte, which ring rejects.
             let n = decode(&key.n)?
                 .into_iter()
                 .skip_while(|byte| *byte == 0)

@@ -1,4 +1,4 @@
-//! How many requests one client may send per second, and have in progress at once.
+//! Per-client limits on the request rate and on concurrent requests.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -9,11 +9,11 @@ use tokio::time::Instant;
 use super::denial::Denial;
 use crate::security::Security;
 
-/// The defaults with an access file. Without one there is no limit unless it is set.
+/// The default rate limit with an access file. Without an access file, there are no default limits.
 const DEFAULT_PER_SECOND: u32 = 1_000;
-/// A quarter of what the REST API handles at once.
+/// A quarter of the REST API's total concurrency limit.
 const DEFAULT_CONCURRENT: u32 = 256;
-/// Beyond this many clients, those without a request in progress are forgotten.
+/// At this many tracked clients, those without an in-flight request are evicted.
 const MAX_CLIENTS: usize = 20_000;
 
 /// A token bucket.
@@ -39,7 +39,7 @@ struct Usage {
     in_progress: u32,
 }
 
-/// A request in progress.
+/// Counts one in-flight request until it is dropped.
 pub(super) struct Slot<'a> {
     limits: &'a Limits,
     client: String,
@@ -82,7 +82,7 @@ impl Limits {
         }
     }
 
-    /// `None` if there are no limits.
+    /// Admits a request if the client is within its limits. Returns `None` if no limits are configured.
     pub(super) fn enter(&self, client: impl FnOnce() -> String) -> Result<Option<Slot<'_>>, Denial> {
         if self.per_second.is_none() && self.concurrent.is_none() {
             return Ok(None);

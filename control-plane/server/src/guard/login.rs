@@ -1,4 +1,4 @@
-//! Finds out which user a request is from: by password, bearer token or client certificate.
+//! Authenticates a request by password, bearer token or client certificate.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use super::roles::User;
 use super::secrets::{PasswordHash, TokenHash};
 use super::table::Need;
 
-/// How long a password may wait for its turn to be hashed.
+/// How long a password check may wait for the hashing slot.
 const HASHING_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Logins {
     access: Reloading<Access>,
-    /// One password is hashed at a time, so that guessing cannot take more than one core.
+    /// Only one password is hashed at a time, so that brute-force attempts cannot use more than one core.
     hashing: Arc<Semaphore>,
 }
 
@@ -38,7 +38,8 @@ impl Logins {
         need == Need::NoLogin || matches!(need, Need::Probe(probe) if self.access.get().open.contains(&probe))
     }
 
-    /// An `Authorization` header decides alone. The certificate counts only without one, since it may be a proxy's.
+    /// Identifies the user. An `Authorization` header takes precedence over the client certificate, which may belong to
+    /// a proxy.
     pub(super) async fn identify(
         &self,
         headers: &HeaderMap,
@@ -98,7 +99,7 @@ impl Logins {
         else {
             return Err(Denial::Unchecked("too many passwords are waiting to be checked"));
         };
-        // A parallel request of the same client may have been first.
+        // A concurrent request from the same client may have verified the password in the meantime.
         if is_known() {
             return Ok(true);
         }
@@ -106,7 +107,7 @@ impl Logins {
         let verified = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let own = hash_of(&access, &login.user);
-            // An unknown user costs the same work, so that timing does not reveal who exists.
+            // Hash for an unknown user too, so that timing does not reveal which users exist.
             let any = own.or_else(|| {
                 access
                     .users
@@ -123,7 +124,7 @@ fn hash_of<'a>(access: &'a Access, user: &str) -> Option<&'a PasswordHash> {
     access.users.get(user)?.password.as_ref()
 }
 
-/// Someone who is only in the password file has no role.
+/// Builds an authenticated user, unless the account has expired. A user who is only in the password file has no role.
 fn user(access: &Access, name: &str, login: &'static str) -> Result<User, Denial> {
     let account = access.users.get(name);
     if account

@@ -1,4 +1,4 @@
-//! Bearer tokens of an OpenID Connect provider: the claims that must hold, and the roles of its groups.
+//! OpenID Connect bearer tokens: validates their claims and maps their groups to roles.
 
 mod key_set;
 #[cfg(test)]
@@ -19,7 +19,7 @@ use super::roles::{Grant, User};
 const CLOCK_SKEW_SECONDS: f64 = 30.0;
 /// Values of `typ`, in the header or the claims, and of `token_use` that mark an ID token.
 const ID_TOKEN_TYPES: [&str; 2] = ["id", "id_token+jwt"];
-/// Values that mark other tokens which a provider signs with the same keys.
+/// Values that mark other kinds of token that a provider signs with the same keys.
 const OTHER_TOKEN_TYPES: [&str; 5] = ["refresh", "offline", "logout", "logout+jwt", "secevent+jwt"];
 
 #[derive(Deserialize)]
@@ -36,7 +36,7 @@ pub(super) struct OidcSettings {
     groups: BTreeMap<String, Vec<Grant>>,
 }
 
-/// A setting that is a text or a list of texts.
+/// A setting that is a string or a list of strings.
 #[derive(Deserialize)]
 #[serde(try_from = "serde_yaml_ng::Value")]
 struct OneOrMore(Vec<String>);
@@ -73,7 +73,7 @@ pub(super) struct Oidc {
 }
 
 impl Oidc {
-    /// Fetches nothing yet: a node must start while the provider is down.
+    /// Does not fetch the keys yet, because a node must be able to start while the provider is down.
     pub(super) fn new(settings: OidcSettings, folder: &Path) -> Result<Self, SettingError> {
         let ca_file = settings.ca_file.as_ref().map(|file| folder.join(file));
         let keys = KeySet::new(&settings.jwks_url, ca_file)?;
@@ -159,7 +159,7 @@ impl Oidc {
             .flatten()
             .cloned()
             .collect();
-        // Entra ID replaces a long list of groups by one of these claims.
+        // Entra ID replaces a long list of groups with one of these claims.
         let has_overage = !claims["_claim_names"]["groups"].is_null() || claims["hasgroups"] == true;
         if grants.is_empty() && has_overage {
             return Err(Denial::GroupOverage { user: name });
@@ -176,7 +176,7 @@ fn names(setting: Option<&OneOrMore>) -> impl Iterator<Item = &str> {
     setting.into_iter().flat_map(|names| &names.0).map(String::as_str)
 }
 
-/// A claim by its name, or by a path such as `realm_access.roles`. Names in the path may contain dots themselves.
+/// Looks up a claim by name, or by a path such as `realm_access.roles`. Path segments may themselves contain dots.
 fn claim<'a>(claims: &'a Value, path: &str) -> Option<&'a Value> {
     claims.get(path).or_else(|| {
         claims.as_object()?.iter().find_map(|(name, value)| {

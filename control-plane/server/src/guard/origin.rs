@@ -1,5 +1,6 @@
-//! Where a request really comes from. Nodes and workers pass requests on, and say in headers whose they are. Those headers are
-//! believed only from someone entitled to set them, and are rewritten here for all code that follows.
+//! Determines the original client of a request. Nodes and workers forward requests and identify the client in headers.
+//! Those headers are trusted only from an authorized sender, and are rewritten here so that all later code can rely on
+//! them.
 
 use std::net::IpAddr;
 
@@ -13,7 +14,7 @@ use crate::forward::FORWARDED;
 
 /// The client's address.
 pub(crate) const CALLER: HeaderName = HeaderName::from_static("towpath-caller");
-/// `http` or `https`, as the client connected.
+/// The scheme with which the client connected: `http` or `https`.
 pub(crate) const SCHEME: HeaderName = HeaderName::from_static("towpath-scheme");
 /// The name in the client's certificate.
 const SUBJECT: HeaderName = HeaderName::from_static("towpath-subject");
@@ -22,7 +23,7 @@ const SUBJECT: HeaderName = HeaderName::from_static("towpath-subject");
 pub(super) struct Origin {
     pub(super) address: IpAddr,
     pub(super) subject: Option<Subject>,
-    /// Of the connection to this node.
+    /// Whether the direct connection to this node uses TLS.
     pub(super) is_tls: bool,
     pub(super) is_forwarded: bool,
 }
@@ -35,13 +36,13 @@ impl Origin {
     ) -> Self {
         let is_node = matches!(connection.subject, Some(Subject::Node(_)));
         let is_worker = matches!(connection.subject, Some(Subject::Worker(_)));
-        // Without TLS, nodes and workers cannot be told from clients.
+        // Without TLS, nodes and workers are indistinguishable from clients.
         let may_be = |is_proven: bool| port == Port::Grpc && (is_proven || !connection.is_tls);
         let is_forwarded = may_be(is_node) && headers.contains_key(FORWARDED);
         let is_relayed = is_forwarded || (may_be(is_worker) && !asked.is_grpc);
         let stated = |name| headers.get(name).filter(|_| is_relayed)?.to_str().ok();
         let subject = if is_relayed {
-            // A worker runs other people's code, so it vouches for nobody.
+            // A worker runs third-party code, so it may not assert a client's identity.
             let name = stated(SUBJECT).filter(|_| is_node);
             name.map(|name| Subject::from_name(&percent_decode_str(name).decode_utf8_lossy()))
         } else {

@@ -1,5 +1,5 @@
-//! What the guard knows of one request. It travels with the request, so that operations can filter what they show and add to
-//! the audit entry.
+//! The authorization context of one request. It is attached to the request, so that operations can filter their results
+//! and add to the audit entry.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -19,14 +19,14 @@ use crate::rest::routes::Operation;
 pub(crate) struct Permit {
     pub(super) asked: Asked,
     pub(super) origin: Origin,
-    /// `None` where no login is needed.
+    /// `None` if the request needs no authentication.
     pub(super) user: Option<User>,
     audit: Arc<Audit>,
     /// A std mutex: never held across an await.
     notes: Mutex<Notes>,
 }
 
-/// What only the operation finds out.
+/// Audit details that only the operation can supply.
 #[derive(Debug, Default)]
 struct Notes {
     target: Option<String>,
@@ -49,7 +49,7 @@ impl Permit {
         Some(&self.user.as_ref()?.name)
     }
 
-    /// Whether this is the REST operation that was checked.
+    /// Whether this permit was issued for the given REST operation.
     pub(crate) fn is_for(&self, operation: Operation) -> bool {
         self.asked.operation == Some(operation)
     }
@@ -66,7 +66,8 @@ impl Permit {
             .is_none_or(|user| user.has(Role::Editor, Some(connector)))
     }
 
-    /// A worker gives its id in the first message of its session, long after the guard has seen the request.
+    /// Checks a worker's ID against its certificate. The ID arrives in the first session message, after the guard has
+    /// admitted the request.
     pub(crate) fn admit_worker(&self, id: &str) -> Result<(), Status> {
         self.note_target(id.to_owned());
         self.check_worker(id).map_err(|denial| {
@@ -83,7 +84,8 @@ impl Permit {
         self.notes().refusal = Some(reason);
     }
 
-    /// `difference` must have secrets masked. It is called only if there is an audit log.
+    /// Adds a configuration diff to the audit entry. `difference` must mask secrets, and is called only if there is an
+    /// audit log.
     pub(crate) fn note_difference(&self, difference: impl FnOnce() -> Difference) {
         if self.audit.is_on() {
             let difference = difference();
@@ -91,13 +93,13 @@ impl Permit {
         }
     }
 
-    /// Whom the limits count this request for.
+    /// The key under which rate limits count this request.
     pub(super) fn client(&self) -> String {
         self.user_name()
             .map_or_else(|| self.origin.address.to_string(), |name| format!("user {name}"))
     }
 
-    /// The part of the check that does not need the target.
+    /// The part of authorization that does not depend on the target.
     pub(super) fn check_role(&self) -> Result<(), Denial> {
         let anywhere = |role| self.require(role, "", |user| user.has_anywhere(role));
         match self.asked.rule.need {
@@ -209,7 +211,8 @@ impl Permit {
     }
 }
 
-/// Writes the audit entry of an allowed request, even if the client hangs up first: the change may still be made.
+/// Writes the audit entry of an allowed request, even if the client disconnects first, because the change may still be
+/// applied.
 pub(super) struct Trail(Option<Arc<Permit>>);
 
 impl Trail {
@@ -219,7 +222,7 @@ impl Trail {
 
     pub(super) fn end(mut self, response: &Response) {
         let Some(permit) = self.0.take() else { return };
-        // The node that carries a request out writes its entry.
+        // Only the node that executes a request writes its audit entry.
         if response.extensions().get::<ByLeader>().is_some() || response.headers().contains_key(NOT_LED) {
             return;
         }
@@ -228,7 +231,7 @@ impl Trail {
         let outcome = if http.is_success() && grpc == Code::Ok {
             Outcome::Done
         } else if permit.asked.rule.need == Need::NoLogin {
-            // Anyone can send these, so they count against the limit on refusals.
+            // Anyone can send these requests, so their failures count against the rate limit for logged denials.
             Outcome::Refused
         } else if http.is_server_error()
             || matches!(grpc, Code::Unavailable | Code::DeadlineExceeded | Code::Internal)
@@ -246,7 +249,7 @@ impl Trail {
 impl Drop for Trail {
     fn drop(&mut self) {
         let Some(permit) = self.0.take() else { return };
-        // The target is noted once the token is verified.
+        // The target is set only after the join token has been verified.
         let is_stranger = permit.asked.rule.need == Need::NoLogin && permit.notes().target.is_none();
         if !is_stranger {
             permit.audit.record(permit.entry(Outcome::Unknown, None));

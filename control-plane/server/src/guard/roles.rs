@@ -1,11 +1,11 @@
-//! Roles, and the connectors that a user has them for.
+//! Roles (RBAC), and the connectors to which a user's roles apply.
 
 use std::fmt;
 
 use serde::Deserialize;
 use towpath_transport::matches_pattern;
 
-/// Each includes the ones before it.
+/// Each role includes the permissions of the roles before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
     Viewer,
@@ -14,19 +14,19 @@ pub(super) enum Role {
     Admin,
 }
 
-/// `editor`, or `editor:orders-*`.
+/// A role with an optional connector pattern: `editor` or `editor:orders-*`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct Grant {
     role: Role,
-    /// `None`: the whole cluster.
+    /// `None` means the whole cluster.
     pattern: Option<String>,
 }
 
 #[derive(Debug)]
 pub(super) struct User {
     pub(super) name: String,
-    /// How they logged in, for the audit log.
+    /// The authentication method, for the audit log.
     pub(super) login: &'static str,
     pub(super) grants: Vec<Grant>,
 }
@@ -73,7 +73,7 @@ impl User {
         self.grants.iter().any(|grant| grant.role >= role)
     }
 
-    /// For this connector or, with `None`, for the whole cluster.
+    /// Whether the user has the role for this connector or, with `None`, for the whole cluster.
     pub(super) fn has(&self, role: Role, connector: Option<&str>) -> bool {
         let covers = |pattern: &str| connector.is_some_and(|name| matches_pattern(pattern, name));
         self.grants

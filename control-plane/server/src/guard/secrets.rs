@@ -1,4 +1,4 @@
-//! Passwords and static tokens as the access file holds them: hashed.
+//! Hashed passwords and static tokens, as stored in the access file.
 
 use std::num::NonZeroU32;
 use std::sync::OnceLock;
@@ -11,18 +11,19 @@ use towpath_transport::random_bytes;
 
 const PASSWORD_PREFIX: &str = "pbkdf2-sha256:";
 const TOKEN_PREFIX: &str = "sha256:";
-/// What OWASP recommends for PBKDF2 with SHA-256.
+/// The OWASP recommendation for PBKDF2 with SHA-256.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("it is not zero");
 const MAX_ITERATIONS: u32 = 10_000_000;
 
-/// `pbkdf2-sha256:ITERATIONS:SALT:HASH`. It has no `$`, so that it survives shells and templates.
+/// `pbkdf2-sha256:ITERATIONS:SALT:HASH`. The format avoids `$`, so that it is safe in shells and templates.
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct PasswordHash {
     iterations: NonZeroU32,
     salt: Vec<u8>,
     hash: [u8; 32],
-    /// A fast hash of the password once it has been seen: basic authentication sends it with every request.
+    /// A fast hash of the password, cached after the first successful check, because basic authentication sends it with
+    /// every request.
     seen: OnceLock<(hmac::Key, hmac::Tag)>,
 }
 
@@ -31,7 +32,7 @@ pub(super) struct PasswordHash {
 #[serde(try_from = "String")]
 pub(super) struct TokenHash(String);
 
-/// The value of `password` in an access file.
+/// Hashes a password for the `password` field of an access file.
 pub fn hash_password(password: &str) -> String {
     let (salt, mut hash) = (random_bytes::<16>(), [0; 32]);
     pbkdf2::derive(
@@ -48,7 +49,7 @@ pub fn hash_password(password: &str) -> String {
     )
 }
 
-/// A random bearer token, and the value of `token` for it in an access file.
+/// Generates a random bearer token. Returns it with its hash for the `token` field of an access file.
 pub fn new_token() -> (String, String) {
     let token = format!("towpath_{}", URL_SAFE_NO_PAD.encode(random_bytes::<32>()));
     let hash = format!("{TOKEN_PREFIX}{}", TokenHash::of(&token).0);
@@ -62,7 +63,7 @@ impl PasswordHash {
             .is_some_and(|(key, tag)| hmac::verify(key, password.as_bytes(), tag.as_ref()).is_ok())
     }
 
-    /// Blocks, by design.
+    /// Verifies the password with PBKDF2. Blocks, and is deliberately slow.
     pub(super) fn verify(&self, password: &str) -> bool {
         let password = password.as_bytes();
         let is_right = pbkdf2::verify(

@@ -1,4 +1,4 @@
-//! The one table of what each operation of REST and gRPC needs.
+//! The authorization table: the permission that each REST and gRPC operation requires.
 
 use http::Method;
 use http::request::Parts;
@@ -12,23 +12,23 @@ use crate::rest::routes::{Operation, RecordsOperation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
-    /// The role, for any connectors at all. Lists show only those.
+    /// Requires the role for at least one connector. Lists show only the caller's connectors.
     Anywhere(Role),
-    /// The role for the connector that the request names, or for the cluster if it names none.
+    /// Requires the role for the connector that the request names, or for the cluster if it names none.
     Connector(Role),
-    /// As `Connector`, but a request that names none gets a list of only the caller's connectors.
+    /// Like `Connector`, but a request that names no connector gets a list restricted to the caller's connectors.
     ConnectorOrList(Role),
-    /// The role without a pattern.
+    /// Requires the role for the whole cluster, without a pattern.
     Cluster(Role),
-    /// Nothing if the access file opens it, else a viewer.
+    /// Requires the viewer role, unless the access file lists the probe under `open`.
     Probe(Probe),
-    /// A worker drains itself when it stops.
+    /// Requires an operator or the worker itself, which drains itself when it stops.
     OperatorOrItself,
-    /// A node adds itself when it joins.
+    /// Requires an admin or a node, which adds itself when it joins.
     AdminOrNode,
     Worker,
     Node,
-    /// The operation checks the token in its body, or shows nothing of the cluster.
+    /// Requires no login: the operation checks a token in its body, or reveals nothing about the cluster.
     NoLogin,
 }
 
@@ -39,7 +39,7 @@ pub(super) enum Probe {
     Metrics,
 }
 
-/// How a request names what it acts on.
+/// How a request identifies its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Target {
     None,
@@ -49,14 +49,14 @@ pub(super) enum Target {
 
 #[derive(Debug)]
 pub(super) struct Rule {
-    /// Its name in the audit log and in errors.
+    /// The action's name in the audit log and in errors.
     pub(super) action: &'static str,
     pub(super) need: Need,
     pub(super) target: Target,
-    /// Whether it is audited when it is allowed. Refusals always are.
+    /// Whether allowed requests are audited. Denials always are.
     pub(super) is_audited: bool,
     rest: &'static [Operation],
-    /// Without the package `towpath.v1`.
+    /// gRPC method names, without the `towpath.v1` package.
     grpc: &'static [&'static str],
 }
 
@@ -64,7 +64,7 @@ const RULES: &[Rule] = &[
     rule("health", Need::Probe(Probe::Health))
         .rest(&[Operation::Health])
         .grpc(&["grpc.health.v1.Health/Check", "grpc.health.v1.Health/Watch"]),
-    // These files are the same in every cluster, and the login form is one of them.
+    // The web UI's files are the same in every cluster, and include the login form.
     rule("page", Need::NoLogin).rest(&[Operation::GetPage]),
     rule("info", Need::Anywhere(Viewer))
         .rest(&[
@@ -157,7 +157,7 @@ const RULES: &[Rule] = &[
     audited("offsets.reset", Need::Connector(Editor))
         .rest(&[Operation::ResetOffsets])
         .grpc(&["Connectors/ResetOffsets"]),
-    // The causes of dead letters quote records too.
+    // Listing dead letters needs the same role, because their error messages quote records.
     rule("records.read", Need::Connector(Operator))
         .rest(&[
             Operation::Records(RecordsOperation::Tap),
@@ -208,9 +208,9 @@ const RULES: &[Rule] = &[
 ];
 
 const METRICS: Rule = rule("metrics", Need::Probe(Probe::Metrics));
-/// `OPTIONS`, and requests that end in 404 or 405.
+/// The rule for `OPTIONS` and for requests that end in 404 or 405.
 const NO_OPERATION: Rule = rule("unknown", Need::Anywhere(Viewer));
-/// So that an operation that is missing from the table is closed rather than open.
+/// Fail closed: an operation that is missing from the table requires an admin.
 const UNLISTED: Rule = rule("unknown", Need::Cluster(Admin));
 const UNLISTED_OF_PEERS: Rule = rule("unknown", Need::Node);
 
@@ -261,7 +261,8 @@ fn rule_of_grpc(path: &str) -> Option<&'static Rule> {
 }
 
 impl Permit {
-    /// The actions in the table that the caller's roles allow: for this connector or, with `None`, for at least one.
+    /// Returns the actions that the caller's roles allow for this connector or, with `None`, for at least one
+    /// connector.
     pub(crate) fn actions(&self, connector: Option<&str>) -> Vec<&'static str> {
         let user = self.user.as_ref();
         let has = |role, scope| user.is_none_or(|user| user.has(role, scope));
@@ -281,7 +282,7 @@ impl Permit {
     }
 }
 
-/// What a request asks for.
+/// The operation that a request asks for, with its rule and target.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) rule: &'static Rule,

@@ -1,5 +1,4 @@
-//! Requests, by what is asked for and how it is answered. Labels are only made of what the APIs have: a path that does not
-//! exist counts as `unknown`.
+//! Request metrics by operation and status. To bound label cardinality, an unknown path is labelled `unknown`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -23,10 +22,10 @@ const API: &str = "api";
 const OPERATION: &str = "operation";
 const STATUS: &str = "status";
 
-/// Of one API.
+/// The request metrics of one API.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    /// A std mutex: held for a few lines, never across an await.
+    /// A std mutex: held only briefly, never across an await.
     operations: Mutex<BTreeMap<String, Answered>>,
 }
 
@@ -36,7 +35,7 @@ struct Answered {
     by_status: BTreeMap<String, u64>,
 }
 
-/// Names what was asked for, and how it was answered. `None`: it is not counted.
+/// Returns the operation and status labels of a request, or `None` if it is not counted.
 type Describe = fn(&Asked, &Response<Body>) -> Option<(String, String)>;
 
 #[derive(Debug)]
@@ -54,7 +53,7 @@ impl Requests {
     }
 }
 
-/// The same services, whose requests are counted.
+/// Wraps `services` so that their requests are counted.
 pub(super) fn counted(services: Router, requests: Arc<Requests>, describe: Describe) -> Router {
     services.layer(from_fn_with_state((requests, describe), count))
 }
@@ -76,7 +75,7 @@ async fn count(
     response
 }
 
-/// Of the REST API: method and path as the manual has them.
+/// Labels a REST request with its method and its documented route pattern.
 pub(super) fn of_rest(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
     let status = response.status();
     let route = rest::route_of(&asked.path).filter(|_| status != StatusCode::METHOD_NOT_ALLOWED);
@@ -87,9 +86,9 @@ pub(super) fn of_rest(asked: &Asked, response: &Response<Body>) -> Option<(Strin
     ))
 }
 
-/// Of gRPC: service and method. A stream counts when it is open.
+/// Labels a gRPC request with its service and method. A stream is counted when it opens.
 pub(super) fn of_grpc(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
-    // Counted by the node that was asked first.
+    // The forwarding node has already counted this request.
     if asked.path.starts_with(forward::REST_PREFIX) {
         return None;
     }
@@ -105,13 +104,13 @@ pub(super) fn of_grpc(asked: &Asked, response: &Response<Body>) -> Option<(Strin
     Some((operation, format!("{code:?}")))
 }
 
-/// A unary call that fails has no body, so that its trailers are headers.
+/// Reads the gRPC status from the headers. A failed unary call has no body, so its trailers are sent as headers.
 fn code_of(headers: &HeaderMap) -> Code {
     let status = headers.get("grpc-status");
     status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()))
 }
 
-/// Writes the requests of all APIs.
+/// Writes the request metrics of all APIs.
 pub(super) fn write(out: &mut dyn Samples, apis: &[(&'static str, &Requests)]) {
     let each = |see: &mut dyn FnMut(&'static str, &str, &Answered)| {
         for (api, requests) in apis {

@@ -1,4 +1,4 @@
-//! A store that counts what it writes.
+//! A store wrapper that records metrics about writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use towpath_state::{ClusterState, Command, Origin, Outcome, RemovalReason};
 use towpath_telemetry::metrics::{Histogram, Kind, Samples, number};
 use towpath_types::{NodeId, Revision};
 
-/// What this node has written since it began. Followers write nothing.
+/// Counts this node's writes since it started. Followers write nothing.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     took: Histogram,
@@ -21,15 +21,15 @@ pub(super) struct Counters {
     restarts: AtomicU64,
 }
 
-/// What a command will have done if it is applied.
+/// The effect that a command has on the counters if it is applied.
 enum Effect {
     Other,
-    /// Its units, so many, go to others.
+    /// A worker is lost, and this many units fail over.
     LostWorker(u64),
     Restart,
 }
 
-/// The store of a node, with what is counted.
+/// Wraps a node's store and counts its writes.
 #[derive(Debug)]
 pub(crate) struct Measured {
     store: Arc<dyn ClusterStore>,
@@ -64,7 +64,7 @@ impl Measured {
 impl Counters {
     fn written(&self, began: Instant, effect: &Effect, outcome: &Result<Outcome, StoreError>) {
         match outcome {
-            // It was not for this node to write it.
+            // Not a write failure: the leader handles the command.
             Err(StoreError::NotLeader { .. }) => return,
             Err(_) => {
                 self.not_written.fetch_add(1, Ordering::Relaxed);
@@ -122,7 +122,8 @@ impl Counters {
     }
 }
 
-// A method that is left out would be the trait's own, and not that of the store.
+// Every method must be delegated. An omitted one would use the trait's default instead of the inner store's
+// implementation.
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl ClusterStore for Measured {

@@ -1,4 +1,4 @@
-//! The loop over the store in memory, with a clock that the tests move.
+//! Tests of the reconcile loop with the in-memory store and a paused clock.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ struct Loop {
     _task: JoinSet<()>,
 }
 
-/// With one registered worker that was never heard of since.
+/// Starts the loop with one registered worker that never connects.
 async fn with_silent_worker() -> Loop {
     let store = Arc::new(MemoryStore::default());
     let registration = Registration {

@@ -1,5 +1,5 @@
-//! Bodies of requests, read as `contract/rest-api.md` sections 1 and 13 say. What is wrong is said in the words that
-//! clients look for, and without a value of the body.
+//! Parses request bodies with the same rules as Kafka Connect. Error messages use the wording that clients match on,
+//! and do not quote configuration values.
 
 mod offsets;
 
@@ -40,7 +40,7 @@ pub(crate) enum BodyError {
 /// Body of `POST /connectors`.
 #[derive(Debug, PartialEq)]
 pub(crate) struct CreateRequest {
-    /// Trimmed; empty when missing, which the validation refuses.
+    /// The trimmed name. Empty if missing, which validation rejects.
     pub(crate) name: String,
     pub(crate) config: ConnectorConfig,
     pub(crate) initial_state: TargetState,
@@ -70,19 +70,19 @@ pub(crate) fn create_request(body: &[u8]) -> Result<CreateRequest, BodyError> {
         }
     }
     Ok(CreateRequest {
-        // Java's `trim`: everything up to the blank.
+        // Like Java's `trim`, which strips all characters up to and including U+0020.
         name: name.unwrap_or_default().trim_matches(|c| c <= ' ').to_owned(),
         config: config.ok_or(BodyError::NoConfig)?,
         initial_state,
     })
 }
 
-/// A body that is a configuration.
+/// Parses a body that is a connector configuration.
 pub(crate) fn config(body: &[u8]) -> Result<ConnectorConfig, BodyError> {
     entries(object(body)?)
 }
 
-/// Body of `PUT /admin/loggers/{name}`. Other members are ignored, as in Kafka Connect.
+/// Parses the body of `PUT /admin/loggers/{name}`. Other fields are ignored, as in Kafka Connect.
 pub(crate) fn log_level(body: &[u8]) -> Result<String, BodyError> {
     let object = object(body)?;
     let level = object.get("level").map(|level| scalar("level", level));
@@ -132,7 +132,7 @@ fn parse<'de, T: serde::Deserialize<'de>>(text: &'de [u8]) -> Result<T, BodyErro
     serde_json::from_slice(text).map_err(BodyError::Malformed)
 }
 
-/// Numbers and booleans are texts as they were written: `1.50`, `1e5`, `true`.
+/// Converts a JSON scalar to a string. Numbers and booleans keep their original text: `1.50`, `1e5`, `true`.
 fn scalar(key: &str, value: &RawValue) -> Result<Option<String>, BodyError> {
     match kind(value) {
         Kind::Null => Ok(None),
@@ -169,7 +169,7 @@ impl Kind {
     }
 }
 
-/// The first character tells, because the text is valid JSON.
+/// The value is valid JSON, so its first character determines its type.
 fn kind(value: &RawValue) -> Kind {
     match value.get().as_bytes().first() {
         Some(b'{') => Kind::Object,

@@ -1,4 +1,4 @@
-//! Tests that `openapi.json` describes exactly the routes of the table, and the answers as they are.
+//! Tests that `openapi.json` describes exactly the routes in the table, and matches the real responses.
 
 use std::collections::BTreeSet;
 
@@ -85,7 +85,7 @@ fn the_placeholders_of_a_path_are_its_parameters() {
     }
 }
 
-/// The schema of the answer with this status to a request.
+/// Returns the documented schema of the response to `request` with this status.
 fn schema_of(description: &Value, request: &str, status: u16) -> Option<Value> {
     let (method, target) = request.split_once(' ')?;
     let segments = path::segments(target.split('?').next()?).ok()?;
@@ -97,7 +97,7 @@ fn schema_of(description: &Value, request: &str, status: u16) -> Option<Value> {
     Some(json!({"allOf": [schema], "components": description["components"]}))
 }
 
-/// The server gives these answers too: `tests/it/replay.rs`.
+/// `tests/it/replay.rs` checks that the server returns these recorded responses.
 #[test]
 fn the_recorded_answers_are_as_described() {
     let description = description();
@@ -110,7 +110,7 @@ fn the_recorded_answers_are_as_described() {
             continue;
         }
         if line.body.get("kafka_cluster_id").is_some() {
-            // Not in Kafka Connect.
+            // The recording is from Kafka Connect, which lacks this field.
             line.body["towpath_version"] = json!("0.1.0");
         }
         let schema = jsonschema::validator_for(&schema).unwrap();

@@ -100,7 +100,7 @@ impl<'a> From<&'a v1::RecordError> for RecordError<'a> {
     }
 }
 
-/// `2026-01-31T12:00:00.000Z`; `None` for a time that no calendar has.
+/// Formats a time as `2026-01-31T12:00:00.000Z`. Returns `None` if it is out of range.
 pub(crate) fn iso(time_ms: i64) -> Option<String> {
     let time = DateTime::from_timestamp_millis(time_ms)?;
     Some(time.to_rfc3339_opts(SecondsFormat::Millis, true))

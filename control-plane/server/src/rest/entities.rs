@@ -1,4 +1,4 @@
-//! The JSON of the answers. Members are in the order in which Kafka Connect sends them.
+//! The JSON response types. Fields are in the order in which Kafka Connect sends them.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -175,7 +175,7 @@ pub(super) struct PluginInfo<'a> {
 #[derive(Debug, Serialize)]
 pub(super) struct LoggerLevel<'a> {
     pub(super) level: &'a str,
-    /// Milliseconds since the epoch; `null` if it is as the process was started with.
+    /// Milliseconds since the epoch. `null` if the level has not changed since startup.
     pub(super) last_modified: Option<i64>,
 }
 

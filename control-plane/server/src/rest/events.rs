@@ -1,4 +1,5 @@
-//! `GET /events` and `GET /connectors/{name}/events`, which Kafka Connect does not have: their query and their JSON.
+//! The query parameters and JSON of `GET /events` and `GET /connectors/{name}/events`, which Kafka Connect does not
+//! have.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::app::{ApiError, App, EventQuery};
 #[derive(Debug, Serialize)]
 struct EventList<'a> {
     events: Vec<Event<'a>>,
-    /// For the next request, so that it gives the events after these.
+    /// The cursor to pass as `after` in the next request, to get newer events.
     after: u64,
 }
 
@@ -24,7 +25,7 @@ struct Event<'a> {
     number: u64,
     time: Option<String>,
     kind: &'a str,
-    /// `null` if it is about a worker.
+    /// `null` for a worker event.
     connector: Option<&'a str>,
     tasks: &'a [u32],
     worker: Option<&'a str>,
@@ -51,7 +52,7 @@ struct KeyChange<'a> {
     after: Option<&'a str>,
 }
 
-/// Of every connector and worker if the name is empty.
+/// Lists a connector's events, or those of all connectors and workers if `connector` is empty.
 pub(super) async fn list(app: &App, connector: &str, query: &Query) -> Result<Response, ApiError> {
     let millis = |name| Ok::<_, ApiError>(number(query, name)?.map(Duration::from_millis));
     let wanted = EventQuery {

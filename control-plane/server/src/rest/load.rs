@@ -14,11 +14,11 @@ pub(super) struct Load<'a> {
 pub(super) struct ConnectorLoad<'a> {
     name: &'a str,
     r#type: Option<&'static str>,
-    /// Of the connector instance.
+    /// The state of the connector instance.
     state: &'static str,
     worker: &'a str,
     tasks: Vec<ConnectorTask<'a>>,
-    /// Of a sink without a running task.
+    /// The consumer group lag of a sink without a running task.
     committed_lag: Option<u64>,
 }
 
@@ -27,11 +27,11 @@ struct ConnectorTask<'a> {
     task: u32,
     state: &'static str,
     worker: &'a str,
-    /// `null` if the worker did not say it.
+    /// `null` if the worker did not report it.
     load: Option<TaskLoad>,
-    /// It is RUNNING, but waits for Kafka or for its own system.
+    /// The task is RUNNING, but is waiting for Kafka or for its external system.
     is_waiting: bool,
-    /// It is RUNNING, but has skipped every recent record.
+    /// The task is RUNNING, but has skipped every recent record.
     is_skipping: bool,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct WorkerLoad<'a> {
     version: &'a str,
     state: Option<&'static str>,
     units: u32,
-    /// `null` if the worker did not say it; `problem` says why.
+    /// `null` if the worker did not report it; `problem` gives the reason.
     process: Option<ProcessLoad>,
     problem: Option<&'a str>,
 }

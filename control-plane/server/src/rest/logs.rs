@@ -1,4 +1,4 @@
-//! `GET /connectors/{name}/logs`, which Kafka Connect does not have: its query and its JSON.
+//! The query parameters and JSON of `GET /connectors/{name}/logs`, which Kafka Connect does not have.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use super::query::Query;
 use super::reply;
 use crate::app::{ApiError, App, LogQuery};
 
-/// The longest wait for new lines. A node that stops waits for requests under way.
+/// The maximum wait for new lines. It is short, because a stopping node waits for in-flight requests.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize)]
 struct LogLines<'a> {
     lines: Vec<LogLine<'a>>,
-    /// For the next request, so that it gives the lines after these.
+    /// The cursors to pass as `after` in the next request, to get newer lines.
     after: Vec<String>,
     missing: Vec<MissingLines<'a>>,
 }
@@ -44,7 +44,7 @@ struct MissingLines<'a> {
     reason: &'a str,
 }
 
-/// Waits for new lines if there are none and the query says so.
+/// Returns the log lines. If there are none and `wait_ms` is set, waits for new ones.
 pub(super) async fn read(app: &App, connector: &str, query: &Query) -> Result<Response, ApiError> {
     let wait: Option<u64> = number(query, "wait_ms")?;
     let max_age: Option<u64> = number(query, "max_age_ms")?;
@@ -84,7 +84,8 @@ pub(super) fn bad_query(message: String) -> ApiError {
     }
 }
 
-/// Written by [`LogLines`]: the name of the worker is last, because it may hold anything.
+/// Parses a cursor written by [`LogLines`]: `LOG.SEQUENCE.WORKER`. The worker name comes last, because it may contain
+/// any character.
 fn position(text: &str) -> Result<v1::LogPosition, ApiError> {
     let parsed = || {
         let (log, rest) = text.split_once('.')?;

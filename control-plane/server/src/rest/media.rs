@@ -1,11 +1,11 @@
-//! Media types: everything that is read or written is JSON.
+//! Content negotiation. All request and response bodies are JSON.
 
 use http::HeaderMap;
 use http::header::{ACCEPT, CONTENT_TYPE};
 
 pub(crate) const JSON: &str = "application/json";
 
-/// Whether the body is declared as JSON, or not declared at all.
+/// The `Content-Type` that a request declares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Declared {
     Json,
@@ -30,7 +30,7 @@ pub(crate) fn declared(headers: &HeaderMap) -> Declared {
     }
 }
 
-/// Whether the caller takes JSON: the most specific media range that matches decides.
+/// Whether the `Accept` header allows JSON. The most specific matching media range decides.
 pub(crate) fn accepts_json(headers: &HeaderMap) -> bool {
     let mut ranges = headers
         .get_all(ACCEPT)

@@ -1,4 +1,4 @@
-//! One function an operation: reads what it needs of the request, asks the application layer, shows the answer.
+//! The REST handlers, one per operation. Each parses the request, calls the application layer and builds the response.
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -40,13 +40,13 @@ pub(super) const API_DESCRIPTION: &str = include_str!("../../openapi.json");
 pub(super) struct Call<'a> {
     pub(super) app: &'a App,
     pub(super) parameters: Parameters,
-    /// As it was sent.
+    /// The raw request path, not decoded.
     pub(super) path: &'a str,
     pub(super) query: Query,
     pub(super) audit: &'a Audit,
     /// The scheme and host by which the caller reached this server.
     pub(super) base_url: String,
-    /// The worker at whose port the request has come; `None` if it has come here.
+    /// The worker that proxied the request, or `None` if the client called this node directly.
     pub(super) worker: Option<String>,
     pub(super) body: Bytes,
 }
@@ -186,7 +186,7 @@ impl Call<'_> {
             let names: Vec<_> = listed.iter().map(|one| &one.name).collect();
             return Ok(reply::ok(&names));
         }
-        // A connector without a status yet is left out of a list of statuses.
+        // With `expand=status`, omit connectors that have no status yet.
         let shown = listed
             .iter()
             .filter(|one| !expansion.status || one.status.is_some());
@@ -224,7 +224,7 @@ impl Call<'_> {
     async fn patch_config(&self) -> Answer {
         let patch = match body::config(&self.body) {
             Err(missing @ BodyError::Missing) => {
-                // If the connector does not exist either, that is what the caller should hear.
+                // An unknown connector takes precedence over a missing body.
                 self.app.get(self.name()).await?;
                 return Err(missing.into());
             }
@@ -301,7 +301,7 @@ impl Call<'_> {
     async fn validate(&self) -> Answer {
         let config = body::config(&self.body)?;
         let answer = self.app.validate(self.name(), &config).await?;
-        // Only on request, because clients of Kafka Connect may reject a member that they do not know.
+        // Warnings are opt-in, because Kafka Connect clients may reject an unknown field.
         if self.query.flag("warnings", false) {
             return Ok(warnings::with_validation(&answer)?);
         }
@@ -317,7 +317,8 @@ impl Call<'_> {
         Ok(reply::ok(&levels))
     }
 
-    /// Any other scope than the cluster means the worker that was asked. The control plane is none, so it asks all.
+    /// Any scope other than `cluster` means the worker that received the request. A request sent directly to the
+    /// control plane applies to all workers.
     async fn set_log_level(&self) -> Answer {
         let level = body::log_level(&self.body)?;
         let scope = self.query.text("scope").unwrap_or_default();
@@ -343,7 +344,7 @@ enum Expanded<'a> {
     Status(ConnectorStateInfo<'a>),
 }
 
-/// The members in the order of the parameters.
+/// Builds a connector's expanded fields, in the order of the `expand` parameters.
 fn expanded<'a>(listed: &'a ListedConnector, wanted: &[&str]) -> IndexMap<&'a str, Expanded<'a>> {
     let mut members = IndexMap::new();
     for expansion in wanted {

@@ -1,4 +1,5 @@
-//! The JSON of `GET /overview`: the load with each connector's tasks added up, so that it stays small enough to poll.
+//! The JSON of `GET /overview`: the load summed over each connector's tasks, so that the response is small enough to
+//! poll.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +15,15 @@ pub(super) struct Overview<'a> {
     workers: Vec<WorkerLoad<'a>>,
 }
 
-/// A number is `null` if no task has reported it.
+/// One connector's totals. A number is `null` if no task has reported it.
 #[derive(Debug, Serialize)]
 struct Summary<'a> {
     name: &'a str,
     r#type: Option<&'static str>,
-    /// Of the connector instance.
+    /// The state of the connector instance.
     state: &'static str,
-    /// How many are in each state. Running tasks that wait count as `WAITING`, those that skip every record as `SKIPPING`.
+    /// Task counts by state. Running tasks that are waiting count as `WAITING`, and those that skip every record as
+    /// `SKIPPING`.
     tasks: BTreeMap<&'static str, u32>,
     /// Records delivered per second.
     rate: Option<f64>,

@@ -1,4 +1,4 @@
-//! Serves the page at `/ui`: the files of the folder `ui`, which are compiled into the program.
+//! Serves the web UI at `/ui`. The files in the `ui` folder are embedded in the binary.
 
 use axum::response::{IntoResponse as _, Redirect, Response};
 use http::header::{
@@ -7,7 +7,8 @@ use http::header::{
 
 use super::reply::RestError;
 
-/// Nothing inline and nothing from elsewhere. With no trusted types, the browser refuses to parse any string as HTML.
+/// The Content Security Policy: no inline or cross-origin content. With no Trusted Types policy allowed, the browser
+/// refuses to parse any string as HTML.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
@@ -19,7 +20,7 @@ macro_rules! files {
     };
 }
 
-/// Name, media type, content.
+/// The embedded files: name, media type and content.
 const FILES: &[(&str, &str, &str)] = files! {
     "image/svg+xml": "icon.svg";
     "text/css; charset=utf-8": "style.css";
@@ -29,10 +30,10 @@ const FILES: &[(&str, &str, &str)] = files! {
         "tasks.js", "widgets.js";
 };
 
-/// The page itself if `name` is empty.
+/// Serves an embedded file, or `index.html` if `name` is empty.
 pub(super) fn file(path: &str, name: &str) -> Result<Response, RestError> {
     if name.is_empty() {
-        // The page's links are relative to `/ui`, so that it also works under a proxy's prefix.
+        // The UI's links are relative to `/ui`, so that it also works behind a proxy with a path prefix.
         if path.ends_with('/') {
             return Ok(Redirect::temporary("../ui").into_response());
         }
@@ -49,7 +50,7 @@ fn serve(media_type: &'static str, content: &'static str) -> Response {
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "no-referrer"),
-        // The files are small, and must not outlive an upgrade.
+        // The files are small, and a cached copy must not survive an upgrade.
         (CACHE_CONTROL, "no-cache"),
     ];
     (headers, content).into_response()

@@ -1,4 +1,4 @@
-//! The path of a request: split before it is decoded, so that a name may hold an encoded slash.
+//! Request paths. A path is split before it is decoded, so that a name may contain an encoded slash.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
@@ -16,8 +16,8 @@ const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
 )]
 pub(crate) struct Undecodable;
 
-/// The decoded segments. One slash at the end does not count; what follows a `;` in a segment is a matrix parameter,
-/// which no operation has.
+/// Returns the decoded segments. Ignores one trailing slash, and matrix parameters (after a `;`), which no operation
+/// uses.
 pub(crate) fn segments(raw: &str) -> Result<Vec<String>, Undecodable> {
     let raw = raw.strip_prefix('/').unwrap_or(raw);
     let raw = raw.strip_suffix('/').unwrap_or(raw);
@@ -41,7 +41,7 @@ fn decode(segment: &str) -> Result<String, Undecodable> {
     Ok(text.into_owned())
 }
 
-/// Checked here because the decoder keeps a `%` that is not followed by two digits.
+/// Checks that every `%` is followed by two hex digits, because the decoder would keep a malformed escape.
 fn is_well_formed(segment: &[u8]) -> bool {
     let mut escapes = segment.iter().enumerate().filter(|(_, byte)| **byte == b'%');
     escapes.all(|(at, _)| {
@@ -50,7 +50,7 @@ fn is_well_formed(segment: &[u8]) -> bool {
     })
 }
 
-/// One segment for a `Location`.
+/// Percent-encodes one path segment for a `Location` header.
 pub(crate) fn encode(segment: &str) -> String {
     utf8_percent_encode(segment, SEGMENT).to_string()
 }

@@ -1,4 +1,4 @@
-//! The query of a request. Unknown parameters are ignored, because nobody asks for them.
+//! The query string of a request. Unknown parameters are ignored.
 
 use percent_encoding::percent_decode_str;
 
@@ -23,12 +23,13 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
-    /// `None` also for an empty value.
+    /// The first value of a parameter, or `None` if it is missing or empty.
     pub(crate) fn text<'a>(&'a self, name: &'a str) -> Option<&'a str> {
         self.all(name).next().filter(|value| !value.is_empty())
     }
 
-    /// `true` in any case is true, absent or empty is the default, any other text is false.
+    /// Parses a boolean: `true` in any letter case is true, a missing or empty value is `default`, and anything else is
+    /// false.
     pub(crate) fn flag(&self, name: &str, default: bool) -> bool {
         self.text(name)
             .map_or(default, |value| value.eq_ignore_ascii_case("true"))

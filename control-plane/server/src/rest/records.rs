@@ -1,4 +1,5 @@
-//! Records, dead letters and offsets by time, which Kafka Connect does not have. Their JSON is that of the wire messages.
+//! Endpoints for records, dead letters and offsets by timestamp, which Kafka Connect does not have. Their JSON mirrors
+//! the protobuf messages.
 
 use axum::response::Response;
 use towpath_wire::v1;
@@ -37,7 +38,7 @@ pub(super) async fn run(operation: RecordsOperation, call: Call<'_>) -> Result<R
             )
         }
         RecordsOperation::Replay => {
-            // Not serde's message, which may quote the record.
+            // Do not use serde's message, which may quote the record.
             let request = serde_json::from_slice(&call.body).map_err(|error| {
                 bad_query(format!(
                     "The body is wrong at line {}, column {}: it takes only `letters`, a list of strings, and optionally \

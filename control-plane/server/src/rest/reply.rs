@@ -1,4 +1,4 @@
-//! Answers: status, headers, body. Errors have one shape, whoever made them.
+//! Builds HTTP responses. All errors have the same JSON shape, whatever their source.
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -15,7 +15,7 @@ use super::routes::Route;
 use crate::app::{ApiError, Chain};
 use crate::forward;
 
-/// Everything that makes an answer an error.
+/// Any error that a REST request can end in.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RestError {
     #[error(transparent)]
@@ -51,7 +51,8 @@ impl RestError {
         }
     }
 
-    /// The caller gets the message, the log gets the causes; the request id leads from one to the other.
+    /// Logs the error with its causes and converts it to a response. The request ID links the response to the log
+    /// entry.
     pub(super) fn logged(self, request_id: &str) -> Response {
         if let Self::Api(error) = &self {
             error.log(request_id);
@@ -98,7 +99,7 @@ pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response {
     }
 }
 
-/// A body that is JSON already.
+/// Responds with a body that is already JSON.
 pub(super) fn raw_json(status: StatusCode, body: impl Into<Body>) -> Response {
     with_type(status, body, JSON)
 }
@@ -107,7 +108,7 @@ pub(super) fn ok(body: &impl Serialize) -> Response {
     json(StatusCode::OK, body)
 }
 
-/// A new connector, and where it is.
+/// Responds with 201 and the `Location` of a new connector.
 pub(super) fn created(location: &str, body: &impl Serialize) -> Response {
     let mut response = json(StatusCode::CREATED, body);
     set(&mut response, LOCATION, location);
@@ -120,7 +121,7 @@ pub(super) fn empty(status: StatusCode) -> Response {
     response
 }
 
-/// What a path can do.
+/// Responds to `OPTIONS` with the route's methods.
 pub(super) fn options(route: &Route) -> Response {
     let methods = route.methods();
     let mut response = with_type(StatusCode::OK, methods.join(", "), "text/plain");

@@ -1,4 +1,4 @@
-//! The table of the REST API: which paths there are, and which operation each method is.
+//! The REST routing table: maps each path and method to an operation.
 
 use http::Method;
 
@@ -60,13 +60,13 @@ pub(crate) enum RecordsOperation {
 }
 
 impl Operation {
-    /// Whether the node that is asked answers, instead of the leader. Each node has an audit log of its own, and the page
-    /// has to open even when there is no leader.
+    /// Whether the receiving node handles the operation instead of forwarding it to the leader. Each node has its own
+    /// audit log, and the web UI must load even without a leader.
     pub(crate) fn is_local(self) -> bool {
         matches!(self, Self::ReadAudit | Self::GetPage | Self::GetPermissions)
     }
 
-    /// Operations without one ignore what is sent.
+    /// Whether the operation reads a request body. Other operations ignore the body.
     pub(crate) fn has_body(self) -> bool {
         matches!(
             self,
@@ -105,7 +105,7 @@ impl Verb {
 
 #[derive(Debug)]
 pub(crate) struct Route {
-    /// `{name}` stands for any segment, `{task}` for a 32-bit integer.
+    /// `{name}` matches any segment, and `{task}` a 32-bit integer.
     pub(crate) pattern: &'static str,
     pub(crate) verbs: &'static [(Verb, Operation)],
 }
@@ -248,19 +248,19 @@ const fn route(pattern: &'static str, verbs: &'static [(Verb, Operation)]) -> Ro
     Route { pattern, verbs }
 }
 
-/// What stood in the path for the placeholders of the pattern.
+/// The values of a route's placeholders.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Parameters {
-    /// Of a connector, a plugin, a logger or a file of the page.
+    /// The name of a connector, plugin, logger or web UI file.
     pub(crate) name: String,
-    /// `None` if the text is not a 32-bit integer; such a path does not exist.
+    /// `None` if the segment is not a 32-bit integer, which results in 404.
     pub(crate) task: Option<i32>,
 }
 
 impl Route {
-    /// `None`: 405.
+    /// Returns the operation for a method, or `None` for 405.
     pub(crate) fn operation(&self, method: &Method) -> Option<Operation> {
-        // The answer to HEAD is the one to GET; its body is left out when it is sent.
+        // HEAD is handled like GET. The body is dropped when the response is sent.
         let method = if *method == Method::HEAD {
             &Method::GET
         } else {
@@ -272,7 +272,7 @@ impl Route {
             .map(|(_, operation)| *operation)
     }
 
-    /// The methods that the path knows, for `Allow`.
+    /// The supported methods, for the `Allow` header.
     pub(crate) fn methods(&self) -> Vec<&'static str> {
         let verbs = self.verbs.iter().map(|(verb, _)| verb.as_str());
         let head = verbs.clone().find(|verb| *verb == "GET").map(|_| "HEAD");
@@ -297,7 +297,7 @@ impl Route {
     }
 }
 
-/// `None`: 404.
+/// Finds the route that matches the segments, or `None` for 404.
 pub(crate) fn find(segments: &[String]) -> Option<(&'static Route, Parameters)> {
     ROUTES
         .iter()

@@ -7,13 +7,13 @@ use towpath_wire::v1::{ConfigWarning, ValidationAnswer};
 use super::reply;
 use crate::app::{ApiError, App};
 
-/// `GET /connectors/{name}/warnings`.
+/// Handles `GET /connectors/{name}/warnings`.
 pub(super) async fn list(app: &App, name: &str) -> Result<Response, ApiError> {
     let warnings = app.warnings(name).await?;
     Ok(reply::ok(&json!({ "warnings": to_json(&warnings) })))
 }
 
-/// The result of a validation, with the member `warnings`.
+/// Responds with a validation result plus a `warnings` field.
 pub(super) fn with_validation(answer: &ValidationAnswer) -> Result<Response, ApiError> {
     let mut infos: Map<String, Value> = serde_json::from_str(&answer.config_infos_json)
         .map_err(|error| ApiError::Internal(Box::new(error)))?;

@@ -8,10 +8,10 @@ use towpath_types::WorkerId;
 use super::Sessions;
 use super::session::Ending;
 
-/// Marks the refusal of a worker of another cluster.
+/// The metadata key that marks the rejection of a worker from another cluster.
 pub(super) const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
 
-/// What a worker reports. A part is empty if the worker does not know it.
+/// The identity that a worker reports. A field is empty if the worker does not know it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Claim<'a> {
     pub(super) worker: &'a WorkerId,
@@ -34,7 +34,8 @@ pub(super) enum IdentityMismatch {
     Kafka { claimed: String, expected: String },
 }
 
-/// Writes to the log only if the claim has a part that the cluster lacks.
+/// Checks the claim against the cluster's identity. Writes to the log only if the claim has a field that the cluster
+/// lacks.
 pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), Ending> {
     let store = &sessions.store;
     if store.read_local(|state| claim.new_parts(state))?.is_unknown() {
@@ -46,7 +47,7 @@ pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), E
     let connected = sessions.directory.live_workers();
     let new_parts = store.read_local(|state| {
         let new_parts = claim.new_parts(state)?;
-        // After an upgrade from a version without an identity, the workers that already run the connectors decide it.
+        // After an upgrade from a version without an identity, the workers that are already registered determine it.
         let known = state.workers();
         let must_wait = new_parts.group_id.is_some()
             && !known.contains_key(claim.worker)

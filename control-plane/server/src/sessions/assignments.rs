@@ -1,5 +1,5 @@
-//! Tells a worker what it is to run, at each change, and only what differs from what it was told last. Changes that come
-//! while the worker takes its time are told together.
+//! Sends a worker its assignment whenever it changes, as a delta from the last one sent. Changes that occur while the
+//! worker is slow to read are coalesced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,12 +19,12 @@ use super::questions::AskError;
 use super::session::Ending;
 use crate::traces::TracedChanges;
 
-/// Between two messages: the first of many changes is told at once, the others together.
+/// Minimum time between two messages. The first change of a burst is sent immediately, and the rest together.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
-/// What a unit takes beside its configurations, roughly.
+/// The approximate size of a unit in a message, excluding its configurations.
 const FRAME_BYTES: usize = 100;
 
-/// Everything that a worker is to run and to let go of.
+/// The units that a worker should run and those that it should release.
 #[derive(Debug, Default, PartialEq)]
 struct Wanted {
     units: BTreeMap<UnitId, DesiredUnit>,
@@ -65,13 +65,13 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> Ending {
 }
 
 struct Now {
-    /// When what the worker is to be told last changed.
+    /// The revision at which the worker's assignment last changed.
     revision: Revision,
-    /// Left out if nothing changed since it was looked at.
+    /// The new assignment, or `None` if it has not changed since the last check.
     news: Option<(Revision, Wanted)>,
 }
 
-/// `None` if the worker is gone or has another session.
+/// Reads the worker's assignment. Returns `None` if the worker was removed or has a newer session.
 fn look(state: &ClusterState, session: &LiveSession, seen: Option<Revision>) -> Option<Now> {
     let worker = &session.reporter.worker;
     let known = state.workers().get(worker)?;
@@ -92,7 +92,7 @@ fn look(state: &ClusterState, session: &LiveSession, seen: Option<Revision>) -> 
 }
 
 impl Wanted {
-    /// For a worker that does not understand changes.
+    /// Builds the full assignment, for a worker that does not support deltas.
     fn to_assignment(&self, revision: Revision) -> v1::Assignment {
         v1::Assignment {
             revision: revision.get(),

@@ -1,4 +1,4 @@
-//! Which workers are connected, and since when each of them is silent. Kept by the leader only, in memory only.
+//! Tracks which workers are connected and when each was last heard from. Kept only on the leader, and only in memory.
 
 #[cfg(test)]
 mod tests;
@@ -16,21 +16,21 @@ use super::live::LiveSession;
 use super::registration::OfferedPlugin;
 use crate::traces::TracedChanges;
 
-/// How often to check whether a worker whose lease is over has come back.
+/// How often to check whether a worker with an expired lease has reconnected.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// How long a worker may be silent.
+/// How long a worker may go without sending a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Lease {
-    /// What the worker is told.
+    /// The lease duration that is sent to the worker.
     pub(crate) duration: Duration,
-    /// What the control plane waits in addition: the worker's clock differs, and it counts from when a message was sent, not
-    /// from when it was received.
+    /// An extra grace period on the control plane. The worker's clock may drift, and it counts from when it sent a
+    /// message rather than from when the message arrived.
     pub(crate) margin: Duration,
 }
 
 impl Lease {
-    /// How long a worker may be silent before it is removed.
+    /// The time after a worker's last message at which it is removed.
     pub(crate) fn patience(&self) -> Duration {
         self.duration + self.margin
     }
@@ -43,14 +43,15 @@ pub(crate) struct Directory {
     entries: Mutex<Entries>,
     changed: watch::Sender<()>,
     pub(crate) traced_changes: TracedChanges,
-    /// Held from reading the cluster's identity until its change is written, so that two workers cannot both be the first.
+    /// Held from reading the cluster's identity until the change is written, so that two workers cannot both set it.
     pub(crate) identity_change: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
 struct Entries {
     is_leading: bool,
-    /// No worker expires earlier than one lease after this: they need time to find the new leader.
+    /// When this node became the leader. No worker expires within one lease of this, because workers need time to find
+    /// the new leader.
     leading_since: Instant,
     workers: BTreeMap<WorkerId, Entry>,
 }
@@ -61,13 +62,13 @@ struct Entry {
     live: Option<Arc<LiveSession>>,
     /// Why the worker cannot use Kafka; `None` while it can.
     kafka_error: Option<String>,
-    /// The session whose connection has broken, if nothing was heard of the worker since.
+    /// The session whose connection broke, if the worker has not been heard from since.
     missed: Option<SessionId>,
-    /// Its process is gone, so it needs no lease.
+    /// The process is known to have died, so there is no need to wait for its lease.
     is_dead: bool,
 }
 
-/// Whose lease ran out, and when to look again.
+/// The workers whose leases have expired, and the time of the next expiry.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Silence {
     pub(crate) expired: Vec<Reporter>,
@@ -98,12 +99,12 @@ impl Directory {
         self.changed.send_replace(());
     }
 
-    /// Changes when a worker connects or disconnects, and when it gains or loses access to Kafka.
+    /// Notifies when a worker connects or disconnects, and when it gains or loses access to Kafka.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
-    /// This node has become the leader. All workers get the time of one lease to register here.
+    /// Called when this node becomes the leader. Gives all workers one lease to register here.
     pub(crate) fn begin(&self) {
         let mut entries = self.lock();
         entries.is_leading = true;
@@ -113,7 +114,7 @@ impl Directory {
         self.notify();
     }
 
-    /// This node no longer leads, or stops.
+    /// Called when this node loses leadership or stops. Ends all sessions.
     pub(crate) fn end(&self) {
         let mut entries = self.lock();
         entries.is_leading = false;
@@ -127,8 +128,8 @@ impl Directory {
         self.lock().is_leading
     }
 
-    /// This process was held up and could not hear anybody, so the workers may be fine. All leases begin anew; waiting longer
-    /// is always safe.
+    /// Restarts all leases after this process was suspended and could not receive heartbeats. The workers may be
+    /// healthy, and waiting longer is always safe.
     pub(crate) fn excuse_all(&self) {
         let now = Instant::now();
         let mut entries = self.lock();
@@ -153,8 +154,8 @@ impl Directory {
         }
     }
 
-    /// Renews the lease, if this is still the worker's current session. If not (`false`), the message must not be answered, or
-    /// the worker would believe that its lease was renewed.
+    /// Renews the lease if this is still the worker's current session. On `false`, the caller must not acknowledge the
+    /// message, or the worker would assume that its lease was renewed.
     pub(super) fn heard_from(&self, session: &LiveSession) -> bool {
         let mut entries = self.lock();
         let entry = entries.workers.get_mut(&session.reporter.worker);
@@ -165,8 +166,8 @@ impl Directory {
         true
     }
 
-    /// Ends the session of a worker that was silent for too long, before its removal is written and its units go to others.
-    /// False if it has been heard of in the meantime.
+    /// Ends the session of an expired worker, before its removal is written and its units are reassigned. Returns false
+    /// if the worker has been heard from in the meantime.
     pub(crate) fn give_up(&self, worker: &WorkerId) -> bool {
         let now = Instant::now();
         let mut entries = self.lock();
@@ -192,7 +193,7 @@ impl Directory {
         live.is_some_and(|live| live.process.as_ref().is_some_and(|other| other != process))
     }
 
-    /// Ends an older session of the same worker.
+    /// Adds a session, ending any older session of the same worker.
     pub(super) fn open(&self, session: &Arc<LiveSession>) {
         let entry = Entry {
             live: Some(Arc::clone(session)),
@@ -200,7 +201,7 @@ impl Directory {
         };
         let mut entries = self.lock();
         if !entries.is_leading {
-            // This node has lost the lead since it wrote the registration.
+            // This node lost leadership after it wrote the registration.
             session.over.cancel();
             return;
         }
@@ -229,8 +230,9 @@ impl Directory {
         entries.workers.iter().filter_map(unusable).collect()
     }
 
-    /// The workers that the planner may use. One that cannot use Kafka is left out, so it keeps its units and gets no more,
-    /// unless it is draining: then it gets none anyway, and must still be emptied.
+    /// Returns the workers that the planner may use. A worker that cannot use Kafka is excluded, so it keeps its units
+    /// and gets no new ones. A draining worker is included even then: it gets no units anyway, and must still be
+    /// emptied.
     pub(crate) fn plannable_workers(&self, state: &ClusterState) -> LiveWorkers {
         let is_draining = |id: &WorkerId| state.workers().get(id).is_some_and(|worker| worker.draining);
         let entries = self.lock();
@@ -249,14 +251,14 @@ impl Directory {
         errors.all(|error| error.is_some()).then(|| first.clone())
     }
 
-    /// Whether nothing was heard of the worker since this session was closed.
+    /// Whether the worker has not been heard from since this session was closed.
     pub(super) fn is_missing(&self, session: &LiveSession) -> bool {
         let entries = self.lock();
         let entry = entries.workers.get(&session.reporter.worker);
         entry.is_some_and(|entry| entry.missed.as_ref() == Some(&session.reporter.session))
     }
 
-    /// The process of a worker that is missing has ended. What it ran can go to others at once.
+    /// Records that a disconnected worker's process has died, so that its units can be reassigned immediately.
     pub(super) fn note_death(&self, session: &LiveSession) {
         let Reporter {
             worker,
@@ -273,7 +275,7 @@ impl Directory {
         self.notify();
     }
 
-    /// The connection is lost; the lease goes on.
+    /// Records that the connection was lost. The lease keeps running.
     pub(super) fn close(&self, session: &LiveSession) {
         let mut entries = self.lock();
         let entry = entries.workers.get_mut(&session.reporter.worker);
@@ -286,7 +288,7 @@ impl Directory {
         self.notify();
     }
 
-    /// Forgets a worker that was removed for its silence, unless it has begun to register again.
+    /// Forgets a worker that was removed for an expired lease, unless it has started to register again.
     pub(crate) fn forget(&self, worker: &Reporter) {
         let now = Instant::now();
         let mut entries = self.lock();
@@ -302,7 +304,7 @@ impl Directory {
         }
     }
 
-    /// Workers that are connected.
+    /// Returns the connected workers.
     pub(crate) fn live_workers(&self) -> LiveWorkers {
         let entries = self.lock();
         entries
@@ -313,7 +315,8 @@ impl Directory {
             .collect()
     }
 
-    /// Workers that can use Kafka come first, because most requests go to the first suitable worker.
+    /// Returns the open sessions. Workers that can use Kafka come first, because most requests go to the first suitable
+    /// worker.
     pub(crate) fn sessions(&self) -> Vec<Arc<LiveSession>> {
         let entries = self.lock();
         let mut all: Vec<&Entry> = entries.workers.values().collect();
@@ -321,11 +324,11 @@ impl Directory {
         all.into_iter().filter_map(|entry| entry.live.clone()).collect()
     }
 
-    /// Registered workers that have been silent for too long, by this node's clock.
+    /// Finds the registered workers whose lease and margin have expired, by this node's clock.
     pub(crate) fn silence(&self, state: &ClusterState) -> Silence {
         let now = Instant::now();
         let mut entries = self.lock();
-        // Workers that tried to register and did not succeed are forgotten.
+        // Forget workers whose registration never succeeded.
         entries.workers.retain(|id, entry| {
             entry.live.is_some()
                 || state.workers().contains_key(id)
@@ -349,7 +352,8 @@ impl Directory {
         silence
     }
 
-    /// Workers whose lease is over. Nobody knows what they do, though they are removed only a margin later.
+    /// Returns the workers whose lease has expired. Their state is unknown, although they are removed only after the
+    /// margin.
     pub(crate) fn overdue(&self, state: &ClusterState) -> BTreeSet<WorkerId> {
         let entries = self.lock();
         let now = Instant::now();
@@ -360,7 +364,7 @@ impl Directory {
             .collect()
     }
 
-    /// When [`Self::overdue`] may next give another answer because time passes.
+    /// The next time at which the result of [`Self::overdue`] may change without any other event.
     pub(crate) fn next_overdue(&self, state: &ClusterState) -> Option<Instant> {
         let entries = self.lock();
         let now = Instant::now();
@@ -370,7 +374,7 @@ impl Directory {
             .min()
     }
 
-    /// Reuses the key definitions of other workers, to save memory: workers of one version send the same texts.
+    /// Shares key definitions with other workers to save memory. Workers of the same version send identical JSON.
     pub(super) fn share_keys(&self, plugins: &mut [OfferedPlugin]) {
         for live in self.sessions() {
             for plugin in &mut *plugins {
@@ -395,7 +399,7 @@ impl Directory {
 }
 
 impl Entries {
-    /// When a registered worker was last heard of, at the earliest when this node began to lead.
+    /// When a registered worker was last heard from. Defaults to when this node became the leader.
     fn heard(&self, worker: &WorkerId) -> Instant {
         let entry = self.workers.get(worker);
         entry.map_or(self.leading_since, |entry| entry.heard)
@@ -417,14 +421,14 @@ impl Entry {
         }
     }
 
-    /// `None` if the worker can use Kafka, or is not connected.
+    /// Why the worker cannot use Kafka. `None` if it can, or if it is not connected.
     fn why_without_kafka(&self) -> Option<&str> {
         let unanswered = self.live.as_ref()?.awaits_kafka();
         let unanswered = unanswered.then_some("no broker has answered yet");
         self.kafka_error.as_deref().or(unanswered)
     }
 
-    /// Whether the worker needs no more patience.
+    /// Whether the worker has died or its lease and margin have expired.
     fn is_over(&self, patience: Duration, now: Instant) -> bool {
         self.is_dead || self.heard + patience <= now
     }

@@ -1,4 +1,4 @@
-//! A worker that is connected: what others may do with its session.
+//! The handle through which other code uses a connected worker's session.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,14 +23,14 @@ pub(crate) type Outbound = mpsc::Sender<Result<v1::ControlMessage, Status>>;
 #[derive(Debug)]
 pub(crate) struct LiveSession {
     pub(crate) reporter: Reporter,
-    /// `None` if the worker does not say it.
+    /// `None` if the worker does not report a process ID.
     pub(super) process: Option<ProcessId>,
     pub(crate) offer: Offer,
     pub(super) questions: Questions,
-    /// Ends the session from outside: another one took its place, or this node leads no more.
+    /// Cancelled to end the session, when a newer session replaces it or this node loses leadership.
     pub(super) over: CancellationToken,
     outbound: Outbound,
-    /// Where the worker was seen to answer.
+    /// The port at which the worker responded to a probe.
     port: OnceLock<WorkerPort>,
     is_kafka_verified: AtomicBool,
 }
@@ -53,12 +53,13 @@ impl LiveSession {
         }
     }
 
-    /// Records that Kafka has answered the worker with this cluster's id. Returns whether that is new.
+    /// Records that the worker has reached Kafka and seen the expected cluster ID. Returns true the first time.
     pub(super) fn verify_kafka(&self) -> bool {
         !self.is_kafka_verified.swap(true, Ordering::Relaxed)
     }
 
-    /// A standalone worker has no group, and no other worker whose tasks it could take, so it does not wait.
+    /// Whether the worker must still verify its Kafka cluster before it gets units. A standalone worker need not: it
+    /// has no group, and no other worker whose tasks it could take.
     pub(super) fn awaits_kafka(&self) -> bool {
         !self.offer.group_id.is_empty() && !self.is_kafka_verified.load(Ordering::Relaxed)
     }
@@ -71,7 +72,7 @@ impl LiveSession {
         self.port.get().copied()
     }
 
-    /// Asks the worker something.
+    /// Sends a request to the worker and waits for the response.
     pub(crate) async fn ask(&self, request: Request, deadline: Duration) -> Result<Answer, AskError> {
         let question = self.questions.pose()?;
         let request = v1::WorkerRequest {
@@ -88,7 +89,7 @@ impl LiveSession {
             .unwrap_or(Err(AskError::TimedOut))
     }
 
-    /// Waits while the worker is slow to take what was sent before.
+    /// Queues a message. Waits while the queue is full.
     pub(super) async fn send(&self, message: Message) -> Result<(), AskError> {
         let message = v1::ControlMessage {
             message: Some(message),
@@ -96,7 +97,7 @@ impl LiveSession {
         self.outbound.send(Ok(message)).await.map_err(|_| AskError::Gone)
     }
 
-    /// Ends the stream with this status, if the worker still takes messages.
+    /// Ends the stream with this status, if the worker is still reading.
     pub(super) fn say_goodbye(&self, status: Status) {
         if self.outbound.try_send(Err(status)).is_err() {
             tracing::debug!(worker = %self.reporter.worker, "worker was gone or busy when its session ended");

@@ -1,4 +1,4 @@
-//! Writes commands of a session into the log, until somebody says yes or no.
+//! Proposes a session's commands, retrying until each is applied or rejected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,22 +10,22 @@ use super::live::LiveSession;
 use super::session::Ending;
 use crate::app::{Chain, by_itself};
 
-/// Between two attempts to write the same. The number of attempts is limited by the life of the session.
+/// Delay between retries. Retries continue for as long as the session lasts.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The log, for what one worker reports.
+/// Writes one worker's reports to the replicated log.
 #[derive(Clone, Copy)]
 pub(super) struct SessionLog<'a> {
     pub(super) store: &'a Arc<dyn ClusterStore>,
     pub(super) session: &'a LiveSession,
 }
 
-/// What became of a command.
+/// The outcome of proposing a command.
 pub(super) enum Written {
     Applied(Applied),
-    /// It came from a run that is over, or the like, and changed nothing.
+    /// The command changed nothing, for example because it came from a run that has ended.
     Outdated,
-    /// The log will never take it.
+    /// The command exceeds the log's size limit, so a retry cannot succeed.
     TooLarge {
         bytes: usize,
         limit: usize,
@@ -33,7 +33,8 @@ pub(super) enum Written {
 }
 
 impl SessionLog<'_> {
-    /// Reports are sent once, so none may be lost while the log is away.
+    /// Proposes a command, with retries. Workers send each report only once, so none may be lost while the log is
+    /// unavailable.
     pub(super) async fn write(&self, command: Command) -> Result<Written, Ending> {
         loop {
             match self.store.propose_from(command.clone(), by_itself()).await {

@@ -1,4 +1,4 @@
-//! What travels over a session, between wire and domain types.
+//! Converts session messages between wire and domain types.
 
 use towpath_state::{
     ClusterState, DesiredUnit, JsonTextError, OffsetChange, OffsetCommit, Release, SourceOffset,
@@ -34,7 +34,7 @@ pub(super) fn unit_reports(reports: v1::UnitReports) -> Result<Vec<UnitReport>, 
     read.collect()
 }
 
-/// The wire names no epoch: what a run that was replaced has used counts as well.
+/// Converts a topics report. The message has no epoch, so topics from a replaced run count too.
 pub(super) fn topics_used(
     message: v1::TopicsUsed,
     state: &ClusterState,
@@ -74,7 +74,7 @@ pub(crate) fn offset_change(offset: v1::Offset) -> Result<OffsetChange, MessageE
     })
 }
 
-/// What a task may read: also the null partition, which the API does not show.
+/// Returns the offsets that a task can read. They include the null partition, which the API hides.
 pub(crate) fn offsets_of(state: &ClusterState, connector: &str) -> Vec<v1::Offset> {
     let stored = state.source_offsets(connector).into_iter().flatten();
     stored
@@ -85,7 +85,7 @@ pub(crate) fn offsets_of(state: &ClusterState, connector: &str) -> Vec<v1::Offse
         .collect()
 }
 
-/// `None` if nothing of the connector was ever kept in Kafka.
+/// `None` if the connector has never stored offsets in Kafka.
 pub(crate) fn kafka_offsets_of(state: &ClusterState, connector: &str) -> Option<v1::KafkaOffsets> {
     let offsets = state.kafka_offsets(connector)?;
     let newer = offsets.newer_here.iter();

@@ -1,7 +1,7 @@
-//! Whether a worker whose connection has broken is dead. A process listens at its ports for as long as it lives, whatever it
-//! is busy with, and the system refuses connections to them once it is gone. That counts only of a port at which the worker
-//! was seen to answer directly: behind a proxy or NAT, a refused connection may only mean that the forwarder has gone. What
-//! cannot be told like this, a lost machine or network, is for the lease.
+//! Detects whether a disconnected worker has died by probing its port. A live process keeps listening however busy it
+//! is, and the OS refuses connections once it has exited. Only a port at which the worker has responded directly is
+//! probed: behind a proxy or NAT, a refused connection may only mean that the forwarder is down. Other failures, such
+//! as a lost machine or network, are left to the lease.
 
 use std::fmt::Debug;
 use std::future::pending;
@@ -19,34 +19,34 @@ use super::Sessions;
 use super::live::LiveSession;
 use super::session::Ending;
 
-/// How long a worker may take to answer at a port.
+/// Timeout for one probe.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// First wait before a port that is still open is looked at again: a process that is killed loses its connections one by one.
+/// Initial delay before probing an open port again. A killed process closes its sockets one at a time.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// Longest wait before a port that is still open is looked at again.
+/// Maximum delay before probing an open port again.
 const MAX_PAUSE: Duration = Duration::from_millis(160);
-/// More than the answer has.
+/// Read limit for a probe response, which is much smaller.
 const MAX_ANSWER_BYTES: u64 = 4_096;
 
-/// Where a worker says that it listens.
+/// An address at which a worker claims to listen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WorkerPort {
-    /// The other end of its session.
+    /// The remote address of the worker's session.
     pub host: Option<IpAddr>,
     pub port: u16,
 }
 
-/// Looks at ports of workers.
+/// Probes workers' ports.
 #[async_trait]
 pub trait WorkerPorts: Debug + Send + Sync {
-    /// Whether the worker of this id answers there, with no proxy or NAT in between.
+    /// Whether the worker with this ID responds at the port directly, with no proxy or NAT in between.
     async fn answers(&self, at: WorkerPort, worker: &str) -> bool;
 
-    /// Whether the machine is there, and nobody listens at the port.
+    /// Whether the host is reachable and refuses connections to the port.
     async fn is_closed(&self, at: WorkerPort) -> bool;
 }
 
-/// Over the network.
+/// Probes ports over TCP.
 #[derive(Debug)]
 pub(crate) struct TcpPorts;
 
@@ -78,7 +78,7 @@ impl WorkerPorts for TcpPorts {
     }
 }
 
-/// For `--probe-workers=false`: every lost worker gets its whole lease.
+/// Implements `--probe-workers=false`: a disconnected worker always gets its full lease.
 #[derive(Debug)]
 pub(crate) struct NoProbe;
 
@@ -93,7 +93,7 @@ impl WorkerPorts for NoProbe {
     }
 }
 
-/// Notes a port at which the worker answers, then waits for the end of the session.
+/// Records the first port at which the worker responds. Never returns, so it is dropped when the session ends.
 pub(super) async fn find(sessions: &Sessions, session: &LiveSession) -> Ending {
     for port in &session.offer.ports {
         if sessions
@@ -108,7 +108,7 @@ pub(super) async fn find(sessions: &Sessions, session: &LiveSession) -> Ending {
     pending().await
 }
 
-/// To be called when the connection has broken: until the worker is back, its lease is over, or it is known to be dead.
+/// Probes a disconnected worker until it reconnects, its lease expires, or it is known to be dead.
 pub(super) async fn watch(sessions: &Sessions, session: &LiveSession) {
     let Some(port) = session.port() else { return };
     let until = Instant::now() + sessions.directory.lease().duration;

@@ -1,4 +1,4 @@
-//! Questions that only a worker can answer: asked over its session, under a deadline.
+//! Tracks requests to a worker that await a response over its session, each with a timeout.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use towpath_wire::v1::worker_answer::Answer;
 
-/// How many questions one worker may have to answer at a time.
+/// Maximum number of pending requests per worker.
 const MAX_WAITING: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -24,7 +24,7 @@ pub(crate) enum AskError {
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
     last_id: AtomicU64,
-    /// A std mutex: never held across an await. `None` once the session is over.
+    /// A std mutex: never held across an await.
     waiting: Mutex<Waiting>,
 }
 
@@ -34,7 +34,7 @@ struct Waiting {
     senders: HashMap<u64, oneshot::Sender<Answer>>,
 }
 
-/// A question that has an id and waits for its answer; forgotten when dropped.
+/// A pending request. Dropping it stops waiting for the response.
 #[derive(Debug)]
 pub(crate) struct Question<'a> {
     pub(crate) id: u64,
@@ -62,7 +62,7 @@ impl Questions {
         })
     }
 
-    /// An answer that nobody waits for any more is dropped.
+    /// Delivers a response. It is dropped if the caller has stopped waiting.
     pub(crate) fn answer(&self, id: u64, answer: Answer) {
         let sender = self.lock().senders.remove(&id);
         if sender.is_none_or(|sender| sender.send(answer).is_err()) {
@@ -70,7 +70,7 @@ impl Questions {
         }
     }
 
-    /// Tells everybody who waits that there will be no answer.
+    /// Fails all pending and future requests.
     pub(crate) fn end(&self) {
         let mut waiting = self.lock();
         waiting.is_over = true;

@@ -1,4 +1,4 @@
-//! What a worker says when it opens a session, checked.
+//! Parses and validates the registration with which a worker opens a session.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use towpath_wire::v1;
 
 use super::ports::WorkerPort;
 
-/// Ports of one worker that are looked at.
+/// Maximum number of ports to probe per worker.
 const MAX_PORTS: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
@@ -37,13 +37,13 @@ pub(crate) enum RegistrationError {
     Unit(#[from] WireError),
 }
 
-/// What stays in memory of a registration, because it is not replicated.
+/// The parts of a registration that are kept in memory and not replicated.
 #[derive(Debug)]
 pub(crate) struct Offer {
     pub(crate) plugins: Vec<OfferedPlugin>,
-    /// Whether the worker understands changes of its assignment.
+    /// Whether the worker supports assignment deltas.
     pub(crate) takes_changes: bool,
-    /// Where it says that it listens.
+    /// The ports at which the worker claims to listen.
     pub(super) ports: Vec<WorkerPort>,
     /// Empty for a standalone worker.
     pub(super) group_id: String,
@@ -57,7 +57,7 @@ pub(crate) struct OfferedPlugin {
     pub(crate) version: Option<String>,
     pub(crate) implementation: Option<Implementation>,
     names: Vec<String>,
-    /// The answer of the REST API to the question for its keys.
+    /// The plugin's configuration keys, as the JSON that the REST API returns.
     pub(crate) keys: Arc<RawValue>,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Registered {
     pub(crate) offer: Offer,
     /// Empty if the worker does not know it yet.
     pub(crate) kafka_cluster_id: String,
-    /// Whether the worker answers `confirm`.
+    /// Whether the worker supports the `confirm` handshake.
     pub(crate) confirms: bool,
 }
 
@@ -86,7 +86,7 @@ impl Registered {
     }
 }
 
-/// `host`: where the worker calls from.
+/// Parses the first message of a session. `host` is the worker's remote address.
 pub(crate) fn read(
     message: Option<v1::WorkerMessage>,
     session: SessionId,
@@ -137,7 +137,7 @@ pub(crate) fn read(
     })
 }
 
-/// `None` for a kind that this control plane does not know; the worker may be newer.
+/// Returns `None` for an unknown plugin kind, which a newer worker may send.
 fn offered(plugin: v1::RegisteredPlugin) -> Option<Result<OfferedPlugin, RegistrationError>> {
     let Ok(kind) = plugin.r#type.parse() else {
         tracing::warn!(

@@ -1,5 +1,5 @@
-//! Writes what a worker reports: states of units, topics, offsets. One after the other, in the order in which it was said.
-//! Not task configurations, which may be long: those are in [`super::task_sets`].
+//! Writes a worker's reports (unit states, topics and offsets) to the log, sequentially and in the order received. Task
+//! configurations can be large, so [`super::task_sets`] handles them separately.
 
 use tokio::sync::mpsc;
 use towpath_raft::{Reads as _, StoreError};
@@ -15,9 +15,9 @@ use super::messages;
 use super::session::Ending;
 use crate::app::Chain;
 
-/// Reports that are looked at together, so that many small ones become one entry of the log.
+/// Maximum reports per batch. Batching merges many small reports into one log entry.
 const MAX_AT_ONCE: usize = 256;
-/// What the names and numbers around a text take in a command, roughly.
+/// The approximate size of a report in a command, excluding its variable-length text.
 const FRAME_BYTES: usize = 200;
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(super) enum Report {
     Goodbye,
 }
 
-/// Ends when the session is over and all reports are written.
+/// Writes reports until the session has ended and the queue is empty.
 pub(super) async fn write(log: SessionLog<'_>, mut reports: mpsc::Receiver<Report>) -> Ending {
     let mut batch = Vec::with_capacity(MAX_AT_ONCE);
     while reports.recv_many(&mut batch, MAX_AT_ONCE).await > 0 {
@@ -40,7 +40,7 @@ pub(super) async fn write(log: SessionLog<'_>, mut reports: mpsc::Receiver<Repor
     Ending::Closed
 }
 
-/// What can be written together, because the order among it does not count.
+/// Reports that can be batched, because their relative order does not matter.
 #[derive(Default)]
 struct Gathered {
     units: Vec<UnitReport>,
@@ -55,7 +55,7 @@ async fn write_all(log: SessionLog<'_>, reports: impl Iterator<Item = Report>) -
             Report::Units(more) => gathered.units.extend(more),
             Report::Topics(topics) => gathered.topics.push(topics),
             Report::Read(read) => gathered.reads.push(read),
-            // What was said before is written before: a unit's end comes after its last offsets.
+            // Flush earlier reports first to preserve order: a unit's end must follow its last offsets.
             Report::Commit(commit) => {
                 write_gathered(log, std::mem::take(&mut gathered)).await?;
                 commit_offsets(log, commit).await?;
@@ -98,7 +98,7 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
     Ok(())
 }
 
-/// Acknowledged when all of it is durable.
+/// Commits the offsets, and acknowledges the commit once all of them are durable.
 async fn commit_offsets(log: SessionLog<'_>, commit: v1::OffsetCommit) -> Result<(), Ending> {
     let request_id = commit.request_id;
     let answer = match messages::offset_commits(commit.units) {
@@ -117,7 +117,7 @@ async fn write_offsets(
     for commits in parts(in_pieces(commits), bytes_of_commit) {
         let units: Vec<v1::UnitId> = commits.iter().map(|commit| (&commit.unit).into()).collect();
         let from = log.session.reporter.clone();
-        // Invariant 2: an answer without an error says that the offsets are durable.
+        // Invariant 2: a response without an error means that the offsets are durable.
         match log.store.propose(Command::CommitOffsets { from, commits }).await {
             Ok(outcome) => match log.judge(outcome)? {
                 Written::Applied(Applied {
@@ -129,7 +129,7 @@ async fn write_offsets(
                     return Ok(not_committed(request_id, "the commit was refused".to_owned()));
                 }
             },
-            // Trying again would never help, and hold up the others for ever.
+            // A retry could never succeed, and would block the other commits forever.
             Err(error @ StoreError::TooLarge { .. }) => {
                 let worker = &log.session.reporter.worker;
                 tracing::warn!(%worker, error = %Chain(&error), "a source offset is too long to be kept");
@@ -145,7 +145,8 @@ async fn write_offsets(
     })
 }
 
-/// The same commits, none longer than a command should be: offsets of two partitions do not depend on each other.
+/// Splits oversized commits so that each fits in a command. This is safe because the offsets of different partitions
+/// are independent.
 fn in_pieces(commits: Vec<OffsetCommit>) -> Vec<OffsetCommit> {
     let pieces = commits.into_iter().flat_map(|mut commit| {
         if bytes_of_commit(&commit) <= PART_BYTES {
@@ -170,8 +171,8 @@ fn bytes_of_offset(change: &OffsetChange) -> usize {
     change.partition.as_str().len() + offset.map_or(0, |offset| offset.as_str().len())
 }
 
-/// A task that starts must see what the one before it has committed, perhaps through another leader. One question to the
-/// group is enough for all of them.
+/// Answers offset reads. A starting task must see its predecessor's commits, possibly made through another leader, so
+/// the reads are linearizable. One quorum check covers the whole batch.
 async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result<(), Ending> {
     let unavailable = log
         .store

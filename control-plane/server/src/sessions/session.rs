@@ -1,5 +1,5 @@
-//! One session: one task, from the first message of a worker to the last. It ends when the worker goes, when another
-//! session takes its place, when its lease runs out, and when this node leads no more or stops.
+//! A worker session: one task that runs from the worker's first message to its last. The session ends when the worker
+//! disconnects, a newer session replaces it, its lease expires, or this node loses leadership or stops.
 
 use std::net::IpAddr;
 use std::pin::pin;
@@ -27,18 +27,18 @@ use super::{assignments, ports, task_sets};
 use crate::app::{Chain, by_itself};
 use crate::guard::Permit;
 
-/// How long a new connection may take to say who it is.
+/// How long a new connection may take to register.
 const REGISTRATION_DEADLINE: Duration = Duration::from_secs(10);
-/// Reports of a worker that wait for the log. When there are more, nothing is read from the worker.
+/// Maximum reports queued for the log. When the queue is full, the session stops reading from the worker.
 const MAX_REPORTS: usize = 1_024;
-/// Parts of task sets that wait to be put together, which takes no time.
+/// Maximum task set parts queued for assembly, which is fast.
 const MAX_PARTS: usize = 16;
-/// What the worker reported last is still written after it has gone, if that takes no longer than this.
+/// How long to keep writing a worker's queued reports after it has disconnected.
 const LAST_REPORTS_DEADLINE: Duration = Duration::from_secs(2);
-/// A worker sends this many heartbeats a lease, so that losing one costs nothing.
+/// Heartbeats per lease period, so that losing one is harmless.
 const HEARTBEATS_PER_LEASE: u32 = 3;
 
-/// Why a session is over.
+/// Why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Ending {
     #[error("the worker has stopped and said good-bye")]
@@ -53,8 +53,8 @@ pub(super) enum Ending {
     BadRegistration(#[source] RegistrationError),
     #[error("{}", .0.message())]
     Denied(Status),
-    /// Two processes that keep replacing each other would run each unit twice. One that was killed is gone when its lease is
-    /// over.
+    /// Another process is connected with the same worker ID. Two processes that kept replacing each other would run
+    /// each unit twice. A killed process stops blocking the ID when its lease expires.
     #[error(
         "another process is connected as worker `{worker}`: give each worker a `worker.id` of its own; if that process is \
          dead, this one is taken as soon as the lease of the other is over"
@@ -105,7 +105,7 @@ impl Ending {
 
 type Inbound = Streaming<v1::WorkerMessage>;
 
-/// The other end of a session. The simulation has no ports, and so neither of these.
+/// The remote end of a session. Both fields are `None` in the simulation, which has no ports.
 pub(super) struct Caller {
     pub(super) host: Option<IpAddr>,
     pub(super) permit: Option<Arc<Permit>>,
@@ -122,7 +122,7 @@ pub(super) async fn run(sessions: Sessions, mut inbound: Inbound, outbound: Outb
         Err(ending) => {
             tracing::warn!(error = %Chain(&ending), "worker session refused");
             if let Some(status) = ending.to_status() {
-                // The worker may be gone already.
+                // The worker may have disconnected already.
                 let _told = outbound.try_send(Err(status)).is_ok();
             }
             return;
@@ -167,7 +167,7 @@ async fn begin(
         let worker = reporter.worker;
         return Err(Ending::Taken { worker });
     }
-    // Its lease must not run out while the registration is being written.
+    // The lease must not expire while the registration is being written.
     sessions.directory.heard(&reporter.worker);
     register(sessions, &registered.registration).await?;
     let mut offer = registered.offer;
@@ -181,7 +181,7 @@ async fn begin(
     Ok(session)
 }
 
-/// Reads the registration, and asks the worker whether it still uses this connection.
+/// Reads the registration, and asks the worker to confirm that it still uses this connection.
 async fn introduce(
     sessions: &Sessions,
     (inbound, caller): (&mut Inbound, Caller),
@@ -196,13 +196,13 @@ async fn introduce(
             .admit_worker(registration.worker.as_str())
             .map_err(Ending::Denied)?;
     }
-    // Read before the worker is asked, so that a registration after its answer counts as newer.
+    // Read this before asking for confirmation, so that any registration after the worker's response counts as newer.
     let known = sessions.store.read_local(|state| {
         let known = state.workers().get(&registration.worker);
         known.map(|known| known.session.clone())
     });
     if !registration.held.is_empty() {
-        // Only a process that lost its connection still runs something.
+        // A worker that still runs units is the same process, reconnecting after a lost connection.
         registration.resumes.clone_from(&known);
     }
     if registered.confirms {
@@ -257,7 +257,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         reports: reports_in,
         task_sets: parts_in,
     };
-    // Biased, so that the simulation can repeat a run by its seed. None of these completes before the session is over, so
+    // Biased, so that the simulation is reproducible from its seed. No branch completes before the session ends, so
     // none starves the others.
     let ending = tokio::select! {
         biased;
@@ -283,13 +283,13 @@ fn millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Where messages go that are about the log.
+/// Queues for the messages that must be written to the log.
 struct Lanes {
     reports: mpsc::Sender<Report>,
     task_sets: mpsc::Sender<v1::TaskConfigsPart>,
 }
 
-/// Heartbeats are answered here and at once; what goes into the log is written by others.
+/// Reads the worker's messages. Answers heartbeats immediately, and queues everything that goes to the log.
 async fn listen(sessions: &Sessions, session: &LiveSession, mut inbound: Inbound, lanes: Lanes) -> Ending {
     loop {
         let message = match inbound.message().await {
@@ -297,7 +297,7 @@ async fn listen(sessions: &Sessions, session: &LiveSession, mut inbound: Inbound
             Ok(None) => return Ending::Closed,
             Err(status) => return Ending::Lost(status),
         };
-        // Invariant 5: a heartbeat that arrives after the lease is not answered.
+        // Invariant 5: a heartbeat that arrives after the lease has expired is not acknowledged.
         if !sessions.directory.heard_from(session) {
             return Ending::Over;
         }
@@ -340,7 +340,7 @@ async fn hear(
         Some(Heard::OffsetCommit(commit)) => Report::Commit(commit),
         Some(Heard::OffsetRead(read)) => Report::Read(read),
         Some(Heard::Goodbye(v1::Goodbye {})) => Report::Goodbye,
-        // A newer worker may say things that this control plane does not know.
+        // Ignore unknown messages, which a newer worker may send.
         Some(Heard::Confirmed(v1::Confirmed {})) | None => return Ok(()),
     };
     send(&lanes.reports, report).await
@@ -356,7 +356,8 @@ async fn answer_heartbeat(
     heartbeat: v1::Heartbeat,
 ) -> Result<(), Ending> {
     let sequence = heartbeat.sequence;
-    // Checked with every heartbeat: the worker may have learned the id since, or an operator may have changed the identity.
+    // Check on every heartbeat: the worker may have learned the Kafka cluster ID since, or an operator may have changed
+    // the identity.
     let claim = Claim {
         worker: &session.reporter.worker,
         group_id: &session.offer.group_id,
@@ -366,8 +367,9 @@ async fn answer_heartbeat(
     if !heartbeat.kafka_cluster_id.is_empty() && session.verify_kafka() {
         sessions.directory.notify();
     }
-    // Invariant 5: a leader that was deposed and does not know it yet renews no lease, or the next one would give away what
-    // the worker still runs. The worker counts from when it sent what is answered, so being late is safe.
+    // Invariant 5: a deposed leader that has not noticed yet must not renew leases, or the new leader would reassign
+    // units that the worker still runs. The worker counts from when it sent the heartbeat, so a late acknowledgement is
+    // safe.
     if !sessions.store.leads_now() {
         tracing::debug!(worker = %session.reporter.worker, sequence, "heartbeat not answered: another node may lead");
         return Ok(());

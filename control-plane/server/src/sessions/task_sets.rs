@@ -1,5 +1,5 @@
-//! Writes the task configurations that connector instances make. Those of one connector may take megabytes, so they come in
-//! parts and are written beside everything else: nothing waits for them, and no connector for another.
+//! Writes the task configurations that connector instances generate. One connector's set can be megabytes, so sets
+//! arrive in parts and are written concurrently. They block neither other reports nor other connectors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,31 +17,31 @@ use super::log::{SessionLog, Written};
 use super::messages::{MessageError, text_bytes};
 use super::session::Ending;
 
-/// Of a set that is longer than the log takes, no more than this is gathered.
+/// Maximum bytes buffered for one set. The log would reject a larger set.
 const MAX_SET_BYTES: usize = 32 * 1024 * 1024;
 
 const MIB: usize = 1024 * 1024;
 
-/// What one run of a connector instance has answered, as far as it has arrived.
+/// The task configurations received so far from one run of a connector instance.
 #[derive(Debug, Default, PartialEq)]
 struct TaskSet {
     epoch: Epoch,
     configs: Vec<Arc<ConnectorConfig>>,
-    /// How many there were; those beyond the limit are not kept.
+    /// The number of configurations received, including those dropped because of the size limit.
     count: usize,
     bytes: usize,
 }
 
-/// Task sets of a session that are on their way.
+/// A session's task sets that are being received or written.
 #[derive(Debug, Default)]
 struct TaskSets {
-    /// Further parts of these follow.
+    /// Sets that await further parts.
     incomplete: BTreeMap<ConnectorName, TaskSet>,
-    /// Being written, each with the one that comes next.
+    /// The connectors with a write in progress, each with the set to write next, if any.
     writing: BTreeMap<ConnectorName, Option<TaskSet>>,
 }
 
-/// Ends when the session is over and all sets are written.
+/// Writes task sets until the session has ended and all sets are written.
 pub(super) async fn write(log: SessionLog<'_>, mut parts: mpsc::Receiver<v1::TaskConfigsPart>) -> Ending {
     let mut sets = TaskSets::default();
     let mut writing = FuturesUnordered::new();
@@ -72,7 +72,7 @@ pub(super) async fn write(log: SessionLog<'_>, mut parts: mpsc::Receiver<v1::Tas
 }
 
 impl TaskSets {
-    /// Returns a set that is complete and can be written now.
+    /// Adds a part. Returns its set if it is complete and can be written now.
     fn take_up(
         &mut self,
         part: v1::TaskConfigsPart,
@@ -82,7 +82,7 @@ impl TaskSets {
         let epoch = Epoch(configs.epoch);
         let mut set = self.incomplete.remove(&connector).unwrap_or_default();
         if set.epoch != epoch {
-            // The instance was started anew between two parts.
+            // The instance restarted between two parts.
             set = TaskSet {
                 epoch,
                 ..TaskSet::default()
@@ -101,7 +101,7 @@ impl TaskSets {
         Ok(Some((connector, set)))
     }
 
-    /// Returns the next set of this connector, if one has arrived in the meantime.
+    /// Marks a write as finished. Returns the connector's next set, if one has arrived in the meantime.
     fn written(&mut self, connector: ConnectorName) -> Option<(ConnectorName, TaskSet)> {
         let next = self.writing.remove(&connector)??;
         self.writing.insert(connector.clone(), None);
@@ -127,7 +127,7 @@ impl TaskSet {
     }
 }
 
-/// A set that cannot be kept makes its connector FAILED, and nobody else notices.
+/// Writes a set. A set that is too large fails its connector, without affecting any other.
 async fn write_set(
     log: SessionLog<'_>,
     connector: ConnectorName,

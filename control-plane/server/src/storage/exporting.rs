@@ -39,7 +39,8 @@ pub(crate) async fn export_backup(data_dir: &Path, file: &Path) -> Result<(), Ex
     Ok(())
 }
 
-/// Never replaces a file, which may be the only other backup. Only the owner may read it, because it contains secrets.
+/// Writes a new file that only its owner can read, because it contains secrets. Never overwrites a file, which may be
+/// the only other backup.
 fn write_new(file: &Path, content: &[u8]) -> io::Result<()> {
     let mut out = OpenOptions::new()
         .write(true)

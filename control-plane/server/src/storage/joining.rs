@@ -1,4 +1,4 @@
-//! A new node asks to be taken into a group, until it is. One task; ended by the node's token.
+//! Joins an existing group. One task retries until the node is a member or is stopped.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use towpath_wire::v1::members_client::MembersClient;
 use crate::app::Chain;
 use crate::control_plane::RunError;
 
-/// Between two attempts. Their number has no limit: the group may come up hours later.
+/// Delay between attempts. Attempts are unlimited, because the group may start hours later.
 const PAUSE: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,7 +36,7 @@ enum JoinError {
     Refused { via: String, status: Box<tonic::Status> },
 }
 
-/// A refused certificate shows only among the causes.
+/// Prefers the error's causes, because a rejected certificate appears only there.
 fn reason(status: &tonic::Status) -> String {
     std::error::Error::source(status)
         .map_or_else(|| status.message().to_owned(), |cause| Chain(cause).to_string())
@@ -52,7 +52,7 @@ impl Joining {
         }
     }
 
-    /// Goes on until the node is stopped, since a part of it that ends has failed.
+    /// Keeps running after the join until the node stops, because a background task that exits counts as a failure.
     pub(crate) async fn run(self, stop: CancellationToken) -> Result<(), RunError> {
         let mut said = String::new();
         while !stop.is_cancelled() {
@@ -63,7 +63,7 @@ impl Joining {
                     stop.cancelled().await;
                 }
                 Err(error) => {
-                    // Once each, not once an attempt.
+                    // Log an error only when it changes, not on every attempt.
                     let text = Chain(&error).to_string();
                     if text != said {
                         tracing::warn!(node = %self.node, error = text, "not a member of the group yet, asking again until it is");

@@ -1,4 +1,4 @@
-//! A new group begins with the state in a backup file.
+//! Starts a new group from the state in a backup file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub enum RestoreError {
     },
 }
 
-/// Nothing is written before the whole file is known to be good.
+/// Restores the backup. Writes nothing until the whole file has been validated.
 pub(super) async fn restore(
     backup: &Path,
     config: &RaftConfig,

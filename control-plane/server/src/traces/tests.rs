@@ -1,4 +1,4 @@
-//! Which runs belong to the trace of a change.
+//! Tests of which runs belong to the trace of a change.
 
 use super::*;
 
@@ -25,7 +25,7 @@ async fn the_first_run_of_each_unit_after_a_change_belongs_to_it() {
         (&connector, 11, Some(carried(1))),
         (&task, 9, None),
         (&task, 14, Some(carried(1))),
-        // Moved, or begun again.
+        // The task was moved or restarted.
         (&task, 20, None),
         (&UnitId::task(&name("others"), 0), 12, None),
     ] {

@@ -1,4 +1,4 @@
-//! Only workers that belong to the cluster and can use its Kafka get units.
+//! Tests that only workers that belong to the cluster and can use its Kafka get units.
 
 use std::sync::Arc;
 

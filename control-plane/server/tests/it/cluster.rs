@@ -1,4 +1,4 @@
-//! A control plane on free ports, and its clients.
+//! A test control plane on free ports, and its clients.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::worker::{ScriptedWorker, WorkerOptions};
 const ANY_PORT: &str = "127.0.0.1:0";
 /// Long enough for a machine that is busy with other tests.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
-/// Short, so that tests of its end are fast; long enough that a busy machine does not end it by itself.
+/// Short enough for fast expiry tests, but long enough not to expire accidentally on a busy machine.
 pub(crate) const LEASE: Duration = Duration::from_secs(2);
 
 pub(crate) struct Cluster {
@@ -72,7 +72,7 @@ impl Cluster {
         }
     }
 
-    /// With one worker that has every recorded plugin.
+    /// Starts a cluster with one worker that has every recorded plugin.
     pub(crate) async fn with_worker() -> (Self, ScriptedWorker) {
         let cluster = Self::in_memory().await;
         let worker = cluster.join("worker-1:8083").await;
@@ -130,7 +130,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits until the answer to a GET is as wanted.
+    /// Polls `path` with GET until the response satisfies `is_wanted`.
     pub(crate) async fn wait_for(&self, path: &str, is_wanted: impl Fn(&Answer) -> bool) -> Answer {
         let begun = tokio::time::Instant::now();
         loop {
@@ -143,7 +143,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the connector and so many tasks are RUNNING.
+    /// Waits until the connector and exactly `tasks` tasks are RUNNING.
     pub(crate) async fn wait_until_running(&self, name: &str, tasks: usize) -> Answer {
         self.wait_for(&format!("/connectors/{name}/status"), |answer| {
             let states = answer.body["tasks"]
@@ -167,7 +167,7 @@ pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) headers: reqwest::header::HeaderMap,
     pub(crate) text: String,
-    /// Null if it is no JSON.
+    /// Null if the body is not JSON.
     pub(crate) body: Value,
 }
 
@@ -192,7 +192,7 @@ impl Answer {
         self.body["message"].as_str().unwrap_or_default()
     }
 
-    /// Status and message of an error, which has no other members.
+    /// Asserts an error response with this status and message, and no other fields.
     #[track_caller]
     pub(crate) fn assert_error(&self, status: u16, message: &str) {
         assert_eq!((self.status.as_u16(), self.message()), (status, message));

@@ -1,4 +1,4 @@
-//! Connectors, their configurations, states and plugins.
+//! Tests of connectors, their configurations and states, and plugins.
 
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! A control plane that is stopped and started again from its data directory.
+//! Tests of restarting a control plane from its data directory.
 
 use std::sync::Arc;
 

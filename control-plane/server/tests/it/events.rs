@@ -1,4 +1,4 @@
-//! What has happened, who asked for it and what they changed, over REST and gRPC.
+//! Tests of events (what happened, who requested it and what changed) over REST and gRPC.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::grpc::channel;
 
 const SECRET: &str = "hunter2-s3cret";
 
-/// Kind and task numbers of each event.
+/// Returns the kind and task numbers of each event.
 fn told(answer: &Answer) -> Vec<(&str, &Value)> {
     let events = answer.body["events"].as_array().unwrap();
     events
@@ -136,7 +136,7 @@ async fn who_waits_for_an_event_does_not_hold_up_the_end_of_a_node() {
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
 }
 
-/// Those of a sink are in Kafka only, and so is their change.
+/// A sink's offsets are stored only in Kafka, so changing them does not otherwise touch the state.
 #[tokio::test]
 async fn a_change_of_offsets_is_an_event_also_of_a_sink() {
     let (cluster, _worker) = Cluster::with_worker().await;

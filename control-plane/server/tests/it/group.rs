@@ -1,4 +1,4 @@
-//! Three nodes in this process: what the leader has to answer goes there from any of them.
+//! Tests with three in-process nodes: any node forwards requests to the leader.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,9 +23,9 @@ use towpath_wire::v1::workers_client::WorkersClient;
 use crate::cluster::{Answer, DEADLINE, source_config};
 use crate::worker::{ScriptedWorker, WorkerOptions};
 
-/// Nobody is expired while a test looks at him.
+/// Long enough that no worker expires during a test.
 const LONG_LEASE: Duration = Duration::from_secs(600);
-/// The one that begins the group leads it.
+/// The index of the node that forms the group, and so leads it.
 const LEADER: usize = 0;
 
 struct Node {
@@ -46,7 +46,7 @@ impl Trio {
         Self::start_with(|member| member).await
     }
 
-    /// What the others are told of the leader may be another thing than what is true.
+    /// Starts the nodes. `leader` can alter the leader's advertised addresses, so that they differ from its real ones.
     async fn start_with(leader: impl FnOnce(Member) -> Member) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let ports: Vec<[u16; 2]> = (0..3).map(|_| [(); 2].map(|()| free_port().unwrap())).collect();
@@ -111,7 +111,7 @@ impl Trio {
         Answer::of(reqwest::get(url).await.unwrap()).await
     }
 
-    /// The whole answer; clients refuse to send paths that long.
+    /// Sends a GET over a raw socket and returns the whole response, because HTTP clients reject very long paths.
     async fn get_by_hand(&self, node: usize, path: &str) -> String {
         let mut stream = TcpStream::connect(self.nodes[node].rest).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
@@ -148,7 +148,8 @@ impl Trio {
     }
 }
 
-/// Its others may be reached where it is not reached itself: the ports of the node that it was are taken.
+/// The wiped node listens on new ports, because the original still holds its old ones. It can reach the other members,
+/// although they cannot reach it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_has_lost_its_data_directory_does_not_start_under_its_number() {
     let trio = Trio::start().await;
@@ -181,7 +182,8 @@ async fn a_node_that_has_lost_its_data_directory_does_not_start_under_its_number
     trio.stop().await;
 }
 
-/// Connects, as a port of a process that has just died may, and hears nothing.
+/// Starts a server that accepts connections and closes them at once, as the port of a process that has just died may
+/// do.
 async fn hanging_up() -> (SocketAddr, JoinSet<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -275,10 +277,10 @@ async fn a_leader_that_hangs_up_is_not_asked_for_ever() {
     .await;
     let lost = "The leader of the control plane went away before it answered, so the change may or may not be made: look, \
                 then try again";
-    // Asked again until the patience is over.
+    // A read is retried until the forwarding timeout.
     let read = trio.get(1, "/connectors").await;
     read.assert_error(503, lost);
-    // Not asked again: it may have been carried out.
+    // A write is not retried, because it may have been executed.
     let write = trio.create(1, "orders").await;
     assert_eq!(write.status, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(write.message(), lost);

@@ -1,4 +1,4 @@
-//! The gRPC face: the same operations and errors, a stream of changes, reflection and health.
+//! Tests of the gRPC API: parity with REST, the watch stream, reflection and health.
 
 use tonic::Code;
 use tonic::transport::Channel;

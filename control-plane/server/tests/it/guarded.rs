@@ -1,4 +1,4 @@
-//! A node with TLS, an access file and an audit log, and an identity provider for it.
+//! A test node with TLS, an access file and an audit log, plus a mock identity provider.
 
 mod behaviour;
 mod provider;
@@ -27,7 +27,7 @@ use self::provider::Provider;
 use crate::cluster::{Answer, DEADLINE, LEASE};
 use crate::worker::{ScriptedWorker, WorkerOptions};
 
-/// Each can log in in every way, and is also a group of the provider.
+/// User names and roles. Each user can use every authentication method, and is also a group at the identity provider.
 const USERS: [(&str, &str); 6] = [
     ("viewer", "viewer"),
     ("operator", "operator"),
@@ -80,7 +80,7 @@ impl Files {
         self.write(name, &self.authority.issue(&request).unwrap());
     }
 
-    /// Issues the certificate if there is none yet.
+    /// Loads the TLS settings for `name`, issuing its certificate if needed.
     fn tls(&self, name: Option<&str>) -> Tls {
         if let Some(name) = name.filter(|name| !self.path(name).exists()) {
             self.issue(name, unix_seconds() + 3_600);
@@ -177,7 +177,7 @@ impl Guarded {
         }
     }
 
-    /// Logs in by certificate.
+    /// Returns a client that authenticates with a certificate.
     fn user(&self, name: &str) -> Client {
         self.client(Some(name), None)
     }
@@ -230,7 +230,7 @@ fn access(provider: &Provider) -> Value {
     access
 }
 
-/// With the password `NAME-password`, hashed in a single round, and the token `NAME-token`.
+/// Builds an account with the password `NAME-password`, hashed with one iteration, and the token `NAME-token`.
 fn account(name: &str, role: &str) -> Value {
     let mut hash = [0; 32];
     pbkdf2::derive(

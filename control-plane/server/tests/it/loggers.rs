@@ -1,4 +1,4 @@
-//! Log levels of the workers, over REST and gRPC.
+//! Tests of worker log levels over REST and gRPC.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -84,7 +84,7 @@ async fn grpc_has_the_same() {
     cluster.stop().await;
 }
 
-/// As the port of a worker passes it on.
+/// Sends the header that a worker adds when it proxies a request.
 #[tokio::test]
 async fn what_comes_by_a_worker_is_about_that_worker_unless_the_scope_is_the_cluster() {
     let (cluster, _first) = Cluster::with_worker().await;

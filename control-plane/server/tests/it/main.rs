@@ -1,4 +1,4 @@
-//! The control plane over its real ports, with workers that follow a script.
+//! Integration tests of the control plane over real ports, with scripted workers.
 
 #[cfg(test)]
 mod admission;

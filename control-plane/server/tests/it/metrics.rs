@@ -1,4 +1,4 @@
-//! What a node shows to Prometheus.
+//! Tests of a node's Prometheus metrics.
 
 use reqwest::Method;
 
@@ -19,7 +19,7 @@ fn value(text: &str, series: &str) -> Option<f64> {
     lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
 }
 
-/// Waits until all of them have these values.
+/// Waits until every listed series has its expected value.
 async fn wait_for(cluster: &Cluster, wanted: &[(&str, f64)]) {
     let begun = tokio::time::Instant::now();
     loop {

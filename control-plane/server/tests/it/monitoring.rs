@@ -1,4 +1,4 @@
-//! Log lines of connectors and what tasks do, over REST and gRPC.
+//! Tests of connector logs and task load over REST and gRPC.
 
 use serde_json::json;
 use towpath_types::{ConnectorName, UnitId};
@@ -27,7 +27,7 @@ async fn next(lines: &mut tonic::Streaming<v1::LogLines>) -> v1::LogLines {
         .expect("a stream")
 }
 
-/// Reads until there are so many lines.
+/// Reads until `count` lines have arrived.
 async fn collect(stream: &mut tonic::Streaming<v1::LogLines>, count: usize) -> (Vec<String>, v1::LogLines) {
     let mut lines = Vec::new();
     loop {
@@ -92,7 +92,7 @@ async fn who_follows_sees_each_line_once_whoever_logs_it() {
     let mut stream = client.read_logs(request.clone()).await.unwrap().into_inner();
     let (lines, _) = collect(&mut stream, 1).await;
     assert_eq!(lines, ["worker-1:8083 there"]);
-    // The task moves to a worker that was not there before.
+    // The task moves to a newly joined worker.
     let second = cluster.join("worker-2:8083").await;
     first.log(&task(0), "stopped").await;
     let (lines, _) = collect(&mut stream, 1).await;
@@ -102,7 +102,7 @@ async fn who_follows_sees_each_line_once_whoever_logs_it() {
     assert_eq!(lines, ["worker-2:8083 started"]);
     drop(stream);
 
-    // As after a change of leader.
+    // Resume from the last position, as a client does after a leader change.
     first.log(&task(1), "meanwhile").await;
     let request = v1::ReadLogsRequest {
         read: last.read,

@@ -1,4 +1,4 @@
-//! Altering and resetting offsets: what is asked of a worker, and what is kept.
+//! Tests of altering and resetting offsets: the request to the worker, and the stored result.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn alter(cluster: &Cluster, body: &Value) -> Answer {
     cluster.send_json(Method::PATCH, OFFSETS, body).await
 }
 
-/// With a connector that was told to stop.
+/// Starts a cluster with a connector that has just been told to stop.
 async fn stopping() -> (Cluster, crate::worker::ScriptedWorker) {
     let (cluster, worker) = Cluster::with_worker().await;
     cluster.create("c").await;
@@ -37,7 +37,7 @@ async fn stopping() -> (Cluster, crate::worker::ScriptedWorker) {
 #[tokio::test]
 async fn offsets_are_changed_as_soon_as_the_last_task_has_stopped() {
     let (cluster, _worker) = stopping().await;
-    // No look at the status in between: the request waits for the task.
+    // Do not wait for STOPPED first: the request itself waits for the task.
     let changed = alter(&cluster, &one(json!({"b": 1, "a": 2}), json!({"n": 1}))).await;
     assert_eq!(
         (changed.status.as_u16(), changed.text.as_str()),
@@ -116,7 +116,7 @@ async fn only_a_stopped_connector_that_is_there_has_its_offsets_changed() {
     let reset = cluster.send(Method::DELETE, OFFSETS).await;
     reset.assert_error(400, STOP_FIRST);
     for body in ["{}", r#"{"offsets":[]}"#] {
-        // Before the connector is looked up.
+        // The body is validated before the connector is looked up.
         let empty = cluster
             .send_text(Method::PATCH, "/connectors/nope/offsets", body)
             .await;

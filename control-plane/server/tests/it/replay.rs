@@ -1,5 +1,5 @@
-//! The recorded answers of Kafka Connect. Validation results come from the script; the end-to-end tests replay the same
-//! lines with a real worker.
+//! Replays requests recorded from Kafka Connect and compares the responses. Validation results come from the script;
+//! the end-to-end tests replay the same recording with a real worker.
 
 use std::path::Path;
 

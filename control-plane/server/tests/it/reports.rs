@@ -1,4 +1,4 @@
-//! What a worker reports is limited by bytes, and what is too long holds up nobody.
+//! Tests that worker reports are limited in size, and that an oversized report blocks nothing else.
 
 use serde_json::json;
 use towpath_types::{ConnectorName, UnitId};
@@ -60,7 +60,7 @@ async fn hundreds_of_tasks_may_fail_with_long_traces() {
         .await;
     let kept = status.body["tasks"][TASKS - 1]["trace"].as_str().unwrap();
     assert!(kept.starts_with("first\nCaused by: last\n"), "{kept}");
-    // What is reported next is written next.
+    // Later reports are still written.
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
     cluster.stop().await;

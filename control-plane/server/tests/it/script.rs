@@ -1,4 +1,4 @@
-//! What the scripted workers know: the recorded plugins, validation results, and what tasks do.
+//! The behaviour of scripted workers: recorded plugins, validation results and task outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -11,14 +11,14 @@ use towpath_wire::v1;
 static RECORDED: LazyLock<Vec<Line>> = LazyLock::new(|| replay::recorded().unwrap());
 
 const VERSION: &str = "4.3.1";
-/// A sink task with this file cannot start.
+/// A sink task whose file is in this folder fails to start.
 const UNUSABLE_FOLDER: &str = "/no/such/dir";
 
 pub(crate) fn recorded() -> &'static [Line] {
     &RECORDED
 }
 
-/// Every plugin of the recorded worker, with the keys that were asked for.
+/// Returns every plugin of the recorded worker, with its configuration keys if they were recorded.
 pub(crate) fn plugins() -> Vec<v1::RegisteredPlugin> {
     let listed = RECORDED[7].body.as_array().unwrap();
     let plugin = |plugin: &Value| {
@@ -61,7 +61,8 @@ fn is_sink(config: &ConnectorConfig) -> bool {
         .is_some_and(|class| class.contains("Sink"))
 }
 
-/// As recorded, if this very configuration was; otherwise the few rules that the tests need.
+/// Returns the recorded result for this exact configuration, if there is one. Otherwise applies the few rules that the
+/// tests need.
 pub(crate) fn validate(config: &ConnectorConfig) -> v1::ValidationAnswer {
     let kind = if is_sink(config) {
         v1::ConnectorKind::Sink
@@ -134,7 +135,7 @@ fn mistakes(config: &ConnectorConfig) -> Vec<String> {
     errors
 }
 
-/// A source has one task, a sink as many as it may have.
+/// Generates one task for a source, and `tasks.max` tasks for a sink.
 pub(crate) fn task_configs(config: &ConnectorConfig) -> Vec<v1::Config> {
     let count = if is_sink(config) {
         config.get("tasks.max").map_or(1, |max| max.parse().unwrap_or(1))
@@ -152,7 +153,7 @@ pub(crate) fn task_configs(config: &ConnectorConfig) -> Vec<v1::Config> {
     (0..count).map(|_| (&*task).into()).collect()
 }
 
-/// What a task that starts reports.
+/// Builds the report of a starting task.
 pub(crate) fn task_report(unit: v1::UnitId, epoch: u64, config: &ConnectorConfig) -> v1::UnitReport {
     let file = config.get("file").unwrap_or_default();
     let trace = if file.starts_with(UNUSABLE_FOLDER) {
@@ -192,7 +193,7 @@ pub(crate) fn group_offsets() -> Vec<v1::Offset> {
     }]
 }
 
-/// The connector instance, a task, and one that this worker does not run.
+/// Diagnostics for the connector instance, one of its tasks, and a task that this worker does not own.
 pub(crate) fn described() -> v1::UnitsDescribed {
     let unit = |task| v1::UnitDiagnostics {
         task,
@@ -204,7 +205,8 @@ pub(crate) fn described() -> v1::UnitsDescribed {
     }
 }
 
-/// Takes every change, as a source that keeps its offsets in Kafka too; a partition with the key `refused` is refused.
+/// Accepts every change, like a source that also stores offsets in Kafka. Rejects only a partition with the key
+/// `refused`.
 pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::Answer {
     use v1::change_offsets::Change;
     use v1::worker_answer::Answer;
@@ -228,7 +230,7 @@ pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::
     })
 }
 
-/// Those of a worker that has just started.
+/// The loggers of a newly started worker.
 pub(crate) fn loggers() -> v1::Loggers {
     let logger = |name: &str| v1::Logger {
         name: name.to_owned(),
@@ -262,7 +264,7 @@ pub(crate) fn set_log_level(
     Answer::Loggers(changed)
 }
 
-/// Every task that runs has the same.
+/// Reports the same load for every running task.
 pub(crate) fn load(running: &BTreeMap<UnitId, u64>) -> v1::LoadMeasured {
     let tasks = running.keys().filter(|unit| unit.task_number().is_some());
     let task = |unit: &UnitId| v1::MeasuredTask {
@@ -287,7 +289,7 @@ pub(crate) fn load(running: &BTreeMap<UnitId, u64>) -> v1::LoadMeasured {
     }
 }
 
-/// What a worker says to a question that came after its version.
+/// The response of an older worker to a request that it does not support.
 pub(crate) fn unknown() -> v1::worker_answer::Answer {
     v1::worker_answer::Answer::Error(v1::AnswerError {
         status: 500,

@@ -1,4 +1,4 @@
-//! Invariant 8: whatever happens to a password, it is in no line of the log, at any level.
+//! Tests invariant 8: a password never appears in the log, at any level.
 
 use std::io::Write;
 use std::sync::{Arc, Mutex};
@@ -40,9 +40,10 @@ async fn a_password_is_in_no_line_of_the_log_at_any_level() {
         .with_max_level(tracing_subscriber::filter::LevelFilter::TRACE)
         .with_writer(captured.clone())
         .finish();
-    // While there is only one subscriber, tracing lets a thread without one switch call sites off for everybody.
+    // Register a second subscriber. With only one, tracing lets a thread without a subscriber disable call sites
+    // globally.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    // The runtime of this test has one thread, so this is the log of everything that runs in it.
+    // This test's runtime is single-threaded, so the subscriber captures all of its tasks.
     let guard = tracing::subscriber::set_default(everything);
     let (cluster, _worker) = Cluster::with_worker().await;
     let config = json!({"connector.class": "FileStreamSource", "topic": "t", "connection.password": SECRET});

@@ -1,4 +1,4 @@
-//! Sessions and leases: who runs what when workers come, go silent, come back.
+//! Tests of sessions and leases: unit placement as workers join, stop responding and return.
 
 use std::collections::BTreeMap;
 
@@ -130,7 +130,7 @@ async fn two_processes_that_call_themselves_the_same_do_not_drive_each_other_out
     );
     assert_eq!(first.running().len(), 2, "what runs goes on");
 
-    // One that is dead and whose connection nobody has closed: after its lease it stands in nobody's way.
+    // A dead process whose connection is still open stops blocking the worker ID when its lease expires.
     first.go_silent();
     first.ended().await;
     let second = ScriptedWorker::start(cluster.grpc, of("two")).await;
@@ -138,7 +138,7 @@ async fn two_processes_that_call_themselves_the_same_do_not_drive_each_other_out
     cluster.stop().await;
 }
 
-/// As when its connection broke while it was registering, or its process ended, and a slow node reads that only now.
+/// Simulates a slow node that reads a registration late, after its connection broke or its process exited.
 #[tokio::test]
 async fn a_registration_that_arrives_after_a_newer_one_is_refused_and_the_newer_one_goes_on() {
     let cluster = Cluster::in_memory().await;

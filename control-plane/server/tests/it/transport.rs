@@ -1,4 +1,4 @@
-//! What HTTP asks of every path: methods, media types, names, bodies.
+//! Tests of the HTTP behaviour common to all paths: methods, media types, names and bodies.
 
 use std::time::{Duration, Instant};
 
@@ -118,7 +118,7 @@ async fn a_body_must_be_declared_as_json_and_json_must_be_accepted() {
     )
     .await
     .assert_error(406, "HTTP 406 Not Acceptable");
-    // Accepted, and refused for what it says.
+    // The media types are accepted; the request fails because of its content.
     let accepted = [
         ("Content-Type", "application/json; charset=utf-8"),
         ("Accept", "text/html, */*;q=0.1"),
@@ -310,7 +310,7 @@ async fn every_answer_has_a_request_id() {
     cluster.stop().await;
 }
 
-/// The answer to a body that is sent to its end before anything is read, as some clients do.
+/// Some clients send the whole body before they read the response.
 #[tokio::test]
 async fn who_sends_a_body_that_is_too_long_sees_the_answer() {
     let cluster = Cluster::in_memory().await;
@@ -358,7 +358,7 @@ async fn a_cluster_whose_workers_cannot_reach_kafka_is_not_healthy() {
             .ends_with(" The workers cannot use Kafka: refused"),
         "{unhealthy:?}"
     );
-    // One that reaches it can do the work.
+    // One worker that can reach Kafka is enough.
     let _other = cluster.join("worker-2:8083").await;
     health("healthy").await;
     cluster.stop().await;

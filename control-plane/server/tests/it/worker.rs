@@ -1,5 +1,5 @@
-//! A worker over the real session protocol, whose plugins follow [`crate::script`]. It keeps what it runs when its
-//! session is lost, as a real one does.
+//! A mock worker that speaks the real session protocol, with plugin behaviour from [`crate::script`]. Like a real
+//! worker, it keeps its units when its session is lost.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,25 +28,25 @@ const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 #[derive(Clone)]
 pub(crate) struct WorkerOptions {
     pub(crate) id: String,
-    /// Which process it says to be.
+    /// The process ID that the worker reports.
     pub(crate) process: String,
-    /// Whether it answers `confirm`. Older versions do not.
+    /// Whether the worker supports the `confirm` handshake. Older versions do not.
     pub(crate) confirms: bool,
-    /// Whether it understands changes of its assignment. It does not follow them: the test hears them.
+    /// Whether the worker asks for assignment deltas. It does not apply them; the test receives them instead.
     pub(crate) takes_changes: bool,
-    /// Its label.
+    /// The value of the worker's `zone` label.
     pub(crate) zone: &'static str,
     pub(crate) plugins: Vec<v1::RegisteredPlugin>,
-    /// What runs here from an earlier session.
+    /// The units still running from an earlier session, with their epochs.
     pub(crate) running: BTreeMap<UnitId, u64>,
-    /// Whether questions are answered.
+    /// Whether the worker responds to requests.
     pub(crate) answers: bool,
-    /// Whether it knows the questions for its log and its load. Older versions do not.
+    /// Whether the worker supports log and load requests. Older versions do not.
     pub(crate) knows_monitoring: bool,
-    /// The lease that it must be given.
+    /// The lease that the worker expects to be granted.
     pub(crate) lease: Duration,
     pub(crate) group_id: &'static str,
-    /// Empty if Kafka has not answered it.
+    /// Empty if the worker has not reached Kafka.
     pub(crate) kafka_cluster_id: &'static str,
 }
 
@@ -69,7 +69,7 @@ impl WorkerOptions {
     }
 }
 
-/// Dropping it is a crash.
+/// A mock worker. Dropping it simulates a crash.
 pub(crate) struct ScriptedWorker {
     pub(crate) session: String,
     says: mpsc::Sender<v1::WorkerMessage>,
@@ -78,14 +78,14 @@ pub(crate) struct ScriptedWorker {
     tasks: JoinSet<()>,
 }
 
-/// A worker that has registered and has not confirmed it yet.
+/// A worker that has sent its registration but has not confirmed it yet.
 pub(crate) struct Asked {
     says: mpsc::Sender<v1::WorkerMessage>,
     inbound: Streaming<v1::ControlMessage>,
 }
 
 impl Asked {
-    /// Why the control plane does not take it once it has said this.
+    /// Sends `message` and returns the status with which the control plane rejects the worker.
     pub(crate) async fn refused_for(mut self, message: Says) -> tonic::Status {
         say(&self.says, message).await;
         self.inbound.message().await.expect_err("a refusal")
@@ -98,10 +98,10 @@ struct Shared {
     /// How many times each unit was started.
     starts: Mutex<BTreeMap<UnitId, u32>>,
     is_silent: AtomicBool,
-    /// It looks at no assignment any more.
+    /// Whether the worker ignores assignments, as a stopping worker does.
     is_leaving: AtomicBool,
     answers: bool,
-    /// Connectors whose topics were to be forgotten.
+    /// The connectors for which the worker received `ForgetTopics`.
     forgotten: Mutex<Vec<String>>,
     loggers: Mutex<v1::Loggers>,
     knows_monitoring: bool,
@@ -150,7 +150,7 @@ impl ScriptedWorker {
         }
     }
 
-    /// Why the control plane does not take this worker.
+    /// Registers, and returns the status with which the control plane rejects the worker.
     pub(crate) async fn refused(address: SocketAddr, options: WorkerOptions) -> tonic::Status {
         let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap();
         let mut client = WorkerSessionsClient::new(channel.connect().await.unwrap());
@@ -159,7 +159,7 @@ impl ScriptedWorker {
         inbound.message().await.expect_err("a refusal")
     }
 
-    /// One that was asked whether it is still there, and says this now.
+    /// Registers, and pauses at the `confirm` request so that the test can respond.
     pub(crate) async fn asked(address: SocketAddr, options: WorkerOptions) -> Asked {
         let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap();
         let mut client = WorkerSessionsClient::new(channel.connect().await.unwrap());
@@ -168,7 +168,7 @@ impl ScriptedWorker {
         Asked { says, inbound }
     }
 
-    /// Units and their epochs.
+    /// Returns the running units and their epochs.
     pub(crate) fn running(&self) -> BTreeMap<UnitId, u64> {
         self.shared.running.lock().unwrap().clone()
     }
@@ -180,7 +180,7 @@ impl ScriptedWorker {
         }
     }
 
-    /// Connectors whose topics it was told to forget.
+    /// Returns the connectors for which the worker received `ForgetTopics`.
     pub(crate) fn forgotten(&self) -> Vec<String> {
         self.shared.forgotten.lock().unwrap().clone()
     }
@@ -207,12 +207,12 @@ impl ScriptedWorker {
         }
     }
 
-    /// Sends nothing by itself any more; the connection stays.
+    /// Stops sending heartbeats, but keeps the connection open.
     pub(crate) fn go_silent(&self) {
         self.shared.is_silent.store(true, Ordering::Relaxed);
     }
 
-    /// As a worker that stops: assignments change nothing, and each unit is given back by hand when it has ended.
+    /// Simulates a stopping worker: it ignores assignments, and the test releases each unit manually.
     pub(crate) fn leave(&self) {
         self.shared.is_leaving.store(true, Ordering::Relaxed);
     }
@@ -221,7 +221,7 @@ impl ScriptedWorker {
         say(&self.says, message).await;
     }
 
-    /// The next answer to something that was said by hand.
+    /// Returns the next message that the worker does not handle itself, such as the response to [`Self::say`].
     pub(crate) async fn hear(&self) -> Said {
         let mut heard = self.heard.lock().await;
         tokio::time::timeout(DEADLINE, heard.recv())
@@ -239,13 +239,13 @@ impl ScriptedWorker {
             .expect("the session ends");
     }
 
-    /// The connection is gone, what runs goes on: for a later session of the same worker.
+    /// Drops the connection and returns the running units, for a later session of the same worker.
     pub(crate) fn crash(self) -> BTreeMap<UnitId, u64> {
         self.running()
     }
 }
 
-/// A node that does not lead yet says so; then the worker tries again.
+/// Opens a session, retrying while the node is not yet the leader.
 async fn open(
     client: &mut WorkerSessionsClient<Channel>,
     options: &WorkerOptions,
@@ -298,7 +298,7 @@ async fn confirm(says: &mpsc::Sender<v1::WorkerMessage>, inbound: &mut Streaming
 }
 
 async fn say(says: &mpsc::Sender<v1::WorkerMessage>, message: Says) {
-    // A session that is over hears nothing; the test sees that elsewhere.
+    // Ignore the error if the session has ended; the test detects that elsewhere.
     says.send(v1::WorkerMessage {
         message: Some(message),
     })
@@ -371,7 +371,7 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
         _ if !shared.knows_monitoring => script::unknown(),
         v1::worker_request::Request::ReadLog(question) => {
             let Some(read) = shared.log.asked(request.request_id, question) else {
-                // Answered when there is a line.
+                // The response is sent when a line is logged.
                 return;
             };
             v1::worker_answer::Answer::LogRead(read)
@@ -387,7 +387,7 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
     say(says, Says::Answer(answer)).await;
 }
 
-/// Makes what runs here equal to what is wanted, and says what changed.
+/// Applies an assignment and reports the units that changed.
 async fn follow_assignment(
     assignment: v1::Assignment,
     says: &mpsc::Sender<v1::WorkerMessage>,
@@ -414,7 +414,7 @@ async fn follow_assignment(
 }
 
 impl Shared {
-    /// The units that start anew or have another target state.
+    /// Updates the running units. Returns those that start a new run or have a new target state.
     fn take_up(&self, units: &[v1::DesiredUnit]) -> Vec<v1::DesiredUnit> {
         let mut running = self.running.lock().unwrap();
         let mut targets = self.targets.lock().unwrap();
@@ -475,7 +475,7 @@ async fn publish_tasks(desired: v1::DesiredUnit, says: &mpsc::Sender<v1::WorkerM
     say(says, Says::TaskConfigs(configs)).await;
 }
 
-/// A task says which topic it uses.
+/// Reports the topic that a task uses.
 async fn begin_task(task: v1::DesiredUnit, says: &mpsc::Sender<v1::WorkerMessage>) {
     let unit = task.unit.unwrap();
     let used = v1::TopicsUsed {

@@ -1,4 +1,4 @@
-//! The log of a scripted worker: what a test says that it has logged, and who waits for more.
+//! The log of a scripted worker: the lines that a test adds, and the pending read requests.
 
 use std::sync::Mutex;
 use std::time::Instant;
@@ -6,7 +6,7 @@ use std::time::Instant;
 use towpath_types::UnitId;
 use towpath_wire::v1;
 
-/// What a line says before which others are missing.
+/// A line with this message simulates a gap: earlier lines were evicted.
 pub(crate) const PUSHES_OUT: &str = "pushes out";
 
 pub(crate) struct ScriptedLog {
@@ -23,12 +23,12 @@ struct Logged {
 #[derive(Default)]
 struct State {
     lines: Vec<Logged>,
-    /// Questions by their ids.
+    /// Pending read requests, with their IDs.
     waiting: Vec<(u64, v1::ReadLog)>,
 }
 
 impl ScriptedLog {
-    /// Another one for each process.
+    /// Creates a log whose ID is unique to the process.
     pub(crate) fn of(process: &str) -> Self {
         Self {
             id: process.replace(' ', "-"),
@@ -36,7 +36,7 @@ impl ScriptedLog {
         }
     }
 
-    /// `None` if the question waits for a line.
+    /// Handles a read request. Returns `None` if the request must wait for a line.
     pub(crate) fn asked(&self, id: u64, question: v1::ReadLog) -> Option<v1::LogRead> {
         let mut state = self.state.lock().unwrap();
         let read = self.read(&state.lines, &question);
@@ -47,7 +47,8 @@ impl ScriptedLog {
         Some(read)
     }
 
-    /// The answers to those who waited for the line. It was logged as many seconds after 1970 as there are lines.
+    /// Adds a line and returns the responses to the requests that waited for it. The n-th line is timestamped n seconds
+    /// after the epoch.
     pub(crate) fn add(&self, unit: &UnitId, message: &str) -> Vec<v1::WorkerAnswer> {
         let mut state = self.state.lock().unwrap();
         let sequence = state.lines.len() as u64 + 1;
@@ -83,10 +84,10 @@ impl ScriptedLog {
         answered.into_iter().map(answer).collect()
     }
 
-    /// Two lines at a time, so that a reader has to ask again. A line that says so has pushed out those before it.
+    /// Returns at most two lines, so that readers must page. Reports a gap if one of them is [`PUSHES_OUT`].
     fn read(&self, lines: &[Logged], question: &v1::ReadLog) -> v1::LogRead {
         let is_known = question.log == self.id;
-        // Who waits asks before the line is there.
+        // A waiting request was sent before the line existed, so the age limit does not apply.
         let max_age = question.max_age_ms.filter(|_| question.wait_ms == 0);
         let is_young = |at: Instant| max_age.is_none_or(|age| at.elapsed().as_millis() <= u128::from(age));
         let wanted = lines.iter().filter(|Logged { connector, line, at }| {

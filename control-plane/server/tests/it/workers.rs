@@ -1,4 +1,4 @@
-//! Workers over gRPC: seen, drained, and chosen by their labels.
+//! Tests of listing, draining and label selection of workers over gRPC.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -107,7 +107,7 @@ async fn a_worker_that_is_drained_hands_over_and_takes_units_again_when_it_is_to
     cluster.stop().await;
 }
 
-/// The report of a unit that has ended on a worker that stops.
+/// Builds the report with which a stopping worker releases a unit.
 pub(crate) fn given_back(unit: &UnitId, epoch: u64) -> Says {
     let report = v1::UnitReport {
         unit: Some(unit.into()),
@@ -133,7 +133,7 @@ async fn a_unit_of_a_worker_that_stops_goes_to_another_one_before_the_good_bye()
         UnitId::task(&"c".parse().unwrap(), 0),
     );
     let runs = leaving.running();
-    // Nobody else is there, and it is not given to the worker that leaves again.
+    // There is no other worker yet, and the unit is not reassigned to the draining one.
     leaving.say(given_back(&instance, runs[&instance])).await;
     wait_for(&mut client, "worker-1:8083", |worker| worker.unit_count == 1).await;
 
@@ -145,7 +145,7 @@ async fn a_unit_of_a_worker_that_stops_goes_to_another_one_before_the_good_bye()
         !other.running().contains_key(&task),
         "it still stops where it was"
     );
-    // By now the drain has taken it from its worker, which has not read that.
+    // The drain has revoked the task by now, although its worker has not processed that.
     wait_for(&mut client, "worker-1:8083", |worker| worker.units[0].leaving).await;
     leaving.say(given_back(&task, runs[&task])).await;
     other.wait_until_running(|units| units.contains_key(&task)).await;

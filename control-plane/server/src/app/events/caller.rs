@@ -1,4 +1,5 @@
-//! Who sends a request, for events. Where there are no logins, the user is whoever the request says.
+//! Identifies the sender of a request, for events. Without authentication, the user name in the request is taken on
+//! trust.
 
 use http::HeaderMap;
 use http::header::USER_AGENT;
@@ -7,7 +8,7 @@ use towpath_transport::BasicLogin;
 
 use crate::guard::CALLER;
 
-/// Longer names are cut: they are kept with each event.
+/// Longer names are truncated, because they are stored with each event.
 const MAX_NAME_CHARS: usize = 64;
 
 pub(super) fn caller(headers: &HeaderMap, logged_in: Option<&str>) -> Caller {
@@ -19,7 +20,7 @@ pub(super) fn caller(headers: &HeaderMap, logged_in: Option<&str>) -> Caller {
     }
 }
 
-/// The first word names the program, what follows is about its libraries.
+/// Returns the first word of `User-Agent`, which names the program. The rest lists its libraries.
 fn client(headers: &HeaderMap) -> Option<String> {
     let agent = headers.get(USER_AGENT)?.to_str().ok()?;
     agent.split_whitespace().next().map(name)
@@ -29,7 +30,7 @@ fn user(headers: &HeaderMap) -> Option<String> {
     Some(name(&BasicLogin::of(headers)?.user)).filter(|user| !user.is_empty())
 }
 
-/// It is shown on terminals.
+/// Truncates a name and removes control characters, because it is shown on terminals.
 fn name(text: &str) -> String {
     let shown = text.chars().filter(|c| !c.is_control());
     shown.take(MAX_NAME_CHARS).collect()

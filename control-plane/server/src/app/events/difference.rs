@@ -1,5 +1,5 @@
-//! What a change does to a configuration, key by key, without secrets (invariant 8). Only what is known to be harmless is
-//! shown: the value of a key that a worker has described as something else than a PASSWORD, and that does not look like one.
+//! Computes a per-key configuration diff without secrets (invariant 8). A value is shown only if it is known to be
+//! harmless: a worker has described its key with a type other than PASSWORD, and it does not look like a secret.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use towpath_types::{ConnectorConfig, Revision};
 
 use super::super::shown::{HIDDEN, is_secret};
 
-/// Longer values are cut.
+/// Longer values are truncated.
 const MAX_VALUE_BYTES: usize = 200;
-/// The keys and values of one difference. What does not fit is counted.
+/// Size limit for the keys and values of one diff. Changes that do not fit are only counted.
 const MAX_BYTES: usize = 4 * 1024;
 
 const PASSWORD: &str = "PASSWORD";
 
-/// The answer to a validation, as far as it is needed here.
+/// The parts of a validation response that this module needs.
 #[derive(Deserialize)]
 struct Described {
     configs: Vec<DescribedKey>,
@@ -33,7 +33,8 @@ struct Definition {
     r#type: String,
 }
 
-/// The keys that a worker has described, and whether they are plain: no passwords. None if that cannot be read.
+/// Maps each key that a worker described to whether its type is other than PASSWORD. Empty if the JSON cannot be
+/// parsed.
 pub(crate) fn described_keys(config_infos_json: &str) -> BTreeMap<String, bool> {
     let described: Result<Described, _> = serde_json::from_str(config_infos_json);
     let keys = described.into_iter().flat_map(|described| described.configs);
@@ -43,7 +44,7 @@ pub(crate) fn described_keys(config_infos_json: &str) -> BTreeMap<String, bool> 
         .collect()
 }
 
-/// Keys in the order of the new configuration, then those that are gone.
+/// Lists the changed keys in the order of the new configuration, followed by the removed keys.
 pub(crate) fn difference(
     (from, before): (Revision, &ConnectorConfig),
     after: &ConnectorConfig,
@@ -85,8 +86,8 @@ fn shown(key: &str, value: Option<&str>, described: &BTreeMap<String, bool>) -> 
     if !is_shown {
         return HIDDEN.to_owned();
     }
-    // A webhook's secret is in its path or query.
-    // Connectors take an address with blanks before it, and its scheme in any case.
+    // Cut an HTTP URL after its host, because a webhook's secret is in the path or query. Connectors accept leading
+    // whitespace and a scheme in any letter case.
     let scheme = value.trim_start().get(..4);
     let after_host = value
         .match_indices(['/', '?'])
@@ -101,8 +102,8 @@ fn shown(key: &str, value: Option<&str>, described: &BTreeMap<String, bool>) -> 
     }
 }
 
-/// A key that was taken out may not be described any more. The class of a transform is no secret, and those among the
-/// settings of Kafka clients are known by their names.
+/// Whether the key is known not to be a password. A removed key may no longer be described, so two kinds are recognized
+/// by name: transform and predicate classes, and Kafka client overrides, whose secrets have well-known names.
 fn is_plain(key: &str, described: &BTreeMap<String, bool>) -> bool {
     let is_known = || {
         let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(prefix));
@@ -112,7 +113,7 @@ fn is_plain(key: &str, described: &BTreeMap<String, bool>) -> bool {
     described.get(key).copied().unwrap_or_else(is_known)
 }
 
-/// A single `${provider:path:key}` and nothing else: only a worker can resolve it.
+/// Whether the value is exactly one `${provider:path:key}` reference, which only a worker can resolve.
 fn is_reference(value: &str) -> bool {
     let inner = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
     inner.is_some_and(|inner| inner.contains(':') && !inner.contains(['{', '}']))
@@ -134,7 +135,7 @@ mod tests {
         serde_json::from_str(json).unwrap()
     }
 
-    /// Each change as `key: before > after`.
+    /// Formats each change as `key: before > after`.
     fn changes(before: &str, after: &str) -> Vec<String> {
         let described = described_keys(DESCRIBED);
         let difference = difference((Revision(7), &config(before)), &config(after), &described);

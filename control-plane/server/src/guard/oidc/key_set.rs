@@ -20,9 +20,10 @@ use crate::guard::jwt::{Jwk, Jwt};
 const FRESH: Duration = Duration::from_secs(300);
 /// How long keys are still accepted while the provider is down.
 const USABLE: Duration = Duration::from_secs(3_600);
-/// Between two fetches, whatever tokens arrive.
+/// Minimum time between two fetches, regardless of the tokens that arrive.
 const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(3);
-/// Requests that may wait for the next fetch. Anybody can send an unknown key id, so they must not fill the server.
+/// Maximum requests that wait for the next fetch. Anyone can send an unknown key ID, so such requests must not exhaust
+/// the server.
 const MAX_WAITING: usize = 64;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_JWKS_BYTES: usize = 1024 * 1024;
@@ -31,9 +32,9 @@ const MAX_REDIRECTS: usize = 5;
 pub(super) struct KeySet {
     url: Url,
     client: reqwest::Client,
-    /// With the time of their fetch. A std mutex: never held across an await.
+    /// The cached keys and when they were fetched. A std mutex: never held across an await.
     keys: Mutex<Option<(Instant, Arc<[Jwk]>)>>,
-    /// The time of the last attempt. Held during a fetch, so that there is one at a time.
+    /// The time of the last fetch attempt. Locked during a fetch, so that only one runs at a time.
     attempted: tokio::sync::Mutex<Option<Instant>>,
     waiting: Semaphore,
 }
@@ -78,12 +79,12 @@ impl KeySet {
         })
     }
 
-    /// The claims of a token that the provider has signed.
+    /// Verifies that the provider signed the token, and returns its claims.
     pub(super) async fn verify(&self, jwt: &Jwt<'_>) -> Result<Value, Denial> {
         if let Some(claims) = self.keys(FRESH).and_then(|keys| jwt.verify(&keys)) {
             return Ok(claims);
         }
-        // The provider may have a new key, even one that is newer than the last fetch.
+        // The provider may have rotated its keys, possibly even after the last fetch.
         if let Some(next_fetch) = self.refresh().await
             && self.keys(USABLE).is_some_and(|keys| jwt.names_unknown_key(&keys))
         {
@@ -111,7 +112,7 @@ impl KeySet {
         if let Some(last) = attempted.filter(|last| last.elapsed() < MIN_FETCH_INTERVAL) {
             return Some(last + MIN_FETCH_INTERVAL);
         }
-        // Also before, in case the client gives up while the provider hangs.
+        // Record the attempt before fetching too, in case the request is cancelled while the provider hangs.
         *attempted = Some(Instant::now());
         match self.fetch().await {
             Ok(keys) => {
@@ -145,7 +146,7 @@ impl KeySet {
     }
 }
 
-/// An entry that is not understood is skipped (RFC 7517, section 5). A member that is null counts as missing.
+/// Parses a JWK. An unsupported entry is skipped (RFC 7517, section 5), and a null field counts as missing.
 fn parse_key(mut entry: Value) -> Option<Jwk> {
     entry.as_object_mut()?.retain(|_, member| !member.is_null());
     serde_json::from_value(entry).ok()

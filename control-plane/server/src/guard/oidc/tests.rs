@@ -1,4 +1,4 @@
-//! Tokens and key sets as providers write them, served by a provider on a local port.
+//! Tests with realistic tokens and key sets, served by a mock provider on a local port.
 
 use std::sync::{Arc, Mutex};
 
@@ -37,7 +37,7 @@ impl Key {
         json!({"kty": "EC", "crv": "P-256", "kid": self.id, "x": x, "y": y})
     }
 
-    /// A valid token of an admin, apart from the changes.
+    /// Signs a valid admin token, with `header` and `claims` overriding the defaults.
     fn token(&self, header: Value, claims: Value) -> String {
         let valid = json!({"iss": "idp", "aud": "towpath", "sub": "s1", "exp": unix_seconds() + 3_600, "groups": ["ops"]});
         let parts = [

@@ -1,4 +1,5 @@
-//! The body of `PATCH /connectors/{c}/offsets`. Partitions and offsets are the connector's: they are handed on as they are.
+//! Parses the body of `PATCH /connectors/{c}/offsets`. Partitions and offsets are connector-specific, so they are
+//! passed on unchanged.
 
 use serde_json::value::RawValue;
 
@@ -9,7 +10,7 @@ const KNOWN: &str = r#"1 known property: "offsets""#;
 const KNOWN_OF_ENTRY: &str = r#"2 known properties: "partition", "offset""#;
 const NULL: &str = "null";
 
-/// Nothing if the body names no offsets: that is refused with the others' mistakes.
+/// Parses the offsets. Returns an empty list if the body has none; the application layer rejects that.
 pub(crate) fn offsets(body: &[u8]) -> Result<Vec<OffsetView>, BodyError> {
     let mut entries = Vec::new();
     for (member, value) in object(body)? {

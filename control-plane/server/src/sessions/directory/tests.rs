@@ -1,4 +1,4 @@
-//! Leases, with a clock that the tests move.
+//! Tests of leases with a paused clock.
 
 use tokio::sync::mpsc;
 use tokio::time::advance;
@@ -87,7 +87,7 @@ async fn a_worker_is_overdue_when_its_lease_is_over_and_removed_a_margin_later()
     advance(Duration::from_millis(1)).await;
     assert_eq!(directory.overdue(&state), BTreeSet::from([WorkerId::new("w")]));
     assert!(directory.silence(&state).expired.is_empty());
-    // Who does not lead has heard of nobody.
+    // A follower does not track leases.
     directory.end();
     assert_eq!(directory.overdue(&state), BTreeSet::new());
 }

@@ -1,4 +1,4 @@
-//! What users see, what is audited, limits, and files that change while the node runs.
+//! Tests of visibility, auditing, rate limits, and reloading files while the node runs.
 
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
@@ -16,7 +16,7 @@ async fn put(client: &Client, name: &str, topic: &str) -> Answer {
         .unwrap()
 }
 
-/// Everything that REST and gRPC show this user of `orders-1` and in lists.
+/// Returns everything that REST and gRPC show this user about `orders-1`, including in lists.
 async fn views(client: &Client) -> Vec<String> {
     let (mut grpc, name) = (ConnectorsClient::new(client.grpc.clone()), || {
         "orders-1".to_owned()
@@ -176,7 +176,7 @@ async fn changed_files_and_keys_take_effect_without_a_restart() {
         assert_eq!(client.get("/").await.status, 200);
     }
 
-    // New clients refuse the node's old certificate, so from here on they get through only if it has reloaded.
+    // New clients reject the node's old certificate, so from here on they can connect only if the node has reloaded it.
     cluster.files.revoke("node:1");
     cluster.files.issue("node:1", unix_seconds() + 3_600);
     cluster.files.revoke("editor");

@@ -1,4 +1,4 @@
-//! An identity provider: it serves its key as a JWKS over TLS, and signs tokens.
+//! A mock identity provider that serves its key as a JWKS over TLS and signs tokens.
 
 use std::sync::{Arc, Mutex};
 
@@ -48,7 +48,7 @@ impl Provider {
         *self.key.lock().unwrap() = new_key();
     }
 
-    /// A good token for a member of this group, apart from `changes`.
+    /// Signs a valid token for a member of `group`, with `changes` overriding its claims.
     pub(super) fn token(&self, group: &str, changes: &Value) -> String {
         let mut claims = json!({
             "iss": "idp", "aud": ["other", "towpath"], "sub": group,

@@ -1,5 +1,5 @@
-//! Every REST route and gRPC method, with every role and kind of credentials. The operations come from the OpenAPI document
-//! and the schema; who may call them is written down here as the manual has it.
+//! Tests every REST route and gRPC method with every role and kind of credentials. The operations come from the OpenAPI
+//! document and the protobuf schema. The expected permissions are listed here, following the manual.
 
 use prost::Message as _;
 use tonic::{Code, Status};
@@ -8,7 +8,7 @@ use towpath_wire::v1;
 
 use super::*;
 
-/// Who is let in, and to what. `C` is the path of a connector of the user `orders`.
+/// Pairs of callers and the operations that they may use. `C` is the path of a connector that the user `orders` owns.
 const ALLOWED: [(&str, &str); 12] = [
     (
         "viewer operator editor admin orders billing",
@@ -62,7 +62,7 @@ const ALLOWED: [(&str, &str); 12] = [
     ),
 ];
 
-/// 401, 403, or `None` for any answer of the operation itself.
+/// 401, 403, or `None` if the request reached the operation.
 type Refusal = Option<u16>;
 
 fn expected(who: &str, operation: &str) -> Refusal {
@@ -135,7 +135,7 @@ fn clients(cluster: &Guarded) -> Vec<(&'static str, Client)> {
     }
     let strangers = [
         cluster.client(None, None),
-        // Wrong.
+        // Invalid credentials.
         cluster.basic("admin", "viewer-password"),
         cluster.basic("unknown", "admin-password"),
         cluster.bearer("admin-password"),
@@ -146,7 +146,7 @@ fn clients(cluster: &Guarded) -> Vec<(&'static str, Client)> {
         oidc("admin", json!({"aud": "other"})),
         oidc("admin", json!({"exp": null})),
         oidc("admin", json!({"nbf": unix_seconds() + 3_000})),
-        // Expired.
+        // Expired credentials.
         oidc("admin", json!({"exp": unix_seconds() - 60})),
         cluster.basic("gone", "gone-password"),
         cluster.bearer("gone-token"),
