@@ -17,7 +17,7 @@ use crate::{ClientAuth, PemFile, SettingError, Subject, Tls, TlsSettings, random
 const NAME_PREFIX: &str = "Towpath CA ";
 /// Ten years.
 const LIFETIME_SECONDS: u64 = 3_650 * 86_400;
-/// Certificates are backdated for machines whose clocks are behind.
+/// Certificates are backdated to tolerate clock skew.
 const BACKDATED_SECONDS: u64 = 3_600;
 
 #[derive(Debug, thiserror::Error)]
@@ -33,13 +33,13 @@ pub enum AuthorityError {
 #[derive(Debug, Clone)]
 pub struct CertificateRequest {
     pub subject: Subject,
-    /// The names and addresses at which the holder serves. Ignored for users, who serve nothing.
+    /// The host names and addresses for which the certificate is valid. Ignored for users, who run no server.
     pub hosts: Vec<String>,
-    /// In seconds since 1970.
+    /// The expiry time, in seconds since the Unix epoch.
     pub expires: u64,
 }
 
-/// `Debug` leaves the secret part out.
+/// A private key. `Debug` omits the secret part.
 #[derive(Debug)]
 pub struct PrivateKey(KeyPair);
 
@@ -77,7 +77,7 @@ impl PrivateKey {
 
 impl Authority {
     pub fn generate() -> Result<Self, AuthorityError> {
-        // A name of its own, so that two authorities can be trusted while one replaces the other.
+        // Use a unique name, so that both authorities can be trusted during a CA rotation.
         let params = own_params(&format!(
             "{NAME_PREFIX}{:08x}",
             u32::from_be_bytes(random_bytes())
@@ -90,7 +90,7 @@ impl Authority {
         })
     }
 
-    /// Opens one that [`Self::generate`] has made. `certificates` may hold other authorities too.
+    /// Opens an authority created by [`Self::generate`]. `certificates` may also contain other authorities.
     pub fn open(certificates: &PemFile, key_file: &PemFile) -> Result<Self, SettingError> {
         let foreign = || key_file.error("is not the key of a trusted authority made by `towpath certs`");
         let key: PrivateKeyDer<'_> = key_file.read("an unencrypted private key")?.remove(0);
@@ -122,18 +122,18 @@ impl Authority {
         to_pem("PRIVATE KEY", self.issuer.key().serialized_der())
     }
 
-    /// A new key and its certificate, in PEM.
+    /// Generates a key and issues a certificate for it. Returns both in PEM format.
     pub fn issue(&self, request: &CertificateRequest) -> Result<String, AuthorityError> {
         let key = PrivateKey::generate()?;
         Ok(self.certify(request, key.public_key())? + &key.to_pem())
     }
 
-    /// A certificate in PEM for a key that stays with its holder.
+    /// Issues a PEM certificate for a public key. The private key stays with its holder.
     pub fn certify(&self, request: &CertificateRequest, public_key: &[u8]) -> Result<String, AuthorityError> {
         Ok(to_pem("CERTIFICATE", &self.sign(request, public_key)?))
     }
 
-    /// Mutual TLS on loopback between the parts of one process, with a key that is never written anywhere.
+    /// Sets up mutual TLS over loopback between the parts of one process. The key exists only in memory.
     pub fn in_process_tls(&self, subject: Subject) -> Result<Tls, AuthorityError> {
         let request = CertificateRequest {
             subject,
@@ -154,12 +154,12 @@ impl Authority {
         Ok(Tls::new(request.subject.to_string(), Vec::new(), settings)?)
     }
 
-    /// A revocation list in PEM with nothing on it.
+    /// Returns an empty certificate revocation list (CRL) in PEM format.
     pub fn empty_revocation_list(&self) -> Result<String, AuthorityError> {
         self.revocation_list(Vec::new())
     }
 
-    /// The list with one more certificate on it, in PEM.
+    /// Returns `list` with `certificate` added, in PEM format.
     pub fn revoke(&self, list: &PemFile, certificate: &PemFile) -> Result<String, AuthorityError> {
         let (_, own) = parse_x509_certificate(&self.certificate).expect("it was made or parsed here");
         let der: CertificateDer<'_> = certificate.read("a certificate")?.remove(0);
@@ -191,7 +191,8 @@ impl Authority {
         self.revocation_list(entries)
     }
 
-    /// Derived from the private key, so that whoever can issue certificates can also make join tokens, and nobody else.
+    /// The key that signs join tokens. It is derived from the CA's private key, so only a holder of that key can create
+    /// tokens.
     pub(crate) fn token_key(&self) -> hmac::Key {
         let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(self.issuer.key().serialized_der());
         secret

@@ -1,4 +1,4 @@
-//! Makes every gRPC channel to a node of the control plane.
+//! Creates all gRPC channels to control plane nodes.
 
 use std::io;
 use std::pin::Pin;
@@ -18,7 +18,7 @@ use crate::{Subject, Tls};
 
 const HTTPS_PORT: u16 = 443;
 
-/// The default connects in plain text.
+/// Opens gRPC channels. The default connects without TLS.
 #[derive(Debug, Clone, Default)]
 pub struct Dialer(Option<Connector>);
 
@@ -36,7 +36,7 @@ enum Accepts {
 }
 
 impl Dialer {
-    /// For clients, which may go through a gateway: any trusted certificate for the host will do.
+    /// A dialer for clients, which may connect through a gateway. Accepts any trusted certificate for the host.
     pub fn to_server(tls: Tls) -> Self {
         Self(Some(Connector {
             tls,
@@ -44,7 +44,7 @@ impl Dialer {
         }))
     }
 
-    /// For workers and nodes: the certificate must also be a node's.
+    /// A dialer for workers and nodes. The server must also present a node certificate.
     pub fn to_node(tls: Tls) -> Self {
         Self(Some(Connector {
             tls,
@@ -52,7 +52,7 @@ impl Dialer {
         }))
     }
 
-    /// While a cluster moves to TLS: falls back to plain text for a node that has no TLS yet.
+    /// A dialer for migrating a cluster to TLS. Falls back to plain text if a node has no TLS yet.
     pub fn to_node_or_plain_text(tls: Tls) -> Self {
         Self(Some(Connector {
             tls,
@@ -64,7 +64,8 @@ impl Dialer {
         self.0.is_some()
     }
 
-    /// For `host:port` or a URL. Set its timeouts, then hand it to [`Self::connect`] or [`Self::connect_lazy`].
+    /// Creates an endpoint for `host:port` or a URL. Set its timeouts, then pass it to [`Self::connect`] or
+    /// [`Self::connect_lazy`].
     pub fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {
         let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
         if !self.has_tls() {
@@ -161,7 +162,8 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// A plain-text server hangs up on a handshake, or answers something that is not a TLS record.
+/// Whether a failed handshake came from a TLS server. A plain-text server closes the connection or sends something that
+/// is not a TLS record.
 fn speaks_tls(error: &io::Error) -> bool {
     let cause = error
         .get_ref()

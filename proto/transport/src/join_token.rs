@@ -1,5 +1,5 @@
-//! A join token: the authority's signed permission to fetch one certificate, for one name. The control plane remembers which
-//! tokens have been used.
+//! Join tokens. A token is the authority's signed permission to obtain one certificate for one name. The control plane
+//! records which tokens have been used.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -21,7 +21,7 @@ pub enum JoinTokenError {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     pub id: String,
-    /// In seconds since 1970.
+    /// The expiry time, in seconds since the Unix epoch.
     pub expires: u64,
     name: String,
     hosts: Vec<String>,

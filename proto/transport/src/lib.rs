@@ -1,5 +1,5 @@
-//! Connections between Towpath's programs and from their clients. Every gRPC channel is made by a [`Dialer`] and every port is
-//! served by a [`Server`], with or without TLS. What a caller may do is for the control plane to decide.
+//! Connections between Towpath's programs and from their clients. A [`Dialer`] creates every gRPC channel and a
+//! [`Server`] serves every port, with or without TLS. Authorization is left to the control plane.
 
 mod authority;
 mod dial;
@@ -24,12 +24,12 @@ pub use subject::{Subject, matches_pattern};
 pub use tls::{ClientAuth, PemFile, PemFiles, Tls, TlsSettings};
 pub use upload::{Upload, UploadError};
 
-/// Seconds since 1970, by the clock that certificates are checked against.
+/// Seconds since the Unix epoch, from the clock that certificates are checked against.
 pub fn unix_seconds() -> u64 {
     rustls::pki_types::UnixTime::now().as_secs()
 }
 
-/// Bytes that nobody can guess.
+/// Returns cryptographically secure random bytes.
 pub fn random_bytes<const N: usize>() -> [u8; N] {
     use ring::rand::{SecureRandom as _, SystemRandom};
     let mut bytes = [0; N];

@@ -19,18 +19,18 @@ pub struct BasicLogin {
     pub password: String,
 }
 
-/// A properties file of `user=password`, which is read again when it changes.
+/// A properties file of `user=password` lines, reloaded when it changes.
 #[derive(Debug, Clone)]
 pub struct PasswordFile(Arc<Reloading<Passwords>>);
 
-/// Kept as HMACs, which are compared in constant time.
+/// The passwords, stored as HMACs so that they are compared in constant time.
 struct Passwords {
     key: hmac::Key,
     users: HashMap<String, hmac::Tag>,
 }
 
 impl BasicLogin {
-    /// For `WWW-Authenticate`.
+    /// The value of the `WWW-Authenticate` header.
     pub const CHALLENGE: &str = "Basic realm=\"towpath\", charset=\"UTF-8\"";
 
     pub fn of(headers: &HeaderMap) -> Option<Self> {
@@ -78,7 +78,7 @@ impl PasswordFile {
         Ok(Self(Arc::new(passwords)))
     }
 
-    /// An empty file or an empty password lets nobody in.
+    /// Whether the credentials match. An empty file or an empty password never matches.
     pub fn accepts(&self, login: &BasicLogin) -> bool {
         let passwords = self.0.get();
         let expected = passwords.users.get(&login.user).map_or(&[][..], AsRef::as_ref);

@@ -1,4 +1,4 @@
-//! A value that is read from files, and read again when they change.
+//! A value that is loaded from files and reloaded when they change.
 
 use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// The files are checked when the value is used, and at most this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A security setting that cannot be used.
+/// An invalid security setting.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("`{setting}` {problem}")]
 pub struct SettingError {
@@ -27,7 +27,7 @@ impl SettingError {
     }
 }
 
-/// Inode, length and time of change; `None` for a missing file.
+/// A file's inode, length and change time. `None` for a missing file.
 type Stamp = Option<(u64, u64, i64, i64)>;
 
 pub struct Reloading<T> {
@@ -41,7 +41,7 @@ struct Loaded<T> {
     value: Arc<T>,
     stamps: Vec<Stamp>,
     checked: Instant,
-    /// The cause may pass without a change of the files, so loading is tried again.
+    /// Whether the last load failed. It is retried even if the files are unchanged, because the cause may be transient.
     has_failed: bool,
 }
 
@@ -50,7 +50,7 @@ impl<T> Reloading<T> {
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<T, SettingError> + Send + Sync + 'static,
     ) -> Result<Self, SettingError> {
-        // Taken first, so that a change while the files are read is noticed.
+        // Take the stamps first, so that a change during loading is detected.
         let stamps = stamps(&files);
         let loaded = Loaded {
             value: Arc::new(load()?),
@@ -65,7 +65,7 @@ impl<T> Reloading<T> {
         })
     }
 
-    /// The last value that could be loaded: a file that is half written must not take a cluster down.
+    /// Returns the last value that loaded successfully, so that a half-written file cannot take a cluster down.
     pub fn get(&self) -> Arc<T> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         if loaded.checked.elapsed() >= CHECK_INTERVAL {
@@ -105,7 +105,7 @@ fn stamps(files: &[PathBuf]) -> Vec<Stamp> {
     files.iter().map(stamp).collect()
 }
 
-/// Without the value, which holds secrets.
+/// Omits the value, which holds secrets.
 impl<T> fmt::Debug for Reloading<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Reloading").field(&self.files).finish()

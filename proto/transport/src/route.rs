@@ -30,7 +30,8 @@ impl Route {
         })
     }
 
-    /// The same text at both ends of a direct connection, although a dual-stack listener sees IPv4 addresses as IPv6 ones.
+    /// Formats the route identically at both ends of a direct connection, even though a dual-stack listener sees
+    /// IPv4-mapped IPv6 addresses.
     pub fn to_header_value(&self) -> String {
         let canonical = |end: SocketAddr| SocketAddr::new(end.ip().to_canonical(), end.port());
         format!("{} {}", canonical(self.client), canonical(self.server))

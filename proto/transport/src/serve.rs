@@ -1,5 +1,5 @@
-//! Serves a port: one task accepts until its token is cancelled, and one task per connection does the handshake and HTTP.
-//! Every wait for a client has a timeout, so slow and half-open connections go away.
+//! Serves a port. One task accepts connections until its token is cancelled, and one task per connection handles TLS
+//! and HTTP. Every wait for a client has a timeout, so slow and half-open connections are closed.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -28,39 +28,39 @@ use crate::route::Route;
 use crate::stream::{Stream, Verified};
 use crate::{BasicLogin, PasswordFile, Subject, Tls};
 
-/// Per port. Further clients wait in the kernel's backlog.
+/// Maximum connections per port. Further clients wait in the kernel's backlog.
 const MAX_CONNECTIONS: usize = 8_192;
-/// Per HTTP/2 connection. A node forwards the requests of all its clients over one.
+/// Maximum concurrent streams per HTTP/2 connection. A node forwards all its clients' requests over one connection.
 const MAX_STREAMS: u32 = 4_096;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// For the head of each further HTTP/1 request. Longer than common clients keep an idle connection.
+/// Timeout for the headers of each subsequent HTTP/1 request. Longer than common clients keep an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 const PING_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a refused client has to read the reason.
+/// How long a rejected client has to read the reason.
 const LINGER: Duration = Duration::from_secs(1);
-/// After `accept` fails, as it does when the process is out of file descriptors.
+/// Delay after `accept` fails, for example when the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 /// The first byte of a TLS handshake. No HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;
 const TLS_REQUIRED: &str = "this port requires TLS: use https:// or grpcs://, `control.plane.ssl.*` on a worker, or `--tls-cert` on a node";
 
-/// What a port asks of its clients. The default is nothing.
+/// What a port requires of its clients. By default it requires nothing.
 #[derive(Debug, Clone, Default)]
 pub struct Protection {
     pub tls: Option<Tls>,
-    /// Whether plain text is accepted beside TLS.
+    /// Whether plain text is accepted in addition to TLS.
     pub allows_plain_text: bool,
-    /// As with Kafka Connect's basic-auth extension, every request needs one of these logins.
+    /// If set, every request needs credentials from this file, as with Kafka Connect's basic-auth extension.
     pub passwords: Option<PasswordFile>,
 }
 
-/// Where a request came from. It is among the extensions of every request.
+/// The connection on which a request arrived. It is added to the extensions of every request.
 #[derive(Debug, Clone)]
 pub struct Connection {
     pub address: IpAddr,
     pub is_tls: bool,
-    /// From a verified client certificate.
+    /// The subject of the verified client certificate, if any.
     pub subject: Option<Subject>,
     pub route: Option<Route>,
 }
@@ -116,7 +116,7 @@ impl Server {
         }
     }
 
-    /// Speaks HTTP/2 only.
+    /// Restricts the server to HTTP/2.
     pub fn for_grpc(self) -> Self {
         Self {
             is_grpc: true,
@@ -124,7 +124,7 @@ impl Server {
         }
     }
 
-    /// Reports refused clients, with the reason, to this function instead of the log.
+    /// Reports rejected clients and the reason to this function instead of the log.
     pub fn on_refusal(self, report: impl Fn(&Connection, &str) + Send + Sync + 'static) -> Self {
         Self {
             on_refusal: Arc::new(report),
@@ -132,7 +132,7 @@ impl Server {
         }
     }
 
-    /// Serves until `stop` is cancelled and the requests in progress are answered.
+    /// Serves until `stop` is cancelled and all in-flight requests have finished.
     pub async fn run(self, listener: TcpListener, stop: CancellationToken) {
         let server = Arc::new(self);
         let mut connections = JoinSet::new();
@@ -158,7 +158,7 @@ impl Server {
     }
 
     async fn connection(self: Arc<Self>, socket: TcpStream, from: SocketAddr, stop: CancellationToken) {
-        // A dual-stack listener sees IPv4 addresses inside IPv6 ones.
+        // A dual-stack listener sees IPv4 clients as IPv4-mapped IPv6 addresses.
         let handshake = timeout(
             HANDSHAKE_TIMEOUT,
             Box::pin(self.handshake(socket, from.ip().to_canonical())),
@@ -196,7 +196,7 @@ impl Server {
         {
             Ok(stream) => stream,
             Err((error, mut socket)) => {
-                // Anything else is a client that has gone away.
+                // Any other error means that the client disconnected.
                 if error.kind() == std::io::ErrorKind::InvalidData {
                     (self.on_refusal)(&from, &format!("the TLS handshake failed: {error}"));
                 }
@@ -291,7 +291,7 @@ impl Server {
             let head = Response::builder()
                 .status(StatusCode::UNAUTHORIZED)
                 .header(WWW_AUTHENTICATE, BasicLogin::CHALLENGE);
-            // Kafka Connect's answer.
+            // The same body as in Kafka Connect.
             (head, "User cannot access the resource.".to_owned())
         };
         Some(head.body(Body::new(body)).expect("the headers are constants"))

@@ -1,5 +1,5 @@
-//! An open connection that fails once the other side's certificate is revoked or expired, or once that side stops reading.
-//! Sessions and Raft connections last for weeks, so a check at the handshake is not enough.
+//! A connection that fails once the peer's certificate is revoked or expires, or once the peer stops reading. Sessions
+//! and Raft connections last for weeks, so checking only at the handshake is not enough.
 
 use std::io;
 use std::pin::Pin;
@@ -13,21 +13,21 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::tls::{Configs, Tls};
 
-/// How late an expired certificate is noticed.
+/// How often the peer's certificate is checked for expiry.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// How long the other side may read nothing while there is something to send.
+/// How long a write may stall because the peer is not reading.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// The other side's certificates, and when and with what they were last verified.
+/// The peer's certificate chain, with the time and configuration of its last verification.
 pub(crate) struct Verified {
     pub(crate) tls: Tls,
     pub(crate) with: Arc<Configs>,
     pub(crate) at: Instant,
     pub(crate) chain: Vec<CertificateDer<'static>>,
-    /// `None` if the other side is a client.
+    /// The server's name, or `None` if the peer is a client.
     pub(crate) server: Option<ServerName<'static>>,
     pub(crate) on_failure: Box<dyn Fn(&rustls::Error) + Send>,
 }

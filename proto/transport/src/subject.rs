@@ -1,11 +1,11 @@
-//! Who a certificate belongs to. Its common name says so: `node:1`, `worker:w1`, `user:alice`, or just `alice`.
+//! The identity in a certificate's common name: `node:1`, `worker:w1`, `user:alice`, or just `alice`.
 
 use std::fmt;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
     Node(String),
-    /// A worker id, or a pattern of them.
+    /// A worker ID, or a pattern of IDs.
     Worker(String),
     User(String),
 }
@@ -43,7 +43,7 @@ impl fmt::Display for Subject {
     }
 }
 
-/// `None` unless there is exactly one: of several, the authority may have checked another.
+/// Returns the common name if there is exactly one. With several, the authority may have verified a different one.
 pub(crate) fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let mut names = parsed.subject().iter_common_name();
@@ -51,7 +51,7 @@ pub(crate) fn common_name(certificate: &[u8]) -> Option<String> {
     names.next().is_none().then(|| name.to_owned())
 }
 
-/// Whether the whole name fits a pattern in which `*` stands for any text.
+/// Whether the whole name matches a pattern in which `*` matches any text.
 pub fn matches_pattern(pattern: &str, name: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else {
         return pattern == name;

@@ -1,4 +1,4 @@
-//! Certificates, keys and revocation lists, turned into configurations of rustls.
+//! Builds rustls configurations from certificates, keys and revocation lists.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ use x509_parser::extensions::GeneralName;
 
 use crate::{Reloading, SettingError, Subject};
 
-/// Whether a server asks its clients for a certificate. One that is sent must be valid.
+/// Whether a server asks its clients for a certificate. A certificate that is presented must be valid.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ClientAuth {
     #[default]
@@ -29,19 +29,19 @@ pub enum ClientAuth {
 
 #[derive(Debug, Default)]
 pub struct TlsSettings {
-    /// This side's certificates, its own first, and its key.
+    /// The local certificate chain, leaf first, and its private key.
     pub identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
-    /// Without any, the public authorities are trusted for servers and none for clients.
+    /// The trusted CAs. If empty, the public CAs are trusted for servers, and none for clients.
     pub authorities: Vec<CertificateDer<'static>>,
     pub revocations: Vec<CertificateRevocationListDer<'static>>,
     pub client_auth: ClientAuth,
-    /// Empty: TLS 1.2 and 1.3.
+    /// If empty, TLS 1.2 and 1.3 are enabled.
     pub versions: Vec<&'static SupportedProtocolVersion>,
-    /// Empty: all that rustls has.
+    /// If empty, all rustls cipher suites are enabled.
     pub cipher_suites: Vec<rustls::SupportedCipherSuite>,
 }
 
-/// A file, and the setting that names it.
+/// A PEM file, and the setting that names it.
 #[derive(Debug, Clone)]
 pub struct PemFile {
     setting: String,
@@ -51,13 +51,13 @@ pub struct PemFile {
 #[derive(Debug, Clone, Default)]
 pub struct PemFiles {
     pub certificate: Option<PemFile>,
-    /// `None`: the key is in the certificate's file.
+    /// If `None`, the key is read from the certificate file.
     pub key: Option<PemFile>,
     pub authorities: Option<PemFile>,
     pub revocations: Option<PemFile>,
 }
 
-/// One side's TLS, as a server and as a client. It follows its files.
+/// A process's TLS configuration, as both server and client. It is reloaded when its files change.
 #[derive(Debug, Clone)]
 pub struct Tls(Arc<Reloading<Configs>>);
 
@@ -78,7 +78,7 @@ impl PemFile {
         }
     }
 
-    /// The newest first: of several lists of one authority, rustls looks only at the first.
+    /// Reads the revocation lists, newest first, because rustls uses only the first list of each authority.
     pub fn read_revocations(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, SettingError> {
         let mut lists: Vec<CertificateRevocationListDer<'static>> =
             self.read("a certificate revocation list")?;
@@ -111,11 +111,11 @@ impl PemFile {
         Ok(names.filter_map(host).collect())
     }
 
-    /// At least one item. `what` names its kind in errors.
+    /// Reads the file's items, and fails if there are none. `what` describes the expected item in errors.
     pub fn read<T: PemObject>(&self, what: &str) -> Result<Vec<T>, SettingError> {
         let text =
             text::read(&self.path).map_err(|error| self.error(&format!("cannot be read as PEM: {error}")))?;
-        // The parser's errors quote the file, which may hold a key.
+        // Discard the parser's errors: they quote the file, which may contain a key.
         let items: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
         let items = items.ok().filter(|items| !items.is_empty());
         items.ok_or_else(|| self.error(&format!("must hold {what} in PEM format")))
@@ -167,7 +167,7 @@ impl PemFiles {
 }
 
 impl Tls {
-    /// Calls `read` now and whenever one of the files changes. `setting` is named if the parts do not fit together.
+    /// Calls `read` now and whenever one of the files changes. Errors name `setting` if the files are inconsistent.
     pub fn new(
         setting: String,
         files: Vec<PathBuf>,
@@ -177,7 +177,8 @@ impl Tls {
         let load = move || {
             let configs = Configs::new(read()?)
                 .map_err(|error| SettingError::new(&setting, format!("cannot be used for TLS: {error}")))?;
-            // Another authority's files, copied to every node and worker, would close all their connections.
+            // Reject a reload with inconsistent files. Another authority's files, copied to every node and worker,
+            // would close all their connections.
             let fitting = configs.fitting_member();
             if let Some(member) = *began_as.get_or_init(|| fitting)
                 && fitting != Some(member)
@@ -194,18 +195,18 @@ impl Tls {
         Ok(Self(Arc::new(Reloading::new(files, load)?)))
     }
 
-    /// Who this side's certificate belongs to.
+    /// The subject of the local certificate.
     pub fn subject(&self) -> Option<Subject> {
         Subject::of(self.configs().chain.first()?)
     }
 
-    /// Whether a server with these settings would accept this side as its client.
+    /// Checks that a server with these settings would accept the local certificate from a client.
     pub fn verify_own_certificate(&self) -> Result<(), rustls::Error> {
         let configs = self.configs();
         configs.verify(&configs.chain, None)
     }
 
-    /// For an HTTP client. It does not follow later changes.
+    /// Returns a configuration for an HTTP client. It is a snapshot and is not reloaded.
     pub fn client_config(&self) -> ClientConfig {
         self.configs().client.clone()
     }
@@ -216,8 +217,8 @@ impl Tls {
 }
 
 impl Configs {
-    /// `node` or `worker`, if the files fit one. A revoked or expired certificate still fits, so that new revocation lists
-    /// keep loading.
+    /// Returns `node` or `worker` if the files hold such a certificate with its authority and revocation list. A
+    /// revoked or expired certificate still qualifies, so that new revocation lists keep loading.
     fn fitting_member(&self) -> Option<&'static str> {
         use rustls::CertificateError::{Expired, ExpiredContext, Revoked};
         let member = match Subject::of(self.chain.first()?)? {
@@ -292,7 +293,7 @@ impl Configs {
         })
     }
 
-    /// Checks the certificates of the server of this name, or of a client.
+    /// Verifies the certificate chain of the named server, or of a client if `server` is `None`.
     pub(crate) fn verify(
         &self,
         chain: &[CertificateDer<'_>],
@@ -323,7 +324,7 @@ fn client_verifier(
     match settings.client_auth {
         ClientAuth::None if settings.authorities.is_empty() => Ok(None),
         ClientAuth::Requested => builder.allow_unauthenticated().build().map(Some),
-        // A side that asks no client for a certificate still checks its own with this.
+        // Even without client authentication, this verifier is needed to check the local certificate.
         ClientAuth::None | ClientAuth::Required => builder.build().map(Some),
     }
 }

@@ -1,15 +1,15 @@
-//! Request bodies that are still arriving. They are limited by the memory they take and not by their number, so that slow
-//! clients keep nobody out.
+//! Buffers incoming request bodies. Uploads are limited by total memory rather than by count, so that slow clients
+//! cannot lock others out.
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Bodies up to this size are always taken.
+/// Bodies up to this size are always accepted.
 const FREE_BYTES: usize = 16 * 1024;
-/// What all longer ones share.
+/// The memory budget in bytes that all larger bodies share.
 static ROOM: Semaphore = Semaphore::const_new(256 * 1024 * 1024);
 
-/// A body as far as it has arrived.
+/// A partially received body.
 #[derive(Debug)]
 pub struct Upload {
     bytes: BytesMut,
@@ -20,12 +20,12 @@ pub struct Upload {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UploadError {
     TooLarge,
-    /// Other uploads take all the memory there is for them.
+    /// Other uploads have exhausted the shared memory budget.
     NoRoom,
 }
 
 impl Upload {
-    /// `limit` is in bytes.
+    /// Starts an upload of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self {
             bytes: BytesMut::new(),
@@ -34,8 +34,10 @@ impl Upload {
         }
     }
 
+    /// Appends a chunk.
+    ///
     /// # Errors
-    /// When this body, or all bodies together, would become too large.
+    /// Fails if this body would exceed its limit, or all bodies together the shared budget.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), UploadError> {
         let length = self.bytes.len() + chunk.len();
         if length > self.limit {
