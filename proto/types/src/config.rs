@@ -5,10 +5,9 @@ use std::fmt;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-/// Keys in the order of submission; a value may be JSON `null`. Two configurations are equal when they hold the same
-/// entries, in whatever order.
+/// A configuration that keeps its keys in submission order. A value may be JSON `null`. Equality ignores the order.
 ///
-/// `Debug` and `Display` show keys only, because values hold passwords (invariant 8).
+/// `Debug` and `Display` show only the keys, because values may be passwords (invariant 8).
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ConnectorConfig(IndexMap<String, Option<String>>);
@@ -23,7 +22,7 @@ impl ConnectorConfig {
         self.0.get(key)?.as_deref()
     }
 
-    /// Tells an absent key (`None`) from a `null` value (`Some(None)`).
+    /// Distinguishes an absent key (`None`) from a `null` value (`Some(None)`).
     pub fn entry(&self, key: &str) -> Option<Option<&str>> {
         self.0.get(key).map(Option::as_deref)
     }
@@ -32,7 +31,7 @@ impl ConnectorConfig {
         self.0.contains_key(key)
     }
 
-    /// A key that is there keeps its place, a new one is appended.
+    /// Sets a value. An existing key keeps its position, and a new key is appended.
     pub fn insert(&mut self, key: impl Into<String>, value: impl Into<String>) {
         self.0.insert(key.into(), Some(value.into()));
     }
@@ -41,7 +40,7 @@ impl ConnectorConfig {
         self.0.insert(key.into(), None);
     }
 
-    /// Removes the key; the others keep their order. Returns whether it was there.
+    /// Removes the key, preserving the order of the others. Returns whether it was present.
     pub fn remove(&mut self, key: &str) -> bool {
         self.0.shift_remove(key).is_some()
     }
@@ -83,7 +82,7 @@ impl IntoIterator for ConnectorConfig {
     }
 }
 
-/// For values that may be `null`.
+/// Adds entries whose values may be `null`.
 impl Extend<(String, Option<String>)> for ConnectorConfig {
     fn extend<I: IntoIterator<Item = (String, Option<String>)>>(&mut self, entries: I) {
         self.0.extend(entries);

@@ -1,4 +1,4 @@
-//! Ids: of workers and their sessions, of control-plane nodes, of units, and the counters that order changes.
+//! IDs of workers, sessions, control plane nodes and units, and the counters that order changes.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -87,22 +87,23 @@ macro_rules! number_id {
 }
 
 text_id! {
-    /// A worker. The same after a restart of its process.
+    /// Identifies a worker. Stable across restarts of its process.
     WorkerId
 }
 
 text_id! {
-    /// A session of a worker. Each registration begins a new one, and messages of earlier sessions are refused.
+    /// Identifies a worker session. Each registration starts a new one, and messages from earlier sessions are
+    /// rejected.
     SessionId
 }
 
 text_id! {
-    /// A process of a worker. The same after a lost connection, another one after a restart.
+    /// Identifies a worker process. Stable across reconnections, but changes on restart.
     ProcessId
 }
 
 number_id! {
-    /// A node of the control plane.
+    /// Identifies a control plane node.
     NodeId(u64)
 }
 
@@ -112,8 +113,8 @@ number_id! {
 }
 
 number_id! {
-    /// A run of a unit. It is the revision of the change that asked for the run, so it always grows, even for a connector
-    /// that was deleted and created again.
+    /// Identifies a run of a unit. It is the revision of the change that started the run, so it always increases, even
+    /// for a connector that was deleted and recreated.
     Epoch(u64)
 }
 
@@ -122,10 +123,10 @@ number_id! {
     Revision(u64)
 }
 
-/// What is assigned to a worker: one connector instance or one task.
+/// The unit of assignment to a worker: one connector instance or one task.
 ///
-/// Ordered by connector first, the connector instance before its tasks, tasks by number: the units of one connector
-/// are next to each other in an ordered map.
+/// Units sort by connector, then the instance before its tasks, then by task number. So a connector's units are
+/// adjacent in an ordered map.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UnitId {

@@ -1,14 +1,14 @@
-//! Labels of workers (`worker.labels`), and the selectors by which connectors choose among workers (`worker.selector`).
-//! Workers are chosen by the planner, not here.
+//! Worker labels (`worker.labels`), and the selectors with which connectors choose workers (`worker.selector`). The
+//! planner makes the actual choice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-/// Names and values, `zone=a,disk=ssd`.
+/// Label names and values, written as `zone=a,disk=ssd`.
 pub type Labels = BTreeMap<String, String>;
 
-/// Requirements that a worker's labels have to meet, all of them. Without any, every worker is suitable.
+/// Requirements that a worker's labels must all meet. An empty selector matches every worker.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selector {
     requirements: Vec<Requirement>,
@@ -25,11 +25,11 @@ pub struct Requirement {
 enum Test {
     Is(String),
     IsIn(BTreeSet<String>),
-    /// A worker without the label meets it.
+    /// Also matches a worker without the label.
     IsNot(String),
 }
 
-/// Why a text is not a list of labels. `Display` says what is wrong and what to write.
+/// An invalid list of labels. `Display` says what is wrong and how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
     #[error("`{part}` is no label: write NAME=VALUE, with commas between, for example zone=a,disk=ssd")]
@@ -40,7 +40,7 @@ pub enum LabelError {
     Twice { name: String },
 }
 
-/// Why a text is not a selector. `Display` says what is wrong and what to write.
+/// An invalid selector. `Display` says what is wrong and how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SelectorError {
     #[error("`{part}` is no requirement: write zone=a, zone!=a or zone in (a,b), with commas between")]
@@ -51,10 +51,10 @@ pub enum SelectorError {
     Word(LabelError),
 }
 
-/// Reads `zone=a,disk=ssd`. Blanks around words are ignored; an empty text is an empty list.
+/// Parses `zone=a,disk=ssd`. Whitespace around words is ignored, and an empty string is an empty list.
 ///
 /// # Errors
-/// With the first part that is not a label.
+/// Fails on the first invalid label.
 pub fn parse_labels(text: &str) -> Result<Labels, LabelError> {
     let mut labels = Labels::new();
     if text.trim().is_empty() {
@@ -120,7 +120,7 @@ impl FromStr for Selector {
             requirements.push(requirement(part.trim())?);
             rest = match after {
                 None => "",
-                // After a comma at the end there is an empty requirement.
+                // A trailing comma leaves an empty requirement.
                 Some(after) if after.trim().is_empty() => return Err(no_requirement("")),
                 Some(after) => after,
             };
@@ -169,7 +169,7 @@ fn requirement(part: &str) -> Result<Requirement, SelectorError> {
     })
 }
 
-/// `zone in (a,b)` as `zone` and `a,b`.
+/// Splits `zone in (a,b)` into `zone` and `a,b`.
 fn set_of(part: &str) -> Option<(&str, &str)> {
     let (front, set) = part.strip_suffix(')')?.split_once('(')?;
     let label = front.trim_end().strip_suffix("in")?;

@@ -1,5 +1,5 @@
-//! Names, ids and states that all parts of Towpath share. They are checked once, when they are parsed. There is no behaviour
-//! here: nothing reads a clock, a file or a socket.
+//! Names, IDs and states shared by all parts of Towpath. They are validated once, when parsed. This crate does no I/O
+//! and reads no clock.
 
 mod config;
 mod ids;

@@ -1,17 +1,17 @@
-//! What a process logs.
+//! Validates a process's log level setting.
 
 use std::fmt;
 use std::str::FromStr;
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// What is logged, as `TOWPATH_LOG` says it: a level for everything, `module=level` for some, or both, separated by commas.
-/// In the syntax of tracing-subscriber's `EnvFilter`, but for a module without a level: alone it would be all that is
-/// logged, which is what a mistyped level means there.
+/// The value of `TOWPATH_LOG`: a global level, `module=level` entries, or both, separated by commas. The syntax is that
+/// of tracing-subscriber's `EnvFilter`, except that a module without a level is rejected: `EnvFilter` would take a
+/// mistyped level for a module name and log nothing else.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLevels(String);
 
-/// A part that says nothing about what to log.
+/// An invalid entry in the log level setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{part}` says nothing about what to log: use a level ({}) and, separated by commas, `module=level`, for example \
@@ -25,7 +25,7 @@ impl FromStr for LogLevels {
     type Err = LogLevelsError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        // What stands in brackets has a syntax of its own, with commas too.
+        // Do not split inside brackets: span filters have their own syntax, which also uses commas.
         let mut depth = 0_usize;
         let mut parts = text.split(|c| {
             match c {

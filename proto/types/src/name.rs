@@ -1,4 +1,4 @@
-//! The name of a connector: any text that is not empty and has no control characters (`contract/connector-config.md`).
+//! Connector names. As in Kafka Connect, a name is any non-empty string without control characters.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// Shared text: a name is cloned into every unit, assignment and log line.
+/// A validated connector name. It is reference-counted, because it is cloned into every unit, assignment and log line.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ConnectorName(Arc<str>);
 
-/// Why a text is not a connector name. `Display` is the wording of Kafka Connect, after its
-/// `Invalid value <v> for configuration name: `.
+/// An invalid connector name. `Display` is Kafka Connect's wording for the part after `Invalid value <v> for
+/// configuration name: `.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     #[error("String may not be empty")]
@@ -23,7 +23,7 @@ pub enum NameError {
 }
 
 impl ConnectorName {
-    /// Takes the name as it is. Where the contract says that names are trimmed, the caller does that first.
+    /// Validates the name without trimming it. Where Kafka Connect trims names, the caller must do so first.
     pub fn new(name: impl AsRef<str>) -> Result<Self, NameError> {
         let name = name.as_ref();
         if name.is_empty() {
@@ -74,7 +74,7 @@ impl AsRef<str> for ConnectorName {
     }
 }
 
-/// Ordered and hashed as its text, so maps keyed by a name can be asked with a `&str`.
+/// A name is ordered and hashed like its string, so maps keyed by name can be queried with a `&str`.
 impl Borrow<str> for ConnectorName {
     fn borrow(&self) -> &str {
         &self.0

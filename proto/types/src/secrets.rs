@@ -1,9 +1,9 @@
-//! Guesses which values of a configuration are secrets, where no plugin says so.
+//! Heuristics that detect secret configuration values when no plugin has declared their type.
 
-/// Stands in for a value that is not shown.
+/// The placeholder for a masked value.
 pub const HIDDEN: &str = "[hidden]";
 
-/// Parts of keys whose values are never shown.
+/// A value is always masked if its key contains one of these.
 const SECRET_WORDS: &[&str] = &[
     "password",
     "passwd",
@@ -23,7 +23,8 @@ const SECRET_WORDS: &[&str] = &[
     "request.header.",
 ];
 
-/// Invariant 8: better a value too many hidden than a password shown. URLs often carry one.
+/// Whether a value may be a secret. Errs toward masking (invariant 8), and also checks the value, because URLs often
+/// contain passwords.
 pub fn is_secret(key: &str, value: &str) -> bool {
     let (key, lower_case) = (key.to_ascii_lowercase(), value.to_ascii_lowercase());
     SECRET_WORDS.iter().any(|word| key.contains(word))

@@ -1,11 +1,11 @@
-//! States and kinds, with the words that stand for them in JSON and in Kafka Connect's REST answers.
+//! States and kinds, with their string forms in JSON and in Kafka Connect's REST responses.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A word that is not one of the possible values.
+/// A string that matches none of an enum's values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown {what} `{word}`: must be one of {expected}")]
 pub struct UnknownWord {
@@ -39,7 +39,7 @@ macro_rules! words {
             }
         }
 
-        /// In upper or lower case, as in the REST API.
+        /// Parsing is case-insensitive, as in the REST API.
         impl FromStr for $name {
             type Err = UnknownWord;
 
@@ -53,7 +53,7 @@ macro_rules! words {
 }
 
 words! {
-    /// What a user wants of a connector and its tasks.
+    /// The state that a user has requested for a connector and its tasks.
     TargetState, "target state", "RUNNING, PAUSED, STOPPED", {
         Running = "RUNNING",
         Paused = "PAUSED",
@@ -62,7 +62,7 @@ words! {
 }
 
 words! {
-    /// What a unit was last known to do.
+    /// The last known state of a unit.
     UnitState, "unit state", "UNASSIGNED, RUNNING, PAUSED, FAILED, RESTARTING, STOPPED", {
         Unassigned = "UNASSIGNED",
         Running = "RUNNING",
@@ -75,7 +75,7 @@ words! {
 }
 
 words! {
-    /// Whose code runs for a class: Towpath's own, or a jar on `plugin.path`.
+    /// Which implementation of a class runs: Towpath's native one, or a JAR on `plugin.path`.
     Implementation, "implementation", "native, java", {
         Native = "native",
         Java = "java",
@@ -83,7 +83,7 @@ words! {
 }
 
 words! {
-    /// Source or sink. Unknown until a worker has looked at the class.
+    /// Source or sink. `Unknown` until a worker has inspected the class.
     ConnectorKind, "connector kind", "source, sink, unknown", {
         Source = "source",
         Sink = "sink",

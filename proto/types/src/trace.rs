@@ -1,15 +1,16 @@
-//! The error trace of a unit, in the form of a Java stack trace, shortened to what is worth keeping.
+//! Shortens a unit's error trace, which has the form of a Java stack trace.
 
-/// The longest trace that is sent and kept.
+/// The maximum size of a trace that is sent and stored.
 pub const MAX_TRACE_BYTES: usize = 8 * 1024;
 
-/// How the lines with causes begin.
+/// The prefix of a cause line.
 const CAUSE: &str = "Caused by: ";
-/// If there are more, the first ones and the very last one are kept: the last one is the root cause.
+/// Maximum lines to keep. Beyond this, the first lines and the last one, which is the root cause, are kept.
 const MAX_CAUSES: usize = 32;
 const ELLIPSIS: char = '…';
 
-/// At most [`MAX_TRACE_BYTES`]: a longer trace keeps its first line and its causes, or at least the beginning of each.
+/// Shortens a trace to at most [`MAX_TRACE_BYTES`]. A longer trace keeps its first line and its causes, each truncated
+/// if needed.
 pub fn shortened_trace(trace: String) -> String {
     if trace.len() <= MAX_TRACE_BYTES {
         return trace;
@@ -26,7 +27,7 @@ pub fn shortened_trace(trace: String) -> String {
         lines.truncate(MAX_CAUSES - 1);
         lines.extend(last);
     }
-    // Each line takes an ellipsis and a line end at most.
+    // Reserve an ellipsis and a newline for each line.
     let budget = MAX_TRACE_BYTES - note.len() - lines.len() * (ELLIPSIS.len_utf8() + 1);
     let share = share(lines.iter().map(|line| line.len()).collect(), budget);
     let mut shortened = String::with_capacity(MAX_TRACE_BYTES);
@@ -41,7 +42,8 @@ pub fn shortened_trace(trace: String) -> String {
     shortened + &note
 }
 
-/// The length at which lines are cut so that all fit: short lines leave more room for the long ones.
+/// Returns the length at which to truncate lines so that all fit in `budget`. Short lines leave more room for long
+/// ones.
 fn share(mut lengths: Vec<usize>, budget: usize) -> usize {
     lengths.sort_unstable();
     let mut left = budget;

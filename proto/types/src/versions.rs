@@ -28,7 +28,7 @@ enum Piece {
 const BEFORE_THE_RELEASE: [&str; 5] = ["alpha", "beta", "milestone", "rc", "snapshot"];
 
 impl Piece {
-    /// Words of pre-releases, then the release itself (0), then `sp`, other words, and numbers.
+    /// The sort key: pre-release qualifiers, then the release itself (0), then `sp`, other words, and numbers.
     fn rank(&self) -> (usize, u64, &str) {
         let release = BEFORE_THE_RELEASE.len();
         match self {
