@@ -1,4 +1,4 @@
-//! Reads the text files that people write for kcctl and the control plane.
+//! Reads the user-written text files of kcctl and the control plane.
 
 pub mod properties;
 pub mod text;

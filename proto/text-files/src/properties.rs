@@ -1,6 +1,6 @@
-//! Java's properties format, as far as configuration files use it.
+//! Parses the subset of Java's properties format that configuration files use.
 
-/// A line that is no `key=value`.
+/// A line that is not a valid `key=value` entry.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}: {wrong}; write KEY=VALUE")]
 pub struct PropertiesError {
@@ -8,10 +8,10 @@ pub struct PropertiesError {
     wrong: &'static str,
 }
 
-/// Entries in the order of the text.
+/// Returns the entries in file order.
 ///
 /// # Errors
-/// When a line has no separator, or an escape is cut short.
+/// Fails if a line has no separator or an incomplete escape sequence.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, PropertiesError> {
     logical_lines(text)
         .into_iter()
@@ -19,7 +19,8 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, PropertiesError> {
         .collect()
 }
 
-/// Lines without comments, those that end in a backslash joined with the next; with the number of their first line.
+/// Removes comments and joins continuation lines, which end in a backslash. Returns each logical line with the number
+/// of its first line.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines: Vec<(usize, String)> = Vec::new();
     let mut goes_on = false;

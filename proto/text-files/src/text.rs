@@ -1,4 +1,4 @@
-//! The text of files as editors save them: UTF-8 with a byte-order mark or without, or UTF-16.
+//! Decodes text files as editors save them: UTF-8 or UTF-16, with or without a byte order mark (BOM).
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -15,12 +15,12 @@ pub fn read_stdin() -> io::Result<String> {
 
 fn decode(bytes: &[u8]) -> io::Result<String> {
     let encoding = match bytes {
-        // UTF-16 without a mark: what kcctl reads begins with a character of ASCII and has no zero in it.
+        // Detect UTF-16 without a BOM: these files start with an ASCII character and contain no NUL.
         [0, 1..=255, ..] => encoding_rs::UTF_16BE,
         [1..=255, 0, ..] => encoding_rs::UTF_16LE,
         _ => encoding_rs::UTF_8,
     };
-    // A mark overrules the encoding, and is no part of the text.
+    // A BOM overrides the detected encoding, and is removed.
     let (text, _, is_damaged) = encoding.decode(bytes);
     if is_damaged {
         let problem = "it is neither UTF-8 nor UTF-16; save it as UTF-8";
