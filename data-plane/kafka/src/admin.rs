@@ -1,5 +1,5 @@
-//! What is asked of a cluster now and then, and done to it. Each call has a client of its own, which ends with it: an idle
-//! one would cost threads all the time.
+//! Admin operations on a Kafka cluster. Each call creates its own client and drops it afterwards, because an idle
+//! client would keep threads running.
 
 mod probe;
 
@@ -29,39 +29,40 @@ use crate::config::Translated;
 use crate::subscription::TopicPattern;
 use crate::trouble::{client_error, is_hopeless, kafka_error};
 
-/// The pause before a coordinator that is not there yet is asked again.
+/// Backoff before retrying a request whose group coordinator is not available yet.
 const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
-/// The pause between two looks at a topic that was just created.
+/// Interval between metadata checks for a newly created topic.
 const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often to look for errors of the connection while waiting for an answer.
+/// How often to check for connection errors while waiting for a response.
 const LOOK: Duration = Duration::from_millis(200);
 
 type KafkaAdmin = EndsElsewhere<AdminClient<Quiet>>;
 
-/// Questions and changes, with an admin client's settings.
+/// Runs admin operations with a given set of admin client settings.
 #[derive(Clone)]
 pub struct Admin {
     config: ClientConfig,
     timeout: Duration,
-    /// Others of the same worker have it too, which is how they are counted.
+    /// Shared by all `Admin`s of a worker. The reference count gives the number of admin clients.
     _of_worker: Arc<()>,
 }
 
-/// What a question for a topic has shown.
+/// The result of a metadata lookup for a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Found {
     Topic,
     Nothing,
-    /// Nor a broker that could create it, as of librdkafka's built-in one.
+    /// The topic does not exist and the cluster has no controller that could create it, as with librdkafka's mock
+    /// broker.
     NoController,
-    /// The login may not describe the topic, so the broker does not say whether it exists.
+    /// The principal is not authorized to describe the topic, so the broker does not reveal whether it exists.
     Hidden,
 }
 
 impl Admin {
     pub(crate) fn new(mut translated: Translated, of_worker: Arc<()>) -> Self {
-        // Asking for a topic must not create it.
+        // A metadata request must not auto-create the topic.
         translated.librdkafka.set("allow.auto.create.topics", "false");
         Self {
             config: translated.librdkafka.to_client_config(),
@@ -70,13 +71,13 @@ impl Admin {
         }
     }
 
-    /// The id of the cluster.
+    /// Returns the cluster id.
     pub async fn cluster_id(&self) -> Result<String, ClientError> {
         Probe::default().cluster_id(self).await
     }
 
     /// # Errors
-    /// `Fatal` when the login may not describe the topic.
+    /// `Fatal` if the principal is not authorized to describe the topic.
     pub(crate) async fn topic_exists(&self, topic: &str) -> Result<bool, ClientError> {
         let what = format!("topic \"{topic}\" could not be described");
         let client = Arc::new(self.client().map_err(|error| kafka_error(&what, &error))?);
@@ -87,7 +88,7 @@ impl Admin {
         }
     }
 
-    /// All topics with the number of their partitions.
+    /// Returns all topics with their partition counts.
     pub async fn topics(&self) -> Result<BTreeMap<String, i32>, ClientError> {
         let timeout = self.timeout;
         let found = self.ask("the topics could not be listed", move |client| {
@@ -101,11 +102,11 @@ impl Admin {
         found.await
     }
 
-    /// Creates a topic, and waits until it can be used; `false` if it is there already, which is fine.
+    /// Creates a topic and waits until it is usable. Returns `false` if it already exists.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<bool, ClientError> {
         let what = format!("topic \"{}\" could not be created", topic.name);
         let client = Arc::new(self.client().map_err(|error| kafka_error(&what, &error))?);
-        // Who may write to a topic need not be allowed to create it.
+        // Check first: a principal that may write to a topic may lack the permission to create it.
         let found = self.look_for(&client, &topic.name).await?;
         if found == Found::Topic {
             return Ok(false);
@@ -135,7 +136,7 @@ impl Admin {
             Some(Err((_, code))) => return Err(client_error(what, code)),
             Some(Ok(_)) | None => true,
         };
-        // Brokers may take a moment to tell each other.
+        // The new topic's metadata can take a moment to reach all brokers.
         let deadline = Instant::now() + self.timeout;
         while self.look_for(&client, &topic.name).await? != Found::Topic && Instant::now() < deadline {
             tokio::time::sleep(NEW_TOPIC_PAUSE).await;
@@ -170,7 +171,7 @@ impl Admin {
         answered(client, &what, found).await
     }
 
-    /// `cleanup.policy` of a topic; `None` if it may not be read.
+    /// Returns the `cleanup.policy` of a topic, or `None` if it cannot be read.
     pub async fn cleanup_policy(&self, topic: &str) -> Option<String> {
         let client = self.client().ok()?;
         let described = client
@@ -180,7 +181,7 @@ impl Admin {
         resource.get("cleanup.policy")?.value.clone()
     }
 
-    /// Deletes a consumer group, and with it its offsets; `false` if there is none.
+    /// Deletes a consumer group and its offsets. Returns `false` if the group does not exist.
     pub async fn delete_group(&self, group: &str) -> Result<bool, ClientError> {
         let what = format!("group \"{group}\" could not be deleted");
         let client = self.client().map_err(|error| kafka_error(&what, &error))?;
@@ -197,7 +198,7 @@ impl Admin {
         }
     }
 
-    /// Sets offsets of a group that has no members; a partition without one has none afterwards.
+    /// Sets the committed offsets of a group that has no members. An offset of `None` deletes the partition's offset.
     pub async fn alter_group_offsets(
         &self,
         group: &str,
@@ -234,7 +235,7 @@ impl Admin {
                 Ok(changed)
             });
             match changed.await? {
-                // It is about to be there.
+                // The coordinator is loading or moving and will be available soon.
                 Err(error) if error.is_moving() && Instant::now() < deadline => {
                     tokio::time::sleep(COORDINATOR_PAUSE).await;
                 }
@@ -243,7 +244,7 @@ impl Admin {
         }
     }
 
-    /// That the partitions whose offsets are set are there: a broker need not say it.
+    /// Checks that every partition whose offset is being set exists, because brokers do not always check this.
     async fn check_partitions(&self, offsets: &[(TopicPartition, Option<i64>)]) -> Result<(), ClientError> {
         let topics = self.topics().await?;
         let is_unknown = |entry: &TopicPartition| {
@@ -260,7 +261,7 @@ impl Admin {
         }
     }
 
-    /// One for each question, which ends where it may: also when the answer is not waited for.
+    /// Creates a client for one request. It is dropped on another thread, so cancelling the request does not block.
     fn client(&self) -> KafkaResult<KafkaAdmin> {
         self.config.create_with_context(Quiet).map(EndsElsewhere::new)
     }
@@ -271,7 +272,7 @@ impl Admin {
             .request_timeout(Some(self.timeout))
     }
 
-    /// Makes a client, lets `question` use it, and ends it.
+    /// Creates a client, runs `question` with it on a blocking thread, and drops it.
     async fn ask<T: Send + 'static>(
         &self,
         what: &str,
@@ -291,8 +292,8 @@ impl fmt::Debug for Admin {
     }
 }
 
-/// Waits for an answer, unless the cluster will not have this client: that is known long before the time is over. If there is
-/// none, the reason is what was wrong with the connection.
+/// Waits for a response, but fails early on a permanent connection error such as a rejected login. If the request fails
+/// with a retriable error, the last connection error is added to the message.
 async fn answered<T>(
     client: &KafkaAdmin,
     what: &str,
@@ -331,7 +332,7 @@ fn group_error(error: &GroupOffsetsError) -> ClientError {
     )
 }
 
-/// What a sink's group has committed in the topics that the sink reads.
+/// Returns the offsets that a sink's consumer group has committed for the topics that the sink subscribes to.
 pub(crate) async fn group_offsets(
     translated: Translated,
     subscription: &Subscription,
@@ -350,7 +351,7 @@ pub(crate) async fn group_offsets(
         }
     };
     let (config, timeout) = (librdkafka.to_client_config(), ours.api_timeout);
-    // It does not subscribe, so it is no member of the group and disturbs nobody.
+    // This consumer does not subscribe, so it does not join the group or cause a rebalance.
     blocking(&what, move || {
         let consumer: BaseConsumer<Quiet> = config.create_with_context(Quiet)?;
         let metadata = consumer.fetch_metadata(None, timeout)?;
@@ -382,7 +383,7 @@ pub(crate) fn offsets_in(list: &TopicPartitionList) -> TopicPartitionOffsets {
     offsets
 }
 
-/// Runs what blocks where it may.
+/// Runs a blocking call on Tokio's blocking thread pool.
 pub(crate) async fn blocking<T: Send + 'static>(
     what: &str,
     call: impl FnOnce() -> KafkaResult<T> + Send + 'static,

@@ -1,9 +1,9 @@
-//! Topics that take smaller batches than librdkafka makes.
+//! Batch sizes for topics whose size limit is below librdkafka's batch size.
 //!
-//! A batch that is larger than `max.message.bytes` of its topic is refused, and all its records with it. So a topic is asked
-//! for its limit before the first record goes there, and a task whose topic has a low one gets a producer that makes smaller
-//! batches. A limit that may not be read, or is lowered later, is found by trying: the refusal is remembered, and the task's
-//! next run begins with less. The same request tells which records the topic may reject; see [`crate::screening`].
+//! The broker rejects a whole batch if it exceeds the topic's `max.message.bytes`. So the limit is fetched before the
+//! first record is sent to a topic, and if it is low the task moves to a producer with smaller batches. A limit that
+//! cannot be read, or is lowered later, is found by trial: the rejection is remembered and the task restarts with
+//! smaller batches. The same request shows which records the topic may reject; see [`crate::screening`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,16 +15,17 @@ use towpath_librdkafka::BatchProducer;
 use crate::config::Settings;
 use crate::screening::Suspects;
 
-/// How long the answer to the question for a limit may take. Without one, batches are as large as they are for others.
+/// Timeout for fetching a topic's configuration. On timeout, the default batch size is used.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// After a refusal, batches are this many times smaller. Starting from librdkafka's size, records go alone after four of them.
+/// The batch size is divided by this after each rejection. From librdkafka's default size, four rejections lead to one
+/// record per batch.
 const NEXT_PART: usize = 16;
-/// Configurations of a topic that limit a batch.
+/// Topic settings that limit the size of a batch.
 const LIMITS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
 /// A task that starts this soon after a topic has rejected a batch is probably replaying that batch.
 const REPLAY_WINDOW: Duration = Duration::from_secs(600);
 
-/// What a producer has to respect when it writes to a topic.
+/// The limits that a producer must respect when it writes to a topic.
 pub(crate) struct TopicLimits {
     pub(crate) batch_bytes: usize,
     pub(crate) suspects: Suspects,
@@ -37,14 +38,16 @@ struct Rejections {
     last: Instant,
 }
 
-/// What refusals have taught, for all producers of a worker. Grows with the topics that refuse something.
+/// Limits learned from rejected batches, shared by all producers of a worker. Grows with the number of topics that
+/// reject a batch.
 #[derive(Debug, Default)]
 pub(crate) struct BatchSizes {
-    /// The smallest batch that a topic has refused, by the cluster's bootstrap servers.
+    /// The smallest batch size that a topic has rejected, keyed by bootstrap servers and topic.
     refused: Mutex<HashMap<(String, Topic), usize>>,
-    /// Topics that rejected valid records together with an invalid one, by the cluster's bootstrap servers.
+    /// Topics that rejected valid records together with an invalid one, keyed by bootstrap servers and topic.
     rejected: Mutex<HashMap<(String, Topic), Rejections>>,
-    /// What the producers of these transactional ids begin with: one cannot change its batches on the way.
+    /// The initial batch size for each transactional id. A transactional producer cannot change its batch size while it
+    /// runs.
     transactional: Mutex<HashMap<String, usize>>,
 }
 
@@ -63,7 +66,7 @@ impl BatchSizes {
         let place = place(settings, topic);
         let refused = self.refused().get(&place).copied();
         let batch_bytes = match refused {
-            // The limit does not explain it.
+            // The configured limit does not explain the rejection, so try a smaller size.
             Some(refused) if limit >= refused => (refused / NEXT_PART).max(1),
             _ => limit,
         };
@@ -95,7 +98,7 @@ impl BatchSizes {
         }
     }
 
-    /// Remembers which topics have refused a batch of this producer.
+    /// Remembers which topics have rejected a batch of this producer as too large.
     #[cold]
     pub(crate) fn learn(&self, producer: &BatchProducer, settings: &Settings) {
         let bytes = producer.batch_bytes();
@@ -113,7 +116,7 @@ impl BatchSizes {
         }
     }
 
-    /// Has the next producer of a transactional id make batches of this size.
+    /// Sets the batch size for the next producer with this transactional id.
     pub(crate) fn keep_for(&self, transactional_id: &str, bytes: usize) {
         self.transactional().insert(transactional_id.to_owned(), bytes);
     }

@@ -1,4 +1,4 @@
-//! The clients of one worker: its settings, its producers, one consumer a sink task.
+//! Creates a worker's Kafka clients from its configuration: pooled producers and one consumer per sink task.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -30,15 +30,14 @@ use crate::transactions::TaskTransactions;
 /// Kafka's default.
 const BOOTSTRAP_SERVERS: &str = "localhost:9092";
 
-/// Brokers can ask clients for metrics (KIP-714), for which librdkafka keeps more than half of a client's memory. Who wants
-/// that says so in the settings; ours are at the worker's admin port.
+/// Disables client telemetry (KIP-714) by default, because it takes more than half of a librdkafka client's memory.
+/// Users can enable it in the client settings. Towpath's own metrics are served on the worker's admin port.
 const NO_PUSH: (&str, &str) = ("enable.metrics.push", "false");
 
 /// The worker setting that lets tasks share producers.
 const SHARING: &str = "task.producer.sharing.enable";
 
-/// What a source task's producer is configured with if nobody says otherwise. The order of records is kept by other means
-/// than Kafka Connect's; see [`config`].
+/// Defaults for a source task's producer. Record order is preserved differently than in Kafka Connect; see [`config`].
 const PRODUCER_DEFAULTS: &[(&str, &str)] = &[
     ("acks", "all"),
     ("delivery.timeout.ms", "2147483647"),
@@ -49,7 +48,7 @@ const PRODUCER_DEFAULTS: &[(&str, &str)] = &[
 /// How many sets of warnings are remembered, so that each is logged once and not at every start of a task.
 const REMEMBERED_WARNINGS: usize = 10_000;
 
-/// Makes clients with the settings of a worker's file.
+/// Creates Kafka clients from the worker configuration.
 pub struct RdKafkaClients {
     worker: Arc<ConfigMap>,
     bootstrap_servers: String,
@@ -63,17 +62,17 @@ pub struct RdKafkaClients {
     places: Arc<Places>,
     outages: Arc<Outages>,
     statistics: Arc<Statistics>,
-    /// One, and one more for each admin client.
+    /// A counter: its reference count is the number of admin clients plus one.
     admins: Arc<()>,
     warned: Mutex<HashMap<String, Vec<Warning>>>,
-    /// Offsets topics that were seen to be there. A std mutex: never held across an await.
+    /// Offsets topics that are known to exist. A std mutex: never held across an await.
     ensured: Mutex<HashSet<String>>,
-    /// Made when it is first needed.
+    /// The factory for the worker's own clients, created on first use.
     of_worker: OnceLock<Arc<Self>>,
 }
 
 impl RdKafkaClients {
-    /// The whole file, secrets resolved. Nothing is connected before it is needed.
+    /// Takes the complete worker configuration, with secrets resolved. Clients connect lazily.
     pub fn new(worker: Arc<ConfigMap>) -> Self {
         let configured = worker
             .get("bootstrap.servers")
@@ -101,9 +100,9 @@ impl RdKafkaClients {
         }
     }
 
-    /// What can be asked of the cluster, and done to it. `overrides` are a connector's `admin.override.*`.
+    /// Returns an admin client. `overrides` are a connector's `admin.override.*` settings.
     pub fn admin(&self, overrides: &ConfigMap) -> Result<Admin, ClientError> {
-        // Admin clients also have the worker's own settings, such as its credentials, before `admin.*`.
+        // Admin clients inherit the worker's unprefixed settings, such as its credentials. `admin.*` takes precedence.
         let own = own_settings(&self.worker);
         let mut admin = self.worker.with_prefix("admin.");
         // `admin.listeners` is a key of the REST API.
@@ -126,7 +125,8 @@ impl RdKafkaClients {
         Ok(Admin::new(translated, Arc::clone(&self.admins)))
     }
 
-    /// The worker's own settings, such as its credentials, in the place of those that it has for tasks.
+    /// Returns a factory whose clients use the worker's unprefixed settings, such as its credentials, instead of
+    /// `producer.*` and `consumer.*`.
     fn with_own_settings(&self) -> Self {
         let mut file = self.worker.as_ref().clone();
         let own = own_settings(&self.worker);
@@ -138,7 +138,7 @@ impl RdKafkaClients {
                 file.insert(format!("{prefix}{key}"), value.unwrap_or_default());
             }
         }
-        // Brokers that refuse idempotence to tasks refuse it to the worker too.
+        // If idempotence is disabled for tasks because the brokers reject it, it must be disabled for the worker too.
         const IDEMPOTENCE: &str = "producer.enable.idempotence";
         if let Some(value) = self.worker.get(IDEMPOTENCE) {
             file.insert(IDEMPOTENCE, value);
@@ -150,7 +150,7 @@ impl RdKafkaClients {
         }
     }
 
-    /// How many producers there are; tasks with equal settings share one.
+    /// Returns the number of pooled producers. Tasks with equal settings share one.
     pub fn producer_count(&self) -> usize {
         self.producers.len()
     }
@@ -197,7 +197,7 @@ impl RdKafkaClients {
         let client_id = task_client_id(owner);
         let mut defaults = vec![("bootstrap.servers", self.bootstrap_servers.as_str()), NO_PUSH];
         defaults.extend(PRODUCER_DEFAULTS);
-        // Nobody shares it, so it has a name of its own.
+        // A transactional producer is never shared, so it gets the task's own client id.
         defaults.push(("client.id", &client_id));
         let translated = config::translate_transactional(id, &defaults, &layers)
             .map_err(|error| ClientError::Config(error.to_string()))?;
@@ -267,14 +267,14 @@ impl RdKafkaClients {
         self.translate(Client::Consumer, &defaults, &layers)
     }
 
-    /// Of a sink: what its consumers are told.
+    /// Returns the `group.id` that a sink connector's consumers use.
     fn group_name(&self, owner: &ClientOwner) -> Result<String, ClientError> {
         let settings = self.consumer_settings(owner)?;
         Ok(settings.librdkafka.get("group.id").unwrap_or_default().to_owned())
     }
 }
 
-/// What stands in the worker's file without a prefix and is a setting of every client.
+/// Returns the unprefixed settings of the worker configuration that apply to every Kafka client.
 fn own_settings(worker: &ConfigMap) -> ConfigMap {
     let keys = Client::Admin.keys();
     let mut own = ConfigMap::new();
@@ -375,7 +375,8 @@ impl KafkaClients for RdKafkaClients {
     ) -> Result<Box<dyn GroupConsumer>, ClientError> {
         let mut translated = self.consumer_settings(owner)?;
         if matches!(subscription, Subscription::Pattern(_)) {
-            // A pattern is resolved to names here. Asking brokers for a name would recreate a topic that was deleted.
+            // Towpath resolves the pattern to topic names. A metadata request for one of them must not recreate a
+            // deleted topic.
             translated.librdkafka.set("allow.auto.create.topics", "false");
         }
         let place = self.places.name(&mut translated.librdkafka, owner);

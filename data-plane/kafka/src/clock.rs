@@ -1,8 +1,8 @@
-//! The one place of this crate that reads the clock.
+//! The only place in this crate that reads the wall clock.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since the epoch, as timestamps of records are.
+/// Milliseconds since the Unix epoch, the unit of record timestamps.
 #[expect(clippy::disallowed_methods, reason = "this is the crate's clock")]
 pub(crate) fn now_ms() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

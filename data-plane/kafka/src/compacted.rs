@@ -1,4 +1,4 @@
-//! Compacted topics, of which the newest value of each key counts: the offsets topic.
+//! Creates and reads compacted topics such as the offsets topic, where only the latest value of each key matters.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::admin::{Admin, blocking};
 use crate::config::Translated;
 use crate::trouble::{is_harmless_to_reader, kafka_error};
 
-/// How long one call to librdkafka blocks its thread: after it, a reader that is no longer wanted ends.
+/// How long one librdkafka call may block its thread. A cancelled reader stops after at most this long.
 const SLICE: Duration = Duration::from_millis(200);
-/// The pause between two looks at transactions that are open.
+/// Interval between checks for open transactions.
 const OPEN_TRANSACTION_PAUSE: Duration = Duration::from_millis(50);
-/// After this, it is said that transactions are waited for.
+/// A warning is logged after waiting this long for open transactions.
 const LONG_WAIT: Duration = Duration::from_secs(5);
 
-/// Creates the topic if it is not there.
+/// Creates the topic if it does not exist, and otherwise checks that it is compacted.
 pub(crate) async fn ensure(admin: &Admin, topic: &NewTopic) -> Result<(), ClientError> {
     let mut topic = topic.clone();
     topic.configs.insert("cleanup.policy", "compact");
@@ -50,7 +50,7 @@ fn not_compacted(topic: &str, policy: &str) -> String {
     )
 }
 
-/// Everything that was committed before the call.
+/// Reads every record that was committed before the call.
 pub(crate) async fn read(
     mut translated: Translated,
     topic: &str,
@@ -58,7 +58,7 @@ pub(crate) async fn read(
 ) -> Result<CompactedTopic, ClientError> {
     let what = format!("topic \"{topic}\" could not be read");
     let timeout = translated.ours.api_timeout;
-    // A replica that is nearer may be behind.
+    // Read from the leader, because a closer replica may lag.
     translated.librdkafka.remove("client.rack");
     let mut config = translated.librdkafka.to_client_config();
     config
@@ -82,7 +82,7 @@ pub(crate) async fn read(
     Ok(found)
 }
 
-/// Where the partitions that are not empty end, transactions that are open included.
+/// Returns the end offsets of the non-empty partitions, including open transactions.
 async fn ends(
     config: &ClientConfig,
     topic: &str,
@@ -118,19 +118,19 @@ async fn ends(
     .await
 }
 
-/// Key and newest record; `None` deletes.
+/// A key and its record. `None` is a tombstone.
 type Record = (Bytes, Option<CompactedRecord>);
 
-/// Reads each partition to where it ended.
+/// Reads each partition up to the end offset that it had when the read began.
 struct Reader {
     consumer: LastingConsumer,
     topic: String,
-    /// Partitions that are not read yet, and their ends.
+    /// The partitions that are not fully read yet, with their end offsets.
     unread: HashMap<i32, i64>,
 }
 
 impl Reader {
-    /// Waits until no transaction that was open is still.
+    /// Waits until all transactions below `ends` are committed or aborted, then assigns the partitions.
     async fn open(
         config: ClientConfig,
         topic: &str,
@@ -185,7 +185,8 @@ impl Reader {
         })
     }
 
-    /// A partition that is written all the time has no other end than the one that was asked for.
+    /// Marks the partition as done if `offset` is its last one. A partition that is written continuously never reports
+    /// EOF.
     fn has_read(&mut self, partition: i32, offset: i64) {
         if self
             .unread
@@ -196,8 +197,8 @@ impl Reader {
         }
     }
 
-    /// Nothing more is committed. The records before the end may be all that there are: the last ones may be marks of
-    /// transactions, or compacted away. A broker that is behind the end has not said so yet.
+    /// Handles a partition EOF. The last offsets may hold transaction markers or be compacted away, so the last record
+    /// can be below the end offset. An EOF from a broker whose high watermark is still below the end offset is ignored.
     fn has_ended(&mut self, partition: i32) {
         let known = self.consumer.high_watermark(&self.topic, partition);
         if self.unread.get(&partition).is_some_and(|end| known >= *end) {
@@ -209,7 +210,7 @@ impl Reader {
         self.unread.is_empty()
     }
 
-    /// What comes within a slice of time.
+    /// Returns the records that arrive within one [`SLICE`].
     async fn next(mut self, what: &str) -> Result<(Self, Vec<Record>), ClientError> {
         blocking(what, move || {
             let until = Instant::now() + SLICE;
@@ -245,7 +246,7 @@ fn record_of(message: &impl Message) -> Option<CompactedRecord> {
     })
 }
 
-/// Whether everything before these ends is committed or aborted.
+/// Whether every transaction below these end offsets is committed or aborted.
 fn are_stable(
     consumer: &LastingConsumer,
     ends: &TopicPartitionList,

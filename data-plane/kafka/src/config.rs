@@ -1,8 +1,8 @@
-//! The settings of Kafka's Java clients, as people have them in worker files and connector overrides, turned into
-//! librdkafka's. Nothing is lost silently: a key that has no counterpart is named in a warning that says what happens
-//! instead, and a value that cannot work is a problem that says what would.
+//! Translates Kafka Java client settings, from the worker configuration and connector overrides, into librdkafka
+//! settings. Nothing is dropped silently: a key without an equivalent produces a warning that says what happens
+//! instead, and an invalid value produces an error that says what is valid.
 //!
-//! Values may be passwords: none is ever in a warning, a problem or a `Debug` output.
+//! Values may be passwords, so they never appear in warnings, errors or `Debug` output.
 
 mod connection;
 mod consumer;
@@ -25,30 +25,30 @@ use towpath_runtime::validation::Client;
 
 use draft::Draft;
 
-/// `buffer.memory` of Java: what a producer may hold, all its users together.
+/// Java's default `buffer.memory`: the buffer size of one producer, shared by all tasks that use it.
 const BUFFER_MEMORY: NonZeroUsize = NonZeroUsize::new(32 << 20).unwrap();
-/// `max.poll.records` of Java.
+/// Java's default `max.poll.records`.
 const MAX_POLL_RECORDS: usize = 500;
-/// How many bytes of records a sink task takes at a time, if nobody says otherwise (`max.poll.bytes`): 500 records of 8 kB. A
-/// task may hold several copies of them.
+/// The default `max.poll.bytes`, which limits the bytes in one sink batch: 500 records of 8 kB. A task may hold several
+/// copies of a batch.
 const MAX_POLL_BYTES: usize = 4 << 20;
-/// `default.api.timeout.ms` of Java.
+/// Java's default `default.api.timeout.ms`.
 const API_TIMEOUT: Duration = Duration::from_secs(60);
-/// `transaction.timeout.ms` of Java.
+/// Java's default `transaction.timeout.ms`.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a pattern is matched if `metadata.max.age.ms` does not say. Java takes five minutes, which is long to wait for
-/// a topic that was just created.
+/// How often a topic pattern is re-evaluated unless `metadata.max.age.ms` is set. Java's default of five minutes is a
+/// long wait for a new topic.
 const METADATA_MAX_AGE: Duration = Duration::from_secs(5);
 
-/// Where settings come from; later ones win.
+/// One source of settings. Later layers take precedence.
 #[derive(Clone, Copy, Debug)]
 pub struct Layer<'a> {
-    /// What stands before the keys where the user wrote them, for messages.
+    /// The prefix under which the user wrote these keys, for messages.
     pub prefix: &'a str,
     pub settings: &'a ConfigMap,
 }
 
-/// A client's settings.
+/// The translated settings of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Translated {
     pub librdkafka: Settings,
@@ -87,22 +87,22 @@ impl fmt::Debug for Settings {
     }
 }
 
-/// Settings that librdkafka knows nothing of, since Towpath does what they are about.
+/// Client settings that Towpath implements itself and does not pass to librdkafka.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ours {
     pub buffer_memory: NonZeroUsize,
-    /// How long to wait for a topic that does not exist; `None` is for ever.
+    /// How long to wait for a topic that does not exist. `None` waits forever.
     pub max_block: Option<Duration>,
     pub max_poll_records: usize,
-    /// How many bytes of records are taken at a time; at least one record is.
+    /// The maximum bytes per poll. A poll can always return at least one record.
     pub max_poll_bytes: usize,
-    /// Without a committed offset, reading begins this long ago.
+    /// Without a committed offset, consuming starts this far in the past (`auto.offset.reset=by_duration:`).
     pub reset_by: Option<Duration>,
-    /// How long a question to the cluster may take.
+    /// The timeout for admin and metadata requests.
     pub api_timeout: Duration,
-    /// Whether a pattern leaves the cluster's own topics out.
+    /// Whether topic patterns exclude Kafka's internal topics.
     pub exclude_internal_topics: bool,
-    /// How often a pattern is matched anew.
+    /// How often a topic pattern is re-evaluated.
     pub metadata_max_age: Duration,
     /// How long a transaction may be open.
     pub transaction_timeout: Duration,
@@ -124,10 +124,10 @@ impl Default for Ours {
     }
 }
 
-/// A setting that does not do what it does for a Java client.
+/// A warning about a setting that behaves differently than in a Java client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// As the user wrote it.
+    /// The key as the user wrote it, including its prefix.
     pub key: String,
     pub what_happens: String,
 }
@@ -138,16 +138,16 @@ impl fmt::Display for Warning {
     }
 }
 
-/// A setting that cannot work.
+/// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// As the user wrote it.
+    /// The key as the user wrote it, including its prefix.
     pub key: String,
-    /// What is wrong and what would be right.
+    /// What is wrong and which values are valid.
     pub message: String,
 }
 
-/// All problems of a client's settings.
+/// All invalid settings of one client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigError {
     pub problems: Vec<Problem>,
@@ -177,7 +177,7 @@ pub fn translate(
     draft.finish()
 }
 
-/// Translates the settings of a producer of transactions.
+/// Translates the settings of a transactional producer.
 pub fn translate_transactional(
     transactional_id: &str,
     defaults: &[(&str, &str)],

@@ -32,30 +32,31 @@ use crate::statistics::Told;
 use crate::subscription::Watched;
 use crate::trouble::{client_error, is_hopeless, kafka_error};
 
-/// How long leaving the group may take before it goes on in the background: as long as a task has for a graceful stop.
+/// How long to wait for leaving the group before it continues in the background. Equals a task's graceful shutdown
+/// time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long one attempt to read committed offsets may take: it has a thread to itself.
+/// The timeout for one attempt to read committed offsets, which occupies a thread.
 const COMMITTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// librdkafka's default for `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL_MS: u64 = 300_000;
-/// A part of it is waited at a time, so that the member counts as alive while nothing comes.
+/// The minimum number of polls per `max.poll.interval.ms`, so that an idle consumer stays in its group.
 const POLLS_IN_INTERVAL: u64 = 3;
 
 pub(crate) struct TaskConsumer {
-    /// Taken when closed.
+    /// `None` after `close`.
     consumer: Option<BatchConsumer>,
     ours: Ours,
     watched: Watched,
     check: GroupCheck,
-    /// What is assigned.
+    /// The assigned partitions.
     own: Vec<KafkaPartition>,
     paused: Paused,
     longest_wait: Duration,
     place: Place,
-    /// The group went on without this member, which is not back yet.
+    /// Whether the consumer was dropped from its group and has not rejoined yet.
     is_lost: bool,
     contact: Contact,
-    /// The last error, so that one that goes on is not told of again and again.
+    /// The last error, so that a recurring error is logged as a warning only once.
     last_error: Option<ErrorCode>,
     told: Arc<Told>,
 }
@@ -105,7 +106,7 @@ impl TaskConsumer {
             .ok_or_else(|| ClientError::Fatal("the consumer was closed".to_owned()))
     }
 
-    /// What there is without waiting.
+    /// Returns a pending group event or records, without waiting.
     fn poll(&mut self, batch: &mut Vec<ConsumedRecord>) -> Result<Option<ConsumerEvent>, ClientError> {
         loop {
             if let Some(event) = self.poll_group()? {
@@ -129,7 +130,7 @@ impl TaskConsumer {
         }
     }
 
-    /// What there is of the group.
+    /// Returns a pending group event, without waiting.
     fn poll_group(&mut self) -> Result<Option<ConsumerEvent>, ClientError> {
         while let Some(event) = self.consumer()?.poll_event() {
             return Ok(Some(match event {
@@ -160,7 +161,7 @@ impl TaskConsumer {
         Ok(None)
     }
 
-    /// Adds where partitions without an offset begin: with the first record that is no older than that.
+    /// Adds start offsets for assigned partitions that have none: the first record that is at most `duration` old.
     async fn begin_ago(
         &mut self,
         duration: Duration,
@@ -179,11 +180,11 @@ impl TaskConsumer {
         Ok(())
     }
 
-    /// Waits for something to poll, and says whether there was nothing until `wake`.
+    /// Waits until there is something to poll. Returns `true` if `wake` was reached first.
     async fn wait(&mut self, wake: Instant) -> Result<bool, ClientError> {
         let closed = || ClientError::Fatal("the consumer was closed".to_owned());
         let consumer = self.consumer.as_mut().ok_or_else(closed)?;
-        // A question to a cluster that is away would hold a thread for each task.
+        // Skip the end offset query while the cluster is unreachable, because it would block one thread per task.
         let is_there = self.contact.trouble().is_none();
         tokio::select! {
             waited = tokio::time::timeout_at(wake, consumer.ready()) => Ok(waited.is_err()),
@@ -196,7 +197,7 @@ impl TaskConsumer {
         }
     }
 
-    /// Goes on asking the group, without waiting, while records keep coming.
+    /// Advances the group coverage check without waiting, so that it also runs while records keep arriving.
     async fn check_group(&mut self) {
         let Some(consumer) = self.consumer.as_ref().filter(|_| self.check.is_under_way()) else {
             return;
@@ -220,7 +221,8 @@ impl TaskConsumer {
         }
     }
 
-    /// A consumer that is beyond repair refuses every call; the cause is that it is, and why.
+    /// Converts `error`. After a fatal error the consumer rejects every call, so the fatal error is returned as the
+    /// real cause.
     fn cause_of(&mut self, error: ConsumerError) -> ClientError {
         let fatal = self.consumer.as_ref().and_then(BatchConsumer::fatal_error);
         match fatal.map(|fatal| self.judge(fatal)) {
@@ -229,9 +231,10 @@ impl TaskConsumer {
         }
     }
 
-    /// Fails if waiting cannot help; logs the error otherwise.
+    /// Fails on a permanent error, and logs a transient one.
     fn judge(&mut self, error: GroupError) -> Result<(), ClientError> {
-        // Records behind one that cannot be read must not be consumed, and without a position there is nothing to read.
+        // These errors fail the task: an unreadable record must not be skipped, and without a valid offset nothing can
+        // be read.
         let ends = matches!(
             error.code,
             ErrorCode::BadMessage
@@ -240,8 +243,8 @@ impl TaskConsumer {
                 | ErrorCode::AutoOffsetReset
         );
         self.is_lost |= error.code == ErrorCode::PollExceeded;
-        // Who has chosen the place has to see to it that nobody else does. One that comes back after it was lost may be in its
-        // own way: librdkafka then asks without the name that the group knows it by.
+        // A user's own `group.instance.id` must be unique, so fencing is fatal there. The exception is a consumer that
+        // rejoins after being dropped: librdkafka then omits its member id, so it can fence itself.
         let is_ours = self.place.on_close == OnClose::Leave;
         if error.code == ErrorCode::FencedInstanceId && (is_ours || self.is_lost) {
             if !self.is_lost {
@@ -298,7 +301,7 @@ impl GroupConsumer for TaskConsumer {
                 if look <= Instant::now()
                     && let Err(error) = self.watched.look(consumer).await
                 {
-                    // A consumer that is beyond repair says so with an event.
+                    // A fatal error arrives separately as an event.
                     tracing::warn!(error = %Chain(&error), "topics could not be subscribed to; trying again");
                     self.watched.look_again();
                 }
@@ -396,7 +399,7 @@ impl GroupConsumer for TaskConsumer {
         let Some(mut consumer) = self.consumer.take() else {
             return;
         };
-        // A question under way would keep the client alive.
+        // Cancel any end offset query in flight, which would keep the client alive.
         self.paused.remove(&self.own);
         let end = Instant::now() + CLOSE_TIMEOUT;
         if self.place.on_close == OnClose::Leave {

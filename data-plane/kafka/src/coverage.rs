@@ -1,10 +1,10 @@
-//! Whether a group reads all the partitions that it should.
+//! Checks that a consumer group's assignment covers all subscribed partitions.
 //!
-//! A member that takes over its place gets the partitions that the place had. If it was the leader's place, nobody looks for
-//! new topics any more: the broker does not tell the new member that it leads now (it tells Java's, which use a newer version
-//! of the request than librdkafka). What was created, or taken out of the configuration, since the last rebalance would never be
-//! noticed. So such a member asks the group, and joins it again if something is amiss; the broker then has the leader share
-//! everything out.
+//! A static member that rejoins gets its previous partitions without a rebalance. If it was the group leader, no member
+//! watches for new topics any more, because the broker does not tell it that it still leads (Java clients are told, as
+//! they use a newer request version than librdkafka). Topics that were created, or removed from the configuration,
+//! since the last rebalance would go unnoticed. So a static member describes the group and rejoins if the assignment is
+//! wrong, which triggers a rebalance.
 
 use std::time::Duration;
 
@@ -15,36 +15,36 @@ use towpath_librdkafka::{BatchConsumer, ConsumerError, Coverage, TopicPartition}
 
 use crate::trouble::is_permanent;
 
-/// When the group is asked for the first time: first come the records.
+/// The delay before the first check, so that fetching records starts first.
 const SOON: Duration = Duration::from_secs(1);
-/// When it is asked again.
+/// The delay before a check is repeated.
 const AGAIN: Duration = Duration::from_secs(5);
-/// How long an answer may take.
+/// The timeout for one check.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What has to be asked, and when.
+/// Schedules and evaluates the coverage check of one consumer.
 pub(crate) struct GroupCheck {
     state: State,
 }
 
 enum State {
-    /// There was no assignment yet.
+    /// Waiting for the first assignment.
     Joining,
-    /// To be asked then.
+    /// The next check is due at this time.
     Due(Instant),
     Asking(BoxFuture<'static, Result<Coverage, ConsumerError>>),
-    /// All is read, or the group cannot be asked.
+    /// All partitions are covered, or the group cannot be described.
     Done,
 }
 
 impl GroupCheck {
-    /// Members without a place of their own take over nothing.
+    /// Only static members need the check, because others never inherit an assignment.
     pub(crate) fn new(has_place: bool) -> Self {
         let state = if has_place { State::Joining } else { State::Done };
         Self { state }
     }
 
-    /// The first assignment may be one that was taken over.
+    /// Schedules the check after the first assignment, which may have been inherited.
     pub(crate) fn assigned(&mut self) {
         if matches!(self.state, State::Joining) {
             self.state = State::Due(Instant::now() + SOON);
@@ -55,8 +55,7 @@ impl GroupCheck {
         matches!(self.state, State::Due(_) | State::Asking(_))
     }
 
-    /// Waits for the time to ask and for the answer. Says whether the group has to be joined again. Dropping the future loses
-    /// nothing.
+    /// Waits until the check is due and runs it. Returns whether the consumer must rejoin the group. Cancel safe.
     pub(crate) async fn must_rejoin(
         &mut self,
         consumer: &BatchConsumer,

@@ -1,7 +1,7 @@
-//! rdkafka behind the runtime's traits: producers that tasks share, group consumers, and what is asked of a cluster.
+//! Implements the runtime's client traits with librdkafka: shared producers, group consumers and admin operations.
 //!
-//! Clients are configured with the settings that people have for Kafka's Java clients ([`config`]). Records go through
-//! `towpath-librdkafka`; nothing here touches one for longer than to hand it on.
+//! Clients take the settings of Kafka's Java clients ([`config`]). This crate only passes records on;
+//! `towpath-librdkafka` does the per-record work.
 
 pub mod admin;
 mod batches;

@@ -1,11 +1,12 @@
-//! Which member of its group a sink task is.
+//! Static group membership for sink tasks.
 //!
-//! A worker that dies cannot leave its groups, and a group waits for a lost member until its session times out (45 s by
-//! default) before anybody gets its partitions. So each task has a place of its own in the group, `group.instance.id`:
-//! the task's next run takes the place over at once, without a rebalance, and a run that is still there is fenced.
-//! A task that stops in good order leaves the group, as Kafka Connect's do: nobody waits for its place.
+//! A crashed worker cannot leave its groups, and a group waits for the session timeout (45 s by default) before it
+//! reassigns a lost member's partitions. So each task gets its own `group.instance.id`: a restarted task takes over its
+//! partitions at once, without a rebalance, and any earlier instance is fenced. A task that stops cleanly leaves the
+//! group, as in Kafka Connect, so that its partitions are reassigned at once.
 //!
-//! Another cluster may have a connector of the same name. Its tasks have other places, so that both share the partitions.
+//! Another Connect cluster may run a connector of the same name. Its tasks get different instance ids, so the two
+//! connectors share the partitions.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -20,43 +21,43 @@ use towpath_runtime::clients::ClientOwner;
 use crate::config::Settings;
 
 const KEY: &str = "group.instance.id";
-/// The limits of Kafka's Java client for these names, which are those of topics.
+/// The Java client's length limit for instance ids, which is the same as for topic names.
 const MAX_LEN: usize = 249;
-/// Settings that are the same for all workers of a cluster, and differ between clusters. The second is a list.
+/// Settings that identify a cluster: equal on all its workers and different between clusters. The second is a list.
 const OF_CLUSTER: [&str; 2] = ["group.id", "control.plane.endpoints"];
-/// Settings of a standalone process that another one on the same machine cannot share.
+/// Settings that distinguish standalone processes on the same host.
 const OF_PROCESS: [&str; 2] = ["offset.storage.file.filename", "listeners"];
 const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 
-/// A place that is lost again within this time is used by somebody who will not give it up.
+/// Being fenced twice within this time means that another cluster uses the same instance id.
 const CONTEST: Duration = Duration::from_secs(300);
 
 /// What becomes of the membership when the consumer is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnClose {
     Leave,
-    /// Somebody has asked for static membership, and has it as from Kafka's Java client: the place is kept until the
-    /// session times out. Or it is not our doing at all.
+    /// Do not leave explicitly. If the user configured static membership, the member stays until its session times out,
+    /// as with the Java client. Also used when there is no instance id.
     AsConfigured,
 }
 
-/// The places of a worker's sink tasks.
+/// Assigns instance ids to a worker's sink tasks.
 #[derive(Debug)]
 pub(crate) struct Places {
-    /// Ends the names of all places of the cluster.
+    /// The suffix of every instance id in this cluster.
     cluster: String,
-    /// When a place was taken from its task last.
+    /// Which instance ids were fenced, and when.
     lost: Mutex<HashMap<String, Lost>>,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Lost {
     Once(Instant),
-    /// Somebody else has the same name for it, so the worker has another one.
+    /// Another cluster uses the same instance id, so this worker uses this random suffix instead.
     ToAnother(u64),
 }
 
-/// The place of one task.
+/// The instance id of one task.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
     places: Arc<Places>,
@@ -65,7 +66,7 @@ pub(crate) struct Place {
 }
 
 impl Places {
-    /// Of the cluster, or the standalone process, that has this worker's file.
+    /// Derives the id suffix of the cluster or standalone process from the worker configuration.
     pub(crate) fn of(worker: &ConfigMap) -> Self {
         let host = std::fs::read_to_string(HOST_NAME).unwrap_or_default();
         Self {
@@ -74,9 +75,10 @@ impl Places {
         }
     }
 
-    /// Gives the consumer the task's place in its group, unless the settings name one.
+    /// Sets the task's `group.instance.id` in `settings`, unless the user has set one.
     pub(crate) fn name(self: &Arc<Self>, settings: &mut Settings, owner: &ClientOwner) -> Place {
-        // The newer protocol keeps a place from being taken over, so a name would only do harm there.
+        // With `group.protocol=consumer`, a new member cannot take over an instance id that is in use, so an id would
+        // only block restarts.
         let is_classic = settings
             .get("group.protocol")
             .is_none_or(|protocol| protocol == "classic");
@@ -100,8 +102,8 @@ impl Places {
 }
 
 impl Place {
-    /// Another member has taken it. That is a later run of the task, unless it happens again soon: then it is somebody whose
-    /// worker has the same file, but who belongs to another cluster.
+    /// Records that another member fenced this id. Once means a newer instance of the task. Twice in a short time means
+    /// another cluster with the same worker configuration, so the task switches to a random suffix.
     pub(crate) fn is_lost(&self) {
         let now = Instant::now();
         let mut lost = self.places.lost.lock().unwrap_or_else(PoisonError::into_inner);
@@ -145,7 +147,7 @@ fn cluster(worker: &ConfigMap, host: &str) -> String {
         .collect()
 }
 
-/// The task, and whose it is: groups can be shared.
+/// Builds the id from the connector name, the task number and the cluster suffix, because groups can be shared.
 fn instance_id(owner: &ClientOwner, whose: &str) -> String {
     let allowed = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
     let end = format!("-{}-{whose}", owner.task);

@@ -1,5 +1,5 @@
-//! When a cluster does not answer: one log line as it begins and one as it is over, however many clients notice it, and the
-//! reason for whoever asks a client.
+//! Tracks Kafka outages. Logs one line when an outage begins and one when it ends, however many clients notice it, and
+//! keeps the cause for status reports.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,15 +11,15 @@ use towpath_runtime::clients::Trouble;
 
 use crate::trouble::is_hopeless;
 
-/// How often a cluster that was away is asked whether it is back, while nothing comes that would show it.
+/// How often an unreachable cluster is probed while no records or assignments show that it has recovered.
 const ASK: Duration = Duration::from_secs(2);
-/// How long an answer may take.
+/// The timeout for one probe.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// The clusters that do not answer, by their bootstrap servers.
+/// The unreachable clusters, keyed by bootstrap servers.
 #[derive(Debug)]
 pub(crate) struct Outages {
-    /// The worker's own cluster: the worker itself logs its outages.
+    /// The bootstrap servers of the worker's own cluster, whose outages the worker logs itself.
     told_elsewhere: String,
     away: Mutex<HashMap<String, Away>>,
 }
@@ -71,11 +71,11 @@ impl Outages {
     }
 }
 
-/// What a consumer knows of its connection.
+/// The connection state of one consumer.
 pub(crate) struct Contact {
     outages: Arc<Outages>,
     servers: String,
-    /// The last reason that was heard. Some brokers may be away while others answer.
+    /// The last connection error. Some brokers may be down while others are reachable.
     reason: Option<String>,
     trouble: Option<Trouble>,
     answer: Option<BoxFuture<'static, bool>>,
@@ -96,10 +96,10 @@ impl Contact {
         self.trouble.clone()
     }
 
-    /// Takes an error of the client in. Returns whether it is about connections.
+    /// Records a client error. Returns whether it is a connection error.
     pub(crate) fn note(&mut self, code: ErrorCode, text: &str) -> bool {
         match code {
-            // Says nothing of why.
+            // This error does not include the cause, so use the last one seen.
             ErrorCode::AllBrokersDown => {
                 let reason = self.reason.clone().unwrap_or_else(|| text.to_owned());
                 if self.trouble.is_none() {
@@ -134,7 +134,7 @@ impl Contact {
         self.answer = None;
     }
 
-    /// Waits until a cluster that was away is back. Dropping the future loses nothing.
+    /// Waits until an unreachable cluster responds again. Cancel safe.
     pub(crate) async fn is_back(&mut self, consumer: &BatchConsumer, topic: Option<&String>) {
         let Some(topic) = topic.filter(|_| self.trouble.is_some()) else {
             return std::future::pending().await;

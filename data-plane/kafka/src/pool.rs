@@ -1,5 +1,5 @@
-//! Producers by their settings. A producer costs some threads and a buffer, so tasks with equal settings share one; it
-//! ends with the last of them.
+//! A pool of producers, keyed by settings. A producer costs several threads and a buffer, so tasks with equal settings
+//! share one. It is closed when its last task stops.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,8 @@ use towpath_runtime::clients::{ClientError, ClientOwner};
 use crate::config::{Ours, Settings, Translated};
 use crate::statistics::Statistics;
 
-/// What makes producers different. It holds passwords, which is as long as the producer has them too.
+/// The settings that identify a pooled producer. They include passwords, which are kept only as long as the producer
+/// has them too.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {
     settings: Settings,
@@ -21,12 +22,12 @@ struct Key {
 pub(crate) struct ProducerPool {
     producers: Mutex<HashMap<Arc<Key>, BatchProducer>>,
     statistics: Arc<Statistics>,
-    /// Who has all producers of the pool, if they are not shared.
+    /// The task that owns every producer in the pool, or `None` if they are shared.
     owner: Option<ClientOwner>,
 }
 
 impl ProducerPool {
-    /// For producers that tasks share.
+    /// Creates a pool of shared producers.
     pub(crate) fn new(statistics: Arc<Statistics>) -> Self {
         Self {
             producers: Mutex::default(),
@@ -39,7 +40,7 @@ impl ProducerPool {
         self.producers().len()
     }
 
-    /// A lane of a producer that nobody shares.
+    /// Returns a lane of a new producer that is not shared.
     pub(crate) fn alone(
         translated: Translated,
         owner: &ClientOwner,
@@ -52,14 +53,14 @@ impl ProducerPool {
         Arc::new(pool).lane(translated)
     }
 
-    /// Hears what producers have to say whose tasks are idle.
+    /// Polls every producer for events, which idle tasks do not do.
     pub(crate) fn listen(&self) {
-        // Without the lock, since a last lane may have to wait for it.
+        // Poll without holding the lock, because dropping a producer's last lane may wait for it.
         let producers: Vec<_> = self.producers().values().cloned().collect();
         producers.iter().for_each(BatchProducer::listen);
     }
 
-    /// A lane of the producer with these settings, which is made if there is none.
+    /// Returns a lane of the producer with these settings, creating the producer if needed.
     pub(crate) fn lane(self: &Arc<Self>, translated: Translated) -> Result<PooledLane, ClientError> {
         let key = Arc::new(Key {
             settings: translated.librdkafka,
@@ -82,7 +83,7 @@ impl ProducerPool {
                 let made = BatchProducer::new(&settings.to_client_config(), key.ours.buffer_memory);
                 let made = made.map_err(|error| ClientError::Config(error.to_string()))?;
                 let producer = made.heard_by(told);
-                // One that is beyond repair is out of the pool with this, and ends with its last lane.
+                // This evicts any producer that had a fatal error. That one is closed when its last lane is dropped.
                 producers.insert(Arc::clone(&key), producer.clone());
                 producer
             }
@@ -103,10 +104,10 @@ impl ProducerPool {
     }
 }
 
-/// A lane that ends its producer if it was the last one.
+/// A lane of a pooled producer. Dropping the last lane closes the producer.
 #[derive(Debug)]
 pub(crate) struct PooledLane {
-    /// Taken when dropped.
+    /// `None` only during `drop`.
     lane: Option<Lane>,
     producer: BatchProducer,
     key: Arc<Key>,
@@ -141,7 +142,7 @@ impl PooledLane {
         self.pool.lane_of(Arc::new(key))
     }
 
-    /// Goes over to a new producer with the same settings, if the one behind this lane is beyond repair.
+    /// Switches to a new producer with the same settings if the current one had a fatal error.
     pub(crate) fn replace(&mut self) -> Result<(), ClientError> {
         let new = self.pool.lane_of(Arc::clone(&self.key))?;
         drop(std::mem::replace(self, new));
@@ -156,7 +157,8 @@ impl Drop for PooledLane {
         if self.producer.lane_count() > 0 {
             return;
         }
-        // Under the lock: nobody can open a lane meanwhile. What is in the pool may be a successor of this one.
+        // The lock prevents a new lane from being opened meanwhile. The pool entry may already be a replacement
+        // producer.
         if producers
             .get(&self.key)
             .is_some_and(|pooled| pooled.is_same(&self.producer))

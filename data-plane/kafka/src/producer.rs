@@ -16,9 +16,9 @@ use crate::quota::QuotaWatch;
 use crate::screening::Screening;
 use crate::trouble::{is_hopeless, is_permanent};
 
-/// How long one question for a topic waits for an answer.
+/// The timeout for one topic metadata request.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pauses between two such questions.
+/// The initial and maximum backoff between metadata requests.
 const METADATA_BACKOFF: Duration = Duration::from_millis(100);
 const METADATA_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
@@ -32,23 +32,24 @@ pub(crate) struct TaskProducer {
     screening: Screening,
     /// Set while the task uses the shared client id and could use its own.
     quota: Option<QuotaWatch>,
-    /// Topics that were seen to exist. Records for others are kept back, so that they do not fill a shared buffer.
+    /// Topics that are known to exist. Records for other topics are held back, so that they do not fill a shared
+    /// buffer.
     known: HashSet<Topic>,
     last_known: Option<Topic>,
-    /// Those of a producer that was left, and memory for others.
+    /// Delivery reports that are not drained yet, such as those of a previous lane. The buffer is reused between polls.
     reports: Vec<Report>,
     beyond_repair: BeyondRepair,
     batch_sizes: Arc<BatchSizes>,
-    /// Whether a record waits for its topic.
+    /// Whether a record is waiting for its topic to exist.
     waits: bool,
 }
 
-/// What to do with a producer that can send nothing more.
+/// What to do when the producer has a fatal error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BeyondRepair {
-    /// Go over to a new one, as long as nothing of the task is lost with it.
+    /// Switch to a new producer, provided that none of the task's records would be lost.
     Replace,
-    /// Say so: the new one would know nothing of the transaction.
+    /// Return the error, because a new producer could not continue the transaction.
     Fail,
 }
 
@@ -78,10 +79,10 @@ impl TaskProducer {
         &mut self.pooled
     }
 
-    /// How many records at the front go to topics that are known to exist.
+    /// Counts the leading records whose topics are known to exist.
     fn sendable(&mut self, records: &[OutgoingRecord]) -> usize {
         let is_known = |record: &&OutgoingRecord| {
-            // Most records go where the one before went.
+            // Most records go to the same topic as the previous one.
             if self
                 .last_known
                 .as_ref()
@@ -98,8 +99,8 @@ impl TaskProducer {
         records.iter().take_while(is_known).count()
     }
 
-    /// Waits until a topic exists: a broker may create it because it is asked for, or a person may. False if no topic can
-    /// have this name.
+    /// Waits until a topic exists, whether it is auto-created or created by an operator. Returns `false` if the topic
+    /// name is invalid.
     async fn topic_exists(&mut self, topic: &Topic) -> Result<bool, ClientError> {
         let started = tokio::time::Instant::now();
         let max_block = self.pooled.ours().max_block;
@@ -121,7 +122,8 @@ impl TaskProducer {
                     tracing::warn!(%topic, "the topic does not exist and brokers do not create it: waiting for it");
                 }
                 Ok(_) => {}
-                // A transform may make such a name of one record, and a good one of the next.
+                // Fail only this record: a transform may produce an invalid name for one record and a valid one for the
+                // next.
                 Err(ErrorCode::InvalidTopic) => return Ok(false),
                 Err(code) if is_permanent(code) => {
                     self.check_idempotence()?;
@@ -142,14 +144,14 @@ impl TaskProducer {
         }
     }
 
-    /// Sees to it that no batch is too large for a topic. Dropping the future loses nothing.
+    /// Reduces the batch size to the topic's limit if needed. Cancel safe.
     async fn fit_batches(&mut self, topic: &Topic) -> Result<(), ClientError> {
         let pooled = &mut self.pooled;
         let limits = self
             .batch_sizes
             .for_topic(pooled.producer(), pooled.settings(), topic);
         let limits = limits.await;
-        // An invalid record ends a transaction even if it is sent alone.
+        // Screening does not help a transaction, which an invalid record aborts even if it is sent alone.
         if self.beyond_repair == BeyondRepair::Replace {
             self.screening.set(topic, limits.suspects);
         }
@@ -168,7 +170,7 @@ impl TaskProducer {
         self.change_setting("batch.size", &most.to_string()).await
     }
 
-    /// Moves to the producer that has this setting. Dropping the future loses nothing.
+    /// Switches to the producer that has this setting. Cancel safe.
     async fn change_setting(&mut self, name: &str, value: &str) -> Result<(), ClientError> {
         self.send_singly(false).await?;
         self.empty_lane().await?;
@@ -177,7 +179,7 @@ impl TaskProducer {
         Ok(())
     }
 
-    /// Switches between the lane for suspects and the usual one. Dropping the future loses nothing.
+    /// Switches between the lane for suspect records and the normal one. Cancel safe.
     async fn send_singly(&mut self, singly: bool) -> Result<(), ClientError> {
         if singly == self.sends_singly {
             return Ok(());
@@ -192,7 +194,8 @@ impl TaskProducer {
         Ok(())
     }
 
-    /// Waits for all reports of the lane in use. Invariant 4: records of the next lane must not overtake these.
+    /// Waits for all delivery reports of the current lane, so that records of the next lane cannot overtake its
+    /// records.
     async fn empty_lane(&mut self) -> Result<(), ClientError> {
         self.pooled.lane().hurry();
         while tokio::time::timeout(METADATA_TIMEOUT, self.pooled.lane().flushed())
@@ -204,7 +207,7 @@ impl TaskProducer {
             }
         }
         self.collect_reports();
-        // Records that were not written are read again by the task's next run, and nothing may be written before them.
+        // The restarted task reads failed records again, so no later record may be written before them.
         let mut codes = self.reports.iter().filter_map(|report| report.result.err());
         match codes.find(|code| !is_of_record(*code)) {
             Some(code) => Err(self.judge_delivery(code)),
@@ -222,7 +225,7 @@ impl TaskProducer {
         }
     }
 
-    /// Moves a busy task from a throttled shared producer to one with its own client id. Dropping the future loses nothing.
+    /// Moves a busy task from a throttled shared producer to one with its own client id. Cancel safe.
     async fn leave_if_throttled(&mut self) -> Result<(), ClientError> {
         let Some(quota) = self.quota.as_ref().filter(|quota| quota.must_leave()) else {
             return Ok(());
@@ -256,7 +259,7 @@ impl TaskProducer {
         )))
     }
 
-    /// Waits for room, unless there will never be any.
+    /// Waits for buffer space. Fails on a permanent connection error.
     async fn room(&mut self, topic: &Topic) -> Result<(), ClientError> {
         loop {
             let room = self.pooled.lane().room();
@@ -267,7 +270,7 @@ impl TaskProducer {
         }
     }
 
-    /// Fails if the cluster does not answer because it refuses this client.
+    /// Fails if the cluster is unreachable because it rejects this client.
     fn fail_if_hopeless(&self, topic: &Topic) -> Result<(), ClientError> {
         match self.pooled.producer().trouble() {
             Some(trouble) if is_hopeless(trouble.code, &trouble.text) => {
@@ -281,7 +284,8 @@ impl TaskProducer {
         }
     }
 
-    /// A producer beyond repair is replaced as long as nothing of this task is lost with it, nor what became of a record.
+    /// Replaces a producer after a fatal error, provided that the task has no records in flight and no undrained
+    /// delivery reports.
     fn recover(&mut self, error: &SendError) -> Result<(), ClientError> {
         self.check_idempotence()?;
         let lane = self.pooled.lane();
@@ -298,17 +302,17 @@ impl TaskProducer {
         }
     }
 
-    /// Whether the producer can write nothing more, but another one could.
+    /// Whether the producer has a fatal error that a new producer would not have.
     fn is_lost(&self) -> bool {
         let code = self.pooled.producer().fatal_code();
         self.beyond_repair == BeyondRepair::Replace && code.is_some_and(|code| !is_permanent(code))
     }
 
-    /// What became of a record that was not written. It may be written by the task's next run, from the committed offsets
-    /// on: after brokers have lost the end of a log or what they knew of the producer, or a topic was created anew. A
-    /// producer that is not idempotent, as Java's is here by default, does not notice.
+    /// Converts a delivery error. Some errors restart the task, which resends from the committed offsets: for example
+    /// after brokers lost the end of a log or the producer's state, or after a topic was recreated. A non-idempotent
+    /// producer, which is Kafka Connect's default, does not notice these events.
     ///
-    /// What was sent after such a record may be written before it, and again with it.
+    /// Records sent after the failed one may be written before it, and are written again after the restart.
     #[cold]
     fn judge_delivery(&self, code: ErrorCode) -> ClientError {
         if code == ErrorCode::MessageBatchTooLarge {
@@ -329,7 +333,7 @@ impl TaskProducer {
         not_written(code)
     }
 
-    /// What became of records, since it was last asked.
+    /// Returns the delivery reports that arrived since the last call.
     pub(crate) fn take_reports(&mut self) -> Vec<Report> {
         self.collect_reports();
         std::mem::take(&mut self.reports)
@@ -412,7 +416,7 @@ impl RecordProducer for TaskProducer {
             }
             match sent.stop {
                 Stop::Full => self.room(&first.topic).await?,
-                // The broker may say that it is there while the client still thinks that it is not.
+                // The broker may report the topic while the client's cached metadata still lacks it.
                 Stop::UnknownTopic(_) => tokio::time::sleep(METADATA_BACKOFF).await,
                 Stop::Done => {}
             }
@@ -456,7 +460,7 @@ impl RecordProducer for TaskProducer {
     }
 }
 
-/// Whether it is the record that Kafka does not take.
+/// Whether the error is caused by the record itself.
 pub(crate) fn is_of_record(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -467,7 +471,7 @@ pub(crate) fn is_of_record(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether the task's next run may be able to write the record.
+/// Whether a restarted task may be able to write the record.
 pub(crate) fn has_passed_by(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -484,7 +488,7 @@ pub(crate) fn passed_by(code: ErrorCode) -> ClientError {
     ClientError::Fenced(format!("a record was not written to Kafka: {code}"))
 }
 
-/// librdkafka has tried again as long as it made sense, so there is nothing to wait for.
+/// Builds the error for a record that finally failed. librdkafka has already exhausted its retries.
 #[cold]
 pub(crate) fn not_written(code: ErrorCode) -> ClientError {
     let hint = match code {

@@ -1,7 +1,8 @@
-//! Client ids of tasks' producers, which brokers apply quotas to.
+//! The client ids of task producers, to which brokers apply quotas.
 //!
-//! Kafka Connect gives each task a producer with its own id. Here tasks share a producer to save threads and memory, until a
-//! broker throttles it: then the tasks that send much move to producers with Kafka Connect's ids, and idle ones stay.
+//! Kafka Connect gives each task a producer with its own id. Towpath's tasks share a producer to save threads and
+//! memory, until a broker throttles it. Then busy tasks move to producers with Kafka Connect's ids, and idle tasks
+//! stay.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,11 +13,12 @@ use towpath_runtime::clients::{ClientOwner, OutgoingRecord};
 /// The client id of the producers that tasks share.
 pub(crate) const SHARED_CLIENT_ID: &str = "connector-producer";
 
-/// A producer counts as throttled for this long after a broker last said so. Brokers measure quotas over 11 s by default.
+/// A producer counts as throttled for this long after the last throttled response. Brokers measure quotas over 11 s by
+/// default.
 const THROTTLE_WINDOW: Duration = Duration::from_secs(30);
 /// A task that sends this much through a throttled producer moves to its own.
 const BUSY_BYTES: usize = 64 << 10;
-/// How many busy tasks a worker remembers. A forgotten one is found again.
+/// How many busy tasks a worker remembers. A forgotten task is detected again.
 const REMEMBERED_TASKS: usize = 10_000;
 
 pub(crate) fn task_client_id(owner: &ClientOwner) -> String {
@@ -42,7 +44,7 @@ impl BusyTasks {
 pub(crate) struct QuotaWatch {
     client_id: String,
     busy: Arc<BusyTasks>,
-    /// Sent since the shared producer became throttled.
+    /// Bytes sent since the shared producer became throttled.
     bytes: usize,
 }
 
@@ -55,7 +57,7 @@ impl QuotaWatch {
         }
     }
 
-    /// Counts records that the shared producer has taken.
+    /// Counts the bytes of records that the shared producer has accepted.
     pub(crate) fn count(&mut self, records: &[OutgoingRecord], throttled_at: Option<Instant>) {
         if throttled_at.is_none_or(|at| at.elapsed() > THROTTLE_WINDOW) {
             self.bytes = 0;

@@ -16,7 +16,7 @@ use crate::config::{Ours, Translated};
 use crate::subscription::TopicPattern;
 use crate::trouble::{client_error, is_harmless_to_reader, kafka_error};
 
-/// Somebody is waiting for the answer.
+/// The request timeout. It is short because a user is waiting for the result.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
 
@@ -31,7 +31,7 @@ impl Reader {
         // `group.id` stays because librdkafka assigns nothing without one. Only a subscription would join the group.
         config
             .remove("group.instance.id")
-            // A quota by client id must not be shared with a task.
+            // Use a separate client id, so that reading does not consume a task's quota.
             .set("client.id", format!("connector-reader-{connector}"))
             .set("allow.auto.create.topics", "false")
             .set("enable.auto.commit", "false")
@@ -45,7 +45,7 @@ impl Reader {
         })
     }
 
-    /// Fails if the topic is missing from the list only because the login may not see it.
+    /// Fails if the topic is missing from the metadata only because the principal is not authorized to describe it.
     fn check_missing(&self, topic: &str) -> Result<(), ClientError> {
         let metadata = self
             .consumer
@@ -61,7 +61,8 @@ impl Reader {
         }
     }
 
-    /// A range may end with a transaction marker, which moves the position without a record.
+    /// Removes the ranges that the consumer has moved past. A range may end with a transaction marker, which advances
+    /// the position without a record.
     fn forget_passed(&self, unread: &mut OffsetRanges) -> Result<(), ClientError> {
         let positions = offsets_of(&self.consumer.position().map_err(failed)?)?;
         unread.retain(|partition, range| positions.get(partition).is_none_or(|at| *at < range.end));
@@ -149,7 +150,7 @@ impl TopicReader for Reader {
             range.start = range.start.max(message.offset() + 1);
             if range.is_empty() {
                 unread.remove(&partition);
-                // Or a busy partition would be fetched for as long as the others take.
+                // Otherwise a busy partition would be fetched until all the others are done.
                 self.consumer
                     .pause(&list_of([(&partition, Offset::Invalid)])?)
                     .map_err(failed)?;

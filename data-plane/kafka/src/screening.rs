@@ -1,8 +1,9 @@
 //! Keeps records that a broker may reject out of the batches of other records.
 //!
-//! A broker rejects a whole batch for one invalid record, and librdkafka then continues with the next batch, so the valid
-//! records cannot be sent again in order. A record that the topic's configuration makes suspect is therefore sent in a batch
-//! of its own. The broker still decides: a wrong suspicion costs time, never a record.
+//! A broker rejects a whole batch for one invalid record, and librdkafka then continues with the next batch, so the
+//! valid records cannot be resent in order. A *suspect* record, one that appears to violate the topic's configuration,
+//! is therefore sent in its own batch. The broker still decides, so a false positive costs time but never loses a
+//! record.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,7 +12,7 @@ use towpath_runtime::clients::OutgoingRecord;
 
 use crate::clock::now_ms;
 
-/// After the broker has accepted this many suspects in a row, the suspicion is dropped. It is the size of librdkafka's largest
+/// Screening stops after the broker has accepted this many suspect records in a row. It equals librdkafka's largest
 /// batch, so the replay of a rejected batch reaches the invalid record.
 const ACCEPTED_LIMIT: usize = 10_000;
 /// Timestamps this close to a limit are suspect too, because clocks differ and records wait in queues.
@@ -23,9 +24,9 @@ pub(crate) struct Suspects {
     without_key: bool,
     older_than_ms: Option<i64>,
     ahead_by_ms: Option<i64>,
-    /// The topic has just rejected a batch, and the invalid record is not known.
+    /// Every record is suspect, because the topic has just rejected a batch and the invalid record is unknown.
     all: bool,
-    /// Batches that the topic has rejected.
+    /// How many batches the topic has rejected.
     rejections: u32,
 }
 
@@ -49,7 +50,8 @@ impl Suspects {
         }
     }
 
-    /// For a topic that has rejected a batch although it was screened, usually because its configuration may not be read.
+    /// Widens the screening for a topic that rejected a batch despite it, usually because its configuration cannot be
+    /// read.
     pub(crate) fn after_rejection(self, is_recent: bool, rejections: u32) -> Self {
         Self {
             without_key: true,
@@ -71,18 +73,18 @@ impl Suspects {
     }
 }
 
-/// The records at the front of a slice that go to the same producer.
+/// The leading records of a slice that are either all suspect or all normal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) count: usize,
     pub(crate) is_suspect: bool,
 }
 
-/// The suspects of one task, by topic.
+/// The screening rules of one task, by topic.
 #[derive(Debug, Default)]
 pub(crate) struct Screening {
     topics: HashMap<Topic, Suspects>,
-    /// Suspects that were accepted since the last rejected one.
+    /// How many suspect records were accepted since the last rejected one.
     accepted: usize,
 }
 
@@ -119,7 +121,8 @@ impl Screening {
         }
     }
 
-    /// Takes the broker's answer for a suspect. Without this, a topic whose configuration was relaxed would stay slow.
+    /// Records whether the broker accepted a suspect record. Without this, a topic whose configuration was relaxed
+    /// would stay slow.
     pub(crate) fn note_answer(&mut self, is_accepted: bool) {
         self.accepted = if is_accepted { self.accepted + 1 } else { 0 };
         // A task may replay from long before the invalid record, as in a snapshot. It would never reach that record with a

@@ -1,4 +1,4 @@
-//! Reports to validation which client settings are not honored, and which of them refuse a new connector.
+//! Reports unsupported client settings during validation, and marks those that block a new connector.
 
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::ConfigWarning;

@@ -1,4 +1,4 @@
-//! What the clients of a worker have told of themselves last.
+//! Holds the latest statistics of each Kafka client in a worker.
 
 mod reading;
 #[cfg(test)]
@@ -12,39 +12,39 @@ use towpath_runtime::clients::{ClientOwner, ClientStatistics};
 
 use crate::config::Settings;
 
-/// How often a client tells of itself.
+/// The base interval at which a client emits statistics.
 const INTERVAL_MS: u32 = 10_000;
-/// That takes 0.1 ms of a core. So the first of so many clients do it at that pace, the next ones half as often, and so on:
-/// 1,500 of them take less than a hundredth of a core.
+/// Emitting statistics takes 0.1 ms of CPU. This many clients use the base interval, the next as many use twice the
+/// interval, and so on, so 1,500 clients use less than 1% of a core.
 const AT_FULL_PACE: usize = 500;
-/// The longest between two times.
+/// The upper limit of the statistics interval.
 const MAX_INTERVAL_MS: u32 = 120_000;
 
-/// The clients that are there.
+/// The registry of live clients.
 #[derive(Debug, Default)]
 pub(crate) struct Statistics {
     /// A std mutex: held for a few lines, never across an await.
     clients: Mutex<Vec<Weak<Told>>>,
 }
 
-/// What one client has told.
+/// The latest statistics of one client.
 #[derive(Debug)]
 pub(crate) struct Told {
     who: Who,
     latest: Mutex<Option<Arc<ClientStatistics>>>,
-    /// Records that were not written, by topic.
+    /// The number of failed records, by topic.
     failures: Mutex<HashMap<Box<str>, u64>>,
 }
 
-/// What a client does not say itself, or not in a way that can be relied on.
+/// Facts about a client that librdkafka's statistics omit or report unreliably.
 #[derive(Debug)]
 struct Who {
     client_id: Arc<str>,
-    /// `None`: tasks share it.
+    /// The connector and task number, or `None` if tasks share the client.
     task: Option<(Arc<str>, u32)>,
-    /// The lag of such a consumer ends at the first open transaction.
+    /// With `read_committed`, lag is measured up to the last stable offset.
     reads_committed: bool,
-    /// Of paused partitions, as the cluster was asked. A std mutex: held for a few lines.
+    /// The queried end offsets of paused partitions. A std mutex: held only briefly.
     ends: Mutex<HashMap<TopicPartition, i64>>,
 }
 
@@ -55,7 +55,8 @@ impl Who {
 }
 
 impl Statistics {
-    /// Has a client that is made with these settings tell of itself, and remembers what it says while that is kept.
+    /// Enables statistics in `settings` and returns the listener for the new client. The client stays registered until
+    /// the listener is dropped.
     pub(crate) fn of_client(&self, settings: &mut Settings, owner: Option<&ClientOwner>) -> Arc<Told> {
         let mut clients = self.clients();
         let task = owner.map(|owner| (Arc::clone(&owner.connector), owner.task));
@@ -76,7 +77,8 @@ impl Statistics {
         told
     }
 
-    /// What is known, in no order. Clients that have just begun are not there yet.
+    /// Returns the latest statistics of all clients, in no particular order. Clients that have not reported yet are
+    /// omitted.
     pub(crate) fn all(&self) -> Vec<Arc<ClientStatistics>> {
         let clients: Vec<_> = self.clients().iter().filter_map(Weak::upgrade).collect();
         clients.iter().filter_map(|told| told.latest()).collect()
@@ -87,8 +89,8 @@ impl Statistics {
     }
 }
 
-/// The `client.id`, with a number if another client has it: of series with the same labels Prometheus keeps one. A task's
-/// earlier client, which may still be closing, does not count.
+/// Returns the `client.id`, with a numeric suffix if another client has it, because Prometheus keeps only one of
+/// several series with equal labels. The same task's previous client, which may still be closing, is not a conflict.
 fn free_name(wanted: &str, task: Option<&(Arc<str>, u32)>, clients: &[Weak<Told>]) -> Arc<str> {
     let others = clients.iter().filter_map(Weak::upgrade);
     let taken: HashSet<Arc<str>> = others
@@ -104,7 +106,7 @@ fn free_name(wanted: &str, task: Option<&(Arc<str>, u32)>, clients: &[Weak<Told>
     name.into()
 }
 
-/// Of the newest of so many clients.
+/// Returns the statistics interval for a new client, given the total number of clients.
 fn interval_ms(clients: usize) -> u32 {
     let times = u32::try_from(clients.div_ceil(AT_FULL_PACE)).unwrap_or(u32::MAX);
     INTERVAL_MS.saturating_mul(times.max(1)).min(MAX_INTERVAL_MS)
@@ -115,12 +117,12 @@ impl Told {
         self.lock().clone()
     }
 
-    /// Of a consumer.
+    /// Returns a consumer's total lag.
     pub(crate) fn lag(&self) -> Option<u64> {
         self.lock().as_ref()?.lag()
     }
 
-    /// Where partitions end that the consumer does not fetch.
+    /// The end offsets of the consumer's paused partitions.
     pub(crate) fn ends(&self) -> MutexGuard<'_, HashMap<TopicPartition, i64>> {
         self.who.ends()
     }

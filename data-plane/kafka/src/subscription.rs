@@ -1,10 +1,10 @@
-//! What a sink reads, where librdkafka needs help.
+//! Maintains a sink's subscription where librdkafka differs from the Java client.
 //!
-//! Patterns: Kafka's Java client matches names itself and subscribes to those it found, and so do we. librdkafka would
-//! match too, but with POSIX expressions, which have no `\d` and no look-ahead.
+//! Patterns: like the Java client, Towpath matches topic names itself and subscribes to the matches. librdkafka's own
+//! matching uses POSIX regular expressions, which lack `\d` and look-ahead.
 //!
-//! Topics that do not exist yet: Java's consumer asks for them all the time, which also lets brokers create them.
-//! librdkafka asks every five minutes and lets nobody create anything.
+//! Missing topics: the Java consumer requests their metadata continuously, which also lets brokers auto-create them.
+//! librdkafka requests it only every five minutes and does not trigger auto-creation.
 
 use std::time::Duration;
 
@@ -16,15 +16,15 @@ use towpath_runtime::clients::{ClientError, Subscription};
 
 use crate::config::Ours;
 
-/// Topics of the cluster itself, which `exclude.internal.topics` is about.
+/// Kafka's internal topics, to which `exclude.internal.topics` applies.
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-/// How soon to look again for a topic that does not exist.
+/// The interval between checks for a missing topic.
 const MISSING_TOPIC: Duration = Duration::from_secs(1);
-/// How soon to look again when no topic matches a pattern yet, or the cluster did not answer.
+/// The delay before the next check when no topic matches a pattern yet, or the cluster did not respond.
 const NOTHING_YET: Duration = Duration::from_secs(5);
 
-/// A subscription, and when something has to be done about it.
+/// A subscription and the time of its next refresh.
 #[derive(Debug)]
 pub(crate) struct Watched {
     what: What,
@@ -45,17 +45,17 @@ enum What {
     },
 }
 
-/// Which of the topics do not exist.
+/// Which of the subscribed topics do not exist.
 #[derive(Debug)]
 enum Missing {
-    /// None, as far as is known.
+    /// No topic is known to be missing.
     Nothing,
-    /// Some, librdkafka says.
+    /// librdkafka has reported a missing topic, but it is not known which.
     Something,
     These(Vec<String>),
 }
 
-/// Which topics are meant.
+/// A compiled `topics.regex`.
 #[derive(Debug)]
 pub(crate) struct TopicPattern {
     pattern: Pattern,
@@ -114,12 +114,12 @@ impl Watched {
         }
     }
 
-    /// When [`Self::look`] has something to do.
+    /// When [`Self::look`] is due next.
     pub(crate) fn next_look(&self) -> Option<Instant> {
         self.next_look
     }
 
-    /// A topic that was subscribed to does not exist.
+    /// Schedules an immediate refresh because a subscribed topic does not exist.
     pub(crate) fn something_is_missing(&mut self) {
         if let What::Topics {
             missing: missing @ Missing::Nothing,
@@ -131,12 +131,12 @@ impl Watched {
         }
     }
 
-    /// Looks again in a while.
+    /// Schedules another refresh after a failure.
     pub(crate) fn look_again(&mut self) {
         self.next_look = Some(Instant::now() + NOTHING_YET);
     }
 
-    /// Looks at the cluster's topics, and subscribes to those that are new. Dropping the future only puts the look off.
+    /// Fetches topic metadata and subscribes to new topics. Cancelling only delays the refresh.
     pub(crate) async fn look(&mut self, consumer: &mut BatchConsumer) -> Result<(), ConsumerError> {
         match &mut self.what {
             What::Topics { names, missing } => {
@@ -153,11 +153,11 @@ impl Watched {
                 }
                 let found = match missing {
                     Missing::These(before) => still.len() < before.len(),
-                    // What was missing a moment ago is there now.
+                    // The topic that was reported missing exists now.
                     Missing::Nothing | Missing::Something => still.is_empty(),
                 };
                 if found {
-                    // The group takes notice of a new topic only with a new subscription.
+                    // The group notices a new topic only when the consumer subscribes again.
                     consumer.subscribe(names.iter().map(String::as_str))?;
                 }
                 self.next_look = (!still.is_empty()).then(|| Instant::now() + MISSING_TOPIC);

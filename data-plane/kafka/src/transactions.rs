@@ -1,4 +1,4 @@
-//! The producer of an exactly-once source task: alone with its connection, and in transactions.
+//! The transactional producer of an exactly-once source task. It is never shared.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use crate::producer::{
 };
 use crate::trouble::is_permanent;
 
-/// How long one call to librdkafka blocks its thread while brokers are away; it is repeated.
+/// How long one librdkafka call may block its thread while brokers are unreachable. The call is then retried.
 const STEP: Duration = Duration::from_secs(10);
-/// The pause between two such calls that end early.
+/// The backoff between such calls.
 const STEP_BACKOFF: Duration = Duration::from_millis(100);
 
 pub(crate) struct TaskTransactions {
@@ -28,12 +28,13 @@ pub(crate) struct TaskTransactions {
     id: String,
     begun: Instant,
     timeout: Duration,
-    /// Why the transaction can only be aborted, once a record's report has told that it is so and it was asked for.
+    /// The cached reason why the transaction must be aborted. It is fetched when a delivery report first shows the
+    /// abort.
     cause: Option<Option<TransactionError>>,
 }
 
 impl TaskTransactions {
-    /// Takes the id over.
+    /// Creates the producer and initializes transactions, which fences earlier producers with this id.
     pub(crate) async fn open(
         mut translated: Translated,
         id: &str,
@@ -59,13 +60,13 @@ impl TaskTransactions {
         }
     }
 
-    /// What an error means for the task.
+    /// Converts a transaction error into the task's error.
     fn judge(&mut self, error: &TransactionError) -> ClientError {
         if let Some(lost) = self.lost() {
             return lost;
         }
         let text = format!("transactional id \"{}\": {error}", self.id);
-        // librdkafka does not tell a record that is too large from a batch that is.
+        // librdkafka uses the same code for an oversized record and an oversized batch.
         if is_of_record(error.code) && !self.producer.pooled().producer().refused_by().is_empty() {
             self.producer.learn_batches();
             return ClientError::Fenced(text);
@@ -73,20 +74,20 @@ impl TaskTransactions {
         match error.code {
             ErrorCode::Fenced | ErrorCode::ProducerFenced => ClientError::Fenced(text),
             ErrorCode::InvalidProducerIdMapping | ErrorCode::UnknownProducerId => self.forgotten(),
-            // Nothing of it can be committed, and the next one may go well.
+            // This transaction cannot be committed, but the next one may succeed after a restart.
             code if error.requires_abort && !is_permanent(code) && !is_of_record(code) => {
                 ClientError::Fenced(text)
             }
             code if error.is_retriable && !is_permanent(code) => ClientError::Retriable(text),
-            // Two who take the id over at once; the later one wins.
+            // Two producers are initializing the same id concurrently. The later one wins.
             ErrorCode::OperationTimedOut | ErrorCode::ConcurrentTransactions => ClientError::Retriable(text),
             code if is_of_record(code) => ClientError::Refused(text),
             _ => ClientError::Fatal(text),
         }
     }
 
-    /// Why this producer can write nothing more, if another one could. Kafka says the same whether the id was taken over or
-    /// the transaction's time is over, and forgets an id that was not used for long.
+    /// Returns an error if this producer has failed but a new one could succeed. Kafka reports the same code for
+    /// fencing and for a transaction timeout, and it expires ids that were unused for a long time.
     fn lost(&mut self) -> Option<ClientError> {
         let code = self.producer.pooled().producer().fatal_code()?;
         let id = &self.id;
@@ -109,7 +110,8 @@ impl TaskTransactions {
         )))
     }
 
-    /// As it does when an id was not used for `transactional.id.expiration.ms`, or what was written with it is gone.
+    /// Builds the error for an expired id. Kafka expires an id after `transactional.id.expiration.ms` without use, or
+    /// when its records have been deleted.
     fn forgotten(&self) -> ClientError {
         ClientError::Fenced(format!(
             "Kafka has forgotten the transactional id \"{}\"",
@@ -117,7 +119,8 @@ impl TaskTransactions {
         ))
     }
 
-    /// The time of the transaction is over. If brokers were away meanwhile, the task's settings are not to blame.
+    /// Builds the error for a transaction timeout. If the brokers were unreachable, the task's settings are not the
+    /// cause.
     fn too_late(&mut self) -> ClientError {
         let text = format!(
             "the transaction of \"{}\" was open for longer than `transaction.timeout.ms` ({} ms)",
@@ -130,7 +133,7 @@ impl TaskTransactions {
         }
     }
 
-    /// What a record's error means, given what is known of the producer.
+    /// Converts a delivery error, taking the producer's state into account.
     fn judge_delivery(&mut self, code: ErrorCode) -> ClientError {
         if let Some(lost) = self.lost() {
             return lost;
@@ -148,7 +151,7 @@ impl TaskTransactions {
                 self.producer.learn_batches();
                 passed_by(code)
             }
-            // Brokers have lost records of this producer, which cannot go on; a new one can.
+            // The brokers have lost records of this producer. It cannot continue, but a new producer can.
             ErrorCode::OutOfOrderSequenceNumber
             | ErrorCode::UnknownProducerId
             | ErrorCode::InvalidProducerIdMapping => passed_by(code),
@@ -159,7 +162,7 @@ impl TaskTransactions {
         }
     }
 
-    /// Why the transaction can only be aborted. Asked for once.
+    /// Returns why the transaction must be aborted. The result is cached.
     fn cause(&mut self) -> Option<TransactionError> {
         let producer = self.producer.pooled().producer();
         let cause = self.cause.get_or_insert_with(|| match producer.fatal_code() {

@@ -1,9 +1,9 @@
-//! What an error code of librdkafka means for a task: wait, or give up.
+//! Classifies librdkafka error codes as transient or permanent.
 
 use towpath_librdkafka::ErrorCode;
 use towpath_runtime::clients::ClientError;
 
-/// Whether waiting cannot help, so that a person is needed. Everything else passes when a broker is back, a leader is
+/// Whether the error is permanent and needs an operator. All other errors clear when a broker recovers, a leader is
 /// elected or a coordinator has moved.
 pub(crate) fn is_permanent(code: ErrorCode) -> bool {
     matches!(
@@ -32,16 +32,15 @@ pub(crate) fn is_permanent(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether what a client has told of needs a person. A connection that breaks during the SASL handshake, as brokers that stop
-/// break it, has the code of a login that is refused, and a certificate that is refused that of one that breaks: only the text
-/// says which of them it is.
+/// Whether a client error is permanent, judging by its code and its text. The code alone is ambiguous: a disconnect
+/// during the SASL handshake, as when a broker stops, has the code of a rejected login, and a rejected certificate has
+/// the code of a disconnect.
 pub(crate) fn is_hopeless(code: ErrorCode, text: &str) -> bool {
     let is_broken_handshake = code == ErrorCode::Authentication && text.contains("handshake failed: Local: ");
     (is_permanent(code) && !is_broken_handshake) || REFUSALS.iter().any(|refusal| text.contains(refusal))
 }
 
-/// In OpenSSL's words: what this side, or the broker, does not accept in a TLS handshake. The last are of two sides that do
-/// not speak the same.
+/// OpenSSL's messages for a TLS handshake that either side rejects. The last ones indicate a protocol mismatch.
 const REFUSALS: [&str; 9] = [
     "certificate verify failed",
     "alert bad certificate",
@@ -54,7 +53,7 @@ const REFUSALS: [&str; 9] = [
     "alert handshake failure",
 ];
 
-/// An error for a task. `what` says what was attempted.
+/// Builds a fatal or retriable error from `code`. `what` says what was attempted.
 pub(crate) fn client_error(what: impl std::fmt::Display, code: ErrorCode) -> ClientError {
     let text = format!("{what}: {code}");
     if is_permanent(code) {
@@ -64,7 +63,7 @@ pub(crate) fn client_error(what: impl std::fmt::Display, code: ErrorCode) -> Cli
     }
 }
 
-/// As [`client_error`], for errors of the `rdkafka` crate.
+/// Like [`client_error`], for errors of the `rdkafka` crate.
 pub(crate) fn kafka_error(what: impl std::fmt::Display, error: &rdkafka::error::KafkaError) -> ClientError {
     match error.rdkafka_error_code() {
         Some(code) => client_error(what, code),

@@ -1,4 +1,4 @@
-//! Looks at the end of a topic, for a display.
+//! Reads the end offset of a topic, for display.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use towpath_librdkafka::LastingConsumer;
 /// Watches partition 0 of a topic.
 #[derive(Clone)]
 pub struct TopicWatcher {
-    /// `None`: the client could not be made, so nothing can be said.
+    /// `None` if the client could not be created.
     consumer: Option<Arc<LastingConsumer>>,
     topic: Arc<str>,
 }
@@ -24,7 +24,7 @@ impl std::fmt::Debug for TopicWatcher {
 }
 
 impl TopicWatcher {
-    /// A watcher of a topic at these brokers. Nothing is connected yet.
+    /// Creates a watcher for `topic`. It connects lazily.
     pub fn new(bootstrap_servers: &str, topic: &str) -> Self {
         let mut config = ClientConfig::new();
         config
@@ -37,7 +37,7 @@ impl TopicWatcher {
         }
     }
 
-    /// The offset that the next record will get; `None` when the broker does not answer in time.
+    /// Returns the offset that the next record will get, or `None` if the broker does not respond in time.
     pub async fn end_offset(&self, timeout: Duration) -> Option<u64> {
         let consumer = Arc::clone(self.consumer.as_ref()?);
         let topic = Arc::clone(&self.topic);

@@ -13,15 +13,15 @@ use crate::trouble::kafka_error;
 
 /// How long one wait for the cluster id blocks its thread.
 const SLICE: Duration = Duration::from_secs(1);
-/// How long one request on a kept client may take, and how many are tried. A stopping worker waits for one.
+/// The timeout and number of attempts for a ping on the cached client. A stopping worker waits for at most one attempt.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_ATTEMPTS: usize = 3;
 
 /// Reads the cluster id, with a round trip to a broker each time.
 #[derive(Default)]
 pub(crate) struct Probe {
-    /// A client that gets tokens from an OAuth endpoint is kept once it has worked. A new one would request a token for each
-    /// check, and fail while the endpoint is down although the tasks' tokens are still valid.
+    /// A client that gets tokens from an OAuth endpoint is cached after its first success. A new client would request a
+    /// token for each check, and fail while the endpoint is down although the tasks' tokens are still valid.
     kept: OnceLock<Arc<KafkaAdmin>>,
 }
 
@@ -30,7 +30,7 @@ impl Probe {
         const WHAT: &str = "the id of the cluster could not be read";
         let client = match self.kept.get() {
             Some(kept) => {
-                // Errors from before this check say nothing about it.
+                // Discard connection errors from before this check.
                 connection_trouble(kept.inner());
                 Arc::clone(kept)
             }

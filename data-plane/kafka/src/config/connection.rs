@@ -1,9 +1,9 @@
-//! Connections to brokers: what all clients have, and where librdkafka's defaults or limits are not Java's.
+//! Connection settings common to all clients, where librdkafka's defaults or limits differ from Java's.
 
 use super::draft::Draft;
 use super::rules::{clamped, number};
 
-/// Java's defaults; librdkafka waits up to 10 s before it tries a broker again.
+/// Java's defaults. librdkafka's own would wait up to 10 s before reconnecting.
 const RECONNECT_BACKOFF_MS: i64 = 50;
 const RECONNECT_BACKOFF_MAX_MS: i64 = 1000;
 /// librdkafka's limits.
@@ -14,9 +14,9 @@ const SOCKET_BUFFER_BYTES: i64 = 100_000_000;
 pub(super) fn apply(draft: &mut Draft<'_>) {
     draft.set("client.software.name", "towpath");
     draft.set("client.software.version", env!("CARGO_PKG_VERSION"));
-    // As Java does.
+    // The Java client enables TCP keepalive too.
     draft.set("socket.keepalive.enable", "true");
-    // Brokers close idle connections all the time.
+    // Brokers routinely close idle connections, so do not log it.
     draft.set("log.connection.close", "false");
     servers(draft);
     backoff(draft);
@@ -32,7 +32,7 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
             idle.clamp(0, i32::MAX.into()).to_string(),
         );
     }
-    // -1 is "as the system has it" for Java, 0 for librdkafka.
+    // The OS default is -1 in Java and 0 in librdkafka.
     for (key, name) in [
         ("receive.buffer.bytes", "socket.receive.buffer.bytes"),
         ("send.buffer.bytes", "socket.send.buffer.bytes"),
@@ -43,8 +43,8 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     }
 }
 
-/// librdkafka takes its own port for one that is missing, and leaves out what it cannot read. A worker's file may rely on
-/// that.
+/// Requires `host:port` in a connector's `bootstrap.servers` override. librdkafka uses a default port if one is missing
+/// and skips addresses that it cannot parse. The worker configuration may rely on that, so it is not checked.
 fn servers(draft: &mut Draft<'_>) {
     const KEY: &str = "bootstrap.servers";
     if !draft.is_override(KEY) {
@@ -68,7 +68,7 @@ fn backoff(draft: &mut Draft<'_>) {
     let first = clamped(draft, "reconnect.backoff.ms", 0, HOUR_MS).unwrap_or(RECONNECT_BACKOFF_MS);
     let most = clamped(draft, "reconnect.backoff.max.ms", 0, HOUR_MS).unwrap_or(RECONNECT_BACKOFF_MAX_MS);
     draft.set("reconnect.backoff.ms", first.to_string());
-    // Java takes the first for all if it is larger.
+    // As in Java, an initial backoff above the maximum is used for every attempt.
     draft.set("reconnect.backoff.max.ms", most.max(first).to_string());
 }
 
@@ -77,7 +77,7 @@ fn request_timeout(draft: &mut Draft<'_>) {
     if let Some(timeout) = clamped(draft, "request.timeout.ms", least, most) {
         draft.set("socket.timeout.ms", timeout.to_string());
         if draft.client == towpath_runtime::validation::Client::Producer {
-            // How long the leader waits for its followers.
+            // In librdkafka, this is how long the leader waits for its followers.
             draft.set("request.timeout.ms", timeout.to_string());
         }
     }

@@ -1,29 +1,29 @@
-//! Consumers: groups, where to begin, and how much to hold.
+//! Consumer settings: group membership, offset reset and prefetch limits.
 
 use super::draft::Draft;
 use super::duration;
 use super::rules::{clamped, flag};
 
-/// librdkafka fetches ahead of the reader up to this many records or kilobytes; each record costs it some 500 bytes
-/// beside its own. Twice the records that are read at a time with a large `max.poll.records` would do; more only costs
-/// memory.
+/// librdkafka prefetches up to this many records or kilobytes, with an overhead of about 500 bytes per record. Twice a
+/// large `max.poll.records` is enough; more only costs memory.
 const QUEUED_MIN_MESSAGES: &str = "20000";
 const QUEUED_MAX_KBYTES: &str = "16384";
-/// How soon fetching goes on after that limit was hit. librdkafka's default of 1 s lets a fast reader wait for nothing.
+/// How soon fetching resumes after the prefetch limit was reached. librdkafka's default of 1 s would stall a fast
+/// consumer.
 const FETCH_QUEUE_BACKOFF_MS: &str = "5";
-/// What one answer may bring, all partitions together: what is fetched at once is held at once.
+/// The maximum size of a fetch response over all partitions. The whole response is held in memory.
 const FETCH_MAX_BYTES: i64 = 8 << 20;
-/// What of it may be of one partition. A fetch is decompressed as a whole when it arrives: 1 MB, Java's default, can be hundreds.
-/// With this, reading is as fast where brokers are near.
+/// The maximum fetch size per partition. A fetch is decompressed as a whole on arrival, so Java's default of 1 MB can
+/// expand to hundreds of MB. The smaller size is as fast when latency to the brokers is low.
 const MAX_PARTITION_FETCH_BYTES: &str = "262144";
-/// librdkafka wants the largest message to fit in a fetch; this is its default for that.
+/// librdkafka's default `message.max.bytes`, which it requires to be at most `fetch.max.bytes`.
 const MESSAGE_MAX_BYTES: i64 = 1_000_000;
 const FETCH_LIMITS: (i64, i64) = (1000, 2_147_483_135);
 
-/// Defaults of both clients.
+/// Defaults of both the Java client and librdkafka.
 const SESSION_TIMEOUT_MS: i64 = 45_000;
 const POLL_INTERVAL_MS: i64 = 300_000;
-/// Brokers' default for `group.min.session.timeout.ms`.
+/// The broker's default `group.min.session.timeout.ms`.
 const LEAST_SESSION_MS: i64 = 6_000;
 
 pub(super) fn apply(draft: &mut Draft<'_>) {
@@ -36,7 +36,7 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     ] {
         draft.set(name, value);
     }
-    // Where librdkafka's defaults are not Java's.
+    // Apply Java's defaults where librdkafka's differ.
     for (key, value) in [
         ("isolation.level", "read_uncommitted"),
         ("check.crcs", "true"),
@@ -72,7 +72,7 @@ fn reset(draft: &mut Draft<'_>) {
         let wanted = "must be `earliest`, `latest`, `none` or `by_duration:` with a duration such as `PT12H`";
         draft.problem("auto.offset.reset", wanted);
     }
-    // For offsets that retention has passed: nothing that is still there may be left out.
+    // If retention has deleted the committed offset, restart at the earliest record so that none is skipped.
     draft.set("auto.offset.reset", "earliest");
 }
 
@@ -123,7 +123,7 @@ fn group(draft: &mut Draft<'_>) {
     assignment(draft);
 }
 
-/// librdkafka refuses a session that is longer than the time between two polls. Java does not mind.
+/// Caps `session.timeout.ms` at `max.poll.interval.ms`. librdkafka requires this; the Java client does not.
 fn session(draft: &mut Draft<'_>) {
     const SESSION: &str = "session.timeout.ms";
     const POLL: &str = "max.poll.interval.ms";
@@ -148,7 +148,7 @@ fn session(draft: &mut Draft<'_>) {
     draft.warn(SESSION, format!("{both} is used: {why}"));
 }
 
-/// librdkafka cannot mix the two kinds of rebalance, as Java can for a while: the first of the list decides.
+/// Unlike Java, librdkafka cannot mix eager and cooperative assignors. The first assignor in the list decides the kind.
 fn assignment(draft: &mut Draft<'_>) {
     const KEY: &str = "partition.assignment.strategy";
     let mut chosen: Vec<&str> = Vec::new();

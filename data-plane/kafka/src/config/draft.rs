@@ -1,4 +1,4 @@
-//! A translation under way.
+//! The intermediate state of a settings translation.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use towpath_runtime::validation::Client;
 
 use super::{ConfigError, Layer, Ours, Problem, Settings, Translated, Warning};
 
-/// Where a key store can come from: who sets one of them means none of the others.
+/// The alternative sources of the key store and of the trust store. A layer that sets one key of a group overrides the
+/// whole group.
 const STORES: [&[&str]; 2] = [
     &[
         "ssl.keystore.location",
@@ -27,7 +28,7 @@ impl Layer<'_> {
     }
 }
 
-/// A value and where it was written.
+/// A value and the prefix under which it was set.
 #[derive(Clone, Copy, Debug)]
 struct Given<'a> {
     value: &'a str,
@@ -59,13 +60,13 @@ impl<'a> Draft<'a> {
         }
         for layer in layers {
             for store in STORES.iter().filter(|store| layer.has_any(store)) {
-                // One certificate is not to be shown with the key of another.
+                // Do not combine a certificate from one layer with a private key from another.
                 for key in *store {
                     given.remove(key);
                 }
             }
             for (key, value) in layer.settings.iter() {
-                // Java's parser trims too. A null is as good as no setting.
+                // Java's parser trims values too. A null value counts as unset.
                 let Some(value) = value.map(str::trim) else {
                     continue;
                 };
@@ -99,13 +100,13 @@ impl<'a> Draft<'a> {
         self.given.get(key).map(|given| given.value)
     }
 
-    /// Whether a connector's own settings have the key.
+    /// Whether the key was set by a connector override.
     pub(super) fn is_override(&self, key: &str) -> bool {
         let given = self.given.get(key);
         given.is_some_and(|given| given.prefix.ends_with("override."))
     }
 
-    /// The value that the user gave, not a default of ours.
+    /// Returns the value if the user set it, ignoring Towpath's defaults.
     pub(super) fn chosen(&self, key: &str) -> Option<&'a str> {
         self.given
             .get(key)
@@ -113,7 +114,7 @@ impl<'a> Draft<'a> {
             .map(|given| given.value)
     }
 
-    /// A value that is not empty.
+    /// Returns the value unless it is empty.
     pub(super) fn filled(&self, key: &str) -> Option<&'a str> {
         self.get(key).filter(|value| !value.is_empty())
     }
@@ -122,7 +123,7 @@ impl<'a> Draft<'a> {
         self.settings.set(name, value);
     }
 
-    /// Notes what happens instead of what the user asked for. Nothing is noted of our own defaults.
+    /// Records a warning about `key`, unless its value is one of Towpath's defaults.
     pub(super) fn warn(&mut self, key: &str, what_happens: impl Into<String>) {
         if self.chosen(key).is_some() {
             let (key, what_happens) = (self.full(key), what_happens.into());

@@ -1,10 +1,10 @@
-//! Durations as Java reads them, ISO 8601 from days down to seconds: `P7D`, `PT1H30M`, `PT0.5S`.
+//! Parses ISO 8601 durations as Java does, from days down to seconds: `P7D`, `PT1H30M`, `PT0.5S`.
 
 use std::time::Duration;
 
 const UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
 
-/// `text` is in lower case. Signs are not taken: a negative duration makes no sense here.
+/// `text` must be in lower case. Signs are rejected, because a negative duration makes no sense here.
 pub(super) fn parse(text: &str) -> Option<Duration> {
     let (days, time) = match text.strip_prefix('p')?.split_once('t') {
         Some((_, "")) => return None,
@@ -17,7 +17,7 @@ pub(super) fn parse(text: &str) -> Option<Duration> {
     sum(days, &UNITS[..1])?.checked_add(sum(time, &UNITS[1..])?)
 }
 
-/// Numbers with these units, each at most once and in order.
+/// Parses and sums numbers with these units. Each unit may occur at most once, in order.
 fn sum(mut text: &str, units: &[(char, u64)]) -> Option<Duration> {
     let mut sum = Duration::ZERO;
     for &(unit, seconds) in units {

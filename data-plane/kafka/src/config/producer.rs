@@ -1,11 +1,11 @@
-//! Producers: order, delivery, compression and partitions.
+//! Producer settings: ordering, delivery timeouts, compression and partitioning.
 
 use towpath_librdkafka::ROUND_ROBIN;
 
 use super::draft::Draft;
 use super::rules::{clamped, flag, number};
 
-/// librdkafka keeps the order of an idempotent producer with up to this many requests under way.
+/// librdkafka's idempotent producer preserves order with up to this many requests in flight.
 const MAX_IDEMPOTENT_IN_FLIGHT: i64 = 5;
 /// Java's default; librdkafka's is 1,000,000.
 const MAX_REQUEST_SIZE: &str = "1048576";
@@ -22,7 +22,7 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     delivery(draft);
     compression(draft);
     partitioner(draft);
-    // A record larger than the buffer goes alone, which librdkafka's limit must not forbid.
+    // A record larger than `buffer.memory` is sent on its own, so librdkafka's queue limit must allow it.
     let largest = draft
         .settings
         .get("message.max.bytes")
@@ -38,11 +38,13 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     draft.set("queue.buffering.max.kbytes", kbytes.to_string());
 }
 
-/// Kafka Connect keeps the order of records with one request at a time and no idempotence. An idempotent producer keeps
-/// it, and does not write a record twice when an answer is lost; so that is what is used, unless the user's own settings
-/// are against it. (Without idempotence, librdkafka 2.12 has a second request ready while one is under way, which
-/// overtakes that one when it has to be sent again. With it, a batch of a partition waits for the answer to the one
-/// before, since the limit of five counts messages; how much may wait meanwhile is bounded, so that it spins less.)
+/// Enables idempotence unless the user's settings conflict with it. Kafka Connect preserves order with one request in
+/// flight and no idempotence. An idempotent producer also preserves order, and writes no duplicate when a response is
+/// lost.
+///
+/// Without idempotence, librdkafka 2.12 prepares a second request while one is in flight, and the second overtakes the
+/// first if that is retried. With idempotence, a partition's batch waits for the response to the previous one, because
+/// the limit of five counts messages. The amount queued in the meantime is bounded to reduce busy-waiting.
 fn order(draft: &mut Draft<'_>) {
     let acks = acks(draft);
     let wanted = draft
@@ -85,7 +87,7 @@ fn order(draft: &mut Draft<'_>) {
     }
 }
 
-/// The number that librdkafka has for `acks`.
+/// Translates `acks` into librdkafka's numeric value.
 fn acks(draft: &mut Draft<'_>) -> Option<i64> {
     let acks = match draft.get("acks")? {
         "all" | "-1" => -1,
@@ -102,7 +104,7 @@ fn acks(draft: &mut Draft<'_>) -> Option<i64> {
 
 fn delivery(draft: &mut Draft<'_>) {
     if let Some(timeout) = number(draft, "delivery.timeout.ms") {
-        // Java's largest number is its way to write "for ever", librdkafka's is 0.
+        // "No timeout" is `Integer.MAX_VALUE` in Java and 0 in librdkafka.
         let timeout = if timeout >= i32::MAX.into() {
             0
         } else {
@@ -134,7 +136,7 @@ fn compression(draft: &mut Draft<'_>) {
 }
 
 fn partitioner(draft: &mut Draft<'_>) {
-    // Java's hash of the key; without a key, one partition a batch.
+    // Hashes the key as Java does. Records without a key go to one partition per batch.
     const BY_KEY: &str = "murmur2_random";
     const IGNORE_KEYS: &str = "random";
     let default = match flag(draft, "partitioner.ignore.keys") {

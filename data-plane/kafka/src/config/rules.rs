@@ -1,4 +1,4 @@
-//! What can become of a key, and applying the table of keys.
+//! The translation rules for a key, and the code that applies the key table.
 
 use std::time::Duration;
 
@@ -7,24 +7,24 @@ use towpath_runtime::validation::Client;
 use super::draft::Draft;
 use super::table::{ROWS, Row};
 
-/// What becomes of a key.
+/// How a key is translated.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Rule {
-    /// The same thing under this name.
+    /// Passed unchanged to librdkafka under this name.
     Text(&'static str),
-    /// The same thing, but librdkafka writes its values in lower case.
+    /// Passed in lower case to librdkafka under this name.
     Lower(&'static str),
     /// `true` or `false`.
     Flag(&'static str),
-    /// A number. librdkafka takes these limits; a value beyond them becomes the limit, with a warning.
+    /// A number with librdkafka's minimum and maximum. A value out of range is clamped, with a warning.
     Number(&'static str, i64, i64),
-    /// A number that Towpath itself acts on.
+    /// A number that Towpath implements itself.
     Ours(fn(&mut super::Ours, u64)),
-    /// `true` or `false`, and Towpath itself acts on it.
+    /// A boolean that Towpath implements itself.
     OursFlag(fn(&mut super::Ours, bool)),
-    /// Depends on other keys too: see the module of this name.
+    /// Depends on other keys, and is translated in the named module.
     Elsewhere(#[expect(dead_code, reason = "for the reader of the table")] &'static str),
-    /// Has no counterpart; what happens instead.
+    /// Has no librdkafka equivalent. Holds the warning text.
     Without(&'static str),
 }
 
@@ -57,7 +57,7 @@ fn unknown(draft: &mut Draft<'_>, key: &str) {
 fn apply_row(draft: &mut Draft<'_>, row: &Row) {
     let (key, value) = (row.key, draft.get(row.key).unwrap_or_default());
     match row.rule {
-        // Empty is Java's way to write "not set".
+        // In Java, an empty value means unset.
         Rule::Text(_) | Rule::Lower(_) if value.is_empty() => {}
         Rule::Text(name) => draft.set(name, value),
         Rule::Lower(name) => draft.set(name, value.to_ascii_lowercase()),
@@ -86,7 +86,7 @@ fn apply_row(draft: &mut Draft<'_>, row: &Row) {
     }
 }
 
-/// The number that a key has, within limits. A number beyond them becomes the limit, with a warning.
+/// Parses the key's value as a number. A value out of range is clamped, with a warning.
 pub(super) fn clamped(draft: &mut Draft<'_>, key: &str, least: i64, most: i64) -> Option<i64> {
     let number = number(draft, key)?;
     let within = number.clamp(least, most);
@@ -99,7 +99,7 @@ pub(super) fn clamped(draft: &mut Draft<'_>, key: &str, least: i64, most: i64) -
     Some(within)
 }
 
-/// The number that a key has; a problem if it has something else.
+/// Parses the key's value as a number, and records an error if it is not one.
 pub(super) fn number(draft: &mut Draft<'_>, key: &str) -> Option<i64> {
     let number = draft.get(key)?.parse().ok();
     if number.is_none() {
@@ -108,7 +108,7 @@ pub(super) fn number(draft: &mut Draft<'_>, key: &str) -> Option<i64> {
     number
 }
 
-/// The flag that a key has; a problem if it has something else.
+/// Parses the key's value as a boolean, and records an error if it is not one.
 pub(super) fn flag(draft: &mut Draft<'_>, key: &str) -> Option<bool> {
     let flag = draft.get(key)?.to_ascii_lowercase().parse().ok();
     if flag.is_none() {

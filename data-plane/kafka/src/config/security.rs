@@ -1,5 +1,4 @@
-//! Encryption and authentication. Java looks at these keys only if `security.protocol` asks for them, so they are not
-//! looked at otherwise here either.
+//! TLS and SASL settings. As in Java, these keys are ignored unless `security.protocol` needs them.
 
 use towpath_key_stores::{
     Identity, KeyStoreError, Login, Passwords, certificates_to_pem, identity, key_to_pem, trusted,
@@ -88,7 +87,7 @@ fn keystore(draft: &mut Draft<'_>) {
             draft.set("ssl.key.pem", key_to_pem(&key));
             draft.set("ssl.certificate.pem", certificates_to_pem(&chain));
         }
-        // OpenSSL knows ways of its own.
+        // OpenSSL supports more encryption schemes, so let it try to read the file.
         Err(KeyStoreError::Encryption(_)) if key == FILE => {
             let path = draft.filled(FILE).unwrap_or_default();
             draft.set("ssl.key.location", path);
@@ -161,7 +160,7 @@ fn username_and_password(draft: &mut Draft<'_>, login: Option<&Login>) {
     }
 }
 
-/// Both ways to write it: options of the login module, and the keys `sasl.oauthbearer.*` of newer versions, which win.
+/// Accepts both the login module's options and the newer `sasl.oauthbearer.*` keys, which take precedence.
 fn oauthbearer(draft: &mut Draft<'_>, login: Option<&Login>) {
     const JAAS: &str = "sasl.jaas.config";
     let Some(login) = login.filter(|login| login.module_name() == "OAuthBearerLoginModule") else {
@@ -208,7 +207,7 @@ fn oauthbearer(draft: &mut Draft<'_>, login: Option<&Login>) {
     }
 }
 
-/// Tokens without a signature, for trying things out: the claims are in the options.
+/// Configures unsigned tokens, for testing. The claims come from the login module's options.
 fn unsecured(draft: &mut Draft<'_>, login: &Login) {
     let principal = login.option("unsecuredLoginStringClaim_sub");
     let Some(principal) = principal else {

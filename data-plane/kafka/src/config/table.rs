@@ -1,4 +1,4 @@
-//! Every key of Kafka's Java clients and what becomes of it. A test compares the list with Kafka's own.
+//! The translation rule for every key of Kafka's Java clients. A test compares this list with Kafka's own.
 
 use std::num::NonZeroUsize;
 
@@ -20,7 +20,7 @@ const A: &[Client] = &[Admin];
 const PC: &[Client] = &[Producer, Consumer];
 const CA: &[Client] = &[Consumer, Admin];
 
-/// The largest number of Java's type INT, which librdkafka has too.
+/// The maximum of Java's `INT` config type, which is librdkafka's maximum too.
 const INT: i64 = i32::MAX as i64;
 const FIVE_MINUTES: i64 = 300_000;
 
@@ -95,7 +95,7 @@ pub(super) const ROWS: &[Row] = &[
         CA,
         Ours(|ours, ms| ours.api_timeout = millis(ms)),
     ),
-    // What the JVM has and Towpath does otherwise.
+    // JVM features that Towpath provides in another way or not at all.
     row(
         "config.providers",
         ALL,

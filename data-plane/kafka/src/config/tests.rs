@@ -1,4 +1,4 @@
-//! Every row of the table, and what depends on several keys.
+//! Tests for every row of the key table, and for rules that depend on several keys.
 
 mod clients;
 mod security;
@@ -10,7 +10,7 @@ use towpath_runtime::validation::Client;
 use super::table::ROWS;
 use super::{ConfigError, Layer, Translated, translate};
 
-/// Settings as a connector's overrides.
+/// Translates `settings` as connector overrides.
 fn overrides(client: Client, settings: &[(&str, &str)]) -> Result<Translated, ConfigError> {
     let mut map = ConfigMap::new();
     for (key, value) in settings {
@@ -26,14 +26,14 @@ fn overrides(client: Client, settings: &[(&str, &str)]) -> Result<Translated, Co
     )
 }
 
-/// One setting, which must work: what librdkafka gets under `name`, and what is warned of.
+/// Translates one valid setting. Returns librdkafka's value for `name`, and the warnings.
 fn one(client: Client, key: &str, value: &str, name: &str) -> (Option<String>, Vec<String>) {
     let done = overrides(client, &[(key, value)]).unwrap_or_else(|error| panic!("{key}={value}: {error}"));
     let warnings = done.warnings.iter().map(ToString::to_string).collect();
     (done.librdkafka.get(name).map(str::to_owned), warnings)
 }
 
-/// What is wrong with the settings.
+/// Returns the error messages for invalid settings.
 fn problems(client: Client, settings: &[(&str, &str)]) -> Vec<String> {
     let error = overrides(client, settings).unwrap_err();
     error

@@ -1,4 +1,4 @@
-//! Producers of transactions, and what their settings mean to others.
+//! Transaction settings, for both transactional and non-transactional producers.
 
 use super::draft::Draft;
 use super::rules::{clamped, flag};
@@ -13,14 +13,14 @@ const DEFAULT_TIMEOUT_MS: i64 = 60_000;
 /// librdkafka's limits.
 const TIMEOUT_MS: (i64, i64) = (1000, i32::MAX as i64);
 
-/// For a producer without transactions.
+/// Warns about transaction settings on a non-transactional producer.
 pub(super) fn none(draft: &mut Draft<'_>) {
     for key in KEYS {
         draft.warn(key, "does nothing: this task's producer has no transactions");
     }
 }
 
-/// For a producer with this transactional id: what transactions ask for replaces what the user chose.
+/// Configures a transactional producer. Values that transactions require override the user's settings.
 pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
     draft.warn("transactional.id", "is replaced: the task's own is used");
     draft.warn(
@@ -66,14 +66,14 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
     let timeout = clamped(draft, "transaction.timeout.ms", least, most).unwrap_or(DEFAULT_TIMEOUT_MS);
     draft.set("transaction.timeout.ms", timeout.to_string());
     draft.ours.transaction_timeout = super::rules::millis(timeout.unsigned_abs());
-    // Neither a record nor a request outlives its transaction.
+    // Record and request timeouts must not exceed the transaction timeout.
     for name in ["message.timeout.ms", "socket.timeout.ms"] {
         let longer = number(draft, name).is_some_and(|millis| millis == 0 || millis > timeout);
         if longer {
             draft.set(name, timeout.to_string());
         }
     }
-    // Half of it is left for the way.
+    // Leave half of the transaction timeout for sending.
     let longest = timeout / 2;
     if number(draft, "linger.ms").is_some_and(|millis| millis > longest) {
         draft.warn(
@@ -84,7 +84,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
     }
 }
 
-/// What librdkafka is given so far.
+/// Returns a numeric librdkafka setting as translated so far.
 fn number(draft: &Draft<'_>, name: &str) -> Option<i64> {
     draft.settings.get(name)?.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Records and partitions, from librdkafka's side to the runtime's and back.
+//! Converts records and partitions between the types of `towpath-librdkafka` and those of the runtime.
 
 use std::sync::Arc;
 

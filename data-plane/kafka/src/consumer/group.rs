@@ -1,4 +1,4 @@
-//! What a sink task may ask about its consumer group.
+//! Lets a sink task query its consumer group.
 
 use std::time::Duration;
 

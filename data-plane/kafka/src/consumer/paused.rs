@@ -1,5 +1,5 @@
-//! Where paused partitions end. librdkafka learns that only from what it fetches, so without asking, the lag of a sink that
-//! is paused or waits for its system would stay what it was, often zero (librdkafka issue 4996).
+//! Tracks the end offsets of paused partitions. librdkafka learns them only from fetches, so the lag of a paused or
+//! blocked sink would otherwise stay frozen, often at zero (librdkafka issue 4996).
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -12,9 +12,9 @@ use towpath_librdkafka::{BatchConsumer, TopicPartition};
 
 use crate::statistics::Told;
 
-/// Between two questions, and before the first: a short pause costs none.
+/// The interval between end offset queries, and the delay before the first, so that a short pause causes none.
 const ASK: Duration = Duration::from_secs(5);
-/// How long an answer may take.
+/// The timeout for one query.
 const ANSWER: Duration = Duration::from_secs(5);
 
 type Ends = Vec<(TopicPartition, i64)>;
@@ -43,7 +43,7 @@ impl Paused {
         self.partitions.extend(partitions.iter().cloned());
     }
 
-    /// They are fetched again, or are no longer the task's.
+    /// Stops tracking partitions that were resumed or revoked.
     pub(super) fn remove(&mut self, partitions: &[TopicPartition]) {
         for partition in partitions {
             self.partitions.remove(partition);
@@ -54,7 +54,7 @@ impl Paused {
             .retain(|known, _| self.partitions.contains(known));
     }
 
-    /// Asks again and again. Dropping the future loses nothing.
+    /// Queries the end offsets periodically. Cancel safe.
     pub(super) async fn follow(&mut self, consumer: &BatchConsumer) -> Infallible {
         if self.partitions.is_empty() {
             return std::future::pending().await;

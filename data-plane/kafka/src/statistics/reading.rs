@@ -1,4 +1,4 @@
-//! Reads the JSON in which librdkafka says what it measures (its STATISTICS.md), and says it as Kafka's Java clients do.
+//! Parses librdkafka's statistics JSON (see its STATISTICS.md) into the metrics of Kafka's Java clients.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, LazyLock};
@@ -15,9 +15,9 @@ use crate::clock;
 
 static LIBRARY: LazyLock<Arc<str>> = LazyLock::new(|| rdkafka::util::get_rdkafka_version().1.into());
 
-/// What the numbers begin with. The names before it are the user's, and librdkafka does not escape them.
+/// Parsing starts at this field. The fields before it hold user-supplied names, which librdkafka does not escape.
 const BEGIN: &str = "\"ts\":";
-/// Kafka's Java clients number the connection to a coordinator by this less the node's id.
+/// Kafka's Java clients give a coordinator connection the node id `COORDINATOR - broker id`.
 const COORDINATOR: i32 = i32::MAX;
 const MICROS_IN_MILLI: f64 = 1_000.0;
 const MICROS_IN_SECOND: f64 = 1_000_000.0;
@@ -32,9 +32,9 @@ pub(super) enum ReadError {
 
 #[derive(Debug, Deserialize)]
 struct Client {
-    /// Microseconds since some moment.
+    /// A monotonic clock, in microseconds.
     ts: f64,
-    /// Microseconds since it was made.
+    /// Microseconds since the client was created.
     age: f64,
     msg_size: f64,
     msg_size_max: f64,
@@ -62,7 +62,7 @@ struct Broker {
     req: Requests,
 }
 
-/// What was measured since the last time.
+/// Measurements since the previous report.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 struct Window {
     max: f64,
@@ -70,7 +70,7 @@ struct Window {
     cnt: f64,
 }
 
-/// Counts by kind; a client does not have those that it never sends.
+/// Request counts by type. Types that a client never sends are absent.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Requests {
@@ -117,7 +117,7 @@ struct Group {
     assignment_size: f64,
 }
 
-/// What was known before, and the records that were not written, by topic.
+/// The previous statistics, and the number of failed records by topic.
 type Known<'a> = (Option<&'a ClientStatistics>, &'a HashMap<Box<str>, u64>);
 
 pub(super) fn read(
@@ -167,7 +167,7 @@ struct Reader<'a> {
     client: &'a Client,
     who: &'a Who,
     before: Option<&'a ClientStatistics>,
-    /// Since it was told before.
+    /// Seconds since the previous report.
     seconds: f64,
 }
 
@@ -211,7 +211,7 @@ impl Reader<'_> {
                     Some(node) => COORDINATOR - node,
                     None => continue,
                 },
-                // librdkafka's own, for what has no broker yet.
+                // librdkafka's pseudo-broker for partitions that have no broker yet.
                 "internal" => continue,
                 _ if broker.nodeid < 0 => {
                     servers += 1;
@@ -243,7 +243,7 @@ impl Reader<'_> {
             let before = before.find(|known| *known.topic == **name);
             let known = |of: fn(&TopicStatistics) -> Count| before.map(of);
             let sum = |of: fn(&Partition) -> f64| topic.partitions.values().map(of).sum::<f64>();
-            // One of the two is 0.
+            // A client either sends or receives, so one term of each sum is 0.
             let (records, bytes) = (sum(|p| p.txmsgs + p.rxmsgs), sum(|p| p.txbytes + p.rxbytes));
             let failures = failures.get(name.as_str()).copied().unwrap_or_default();
             TopicStatistics {
@@ -267,7 +267,7 @@ impl Reader<'_> {
         if self.client.cgrp.is_none() {
             return Vec::new();
         }
-        // Of a partition that is not assigned nothing is fetched.
+        // A partition in one of these fetch states is not assigned.
         let is_assigned = |p: &&Partition| !matches!(p.fetch_state.as_str(), "none" | "stopping" | "stopped");
         let assigned = topic.partitions.values().filter(is_assigned);
         let (name, ends) = (Arc::<str>::from(name), self.who.ends());
@@ -331,7 +331,8 @@ impl Reader<'_> {
         };
         let group = self.client.cgrp.as_ref();
         let rebalances = group.map_or(0.0, |group| group.rebalance_cnt);
-        // What else goes over the connections to the leaders of partitions is rare.
+        // Nearly all requests to partition leaders are fetches, so their round-trip time approximates the fetch
+        // latency.
         let leaders = self
             .client
             .brokers
@@ -355,14 +356,15 @@ impl Reader<'_> {
 }
 
 impl Partition {
-    /// The offset after the last record that was consumed, or where that begins.
+    /// The offset after the last consumed record, or the start offset if none was consumed.
     fn position(&self) -> i64 {
         let known = [self.app_offset, self.committed_offset, self.next_offset];
         known.into_iter().find(|&offset| offset >= 0).unwrap_or(-1)
     }
 }
 
-/// How long brokers had requests wait, in milliseconds. librdkafka notes only those that had to.
+/// Returns the broker throttle time in milliseconds, averaged over all responses. librdkafka records only throttled
+/// ones.
 fn throttled<'a>(brokers: impl Iterator<Item = &'a Broker> + Clone) -> Spread {
     let answers: f64 = brokers.clone().map(|broker| broker.rtt.cnt).sum();
     let throttled = brokers.map(|broker| broker.throttle);
@@ -375,7 +377,7 @@ fn throttled<'a>(brokers: impl Iterator<Item = &'a Broker> + Clone) -> Spread {
     }
 }
 
-/// `None` if one of them is not known.
+/// Returns `to - from`, or `None` if either offset is unknown.
 fn distance(from: i64, to: i64) -> Option<u64> {
     (from >= 0 && to >= 0).then(|| u64::try_from(to - from).unwrap_or_default())
 }
@@ -387,7 +389,7 @@ fn batches<'a>(topics: impl Iterator<Item = &'a Topic> + Clone) -> Batches {
     }
 }
 
-/// What several windows come to together, in a unit that has so many of theirs.
+/// Merges several windows and divides the result by `unit`.
 fn spread(windows: impl Iterator<Item = Window>, unit: f64) -> Spread {
     let (mut all, mut max) = (Window::default(), None::<f64>);
     for window in windows.filter(|window| window.cnt > 0.0) {

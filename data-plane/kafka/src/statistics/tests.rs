@@ -1,4 +1,4 @@
-//! What real clients tell is understood, and means what Kafka's Java clients mean by it.
+//! Tests that the statistics of real clients are parsed, and have the same meaning as in Kafka's Java clients.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn settings(pairs: &[(&str, &str)]) -> Settings {
     settings
 }
 
-/// Waits until a client has told something, while `attend` looks after it.
+/// Waits until the client reports statistics that satisfy `is_it`, calling `attend` to poll it.
 async fn told(
     told: &Told,
     mut attend: impl FnMut(),
@@ -109,7 +109,7 @@ async fn clients_tell_what_they_have_written_and_what_is_before_them() {
     assert_eq!(latest.task, Some(("orders".into(), 3)));
     assert_eq!((records, latest.topics[0].partitions[0].lead), (20, Some(20)));
 
-    // These are fetched, but the task does not take them.
+    // These records are prefetched but not consumed.
     send(5);
     let latest = told(
         &about_consumer,
@@ -132,7 +132,7 @@ fn window(sum: u32, count: u32, max: u32) -> Value {
     json!({ "sum": sum, "cnt": count, "max": max, "p99": 1 })
 }
 
-/// Of a consumer, some seconds after it began.
+/// Returns the statistics JSON of a consumer that has run for `seconds`.
 fn consumer(seconds: u32, requests: u32) -> String {
     let broker = |name: &str, id: i32, source: &str, state: &str| {
         json!({
@@ -162,7 +162,7 @@ fn consumer(seconds: u32, requests: u32) -> String {
         } },
         "cgrp": { "rebalance_age": 2_500, "rebalance_cnt": 1, "assignment_size": 1 },
     });
-    // Numbers come first, as from librdkafka.
+    // As in librdkafka's output, only names precede `ts`.
     let rest = text.to_string();
     let (_, rest) = rest.split_once("\"ts\":").unwrap();
     format!("{{\"name\":\"x\"y\",\"ts\":{rest}")
@@ -202,7 +202,7 @@ fn numbers_are_those_of_javas_clients() {
         panic!("{latest:?}");
     };
     assert_eq!((role.fetches.recent, role.rebalance_age), (50.0, Some(2.5)));
-    // One of three answers had to wait.
+    // One of three responses was throttled.
     assert_eq!(role.throttle_time.average, Some(20.0));
 }
 
@@ -216,7 +216,7 @@ fn clients_with_one_id_are_told_apart() {
         client("shared", None),
         client("shared", None),
         client("own", Some(&owner())),
-        // The same task has begun again.
+        // The same task after a restart.
         client("own", Some(&owner())),
     ];
     let names = clients.each_ref().map(|told| &*told.who.client_id);

@@ -1,4 +1,4 @@
-//! What is asked of a cluster, and done to it.
+//! Tests for admin operations.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::support::{assigned, clients, consumer, kafka, map, owner, topic, topi
 async fn the_cluster_tells_its_id() {
     let kafka = kafka().await;
     let id = clients(&kafka, &[]).cluster_id().await.unwrap();
-    // Kafka writes 16 random bytes in Base64.
+    // A cluster id is 16 random bytes in Base64.
     assert_eq!(id.len(), 22);
 }
 
@@ -89,7 +89,7 @@ async fn a_groups_offsets_can_be_changed_and_deleted_when_nobody_uses_it() {
     let offsets: TopicPartitionOffsets = [(partition(0), 5)].into();
     let both = [(partition(0), Some(5)), (partition(1), Some(7))];
     admin.alter_group_offsets(&group, &both).await.unwrap();
-    // Of a partition that has none: nothing to be done.
+    // The second round deletes an offset that no longer exists, which is a no-op.
     for _ in 0..2 {
         let removed = [(partition(1), None)];
         admin.alter_group_offsets(&group, &removed).await.unwrap();

@@ -1,4 +1,4 @@
-//! Topics that take smaller batches than librdkafka makes.
+//! Tests for topics whose size limit is below librdkafka's batch size.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ use crate::support::{
 
 const RECORDS: u64 = 20_000;
 
-/// Records of 100 bytes, whose numbers have zeros in front.
+/// Returns 100-byte records whose values are zero-padded numbers.
 fn small(topic: &Topic, tokens: Range<u64>) -> Vec<OutgoingRecord> {
     let mut records = numbered(topic, tokens);
     for record in &mut records {
@@ -38,7 +38,7 @@ async fn small_records_reach_a_topic_that_takes_small_batches_in_order() {
     for limit in ["100000", "10000"] {
         let (usual, limited) = (unique("usual"), topic_with_limit(&kafka, "limited", limit).await);
         let mut producer = clients.producer(&owner("limited", &[])).await.unwrap();
-        // The task goes over to smaller batches while these are under way.
+        // The task switches to smaller batches while these records are in flight.
         send(producer.as_mut(), &small(&usual, 0..RECORDS)).await;
         send(producer.as_mut(), &small(&limited, RECORDS..2 * RECORDS)).await;
         send(producer.as_mut(), &small(&usual, 2 * RECORDS..3 * RECORDS)).await;
@@ -77,7 +77,8 @@ async fn a_record_that_is_too_large_for_its_topic_is_the_only_one_that_is_refuse
     }
 }
 
-/// As the runtime does it: a producer that is of no use any more is followed by another one, and nothing is committed.
+/// Writes `records` in one transaction. Like the runtime, it replaces a failed producer without committing. Returns the
+/// number of attempts.
 async fn in_a_transaction(clients: &RdKafkaClients, id: &str, records: &[OutgoingRecord]) -> u32 {
     for attempt in 1.. {
         assert!(attempt < 10, "it does not begin anew for ever");

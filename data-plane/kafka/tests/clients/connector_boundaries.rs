@@ -1,4 +1,4 @@
-//! A source task that says itself where its transactions end, on a real broker.
+//! Tests a source task that defines its own transaction boundaries, against a real broker.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -22,23 +22,23 @@ use towpath_types::{ConnectorName, Epoch, Revision, TargetState, UnitId};
 
 use crate::support::{DEADLINE, assigned, clients, kafka, map, numbers, owner, read, topic, topics, unique};
 
-/// In a batch.
+/// Records per batch.
 const BATCH: i64 = 10;
-/// So many numbers there are.
+/// The total number of records.
 const END: i64 = 300;
-/// A batch of these is dropped, and one of these is left without an end.
+/// The number of the batch that is aborted, and of the batch whose transaction is left open.
 const ABORTED: i64 = 7;
 const OPEN: i64 = 11;
 
-/// No run has come to the batch without an end.
+/// State of `WAITS_AT`: no task has reached the open batch yet.
 const NOT_YET: i64 = -1;
-/// The run that comes to it now gives it one.
+/// State of `WAITS_AT`: the restarted task commits the open batch.
 const OVER: i64 = -2;
 
-/// The batch at which the task waits, since the one before was left without an end.
+/// The batch before which the task stalls, because the previous batch's transaction was left open.
 static WAITS_AT: AtomicI64 = AtomicI64::new(NOT_YET);
 
-/// Two commits a batch: after its fourth record, and at its end.
+/// A source that commits twice per batch: after the fourth record and at the end.
 struct Numbers;
 
 #[derive(Default)]
@@ -94,7 +94,7 @@ impl SourceTask for NumbersTask {
             transactions.end_after_record(3, TransactionEnd::Commit);
         }
         match batch {
-            // The first time only: whoever comes after ends it.
+            // Only the first run leaves the transaction open. The restarted task commits it.
             OPEN if WAITS_AT.load(Ordering::SeqCst) == NOT_YET => WAITS_AT.store(OPEN + 1, Ordering::SeqCst),
             ABORTED => transactions.end_after_batch(TransactionEnd::Abort),
             _ => transactions.end_after_batch(TransactionEnd::Commit),
@@ -134,7 +134,7 @@ impl Reports for Seen {
     fn topics(&self, _task: &UnitId, _topics: Vec<Topic>) {}
 }
 
-/// A worker without an offsets topic, whose plugin `test.Numbers` is this one.
+/// Returns a worker environment without an offsets topic, with `factory` installed as the plugin `test.Numbers`.
 pub(crate) fn environment(
     factory: PluginFactory,
     clients: Arc<dyn KafkaClients>,
@@ -220,7 +220,7 @@ async fn transactions_end_where_the_task_says_and_nothing_else_is_seen_though_it
         .await
         .unwrap();
     assigned(consumer.as_mut(), &[&topic]).await;
-    // Of the batch that is dropped the first four are committed; so of the one that is left open.
+    // The first four records of the aborted batch are committed, and so are those of the open batch.
     let dropped = ABORTED * BATCH + 4..(ABORTED + 1) * BATCH;
     let first: Vec<i64> = (0..OPEN * BATCH + 4).filter(|n| !dropped.contains(n)).collect();
     let committed = tokio::time::timeout(DEADLINE, read(consumer.as_mut(), first.len())).await;

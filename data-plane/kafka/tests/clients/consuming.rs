@@ -1,4 +1,4 @@
-//! Consumers of sink tasks.
+//! Tests for the consumers of sink tasks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -133,7 +133,7 @@ async fn the_lag_of_paused_partitions_grows_with_what_is_written() {
     assigned(reader.as_mut(), &[&topic]).await;
     read(reader.as_mut(), 10).await;
     reader.pause(&[zero(&topic)]).unwrap();
-    // A fetch that was under way at the pause may still see the first of these, but not the second.
+    // A fetch that was in flight at the pause may still see the first write, but not the second.
     for (written, lag) in [(10..15, 5), (15..110, 100)] {
         write(&kafka, &numbered(&topic, written)).await;
         let end = tokio::time::Instant::now() + DEADLINE;
@@ -154,7 +154,7 @@ async fn topics_that_match_a_java_pattern_are_read_and_so_are_those_that_come_la
     let (one, not, later) = (name("1"), name("x"), name("22"));
     create(&kafka, &one, 1).await;
     create(&kafka, &not, 1).await;
-    // Nothing that librdkafka's own matching knows: a class, a group that does not capture, a look-ahead.
+    // Uses syntax that librdkafka's own matching lacks: `\d`, a non-capturing group and a look-ahead.
     let pattern = Subscription::Pattern(format!(r"(?:{prefix})-(?!x)\d+"));
     let mut reader = consumer(&kafka, &unique("pattern"), &pattern).await;
     assert_eq!(assigned(reader.as_mut(), &[&one]).await, [zero(&one)]);
@@ -223,7 +223,7 @@ async fn a_pattern_that_matches_nothing_waits() {
 async fn a_topic_that_does_not_exist_yet_is_read_when_it_does() {
     let kafka = kafka().await;
     let topic = unique("not-yet");
-    // As it is configured by default, but without having the broker create the topic.
+    // Default settings, except that the broker must not auto-create the topic.
     let owner = owner(&unique("not-yet"), &[("allow.auto.create.topics", "false")]);
     let mut reader = clients(&kafka, &[])
         .consumer(&owner, &topics(&[&topic]))
@@ -272,7 +272,7 @@ async fn a_revocation_is_told_before_the_partition_goes_and_can_be_committed() {
     let mut nothing = Vec::new();
     let (revoked, _) = tokio::join!(
         event(first.as_mut()),
-        // It joins while it is polled.
+        // The second consumer joins only while it is polled.
         second.next(Duration::from_secs(1), &mut nothing)
     );
     let (ConsumerEvent::Revoked(partitions), _) = revoked else {
@@ -314,7 +314,8 @@ async fn a_group_name_and_a_start_can_be_overridden() {
     reader.close().await;
 }
 
-/// A coordinator that has just moved answers so. Taken for "nothing is committed", everything would come again.
+/// A coordinator that has just moved returns this error. Treating it as "no committed offsets" would redeliver every
+/// record.
 #[tokio::test]
 async fn committed_offsets_that_cannot_be_read_are_an_error_and_can_be_asked_for_again() {
     let topic = unique("moved");
@@ -388,7 +389,7 @@ async fn without_a_reset_a_partition_needs_a_committed_offset() {
     reader.close().await;
 }
 
-/// A member that was away for too long commits nothing: others may have its partitions.
+/// A member that exceeded the poll interval must not commit, because others may own its partitions.
 #[tokio::test]
 async fn a_member_that_the_group_went_on_without_commits_nothing_and_comes_back() {
     let kafka = kafka().await;

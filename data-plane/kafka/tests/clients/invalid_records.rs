@@ -1,4 +1,4 @@
-//! Records that the broker rejects, among valid ones.
+//! Tests for batches in which the broker rejects some records.
 
 use std::sync::Arc;
 use std::time::Duration;

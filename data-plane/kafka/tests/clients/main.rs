@@ -1,4 +1,4 @@
-//! The runtime's clients against real Kafka, and against librdkafka's mock cluster where a broker must misbehave.
+//! Tests the Kafka clients against real Kafka, and against librdkafka's mock cluster where a broker must misbehave.
 
 #[cfg(test)]
 mod administration;

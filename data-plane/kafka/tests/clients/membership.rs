@@ -1,4 +1,4 @@
-//! Which places sink tasks have in their groups, and who may take one.
+//! Tests for static group membership of sink tasks: instance ids, takeover and fencing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use crate::support::{
     topic, topics, unique, write,
 };
 
-/// Longer than a test waits: whatever happens does not happen because a session has timed out.
+/// Longer than any test waits, so that no result can be due to a session timeout.
 const NEVER_MS: &str = "600000";
 
-/// The consumer of a task.
+/// Creates the consumer of a task.
 async fn member(kafka: &str, connector: &Topic, (task, topic): (u32, &Topic)) -> Box<dyn GroupConsumer> {
     let owner = ClientOwner {
         connector: Arc::clone(connector),
@@ -38,7 +38,7 @@ async fn a_task_takes_its_place_over_from_a_run_that_hangs_and_that_run_is_fence
     assigned(old.as_mut(), &[&topic]).await;
     assert_eq!(read(old.as_mut(), 10).await.len(), 10);
 
-    // The old one is asked nothing, so it neither confirms a rebalance nor leaves.
+    // The old consumer is not polled, so it neither confirms a rebalance nor leaves.
     let mut new = member(&kafka, &connector, (0, &topic)).await;
     assigned(new.as_mut(), &[&topic]).await;
     assert!(numbers(&read(new.as_mut(), 10).await).into_iter().eq(0..10));
@@ -56,14 +56,14 @@ async fn a_task_takes_its_place_over_from_a_run_that_hangs_and_that_run_is_fence
     });
     let error = fenced.await.expect("it is told that it is over");
     assert!(matches!(error, ClientError::Fenced(_)), "{error}");
-    // It does not take the new one's place with it.
+    // Closing the old consumer must not remove the new one from the group.
     old.close().await;
     write(&kafka, &numbered(&topic, 10..20)).await;
     assert!(numbers(&read(new.as_mut(), 10).await).into_iter().eq(10..20));
     new.close().await;
 }
 
-/// The broker gives the place's partitions without a rebalance, so nobody sees what is new.
+/// The broker returns the static member's old partitions without a rebalance, so new topics would go unnoticed.
 #[tokio::test]
 async fn a_task_that_takes_its_place_over_reads_topics_that_were_created_meanwhile() {
     let kafka = kafka().await;
@@ -79,7 +79,7 @@ async fn a_task_that_takes_its_place_over_reads_topics_that_were_created_meanwhi
     let mut old = clients.consumer(&owner, &both).await.unwrap();
     let first = assigned(old.as_mut(), &[&here]).await;
     assert_eq!(first.len(), 1);
-    // The old one is asked nothing any more, as if its worker was dead.
+    // The old consumer is no longer polled, as if its worker had died.
     create(&kafka, &later, 1).await;
     write(&kafka, &numbered(&later, 0..10)).await;
 
@@ -90,7 +90,7 @@ async fn a_task_that_takes_its_place_over_reads_topics_that_were_created_meanwhi
     new.close().await;
 }
 
-/// Of a connector that another cluster has too.
+/// Creates the consumer of a connector in the Connect cluster `cluster`.
 async fn member_of(
     kafka: &str,
     cluster: &str,
@@ -112,7 +112,7 @@ async fn two_clusters_with_a_connector_of_the_same_name_share_its_partitions() {
     let mut nothing = Vec::new();
     let (revoked, _) = tokio::join!(
         event(first.as_mut()),
-        // It joins while it is polled.
+        // The second consumer joins only while it is polled.
         second.next(Duration::from_secs(1), &mut nothing)
     );
     assert!(matches!(revoked.0, ConsumerEvent::Revoked(_)), "{revoked:?}");
@@ -132,7 +132,7 @@ async fn a_task_that_stops_leaves_its_partitions_to_the_others_at_once() {
     let mut nothing = Vec::new();
     let (revoked, _) = tokio::join!(
         event(first.as_mut()),
-        // It joins while it is polled.
+        // The second consumer joins only while it is polled.
         second.next(Duration::from_secs(1), &mut nothing)
     );
     assert!(matches!(revoked.0, ConsumerEvent::Revoked(_)), "{revoked:?}");
@@ -160,7 +160,7 @@ async fn a_task_that_stops_before_it_has_joined_leaves_no_place_behind() {
         let mut first = member(&kafka, &connector, (0, &topic)).await;
         first.close().await;
     }
-    // It would wait for whoever is in the group, and for ever.
+    // If task 0 were still a member, this join would wait for it indefinitely.
     let mut second = member(&kafka, &connector, (1, &topic)).await;
     assert_eq!(assigned(second.as_mut(), &[&topic]).await.len(), 1);
     second.close().await;

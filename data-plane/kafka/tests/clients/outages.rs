@@ -1,4 +1,4 @@
-//! Clusters that do not answer.
+//! Tests for unreachable clusters.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use towpath_runtime::clients::{ConsumerEvent, GroupConsumer, KafkaClients, Troub
 
 use crate::support::{DEADLINE, assigned, clients, numbered, owner, topics, unique};
 
-/// Polls until the consumer has trouble, or has none any more.
+/// Polls until the presence of a connection error matches `has_trouble`.
 async fn polled_until(consumer: &mut dyn GroupConsumer, has_trouble: bool) -> Option<Trouble> {
     let told = async {
         while consumer.trouble().is_some() != has_trouble {

@@ -1,4 +1,4 @@
-//! The partitioners that Kafka ships.
+//! Tests for Kafka's built-in partitioners.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ const ROUND_ROBIN: (&str, &str) = (
     "org.apache.kafka.clients.producer.RoundRobinPartitioner",
 );
 
-/// The partition of each record, in the order of their tokens.
+/// Sends the records and returns the partition of each, in token order.
 async fn partitions(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]) -> Vec<i32> {
     send(producer, records).await;
     let mut all = deliveries(producer, records.len()).await;

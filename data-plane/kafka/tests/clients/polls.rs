@@ -1,4 +1,4 @@
-//! What a sink's consumer takes at a time, and where it begins.
+//! Tests for the poll size and the start offset of a sink's consumer.
 
 use bytes::Bytes;
 use towpath_runtime::clients::KafkaClients;

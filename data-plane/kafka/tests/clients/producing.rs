@@ -1,4 +1,4 @@
-//! Producers of source tasks.
+//! Tests for the producers of source tasks.
 
 use std::time::Duration;
 
@@ -87,7 +87,7 @@ async fn records_wait_for_a_topic_that_does_not_exist_without_taking_room() {
     assert!(sending.is_err(), "it waits");
     let mut other = clients.producer(&owner("other", &[])).await.unwrap();
     deliver(other.as_mut(), &numbered(&there, 0..10_000)).await;
-    // What comes before is sent.
+    // Records that precede the first one for the missing topic are sent.
     let both = [numbered(&there, 0..3), numbered(&missing, 3..5)].concat();
     assert_eq!(waiting.send(&both).await.unwrap(), 3);
 
@@ -197,7 +197,7 @@ async fn what_became_of_records_is_told_before_a_producer_beyond_repair_is_repla
     let lost = RDKafkaRespErr::RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER;
     broker.cluster().request_errors(RDKafkaApiKey::Produce, &[lost]);
     send(producer.as_mut(), &numbered(&topic, 10..20)).await;
-    // They are told of, but not asked for.
+    // The delivery reports have arrived but are not drained yet.
     producer.delivered().await;
     let refused = producer.send(&numbered(&topic, 20..30)).await;
     assert!(matches!(refused, Err(ClientError::Fenced(_))), "{refused:?}");

@@ -1,4 +1,4 @@
-//! Brokers with ACLs and quotas.
+//! Tests against brokers with ACLs and quotas.
 
 use bytes::Bytes;
 use rdkafka_sys::RDKafkaApiKey;
@@ -165,7 +165,7 @@ async fn without_sharing_each_task_has_kafka_connects_client_id_unless_one_is_se
     has_client_ids(&clients, &["connector-producer-a-0", "mine"]).await;
 }
 
-/// Brokers since 2.8 cannot be made to give this answer.
+/// Uses the mock cluster, because brokers since 2.8 cannot be made to return this error.
 #[tokio::test]
 async fn a_refused_producer_id_names_the_right_and_the_setting() {
     let (broker, topic) = (MockBroker::start().unwrap(), unique("old"));

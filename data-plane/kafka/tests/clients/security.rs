@@ -1,4 +1,4 @@
-//! Encryption and authentication, against a Kafka that insists on them.
+//! Tests for TLS and SASL, against a Kafka that requires them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ use towpath_testkit::{Service, Services};
 
 use crate::support::{DEADLINE, assigned, clients, deliver, numbered, numbers, owner, read, topics, unique};
 
-/// Of the user "carol", until the year 2100, without a signature.
+/// An unsigned token for the user "carol", valid until 2100.
 const TOKEN: &str = "eyJhbGciOiJub25lIn0.eyJzdWIiOiJjYXJvbCIsImlhdCI6MTcwMDAwMDAwMCwiZXhwIjo0MTAyNDQ0ODAwfQ.";
 
 async fn secure() -> SecureKafka {
@@ -27,7 +27,7 @@ fn key(kafka: &SecureKafka, file: &str) -> String {
     kafka.keys.join(file).display().to_string()
 }
 
-/// A worker whose clients, all three sorts, have these settings.
+/// Returns a client factory whose producers, consumers and admin clients all have these settings.
 fn worker(bootstrap: &str, settings: &[(&str, &str)]) -> RdKafkaClients {
     let mut all = Vec::new();
     for prefix in ["", "producer.", "consumer."] {
@@ -60,7 +60,7 @@ fn sasl(kafka: &SecureKafka, mechanism: &str, jaas: &str, more: &[(&str, &str)])
     worker(&kafka.sasl, &settings)
 }
 
-/// Records go in and come out, and the cluster answers.
+/// Checks that producing, consuming and an admin request succeed.
 async fn works(clients: &RdKafkaClients) {
     let topic = unique("secure");
     let mut producer = clients.producer(&owner(&topic, &[])).await.unwrap();
@@ -219,7 +219,7 @@ async fn a_wrong_password_fails_the_task_and_is_not_shown() {
     assert!(!error.contains("hunter2"), "{error}");
 }
 
-/// The first error of a consumer.
+/// Returns the first error of a new consumer.
 async fn refusal(clients: &RdKafkaClients, name: &str) -> ClientError {
     let subscription = topics(&[&unique(name)]);
     let mut consumer = clients.consumer(&owner(name, &[]), &subscription).await.unwrap();
@@ -239,7 +239,8 @@ async fn refusal(clients: &RdKafkaClients, name: &str) -> ClientError {
 async fn a_certificate_that_is_not_accepted_fails_the_task_with_the_reason() {
     let kafka = secure().await;
     let (ca, client) = (key(&kafka, "ca.pem"), key(&kafka, "client.pem"));
-    // The broker's is not trusted, or the client has none, which the broker asks for.
+    // Either the client does not trust the broker's certificate, or it lacks the client certificate that the broker
+    // requires.
     let of_broker: &[(&str, &str)] = &[("ssl.keystore.location", &client)];
     let of_client: &[(&str, &str)] = &[("ssl.truststore.location", &ca)];
     for (settings, reason) in [
@@ -271,7 +272,7 @@ async fn a_connectors_own_certificate_is_shown_and_not_the_workers() {
         ("ssl.keystore.location", &p12),
         ("ssl.keystore.password", "secret"),
     ];
-    // The broker knows nobody who has signed it.
+    // The broker does not trust this certificate's issuer.
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../key-stores/stores");
     let text = |file: &str| std::fs::read_to_string(format!("{folder}/{file}")).unwrap();
     let (own_key, own_chain) = (text("client.key"), text("client.pem"));

@@ -1,4 +1,4 @@
-//! Settings that cannot work are errors that name the key, for every sort of client.
+//! Tests that an invalid setting produces an error that names the key, for every client type.
 
 use towpath_connect::ConfigMap;
 use towpath_runtime::clients::{ClientError, KafkaClients};

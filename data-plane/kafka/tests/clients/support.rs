@@ -1,4 +1,4 @@
-//! What the tests have in common: a worker's settings, records, and waiting for events.
+//! Shared test helpers: worker settings, records, and waiting for events.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,13 +15,13 @@ use towpath_testkit::{Service, Services};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Real Kafka, shared with other tests.
+/// Returns the bootstrap servers of the real Kafka that tests share.
 pub(crate) async fn kafka() -> String {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     services.kafka_bootstrap().to_owned()
 }
 
-/// A name that no other test has.
+/// Returns a name that no other test uses.
 pub(crate) fn unique(name: &str) -> Topic {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!(
@@ -53,7 +53,7 @@ pub(crate) fn owner(connector: &str, overrides: &[(&str, &str)]) -> ClientOwner 
     }
 }
 
-/// A new topic of real Kafka.
+/// Creates a topic with a unique name on real Kafka.
 pub(crate) async fn topic(bootstrap: &str, name: &str, partitions: i32) -> Topic {
     let name = unique(name);
     create(bootstrap, &name, partitions).await;
@@ -89,7 +89,7 @@ pub(crate) fn numbered(topic: &Topic, tokens: std::ops::Range<u64>) -> Vec<Outgo
     tokens.map(record).collect()
 }
 
-/// Sends all.
+/// Sends all records, without waiting for their delivery.
 pub(crate) async fn send(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]) {
     let mut rest = records;
     while !rest.is_empty() {
@@ -111,7 +111,7 @@ pub(crate) async fn deliveries(producer: &mut dyn RecordProducer, count: usize) 
     all
 }
 
-/// Sends all and waits until Kafka has them.
+/// Sends all records and waits until Kafka has acknowledged them.
 pub(crate) async fn deliver(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]) {
     send(producer, records).await;
     for delivery in deliveries(producer, records.len()).await {
@@ -119,7 +119,7 @@ pub(crate) async fn deliver(producer: &mut dyn RecordProducer, records: &[Outgoi
     }
 }
 
-/// Writes records with a producer of its own.
+/// Writes records with a new producer.
 pub(crate) async fn write(bootstrap: &str, records: &[OutgoingRecord]) {
     let mut producer = clients(bootstrap, &[])
         .producer(&owner("writer", &[]))
@@ -132,7 +132,7 @@ pub(crate) fn topics(names: &[&Topic]) -> Subscription {
     Subscription::Topics(names.iter().map(ToString::to_string).collect())
 }
 
-/// A consumer that reads from the first record on and notices changes soon.
+/// Creates a consumer that starts at the earliest offset and refreshes metadata often.
 pub(crate) async fn consumer(
     bootstrap: &str,
     connector: &str,
@@ -145,7 +145,7 @@ pub(crate) async fn consumer(
         .unwrap()
 }
 
-/// The next event that is not idleness, with its records.
+/// Returns the next event other than `Idle`, with its records.
 pub(crate) async fn event(consumer: &mut dyn GroupConsumer) -> (ConsumerEvent, Vec<ConsumedRecord>) {
     let next = async {
         loop {
@@ -183,7 +183,7 @@ pub(crate) async fn assigned(consumer: &mut dyn GroupConsumer, wanted: &[&Topic]
     }
 }
 
-/// Waits until each of the two has one of the two partitions of a topic.
+/// Waits until each of two consumers is assigned one of the topic's two partitions.
 pub(crate) async fn shared_out(
     [first, second]: [&mut dyn GroupConsumer; 2],
     topic: &Topic,
@@ -223,7 +223,7 @@ pub(crate) async fn read_all(kafka: &str, topic: &Topic, count: usize) -> Vec<u6
     got
 }
 
-/// As [`numbered`], all with the same key.
+/// Like [`numbered`], with the same key on every record.
 pub(crate) fn keyed(topic: &Topic, tokens: std::ops::Range<u64>) -> Vec<OutgoingRecord> {
     let mut records = numbered(topic, tokens);
     for record in &mut records {
@@ -232,7 +232,7 @@ pub(crate) fn keyed(topic: &Topic, tokens: std::ops::Range<u64>) -> Vec<Outgoing
     records
 }
 
-/// Sends all, and returns the tokens of the records that were refused. No record may fail for another reason.
+/// Sends all records and returns the tokens of the rejected ones. Panics on any other failure.
 pub(crate) async fn refused_of(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]) -> Vec<u64> {
     send(producer, records).await;
     let refused = |delivery: Delivery| match delivery.result {

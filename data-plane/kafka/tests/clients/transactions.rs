@@ -1,4 +1,4 @@
-//! Producers of exactly-once source tasks, and the topic they keep their offsets in.
+//! Tests for the producers of exactly-once source tasks and for their offsets topic.
 
 use bytes::Bytes;
 use rdkafka_sys::RDKafkaApiKey;
@@ -40,7 +40,7 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
     expected.iter().map(pair).collect()
 }
 
-/// A broker that can be told to refuse, with a topic.
+/// A mock broker with one topic, for injecting errors.
 struct Misbehaving {
     broker: MockBroker,
     topic: Topic,
@@ -60,7 +60,7 @@ impl Misbehaving {
     }
 }
 
-/// Takes the id over.
+/// Opens a transactional producer, which fences earlier ones with this id.
 async fn open(clients: &RdKafkaClients, id: &str) -> Box<dyn TransactionalProducer> {
     let owner = owner("c", &[]);
     clients.transactional_producer(&owner, id).await.unwrap()
@@ -171,7 +171,7 @@ async fn a_transaction_that_is_open_for_too_long_is_told_from_one_that_was_fence
         .unwrap();
     producer.begin().await.unwrap();
     deliver_in(producer.as_mut(), &[record(&topic, "a", Some("late"))]).await;
-    // Reading waits for the open transaction, which Kafka aborts when it looks for such.
+    // The read waits until Kafka's periodic check aborts the expired transaction.
     assert_eq!(committed(&clients, &topic).await, pairs(&[]));
     let refused = tokio::time::timeout(DEADLINE, producer.commit()).await.unwrap();
     assert!(
@@ -200,7 +200,7 @@ async fn an_offsets_topic_that_is_not_compacted_is_refused() {
     );
 }
 
-/// An id that was not used for long is forgotten, which the first record of the next transaction finds out.
+/// Kafka expires an id that was unused for a long time. The first record of the next transaction discovers this.
 #[tokio::test]
 async fn a_transactional_id_that_kafka_has_forgotten_is_for_the_next_run_to_take() {
     let Misbehaving {
@@ -227,7 +227,7 @@ async fn a_transactional_id_that_kafka_has_forgotten_is_for_the_next_run_to_take
     in_transaction(open(&clients, &id).await.as_mut(), &numbered(&topic, 10..20)).await;
 }
 
-/// After an unclean election, or when a coordinator moves in between, brokers miss what came before.
+/// Brokers can lose the start of a transaction after an unclean leader election or a coordinator move.
 #[tokio::test]
 async fn a_transaction_of_which_brokers_have_lost_a_part_is_for_the_next_run_to_repeat() {
     let Misbehaving {
@@ -254,7 +254,7 @@ async fn a_transaction_of_which_brokers_have_lost_a_part_is_for_the_next_run_to_
     in_transaction(open(&clients, &id).await.as_mut(), &numbered(&topic, 0..20)).await;
 }
 
-/// Its partition has no end that a reader could come to.
+/// The reader never sees EOF on a partition that is written continuously.
 #[tokio::test]
 async fn an_offsets_topic_that_is_written_all_the_time_is_read_to_where_it_was() {
     let kafka = kafka().await;

@@ -1,4 +1,4 @@
-//! Producers, consumers, and what all clients have.
+//! Tests for producer, consumer and common client settings.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -13,7 +13,7 @@ type Pairs = &'static [(&'static str, &'static str)];
 
 const ALL: &[Client] = &[Producer, Consumer, Admin];
 
-/// Key, value, librdkafka's name, value. The clients are in the table.
+/// Java key, Java value, librdkafka key, librdkafka value. The key table says which clients each applies to.
 const TRANSLATED: &[(&str, &str, &str, &str)] = &[
     ("bootstrap.servers", "a:1,b:2", "bootstrap.servers", "a:1,b:2"),
     (
@@ -528,7 +528,7 @@ fn librdkafka_accepts_what_comes_out() {
             .map(|(key, value, ..)| (*key, *value))
             .collect();
         settings.retain(|(key, value)| !(*key == "acks" && *value != "all"));
-        // Of two values for a key the last counts; an idempotent producer with all settings is the one to check.
+        // The last value of a repeated key wins, so this checks an idempotent producer with every setting.
         let done = overrides(*client, &settings).unwrap();
         done.librdkafka.to_client_config().create_native_config().unwrap();
     }

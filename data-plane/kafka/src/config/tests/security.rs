@@ -272,7 +272,7 @@ fn the_name_of_the_broker_is_checked_unless_that_is_switched_off() {
     );
 }
 
-/// Of the crate that reads them.
+/// Returns the path of a test store in the `key-stores` crate.
 fn store(name: &str) -> String {
     format!("{}/../key-stores/stores/{name}", env!("CARGO_MANIFEST_DIR"))
 }
@@ -297,7 +297,7 @@ fn a_truststore_may_be_jks_pkcs12_or_pem() {
         "trust-openssl.p12",
         "authority.pem",
     ] {
-        // The type is not believed: people leave it at Java's default.
+        // The configured store type is ignored, because users often leave it at Java's default.
         let settings = [
             (KEY, store(name)),
             ("ssl.truststore.password", "secret".to_owned()),

@@ -1,4 +1,4 @@
-//! Producers of transactions.
+//! Tests for the settings of transactional producers.
 
 use std::time::Duration;
 
