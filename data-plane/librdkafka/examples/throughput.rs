@@ -1,10 +1,11 @@
-//! How many records a CPU-second librdkafka's batch calls do, plain and through this crate, against a real broker.
+//! Measures records per CPU-second for librdkafka's batch calls, both raw and through this crate, against a real
+//! broker.
 //!
 //! `cargo run --release -p towpath-librdkafka --example throughput -- BOOTSTRAP_SERVERS [CASE…] [KEY=VALUE…]`
 //!
-//! Cases: `raw-produce`, `produce`, `produce-timestamps`, `raw-consume`, `consume` (all, if none is named). `records=N`,
-//! `bytes=N`, `poll=N` (records a call), `buffer=N` (bytes) and `topic=NAME` change the work, any other key goes to librdkafka. One JSON
-//! object a line.
+//! Cases: `raw-produce`, `produce`, `produce-timestamps`, `raw-consume`, `consume` (default: all). `records=N`,
+//! `bytes=N`, `poll=N` (records per call), `buffer=N` (bytes) and `topic=NAME` set the workload. Any other key is
+//! passed to librdkafka. Prints one JSON object per line.
 
 #![expect(clippy::print_stdout, reason = "the printed figures are what it is for")]
 
@@ -31,7 +32,7 @@ const CASES: [&str; 5] = [
     "raw-consume",
     "consume",
 ];
-/// What is read from `/proc/self/stat` counts in hundredths of a second, on every Linux.
+/// The CPU times in `/proc/self/stat` are in hundredths of a second on every Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -95,7 +96,7 @@ async fn main() -> Outcome<()> {
     Ok(())
 }
 
-/// What a case keeps alive until its figures are read: ending a client is not part of the work.
+/// The clients that a case keeps alive until it is measured, so that closing them is not counted.
 type Lived = Box<dyn std::any::Any>;
 
 impl Work {
@@ -123,7 +124,7 @@ impl Work {
         config
     }
 
-    /// A new topic with one partition, unless one is named.
+    /// Returns the topic given on the command line, or creates one with a single partition.
     async fn topic(&self) -> Outcome<Arc<str>> {
         if let Some(name) = &self.topic {
             return Ok(Arc::from(name.as_str()));
@@ -143,7 +144,7 @@ impl Work {
 async fn produce(work: &Work, topic: &Arc<str>, timestamp: Option<i64>) -> Outcome<Lived> {
     let producer = BatchProducer::new(&work.producer_config(), work.buffer)?;
     let mut lane = producer.lane()?;
-    // The batch that a source would give; it is sent again and again.
+    // Simulates a source's batch, which is sent repeatedly.
     let batch: Vec<u64> = (0..work.poll as u64).collect();
     let view = |token: &u64| RecordRef {
         topic,
@@ -194,7 +195,7 @@ async fn consume(work: &Work, topic: &Arc<str>) -> Outcome<Lived> {
             Some(GroupEvent::Error(error)) => return Err(error.into()),
             None => {}
         }
-        // The batch that a sink would take.
+        // Simulates a sink's batch.
         let read = consumer.read(ReadLimits::records(work.poll), |message| batch.push(message));
         done += read;
         bytes += batch

@@ -1,12 +1,12 @@
-//! A member of a consumer group that reads in batches.
+//! A consumer group member that reads records in batches.
 //!
-//! Membership, subscription and positions go through the `rdkafka` crate; records do not. Each assigned partition's
-//! queue is forwarded to one data queue before the assignment is confirmed, and batches are read from that, while group
-//! events (which must never be starved) stay on the consumer's own queue. Both queues wake the same waiter, so a consumer
-//! costs no thread beside librdkafka's.
+//! Membership, subscription and positions use the `rdkafka` crate; records bypass it. Before an assignment is
+//! confirmed, each partition's queue is forwarded to one data queue, from which batches are read. Group events stay on
+//! the consumer's own queue so that they are never starved. Both queues wake the same waiter, so a consumer needs no
+//! threads other than librdkafka's.
 //!
-//! A rebalance is an event here, not a callback: the caller commits and closes while the revocation is still unconfirmed,
-//! then confirms it with [`BatchConsumer::release`].
+//! A rebalance is an event, not a callback: the caller commits and closes partitions while the revocation is
+//! unconfirmed, then confirms it with [`BatchConsumer::release`].
 
 mod assignment;
 mod commit;
@@ -49,9 +49,9 @@ pub use group_view::{GroupMetadata, GroupView};
 use leave::Membership;
 use partitions::{list_of, list_with_offsets, offsets_of};
 
-/// How long a seek may take: it is a message to librdkafka's own thread and back.
+/// The timeout for a seek, which is a round trip to librdkafka's main thread.
 const SEEK_TIMEOUT: Duration = Duration::from_secs(10);
-/// A partition that was just assigned cannot be sought before librdkafka has begun to fetch it.
+/// The backoff between seek attempts. A newly assigned partition cannot seek until librdkafka has started to fetch it.
 const SEEK_RETRY: Duration = Duration::from_millis(10);
 
 /// A partition of a topic.
@@ -61,7 +61,7 @@ pub struct TopicPartition {
     pub partition: i32,
 }
 
-/// A record as it was read.
+/// A consumed record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
     pub topic: Arc<str>,
@@ -73,7 +73,7 @@ pub struct Message {
     pub headers: Vec<Header>,
 }
 
-/// Milliseconds since 1970, and who said so.
+/// A record timestamp in milliseconds since the Unix epoch, and its type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timestamp {
     pub kind: TimestampKind,
@@ -82,34 +82,34 @@ pub struct Timestamp {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampKind {
-    /// The producer.
+    /// Set by the producer.
     Create,
-    /// The broker.
+    /// Set by the broker.
     LogAppend,
 }
 
-/// A consumer of one group. Not to be shared: one task polls it.
+/// A consumer in one group. It is polled by a single task and must not be shared.
 pub struct BatchConsumer {
     data: DataQueue,
     events: Queue,
     ready: Arc<Notify>,
-    /// A rebalance that was handed out and waits to be confirmed.
+    /// A rebalance that was returned to the caller and is not confirmed yet.
     pending: Option<Pending>,
-    /// Errors that came with the data and wait to be handed out.
+    /// Errors that arrived on the data queue and were not returned to the caller yet.
     errors: VecDeque<GroupError>,
     assigned: bool,
-    /// What is assigned, if all of it is revoked before anything else is assigned.
+    /// The current assignment under the eager protocol. Empty under the cooperative protocol.
     held: Vec<TopicPartition>,
-    /// An assignment that waits for the release of the one that it supersedes.
+    /// An assignment that waits until the one that it supersedes is released.
     next: Option<Vec<TopicPartition>>,
-    /// The assignment that is confirmed next takes the place of one that librdkafka still has.
+    /// Whether the next confirmed assignment replaces one that librdkafka still holds.
     supersedes: bool,
     membership: Membership,
     reset: OffsetReset,
-    /// Its `group.id`.
+    /// The consumer's `group.id`.
     group: String,
     listener: Option<Arc<dyn Listener>>,
-    /// Last, as the queues belong to it.
+    /// Declared last, because it must outlive the queues.
     inner: Arc<LastingConsumer>,
 }
 
@@ -117,7 +117,7 @@ pub struct BatchConsumer {
 enum Pending {
     Assign(Vec<TopicPartition>),
     Revoke(Vec<TopicPartition>),
-    /// To be revoked because these are assigned.
+    /// The current assignment must be revoked because these partitions were assigned in its place.
     Supersede(Vec<TopicPartition>),
 }
 
@@ -127,13 +127,13 @@ impl BatchConsumer {
         let inner = Arc::new(LastingConsumer::new(config)?);
         let keep = || Arc::clone(&inner) as Arc<dyn Any + Send + Sync>;
         let ready = Arc::new(Notify::new());
-        // SAFETY: the client is alive; the queue exists, since the crate has checked it.
+        // SAFETY: the client is alive. The queue exists, as the `rdkafka` crate has checked.
         let events = unsafe { sys::rd_kafka_queue_get_consumer(inner.client().native_ptr()) };
         let no_group = || ClientError::Create {
             reason: String::from("a group consumer needs `group.id`"),
         };
         let events = NonNull::new(events).ok_or_else(no_group)?;
-        // SAFETY: the reference is ours and the client goes along.
+        // SAFETY: we own the queue reference, and `keep` keeps the client alive.
         let events = unsafe { Queue::new(events, Arc::clone(&ready), keep()) };
         let data = DataQueue::new(inner.client().native_ptr(), Arc::clone(&ready), keep());
         Ok(Self {
@@ -154,13 +154,14 @@ impl BatchConsumer {
         })
     }
 
-    /// Tells this one what the consumer measures, each time that group events are polled.
+    /// Sets the listener that receives the consumer's statistics whenever group events are polled.
     pub fn heard_by(mut self, listener: Arc<dyn Listener>) -> Self {
         self.listener = Some(listener);
         self
     }
 
-    /// Replaces the subscription. Only whole names: patterns are resolved above, since librdkafka's are not Java's.
+    /// Replaces the subscription. Takes only literal topic names: the caller resolves patterns, because librdkafka's
+    /// regex syntax differs from Java's.
     pub fn subscribe<'a>(&mut self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), ConsumerError> {
         let topics: Vec<_> = topics.into_iter().collect();
         if topics.is_empty() {
@@ -178,15 +179,15 @@ impl BatchConsumer {
             })
     }
 
-    /// Waits until there may be something to poll. Dropping the future loses nothing.
+    /// Waits until there may be something to poll. Cancel safe.
     ///
-    /// Group events are handled in [`Self::poll_event`] and records in [`Self::read`] only: poll both until they are
-    /// empty before waiting, and often enough for `max.poll.interval.ms`.
+    /// Group events are handled only in [`Self::poll_event`], and records only in [`Self::read`]. Drain both before
+    /// waiting, and poll at least once per `max.poll.interval.ms`.
     pub async fn ready(&self) {
         self.ready.notified().await;
     }
 
-    /// The next group event, without waiting. A rebalance that was handed out must be confirmed first.
+    /// Returns the next group event without waiting. A previously returned rebalance must be confirmed first.
     pub fn poll_event(&mut self) -> Option<GroupEvent> {
         if let Some(error) = self.errors.pop_front() {
             return Some(GroupEvent::Error(error));
@@ -230,7 +231,7 @@ impl BatchConsumer {
         None
     }
 
-    /// Why the consumer is beyond repair, if it is.
+    /// Returns the consumer's fatal error, if any.
     pub fn fatal_error(&self) -> Option<GroupError> {
         let (code, text) = self.inner.client().fatal_error()?;
         Some(GroupError {
@@ -240,8 +241,8 @@ impl BatchConsumer {
         })
     }
 
-    /// Whether the group has given this member's partitions to others. A commit would be refused, or, since this member has no
-    /// name any more, be taken for one of somebody who has its place.
+    /// Whether the group has reassigned this member's partitions. A commit would be rejected or, because the member no
+    /// longer has a member id, attributed to the member that replaced it.
     pub fn is_lost(&self) -> bool {
         self.inner.assignment_lost()
     }
@@ -251,13 +252,12 @@ impl BatchConsumer {
         self.data.poll_nothing();
     }
 
-    /// Whether errors came with the records that were read: [`Self::poll_event`] gives them.
+    /// Whether errors arrived with the records. [`Self::poll_event`] returns them.
     pub fn has_errors(&self) -> bool {
         !self.errors.is_empty()
     }
 
-    /// Reads what is there, within the limits, and calls `out` with each record, in order. Returns how many there were. Never
-    /// waits.
+    /// Calls `out` with each available record, in order and within `limits`, and returns the count. Never waits.
     pub fn read(&mut self, limits: ReadLimits, out: impl FnMut(Message)) -> usize {
         if !self.assigned {
             return 0;
@@ -275,7 +275,7 @@ impl BatchConsumer {
         resumed.map_err(|source| pause_resume("resume", partitions, source))
     }
 
-    /// Sets where a partition is read next. Records that were fetched but not read are dropped.
+    /// Sets the next offset to read from a partition. Prefetched records are dropped.
     pub async fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<(), ConsumerError> {
         let (topic, number) = (Arc::clone(&partition.topic), partition.partition);
         let failed = |source| ConsumerError::Seek {
@@ -303,7 +303,7 @@ impl BatchConsumer {
         }
     }
 
-    /// The offset after the last record that was read, for each assigned partition of which one was.
+    /// Returns the offset after the last consumed record, for each assigned partition that has one.
     pub fn position(&self) -> Result<Vec<(TopicPartition, i64)>, ConsumerError> {
         let list = self
             .inner
@@ -312,8 +312,8 @@ impl BatchConsumer {
         Ok(offsets_of(&list))
     }
 
-    /// The offsets that the group has committed, for those of `partitions` that have one. Fails if any partition cannot be
-    /// read, so that it is not taken for one without an offset.
+    /// Returns the group's committed offsets for those `partitions` that have one. Fails if any partition has an error,
+    /// so that an error is not mistaken for a missing offset.
     pub async fn committed(
         &self,
         partitions: &[TopicPartition],
@@ -322,12 +322,13 @@ impl BatchConsumer {
         self.group_view().committed(partitions, timeout).await
     }
 
-    /// A view of the group that can be used beside this consumer.
+    /// Returns a handle for querying the group concurrently with this consumer.
     pub fn group_view(&self) -> GroupView {
         GroupView(Arc::downgrade(&self.inner))
     }
 
-    /// For each partition the offset of the first record that is as new as this time (milliseconds since 1970), or where it ends.
+    /// Returns, for each partition, the offset of the first record at or after `millis` (since the Unix epoch), or the
+    /// end offset if there is none.
     pub async fn offsets_since(
         &self,
         partitions: &[TopicPartition],
@@ -346,8 +347,8 @@ impl BatchConsumer {
         found.await?.map_err(failed)
     }
 
-    /// Commits offsets (of the next record to read). The commit is under way when this returns; the future tells how it
-    /// went, and dropping it does not take it back.
+    /// Commits offsets, each that of the next record to read. The request is already in flight when this returns. The
+    /// future yields the result, and dropping it does not cancel the commit.
     pub fn commit(&self, offsets: &[(TopicPartition, i64)]) -> Commit {
         Commit::start(&self.inner, offsets)
     }

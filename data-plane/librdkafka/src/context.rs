@@ -1,4 +1,4 @@
-//! What becomes of the log lines and errors of clients that the `rdkafka` crate makes.
+//! Handles the log lines and errors of clients that the `rdkafka` crate creates.
 
 use std::ffi::c_int;
 use std::ptr;
@@ -14,7 +14,8 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 use crate::native::{self, Event};
 use crate::producer::Trouble;
 
-/// Log lines go where those of producers go. Errors are for whoever asks the client something.
+/// A client context that logs as producers do. Errors are logged only at debug level, because callers get them from
+/// their requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quiet;
 
@@ -24,7 +25,7 @@ impl ClientContext for Quiet {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        // The end of a topic is what its reader waits for.
+        // Reaching the end of a partition is expected.
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::PartitionEOF) {
             tracing::debug!(%error, reason, "a Kafka client goes on");
         }
@@ -33,9 +34,9 @@ impl ClientContext for Quiet {
 
 impl ConsumerContext for Quiet {}
 
-/// What a client without a poll loop has last had to say of its connections, if that is anything new.
+/// Drains the events of a client that has no poll loop, and returns the last connection error among them.
 pub fn connection_trouble<C: ClientContext>(client: &Client<C>) -> Option<Trouble> {
-    // SAFETY: the client is alive, and outlives the reference, which is given back below.
+    // SAFETY: the client is alive and outlives the queue reference, which is released below.
     let queue = unsafe { sys::rd_kafka_queue_get_main(client.native_ptr()) };
     let mut last = None;
     loop {
@@ -45,7 +46,7 @@ pub fn connection_trouble<C: ClientContext>(client: &Client<C>) -> Option<Troubl
             break;
         };
         let code = RDKafkaErrorCode::from(event.error());
-        // That all brokers are down says nothing of why.
+        // `AllBrokersDown` does not include the cause.
         if event.kind() == sys::RD_KAFKA_EVENT_ERROR && code != RDKafkaErrorCode::AllBrokersDown {
             last = Some(Trouble::new(code, event.error_text()));
         }
@@ -55,9 +56,9 @@ pub fn connection_trouble<C: ClientContext>(client: &Client<C>) -> Option<Troubl
     last
 }
 
-/// The broker that creates topics, as the last metadata said.
+/// Returns the id of the controller, which creates topics, according to the cached metadata.
 pub fn controller_id<C: ClientContext>(client: &Client<C>) -> Option<i32> {
-    // SAFETY: the client is alive. Without a time it waits for nothing.
+    // SAFETY: the client is alive. With a timeout of 0 the call does not block.
     let id = unsafe { sys::rd_kafka_controllerid(client.native_ptr(), 0) };
     (id >= 0).then_some(id)
 }
@@ -80,7 +81,7 @@ pub fn ping<C: ClientContext>(client: &Client<C>, timeout: Duration) -> Result<(
     Ok(())
 }
 
-/// Whether a broker answers a question about a topic, whatever it says. Blocks its thread.
+/// Whether any broker responds to a metadata request for `topic`, even with a topic error. Blocks the thread.
 pub(crate) fn answers<C: ClientContext>(client: &Client<C>, topic: &str, timeout: Duration) -> bool {
     client.fetch_metadata(Some(topic), timeout).is_ok()
 }

@@ -1,6 +1,6 @@
-//! Where clients end. That takes as long as their group and their brokers take to answer, or to time out, and a task that is
-//! aborted is dropped on a thread of the runtime, of which there may be two: one such end each, and the process stands still.
-//! Nor do the threads that the runtime has for what blocks do: there are not as many as there may be clients that end.
+//! Drops Kafka clients off the async runtime. Dropping a client blocks until its group and brokers respond or time out.
+//! An aborted task is dropped on a runtime thread, and there may be only two, so two such drops would stall the
+//! process. The runtime's blocking pool is not used either, because more clients may close at once than it has threads.
 
 use std::cell::Cell;
 use std::fmt;
@@ -10,14 +10,14 @@ use std::thread;
 use tokio::runtime::Handle;
 
 thread_local! {
-    /// Of a thread, not of the process: whoever blocks there says so.
+    /// Set while this thread is allowed to block in a drop.
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
 }
 
-/// A client, or the innermost part of one, that may be dropped anywhere: inside a runtime it ends on a thread of its own,
-/// which nobody waits for, not even the end of the process.
+/// Wraps a client, or its innermost part, so that it can be dropped anywhere. Inside a runtime it is dropped on a
+/// detached thread, which even process exit does not wait for.
 pub struct EndsElsewhere<T: Send + 'static> {
-    /// `None` only while it ends.
+    /// `None` only during `drop`.
     client: Option<T>,
 }
 
@@ -42,7 +42,7 @@ impl<T: Send + 'static> Drop for EndsElsewhere<T> {
             return;
         }
         let client = self.client.take();
-        // Without a thread it is dropped here, with the closure that did not run.
+        // If the thread cannot be spawned, the client is dropped here with the closure.
         let ends = thread::Builder::new().name("kafka-ending".to_owned());
         let _ends_by_itself = ends.spawn(move || drop(client));
     }
@@ -54,7 +54,7 @@ impl<T: Send + 'static> fmt::Debug for EndsElsewhere<T> {
     }
 }
 
-/// Drops a client, or what a client is the last part of, on this thread, which is one that may block.
+/// Drops a client, or its last owner, on the current thread, which must be allowed to block.
 pub(crate) fn drop_here<T>(last: T) {
     MAY_BLOCK.set(true);
     drop(last);

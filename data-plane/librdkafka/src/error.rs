@@ -1,17 +1,17 @@
-//! What can go wrong, one enum for each thing that can be attempted.
+//! Error types, one per kind of operation.
 
 use std::sync::Arc;
 
 use rdkafka::error::KafkaError;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
-/// A client could not be made from its configuration.
+/// A client could not be created from its configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// One setting is not what librdkafka takes. The value is left out: it may be a password.
+    /// librdkafka rejected a setting. The value is omitted because it may be a password.
     #[error("could not create a Kafka client: setting `{key}` is not accepted: {reason}")]
     Setting { key: String, reason: String },
-    /// The settings are fine one by one but not together, or a file they name cannot be used.
+    /// The settings conflict with each other, or a file that they name cannot be used.
     #[error("could not create a Kafka client: {reason}")]
     Create { reason: String },
 }
@@ -39,27 +39,27 @@ impl From<KafkaError> for ClientError {
 /// Records could not be handed to the producer.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    /// The producer is beyond repair (librdkafka's "fatal error"): nothing can be sent with it any more.
+    /// The producer had a librdkafka fatal error and cannot send any more.
     #[error("could not send records: the producer must be replaced: {reason}")]
     Fatal { reason: String },
     /// A token needs more than its [`TOKEN_BITS`](crate::TOKEN_BITS) bits.
     #[error("could not send a record: token {token} is beyond {max}", max = crate::MAX_TOKEN)]
     Token { token: u64 },
-    /// A lane was asked for when all numbers were taken.
+    /// All lane numbers are in use.
     #[error("could not share the producer: it already has {count} users")]
     TooManyLanes { count: usize },
 }
 
-/// A step of a transaction did not work.
+/// A transaction operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("could not {attempt}: {code}: {reason}")]
 pub struct TransactionError {
     pub attempt: &'static str,
     pub code: RDKafkaErrorCode,
     pub reason: String,
-    /// The producer is beyond repair: another one has its transactional id, for example.
+    /// The producer is no longer usable, for example because it was fenced.
     pub is_fatal: bool,
-    /// The same call may work later.
+    /// The same call may succeed if it is retried.
     pub is_retriable: bool,
     /// The transaction cannot be committed any more.
     pub requires_abort: bool,
@@ -71,12 +71,12 @@ pub struct TransactionError {
 pub struct GroupOffsetsError {
     pub group: String,
     pub code: RDKafkaErrorCode,
-    /// Names the partition if it is about one.
+    /// Includes the partition if the error concerns one.
     pub reason: String,
 }
 
 impl GroupOffsetsError {
-    /// Whether somebody still reads as a member of the group.
+    /// Whether the group still has active members.
     pub fn is_in_use(&self) -> bool {
         use RDKafkaErrorCode as Code;
         matches!(
@@ -88,7 +88,7 @@ impl GroupOffsetsError {
         )
     }
 
-    /// Whether the group's coordinator is about to be another one, or has just become it.
+    /// Whether the group's coordinator is moving or still loading.
     pub fn is_moving(&self) -> bool {
         use RDKafkaErrorCode as Code;
         matches!(
@@ -98,7 +98,7 @@ impl GroupOffsetsError {
     }
 }
 
-/// A consumer could not do what it was asked for.
+/// A consumer operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsumerError {
     #[error("could not subscribe to {topics} topics")]
@@ -171,7 +171,7 @@ pub enum ConsumerError {
         #[source]
         source: KafkaError,
     },
-    /// The blocking call was given up because the runtime is shutting down.
+    /// The blocking call was cancelled because the runtime is shutting down.
     #[error("could not wait for a Kafka call: the runtime is shutting down")]
     Stopped,
 }

@@ -1,5 +1,5 @@
-//! Offsets of consumer groups that have no members: the requests that the `rdkafka` crate has no calls for. They block
-//! their thread.
+//! Alters and deletes the offsets of consumer groups that have no members, which the `rdkafka` crate cannot do. These
+//! calls block the thread.
 
 use std::ffi::CString;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use crate::error::GroupOffsetsError;
 use crate::native::admin::{Options, Replies};
 use crate::native::{Event, text};
 
-/// What is done to the offsets of a group.
+/// A change to the offsets of a group.
 #[derive(Debug, Clone, Copy)]
 pub enum GroupOffsets<'a> {
     Set(&'a [(TopicPartition, i64)]),
     Delete(&'a [TopicPartition]),
 }
 
-/// Changes the offsets of a group, all or those that the broker lets through.
+/// Changes the offsets of a group. The broker may accept some partitions and reject others.
 ///
 /// # Errors
-/// When the group has members or cannot be reached, and for the first partition that was refused.
+/// If the group has members or its coordinator is unreachable, or with the first partition that was rejected.
 pub fn change_group_offsets<C: ClientContext>(
     client: &Client<C>,
     group: &str,
@@ -42,12 +42,12 @@ pub fn change_group_offsets<C: ClientContext>(
         .map_err(|_| refused(RDKafkaErrorCode::InvalidGroupId, "no group can have this name"))?;
     let list = change.list().map_err(invalid)?;
     let rk = client.native_ptr();
-    // SAFETY: the client is borrowed, and outlives both.
+    // SAFETY: the client is borrowed and outlives both the options and the queue.
     let options = unsafe { Options::new(rk, change.operation(), timeout) };
     // SAFETY: as above.
     let queue = unsafe { Replies::new(rk) };
     change.send(client, &name, (&list, &options, &queue));
-    // The broker answers within the request's time; the client itself ends a request that it could not send.
+    // librdkafka fails a request that is not sent or answered within `timeout`, so the longer wait is only a safeguard.
     let event = queue
         .wait(timeout.saturating_mul(2))
         .ok_or_else(|| refused(RDKafkaErrorCode::OperationTimedOut, "no answer came in time"))?;
@@ -117,7 +117,7 @@ impl GroupOffsets<'_> {
         }
     }
 
-    /// The error of the group, or of its first partition that has one.
+    /// Returns the group's error, or else the first partition error.
     fn judge(self, event: &Event) -> Result<(), (RDKafkaErrorCode, String)> {
         let Some(group) = self.group_result(event) else {
             return Err((
@@ -125,10 +125,10 @@ impl GroupOffsets<'_> {
                 "the answer names no group".to_owned(),
             ));
         };
-        // SAFETY: the result lives as long as the event, which is borrowed; so does what it lends.
+        // SAFETY: the result, and everything that it points to, lives as long as the borrowed event.
         let error = unsafe { sys::rd_kafka_group_result_error(group) };
         if !error.is_null() {
-            // SAFETY: not null, and lent by the result.
+            // SAFETY: the error is not null and is owned by the result.
             let code = unsafe { sys::rd_kafka_error_code(error) };
             // SAFETY: as above.
             let lent = unsafe { sys::rd_kafka_error_string(error) };
@@ -136,7 +136,7 @@ impl GroupOffsets<'_> {
             let reason = unsafe { text(lent) }.into_owned();
             return Err((RDKafkaErrorCode::from(code), reason));
         }
-        // SAFETY: as of the error above.
+        // SAFETY: the result lives as long as the borrowed event.
         let list = unsafe { sys::rd_kafka_group_result_partitions(group) };
         // SAFETY: null, or a list that lives as long as the event.
         let Some(list) = (unsafe { list.as_ref() }) else {
@@ -164,7 +164,7 @@ impl GroupOffsets<'_> {
         let mut count = 0;
         let groups = match self {
             Self::Set(_) => {
-                // SAFETY: the event is alive; null if it is of another kind.
+                // SAFETY: the event is alive. The result is null for other event types.
                 let result = unsafe { sys::rd_kafka_event_AlterConsumerGroupOffsets_result(event.ptr()) };
                 if result.is_null() {
                     return None;
@@ -173,7 +173,7 @@ impl GroupOffsets<'_> {
                 unsafe { sys::rd_kafka_AlterConsumerGroupOffsets_result_groups(result, &raw mut count) }
             }
             Self::Delete(_) => {
-                // SAFETY: the event is alive; null if it is of another kind.
+                // SAFETY: the event is alive. The result is null for other event types.
                 let result = unsafe { sys::rd_kafka_event_DeleteConsumerGroupOffsets_result(event.ptr()) };
                 if result.is_null() {
                     return None;

@@ -1,10 +1,10 @@
-//! Batch produce and batch consume over rdkafka's native handle: a small safe API around librdkafka's C batch calls.
+//! A small safe API over librdkafka's C batch calls for producing and consuming.
 //!
-//! The only crate with `unsafe`: the safe wrapper costs more than half of what librdkafka can do, since it turns a topic
-//! name into a C string for each record, boxes each opaque and makes an event of each message. Everything that is not
-//! done once a record (configuration, group membership, administration) stays with the `rdkafka` crate.
+//! This is the only crate with `unsafe`. The `rdkafka` crate's safe wrapper loses more than half of librdkafka's
+//! throughput, because for each record it converts the topic name to a C string, boxes the opaque and creates an event.
+//! Everything that is not per record (configuration, group membership, administration) still uses `rdkafka`.
 //!
-//! Nothing here knows connectors, retries or configuration keys of the Java client.
+//! This crate knows nothing about connectors, retries or the Java client's configuration keys.
 
 use std::sync::Arc;
 

@@ -1,11 +1,11 @@
-//! Who is told what a client measures.
+//! The callback interface for client statistics.
 
-/// Hears of one client. Called by whoever polls it, so it may not wait.
+/// Receives the statistics of one client. It is called by the task that polls the client, so it must not block.
 pub trait Listener: Send + Sync {
-    /// What the client has measured since it began and since the last time, as JSON (librdkafka's STATISTICS.md). Comes as
-    /// often as `statistics.interval.ms` says, and never without it.
+    /// Receives cumulative and per-interval statistics as JSON (see librdkafka's STATISTICS.md). Called every
+    /// `statistics.interval.ms`, and never if that is unset.
     fn statistics(&self, json: &str);
 
-    /// A record for this topic was not written. Its lane is told too.
+    /// A record for this topic failed. Its lane also gets a delivery report.
     fn not_written(&self, topic: &str);
 }

@@ -1,7 +1,7 @@
-//! librdkafka's in-memory broker, for trying Towpath out without a Kafka cluster.
+//! librdkafka's in-memory broker, for trying Towpath without a Kafka cluster.
 //!
-//! It knows no CreateTopics request, keeps only the newest few megabytes of a partition, and its `read_committed` cannot
-//! be trusted: good for a demonstration, not a broker to keep anything in.
+//! It does not support CreateTopics, keeps only the newest few megabytes of a partition, and does not implement
+//! `read_committed` reliably. It suits demos, not real data.
 
 use std::fmt;
 
@@ -9,12 +9,12 @@ use rdkafka::error::KafkaError;
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;
 
-/// A broker inside this process, reachable on 127.0.0.1 while it lives.
+/// An in-process broker that listens on 127.0.0.1 until it is dropped.
 pub struct MockBroker {
     cluster: MockCluster<'static, DefaultProducerContext>,
 }
 
-/// The built-in broker could not do what it was asked for.
+/// An operation on the built-in broker failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MockBrokerError {
     #[error("could not start the built-in broker")]
@@ -36,12 +36,12 @@ impl MockBroker {
         Ok(Self { cluster })
     }
 
-    /// `host:port`, as `bootstrap.servers` wants it.
+    /// Returns `host:port`, for `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> String {
         self.cluster.bootstrap_servers()
     }
 
-    /// Fails if the topic is there already.
+    /// Creates a topic. Fails if it already exists.
     pub fn create_topic(&self, topic: &str, partitions: i32) -> Result<(), MockBrokerError> {
         let created = self.cluster.create_topic(topic, partitions, 1);
         created.map_err(|source| MockBrokerError::CreateTopic {
@@ -50,7 +50,7 @@ impl MockBroker {
         })
     }
 
-    /// The cluster itself, to make it misbehave in tests.
+    /// Returns the underlying mock cluster, for injecting faults in tests.
     pub fn cluster(&self) -> &MockCluster<'static, DefaultProducerContext> {
         &self.cluster
     }

@@ -1,6 +1,6 @@
-//! Owned native handles (client, queue, topic) and the callbacks that librdkafka's own threads run.
+//! Owned native handles (client, queue, topic) and the callbacks that run on librdkafka's threads.
 //!
-//! Not for the calls that carry records: those are beside the producer and the consumer.
+//! The calls that carry records are in the `producer` and `consumer` modules.
 
 pub(crate) mod admin;
 mod client;
@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use crate::producer::sticky::{Sticky, partitioner};
 pub(crate) use client::{Client, log};
 
-/// A text that librdkafka lends; null is empty.
+/// Borrows a C string from librdkafka. Null becomes the empty string.
 ///
 /// # Safety
 /// `text` is null or a C string that lives for `'a`.
@@ -26,11 +26,11 @@ pub(crate) unsafe fn text<'a>(text: *const c_char) -> Cow<'a, str> {
     if text.is_null() {
         return Cow::Borrowed("");
     }
-    // SAFETY: see above.
+    // SAFETY: guaranteed by the caller.
     unsafe { CStr::from_ptr(text) }.to_string_lossy()
 }
 
-/// An error of a connection without how long it took and how often it has happened, which make each another one.
+/// Strips the elapsed time and repeat count from a connection error, so that repeated errors compare equal.
 fn without_circumstances(error: &str) -> &str {
     match error.rsplit_once(" (after ") {
         Some((reason, circumstances)) if circumstances.ends_with(')') => reason,
@@ -48,7 +48,7 @@ pub(crate) fn client_name(rk: *const sys::rd_kafka_t) -> String {
     unsafe { text(name) }.into_owned()
 }
 
-/// A queue of librdkafka that tells when it stops being empty.
+/// A librdkafka queue that sends a notification when it becomes non-empty.
 pub(crate) struct Queue {
     queue: NonNull<sys::rd_kafka_queue_t>,
     /// The callback's argument: kept here so that it outlives the callback.
@@ -57,13 +57,13 @@ pub(crate) struct Queue {
     _client: Arc<dyn Any + Send + Sync>,
 }
 
-// SAFETY: librdkafka's queues are locked inside and may be used from any thread.
+// SAFETY: librdkafka's queues are locked internally and may be used from any thread.
 unsafe impl Send for Queue {}
 // SAFETY: as above.
 unsafe impl Sync for Queue {}
 
 impl Queue {
-    /// Takes over `queue`, a reference of our own. `ready` gets a permit each time the queue stops being empty.
+    /// Takes ownership of `queue`. `ready` gets a permit each time the queue becomes non-empty.
     ///
     /// # Safety
     /// `queue` is a reference that the caller owns, to a queue of the client that `client` keeps alive.
@@ -73,7 +73,7 @@ impl Queue {
         client: Arc<dyn Any + Send + Sync>,
     ) -> Self {
         let opaque = Arc::as_ptr(&ready).cast_mut().cast::<c_void>();
-        // SAFETY: `ready` is kept in `self` until the callback is taken off again in `drop`.
+        // SAFETY: `self` keeps `ready` alive until `drop` removes the callback.
         unsafe { sys::rd_kafka_queue_cb_event_enable(queue.as_ptr(), Some(queue_ready), opaque) };
         Self {
             queue,
@@ -82,12 +82,12 @@ impl Queue {
         }
     }
 
-    /// The main queue of a client that was made here.
+    /// Returns the main queue of `client`.
     pub(crate) fn main(client: &Arc<Client>) -> Self {
         // SAFETY: the client is alive.
         let queue = unsafe { sys::rd_kafka_queue_get_main(client.ptr()) };
         let queue = NonNull::new(queue).expect("every client has a main queue");
-        // SAFETY: the reference is ours, and the client's `Arc` goes along.
+        // SAFETY: we own the queue reference, and the `Arc` keeps the client alive.
         unsafe {
             Self::new(
                 queue,
@@ -115,7 +115,7 @@ impl Queue {
 
 impl Drop for Queue {
     fn drop(&mut self) {
-        // SAFETY: taking the callback off waits for one that is running (both hold the queue's lock).
+        // SAFETY: removing the callback waits for a running one, because both hold the queue's lock.
         unsafe { sys::rd_kafka_queue_cb_event_enable(self.ptr(), None, ptr::null_mut()) };
         // SAFETY: the reference is ours and not used after this.
         unsafe { sys::rd_kafka_queue_destroy(self.ptr()) };
@@ -128,11 +128,11 @@ impl fmt::Debug for Queue {
     }
 }
 
-/// An event taken from a queue; what it lends (messages, partitions) lives as long as it does.
+/// An event taken from a queue. Its messages and partitions live as long as it does.
 pub(crate) struct Event(NonNull<sys::rd_kafka_event_t>);
 
 impl Event {
-    /// Takes over an event that the caller owns.
+    /// Takes ownership of an event.
     pub(crate) fn of(event: NonNull<sys::rd_kafka_event_t>) -> Self {
         Self(event)
     }
@@ -152,21 +152,21 @@ impl Event {
     }
 
     pub(crate) fn error_text(&self) -> String {
-        // SAFETY: the event is ours and lends the text.
+        // SAFETY: we own the event, which owns the returned text.
         let lent = unsafe { sys::rd_kafka_event_error_string(self.ptr()) };
         // SAFETY: null or a C string, and the event is borrowed.
         without_circumstances(&unsafe { text(lent) }).to_owned()
     }
 
-    /// What the client has measured, as JSON.
+    /// Returns the client's statistics as JSON.
     pub(crate) fn statistics(&self) -> Cow<'_, str> {
-        // SAFETY: the event is ours and lends the text.
+        // SAFETY: we own the event, which owns the returned text.
         let lent = unsafe { sys::rd_kafka_event_stats(self.ptr()) };
         // SAFETY: null or a C string that lives as long as the event, which is borrowed.
         unsafe { text(lent) }
     }
 
-    /// The partitions that a rebalance or a commit is about.
+    /// The partitions of a rebalance or commit event.
     pub(crate) fn partitions(&self) -> &[sys::rd_kafka_topic_partition_t] {
         // SAFETY: the event is ours and owns the list.
         let list = unsafe { sys::rd_kafka_event_topic_partition_list(self.ptr()) };
@@ -190,32 +190,33 @@ impl Drop for Event {
     }
 }
 
-/// A topic as the producer addresses it.
+/// A producer's handle to a topic.
 pub(crate) struct Topic {
     rkt: NonNull<sys::rd_kafka_topic_t>,
     sticky: Arc<Sticky>,
     client: Arc<Client>,
 }
 
-// SAFETY: topic handles are reference counted and locked inside librdkafka.
+// SAFETY: librdkafka reference counts and locks topic handles internally.
 unsafe impl Send for Topic {}
 // SAFETY: as above.
 unsafe impl Sync for Topic {}
 
 impl Topic {
-    /// `None` if no topic can have this name. To be made once for each name: librdkafka keeps the first.
+    /// Returns `None` if the name is invalid. Call it only once per name, because librdkafka keeps the first handle's
+    /// configuration.
     pub(crate) fn new(client: &Arc<Client>, name: &str, sticky: Sticky) -> Option<Self> {
         let name = CString::new(name).ok()?;
         let sticky = Arc::new(sticky);
         client.keep(&sticky);
-        // SAFETY: the client is alive. The configuration is ours until a topic is made of it.
+        // SAFETY: the client is alive. We own the configuration until a topic is created from it.
         let config = unsafe { sys::rd_kafka_default_topic_conf_dup(client.ptr()) };
         let opaque = Arc::as_ptr(&sticky).cast_mut().cast::<c_void>();
         // SAFETY: the configuration is valid, and the client keeps the opaque's object.
         unsafe { sys::rd_kafka_topic_conf_set_opaque(config, opaque) };
-        // SAFETY: as above; the function has the signature librdkafka asks for and lives for ever.
+        // SAFETY: as above. The callback is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_topic_conf_set_partitioner_cb(config, Some(partitioner)) };
-        // SAFETY: the client is alive, the name is a C string, and the configuration is taken over.
+        // SAFETY: the client is alive, the name is a C string, and librdkafka takes ownership of the configuration.
         let rkt = unsafe { sys::rd_kafka_topic_new(client.ptr(), name.as_ptr(), config) };
         NonNull::new(rkt).map(|rkt| Self {
             rkt,
@@ -250,9 +251,9 @@ impl fmt::Debug for Topic {
     }
 }
 
-/// Runs on librdkafka's threads with the queue's lock held: it may only wake somebody up.
+/// Runs on librdkafka's threads with the queue's lock held, so it must do nothing but wake a waiter.
 unsafe extern "C" fn queue_ready(_client: *mut sys::rd_kafka_t, opaque: *mut c_void) {
-    // SAFETY: `opaque` is the `Notify` that the `Queue` keeps until the callback is taken off.
+    // SAFETY: `opaque` is the `Notify` that the `Queue` keeps alive until the callback is removed.
     let ready = unsafe { &*opaque.cast_const().cast::<Notify>() };
     ready.notify_one();
 }

@@ -1,13 +1,13 @@
-//! A producer that several tasks share, each through a lane of its own.
+//! A producer that several tasks share, each through its own [`Lane`].
 //!
-//! Records go in by librdkafka's batch call, delivery reports come out by its event queue, and neither costs an
-//! allocation a record. There is no thread and no task here: a callback of librdkafka wakes one of the lanes that wait,
-//! and that one hands the reports out to all. Log lines do not travel by the queue, so an idle producer needs no care.
+//! Records go in through librdkafka's batch call and delivery reports come out of its event queue, neither with a
+//! per-record allocation. There is no background thread or task: a librdkafka callback wakes one waiting lane, which
+//! distributes the reports to all lanes. Log lines bypass the queue, so an idle producer needs no polling.
 //!
-//! # Why it is done this way
-//! Measured with `examples/throughput.rs`; the figures are in its header. Payloads are copied: librdkafka allocates one
-//! block a message anyway and the copy of a small record is lost in that, while a borrowed payload would have to be kept
-//! and looked up again for each report.
+//! # Design
+//! Measured with `examples/throughput.rs`. Payloads are copied: librdkafka allocates one block per message anyway, so
+//! copying a small record costs almost nothing, whereas a borrowed payload would have to be kept and looked up again
+//! for each report.
 
 mod batches;
 mod enqueue;
@@ -42,80 +42,81 @@ pub use sticky::ROUND_ROBIN;
 use sticky::{Partitioning, Sticky};
 use window::Window;
 
-/// How many bits of a token are the caller's; the rest of librdkafka's 64-bit opaque says which lane it belongs to.
+/// The width of the caller's token. The remaining bits of librdkafka's 64-bit opaque identify the lane.
 pub const TOKEN_BITS: u32 = 48;
 /// The largest token.
 pub const MAX_TOKEN: u64 = (1 << TOKEN_BITS) - 1;
 
-/// What a message costs in librdkafka beside its key and value: its descriptor, and malloc's share.
+/// librdkafka's memory overhead per message, in addition to key and value: the descriptor and allocator overhead.
 pub const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
-/// Java's default of `batch.size`: how many bytes without a key go to a partition before there is another.
+/// Java's default `batch.size`: how many bytes of keyless records go to one partition before the next is chosen.
 const STRETCH: usize = 16_384;
 
-/// Records go to librdkafka in chunks of this many, so that the list of them stays in the processor's cache.
+/// Records are passed to librdkafka in chunks of this size, so that a chunk stays in the CPU cache.
 const CHUNK: usize = 128;
 
-/// How long it is worth to have librdkafka look for a producer id earlier than it would by itself.
+/// The time limit for prompting librdkafka to request a producer id early.
 const HASTE: Duration = Duration::from_secs(1);
 const MAX_HASTY_QUESTIONS: usize = 3;
 
-/// A record to be sent; nothing in it is owned.
+/// A borrowed view of a record to send.
 #[derive(Debug, Clone, Copy)]
 pub struct RecordRef<'a> {
     pub topic: &'a Arc<str>,
-    /// `None`: where the hash of the key says, as in Java; without a key, where those before went, for a while.
+    /// With `None`, the partition follows from the key's hash, as in Java. Records without a key use the sticky
+    /// partition.
     pub partition: Option<i32>,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
-    /// Milliseconds since 1970; `None` is now. librdkafka takes 0 for now too.
+    /// Milliseconds since the Unix epoch. `None` means now, and librdkafka treats 0 as now too.
     pub timestamp: Option<i64>,
     pub headers: &'a [Header],
-    /// Comes back with the delivery; at most [`MAX_TOKEN`].
+    /// Returned with the delivery report. At most [`MAX_TOKEN`].
     pub token: u64,
 }
 
-/// What became of a record.
+/// The delivery report of one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delivery {
     pub token: u64,
     pub result: Result<Position, RDKafkaErrorCode>,
 }
 
-/// Where a record was written. The offset is negative if the broker was not asked to say (`acks=0`).
+/// Where a record was written. The offset is negative with `acks=0`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     pub partition: i32,
     pub offset: i64,
 }
 
-/// What [`Lane::try_send`] did.
+/// The result of [`Lane::try_send`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sent {
-    /// How many records from the front were taken; each of them gets one delivery.
+    /// How many leading records were accepted. Each gets one delivery report.
     pub count: usize,
-    /// Why the others were not.
+    /// Why the remaining records were not accepted.
     pub stop: Stop,
 }
 
-/// Why records were left.
+/// Why a send stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Stop {
-    /// None were.
+    /// All records were accepted.
     Done,
-    /// There is no room; [`Lane::room`] waits for it.
+    /// The buffer is full. [`Lane::room`] waits for space.
     Full,
-    /// The cluster says that it has no such topic. It is looked for again in the background.
+    /// The topic does not exist. librdkafka keeps looking for it in the background.
     UnknownTopic(Arc<str>),
 }
 
-/// What is wrong with the connection to the cluster. librdkafka goes on trying, whatever it is; whether there is a point
-/// in waiting (a wrong password, say) is the caller's to judge.
+/// An error in the connection to the cluster. librdkafka always retries. The caller decides whether waiting can help;
+/// for a wrong password it cannot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trouble {
     pub code: RDKafkaErrorCode,
     pub text: String,
-    /// When it began.
+    /// When the outage began.
     pub since: Instant,
 }
 
@@ -126,13 +127,13 @@ impl Trouble {
     }
 }
 
-/// A producer, to be shared: clones are the same producer, which ends with the last of them and of its lanes.
+/// A shareable producer. Clones refer to the same client, which is closed when the last clone and lane are dropped.
 #[derive(Debug, Clone)]
 pub struct BatchProducer {
     shared: Arc<Shared>,
 }
 
-/// What the lanes have in common. Topics and the queue come before the client, which must be the last to go.
+/// The state that all lanes share. The client is declared last because it must outlive the topics and the queue.
 struct Shared {
     topics: Mutex<HashMap<Arc<str>, Option<Arc<Topic>>>>,
     partitioning: Partitioning,
@@ -142,23 +143,23 @@ struct Shared {
     batches: Batches,
     lanes: Mutex<Lanes>,
     queue: Queue,
-    /// Woken when deliveries made room.
+    /// Notified when delivery reports free buffer space.
     freed: Notify,
     trouble: Mutex<Option<Trouble>>,
-    /// Whether an idempotent producer may still wait for its id without need; see [`Shared::hasten_id`].
+    /// Whether an idempotent producer may still be waiting needlessly for its producer id; see [`Shared::hasten_id`].
     may_lack_id: AtomicBool,
     listener: OnceLock<Arc<dyn Listener>>,
     client: Arc<Client>,
 }
 
 impl BatchProducer {
-    /// `buffer_bytes` limits what waits in librdkafka, [`MESSAGE_OVERHEAD_BYTES`] a record included.
+    /// `buffer_bytes` limits the bytes queued in librdkafka, counting [`MESSAGE_OVERHEAD_BYTES`] per record.
     pub fn new(config: &ClientConfig, buffer_bytes: NonZeroUsize) -> Result<Self, ClientError> {
         let mut config = config.clone();
-        // Ours is the limit that counts: librdkafka's ignores keys and overhead, and knows no lanes.
+        // The lanes enforce the real limit. librdkafka's own ignores keys and overhead, and is not per lane.
         let most_messages = buffer_bytes.get().div_ceil(MESSAGE_OVERHEAD_BYTES).max(CHUNK);
         config.set("queue.buffering.max.messages", most_messages.to_string());
-        // Ours is the partitioner too, which is to be asked when it is time for a choice.
+        // Disable librdkafka's stickiness, so that it calls our partitioner whenever a partition must be chosen.
         config.set("sticky.partitioning.linger.ms", "0");
         let partitioning = Partitioning::from_setting(config.get("partitioner"));
         if partitioning == Partitioning::RoundRobin {
@@ -191,7 +192,7 @@ impl BatchProducer {
         })
     }
 
-    /// Tells this one what the producer measures. The first stays.
+    /// Sets the listener that receives the producer's statistics. Later calls have no effect.
     pub fn heard_by(self, listener: Arc<dyn Listener>) -> Self {
         self.shared.listener.get_or_init(|| listener);
         self
@@ -207,7 +208,7 @@ impl BatchProducer {
         self.shared.client.throttled_at()
     }
 
-    /// A new user of this producer.
+    /// Opens a new lane for one user of this producer.
     pub fn lane(&self) -> Result<Lane, SendError> {
         Lane::open(&self.shared)
     }
@@ -217,34 +218,34 @@ impl BatchProducer {
         self.shared.lanes().open_count()
     }
 
-    /// Whether both are one producer.
+    /// Whether both handles refer to the same producer.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// Why the producer must be replaced, if it must.
+    /// Returns the fatal error, if any. A producer that has one must be replaced.
     pub fn fatal_error(&self) -> Option<String> {
         self.shared.client.fatal_error()
     }
 
-    /// What kind of error [`BatchProducer::fatal_error`] is.
+    /// Returns the code of [`BatchProducer::fatal_error`].
     pub fn fatal_code(&self) -> Option<RDKafkaErrorCode> {
         self.shared.client.fatal_code()
     }
 
-    /// The last trouble with the connection, if nothing has worked since.
+    /// Returns the last connection error, unless a request has succeeded since.
     pub fn trouble(&self) -> Option<Trouble> {
         self.shared.pump();
         self.shared.trouble().clone()
     }
 
-    /// Takes what the producer has to say, for one whose lanes are idle: they do it whenever they do anything.
+    /// Processes pending events. Needed only while all lanes are idle, because active lanes do this on every call.
     pub fn listen(&self) {
         self.shared.pump();
     }
 
-    /// How many partitions the cluster says a topic has; `None` if there is no such topic. The question lets a broker
-    /// that creates topics by itself create this one. Waits on a thread that may block.
+    /// Returns a topic's partition count, or `None` if it does not exist. The request lets the broker auto-create the
+    /// topic. Runs on a blocking thread.
     pub async fn partition_count(
         &self,
         topic: &str,
@@ -255,16 +256,16 @@ impl BatchProducer {
         answer.unwrap_or(Err(RDKafkaErrorCode::BrokerDestroy))
     }
 
-    /// Ends the producer if nobody else has it. What was not sent is dropped.
+    /// Closes the producer if this is the last handle. Unsent records are dropped.
     pub async fn close(self) {
-        // Joins librdkafka's threads, so not on a thread of the runtime. A panic in there is nothing to act on here.
+        // Dropping joins librdkafka's threads, so do it on a blocking thread. A panic there is ignored.
         let _closed = tokio::task::spawn_blocking(move || drop_here(self)).await;
     }
 }
 
 impl Shared {
     fn lanes(&self) -> MutexGuard<'_, Lanes> {
-        // Nothing in there can panic half-way; a poisoned lock would only hide the first panic.
+        // No update under this lock can panic halfway, and a poison error would only hide the original panic.
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -272,7 +273,7 @@ impl Shared {
         self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The handle of a topic, or `None` if no topic can have that name.
+    /// Returns the handle of a topic, or `None` if the name is invalid.
     fn topic(&self, name: &Arc<str>) -> Option<Arc<Topic>> {
         let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = topics.get(name) {
@@ -305,10 +306,10 @@ impl Shared {
         Ok(answer?.map(|topic| topic.partitions))
     }
 
-    /// librdkafka asks for the id of an idempotent producer whenever a broker has told of the cluster, but the broker of
-    /// the bootstrap servers, which did that first, is being left then, and the others may not be connected yet. In that
-    /// case it looks again after 500 ms, and nothing is sent until then. Another question about the cluster, which waits
-    /// for a broker that is connected, has it look as soon as there is one.
+    /// Avoids a 500 ms delay before an idempotent producer's first send. librdkafka requests the producer id after each
+    /// metadata response. After the first one, the bootstrap connection is closing and no other may be open yet, so it
+    /// retries only after 500 ms. A second metadata request waits for a connected broker, and so triggers the id
+    /// request as soon as there is one.
     fn hasten_id(&self, topic: &Topic, timeout: Duration) {
         if !self.may_lack_id.swap(false, Ordering::Relaxed) {
             return;
@@ -318,16 +319,16 @@ impl Shared {
             let left = end.saturating_duration_since(Instant::now());
             enqueue::describe(&self.client, topic, left).is_ok()
         };
-        // One that is put to the connection that is being left fails at once.
+        // Retry, because a request on the closing bootstrap connection fails at once.
         let _asked = (0..MAX_HASTY_QUESTIONS).any(|_| asks());
     }
 
-    /// Hands out the delivery reports that are there. Returns whether there were any.
+    /// Distributes pending delivery reports to the lanes. Returns whether there were any.
     fn pump(&self) -> bool {
         let mut any = false;
         loop {
             let mut lanes = self.lanes();
-            // Polled under the lock, so that two lanes doing this at once keep the reports' order.
+            // Poll under the lock, so that concurrent lanes preserve the order of the reports.
             let Some(event) = self.queue.poll() else { break };
             match event.kind() {
                 sys::RD_KAFKA_EVENT_DR => {
@@ -350,7 +351,7 @@ impl Shared {
             }
             drop(lanes);
             self.tell(&event);
-            // Frees the messages, which takes longer than handing out what became of them.
+            // Freeing the messages takes longer than distributing their reports, so do it without the lock.
             drop(event);
         }
         if any {
@@ -378,7 +379,7 @@ impl Shared {
     fn note_trouble(&self, event: &Event) {
         let mut trouble = Trouble::new(RDKafkaErrorCode::from(event.error()), event.error_text());
         tracing::debug!(client = %self.client.name(), code = %trouble.code, "{}", trouble.text);
-        // The end of the producer says nothing of the connection, and that all brokers are down nothing of why.
+        // A fatal error is not about the connection, and `AllBrokersDown` does not include the cause.
         if !matches!(
             trouble.code,
             RDKafkaErrorCode::Fatal | RDKafkaErrorCode::Fenced | RDKafkaErrorCode::AllBrokersDown
@@ -400,12 +401,13 @@ impl fmt::Debug for Shared {
     }
 }
 
-/// Headers are not counted: a report does not say how large they were.
+/// Returns the buffer space that a record uses. Headers are not counted, because delivery reports do not include their
+/// size.
 fn cost_of(record: &RecordRef<'_>) -> usize {
     MESSAGE_OVERHEAD_BYTES + record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)
 }
 
-/// A transactional producer has its id from its coordinator, before it is asked for anything else.
+/// A transactional producer gets its id from its coordinator before it does anything else.
 fn may_lack_id(config: &ClientConfig) -> bool {
     config.get("enable.idempotence") == Some("true") && config.get("transactional.id").is_none()
 }

@@ -1,14 +1,13 @@
-//! The way back to the cluster for clients that know no broker any more.
+//! Re-bootstraps clients that have lost all their brokers.
 //!
-//! The only broker of a KRaft cluster that stops answers for a moment still, but is no member any more: its metadata lists
-//! topics and no broker. librdkafka takes that for the news that all its brokers are gone and gives them up
-//! (confluentinc/librdkafka issue 5301). Before 2.15 it did not go back to the bootstrap servers then (issue 5282): such a
-//! client asked nobody for anything, said nothing, and waited for ever.
+//! While the only broker of a KRaft cluster shuts down, it briefly returns metadata that lists topics but no brokers.
+//! librdkafka then discards all its brokers (confluentinc/librdkafka issue 5301). Before 2.15 it did not return to the
+//! bootstrap servers (issue 5282), so such a client hung forever without an error.
 //!
-//! So one thread looks at all clients that last, and those that have lost all their brokers get their bootstrap servers again.
-//! It is of the process, as librdkafka's own threads are, and is not joined: it has nothing to finish.
+//! One thread therefore checks all long-lived clients, and re-adds the bootstrap servers to any that knows no broker.
+//! Like librdkafka's own threads it lives as long as the process. It is never joined, because it has nothing to finish.
 //!
-//! Not for clients whose brokers are all gone for good while new ones are at the old bootstrap servers.
+//! This does not cover a cluster whose brokers were all replaced by new ones at the same bootstrap addresses.
 
 use std::ffi::CString;
 use std::fmt;
@@ -26,9 +25,10 @@ use crate::context::Quiet;
 use crate::ending::EndsElsewhere;
 use crate::native;
 
-/// How often the clients are looked at: an outage of the only broker takes longer.
+/// The interval between checks. An outage of the only broker lasts longer than this.
 const LOOK: Duration = Duration::from_secs(1);
-/// The most looks between two times that a client gets its servers: each time it keeps a copy of their addresses.
+/// The maximum number of checks between two re-bootstraps. They back off because the client keeps a copy of the
+/// addresses each time.
 const RARELY: u32 = 64;
 
 static GUARDED: Guarded = Guarded {
@@ -45,20 +45,21 @@ struct Guarded {
 struct Watched {
     rk: NonNull<sys::rd_kafka_t>,
     bootstrap_servers: CString,
-    /// How often it was looked at since it knew a broker.
+    /// The number of consecutive checks in which the client knew no broker.
     looks_without: u32,
-    /// Whether it ever knew one.
+    /// Whether the client has ever known a broker.
     knew_brokers: bool,
 }
 
-// SAFETY: librdkafka's client handle may be used from any thread. It is alive: its owner takes it off the list first.
+// SAFETY: a librdkafka client handle may be used from any thread. It is alive, because its owner unregisters it before
+// destroying it.
 unsafe impl Send for Watched {}
 
-/// Has a client looked after until it is dropped, which has to be before the client ends.
+/// Keeps a client registered for re-bootstrapping. It must be dropped before the client is destroyed.
 #[derive(Debug)]
 pub(crate) struct Reach(NonNull<sys::rd_kafka_t>);
 
-// SAFETY: only compared, never followed.
+// SAFETY: the pointer is only compared, never dereferenced.
 unsafe impl Send for Reach {}
 // SAFETY: as above.
 unsafe impl Sync for Reach {}
@@ -67,8 +68,9 @@ impl Reach {
     /// # Safety
     /// The client is alive until the returned value is dropped.
     pub(crate) unsafe fn new(rk: NonNull<sys::rd_kafka_t>, config: &ClientConfig) -> Self {
-        // Without servers, or with a zero byte in them, there is nobody to go back to. Nor by the canonical names of servers:
-        // those would be added as they are, and hosts that authenticate by another name would refuse the client.
+        // Skip clients whose bootstrap servers are missing or contain a NUL byte. Also skip those that resolve
+        // canonical names: the servers would be re-added unresolved, and hosts that authenticate under another name
+        // would reject the client.
         let is_canonical =
             config.get("client.dns.lookup") == Some("resolve_canonical_bootstrap_servers_only");
         let servers = config.get("bootstrap.servers").filter(|_| !is_canonical);
@@ -93,7 +95,7 @@ impl Drop for Reach {
 }
 
 impl Guarded {
-    /// While this is held, no client in it ends.
+    /// No registered client is destroyed while this guard is held.
     fn clients(&self) -> MutexGuard<'_, Vec<Watched>> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -115,14 +117,15 @@ fn guard() {
         let mut clients = waited.unwrap_or_else(PoisonError::into_inner);
         clients.iter_mut().for_each(Watched::look);
         drop(clients);
-        // Nobody unparks it.
+        // Used as a sleep: nothing unparks this thread.
         std::thread::park_timeout(LOOK);
     }
 }
 
 impl Watched {
-    /// Servers that the client still has are not added again, so it does not matter that one may know no broker because none
-    /// has answered yet. One that has lost its brokers may lose them again between two looks, hence again and again.
+    /// Re-adds the bootstrap servers if the client knows no broker. That is harmless for a client that is still
+    /// connecting, because known servers are not added twice. It repeats because a client can lose its brokers again
+    /// between two checks.
     fn look(&mut self) {
         if self.knows_brokers() {
             self.looks_without = 0;
@@ -152,12 +155,13 @@ impl Watched {
     }
 }
 
-/// A consumer of the `rdkafka` crate that finds back to a cluster that was away, and that may be dropped anywhere. For its
-/// `Consumer` methods.
+/// An `rdkafka` consumer that re-bootstraps after losing all brokers and may be dropped on any thread. It dereferences
+/// to the consumer, for its `Consumer` methods.
 pub struct LastingConsumer(EndsElsewhere<Watching>);
 
 struct Watching {
-    /// Before the consumer: it ends first. One that loses its brokers while it closes does not come back to leave its group.
+    /// Declared first so that it is dropped first. A consumer that loses its brokers while closing does not reconnect
+    /// to leave its group.
     _reach: Reach,
     consumer: BaseConsumer<Quiet>,
 }
@@ -175,7 +179,7 @@ impl LastingConsumer {
         })))
     }
 
-    /// Where a partition ended for the broker that answered the last fetch from it; 0 before the first.
+    /// Returns a partition's high watermark from the last fetch response, or 0 before the first.
     pub fn high_watermark(&self, topic: &str, partition: i32) -> i64 {
         let Ok(topic) = CString::new(topic) else { return 0 };
         let (mut low, mut high) = (0, 0);

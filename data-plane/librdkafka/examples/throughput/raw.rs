@@ -1,4 +1,4 @@
-//! The ceiling: librdkafka's batch calls with nothing around them.
+//! The baseline: librdkafka's batch calls without any wrapper.
 
 use std::ffi::{CString, c_int};
 use std::ptr;
@@ -29,7 +29,7 @@ pub(super) fn produce(work: &Work, topic: &Arc<str>) -> Outcome<Lived> {
     unsafe { sys::rd_kafka_conf_set_events(config.ptr(), sys::RD_KAFKA_EVENT_DR) };
     let mut text = [0u8; 512];
     let kind = sys::rd_kafka_type_t::RD_KAFKA_PRODUCER;
-    // SAFETY: a valid configuration, which is taken over, and a buffer of the length given.
+    // SAFETY: the configuration is valid and librdkafka takes ownership of it. The buffer has the given length.
     let client = unsafe { sys::rd_kafka_new(kind, config.ptr(), text.as_mut_ptr().cast(), text.len()) };
     std::mem::forget(config);
     let client = Client(client);
@@ -65,7 +65,7 @@ pub(super) fn produce(work: &Work, topic: &Arc<str>) -> Outcome<Lived> {
         }
         done += delivered(queue, wait)?;
     }
-    // SAFETY: both are ours.
+    // SAFETY: we own the queue and the topic.
     unsafe { sys::rd_kafka_queue_destroy(queue) };
     // SAFETY: as above.
     unsafe { sys::rd_kafka_topic_destroy(topic) };
@@ -107,7 +107,7 @@ pub(super) fn consume(work: &Work, topic: &Arc<str>) -> Outcome<Lived> {
     let source = unsafe { sys::rd_kafka_queue_get_partition(client, name.as_ptr(), 0) };
     // SAFETY: both queues are alive.
     unsafe { sys::rd_kafka_queue_forward(source, queue) };
-    // SAFETY: ours.
+    // SAFETY: we own this queue reference.
     unsafe { sys::rd_kafka_queue_destroy(source) };
     consumer.subscribe(&[topic])?;
     let mut batch = vec![ptr::null_mut(); work.poll];
@@ -127,7 +127,7 @@ pub(super) fn consume(work: &Work, topic: &Arc<str>) -> Outcome<Lived> {
             done += 1;
         }
     }
-    // SAFETY: ours.
+    // SAFETY: we own the queue.
     unsafe { sys::rd_kafka_queue_destroy(queue) };
     if done < work.records || bytes != done * work.value.len() {
         return Err(format!("read {done} records and {bytes} bytes").into());

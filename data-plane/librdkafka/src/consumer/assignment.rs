@@ -1,4 +1,4 @@
-//! Partitions that are taken over and released, and where they are read from.
+//! Confirms partition assignments and revocations, and chooses the start offsets.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(super) enum OffsetReset {
 }
 
 impl OffsetReset {
-    /// librdkafka has names of its own beside Java's, and has checked that it is one of them.
+    /// Accepts librdkafka's aliases as well as Java's values. librdkafka has already validated the value.
     pub(super) fn of(config: &ClientConfig) -> Self {
         match config.get("auto.offset.reset") {
             Some("smallest" | "earliest" | "beginning") => Self::Beginning,
@@ -41,14 +41,15 @@ impl OffsetReset {
 }
 
 impl BatchConsumer {
-    /// Confirms an assignment: fetching starts where `start` says, which has the committed offsets as a rule, and of other
-    /// partitions where `auto.offset.reset` says.
+    /// Confirms an assignment. Fetching starts at the offsets in `start`, usually the committed ones. Other partitions
+    /// follow `auto.offset.reset`.
     ///
-    /// librdkafka could look committed offsets up by itself, but it asks once: after an answer that is an error, as from a
-    /// coordinator that has just moved, it never fetches these partitions, and says so in a passing remark only.
+    /// librdkafka could look up committed offsets itself, but it tries only once. After an error, such as from a
+    /// coordinator that has just moved, it never fetches those partitions and barely reports it.
     ///
     /// # Errors
-    /// [`ConsumerError::NoOffset`] when `auto.offset.reset` refuses a partition; the assignment is still unconfirmed then.
+    /// [`ConsumerError::NoOffset`] if a partition has no offset and `auto.offset.reset` forbids a reset. The assignment
+    /// then stays unconfirmed.
     pub fn take_over(&mut self, start: &[(TopicPartition, i64)]) -> Result<(), ConsumerError> {
         let Some(Pending::Assign(partitions)) = &self.pending else {
             return Ok(());
@@ -64,7 +65,7 @@ impl BatchConsumer {
         self.assign(&offsets)
     }
 
-    /// Confirms an assignment: the partitions start at these offsets, in order.
+    /// Confirms an assignment. `offsets` holds the start offset of each pending partition, in order.
     pub(super) fn assign(&mut self, offsets: &[Offset]) -> Result<(), ConsumerError> {
         let partitions = match self.pending.take() {
             Some(Pending::Assign(partitions)) => partitions,
@@ -80,7 +81,7 @@ impl BatchConsumer {
         };
         let is_eager = self.is_eager();
         if is_eager {
-            // What is still there was fetched for the last assignment.
+            // Records still in the queue belong to the previous assignment.
             self.data.discard();
         }
         let mut list = TopicPartitionList::with_capacity(count);
@@ -88,9 +89,9 @@ impl BatchConsumer {
             list.add_partition_offset(&partition.topic, partition.partition, *offset)
                 .map_err(failed)?;
         }
-        // Before the assignment, so that no record takes the other way.
+        // Forward before assigning, so that no record reaches the consumer's event queue.
         self.forward(&partitions);
-        // A pause outlives an assignment in librdkafka, also one of long ago.
+        // In librdkafka, a partition stays paused across assignments, however long ago it was paused.
         self.inner.resume(&list).map_err(failed)?;
         let done = if is_eager {
             self.inner.assign(&list)
@@ -99,8 +100,8 @@ impl BatchConsumer {
         };
         done.map_err(failed)?;
         if std::mem::take(&mut self.supersedes) {
-            // The old fetchers stop now and undo the forwarding. They have done so once librdkafka's thread has answered any
-            // question, so the partitions are forwarded again after one.
+            // The old fetchers stop now and undo the forwarding. Any round trip to librdkafka's main thread waits for
+            // that, so make one and then forward the partitions again.
             let _answer = self.is_eager();
             self.forward(&partitions);
         }
@@ -115,8 +116,8 @@ impl BatchConsumer {
         }
     }
 
-    /// librdkafka may give an assignment anew without taking the last one back, when it learns of changed topics while one
-    /// waits to be confirmed. The caller is told of the revocation that is missing.
+    /// Handles an assignment event. librdkafka may deliver a new assignment without revoking the previous one, if
+    /// topics change while an assignment is unconfirmed. The missing revocation is then reported to the caller first.
     pub(super) fn assigned(&mut self, partitions: Vec<TopicPartition>) -> GroupEvent {
         self.membership = Membership::Member;
         if self.held.is_empty() {
@@ -130,7 +131,7 @@ impl BatchConsumer {
         }
     }
 
-    /// Confirms a revocation. Records of these partitions that were not read are dropped.
+    /// Confirms a revocation. Unread records of these partitions are dropped.
     pub fn release(&mut self) -> Result<(), ConsumerError> {
         let partitions = match self.pending.take() {
             Some(Pending::Revoke(partitions)) => partitions,

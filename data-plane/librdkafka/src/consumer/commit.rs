@@ -1,5 +1,5 @@
-//! A commit of offsets as a future. Each has its own queue for the answer: commits are rare, and an answer can then
-//! belong to nobody else.
+//! An offset commit as a future. Each commit has its own reply queue, which is cheap because commits are rare, so
+//! responses cannot be mixed up.
 
 use std::any::Any;
 use std::pin::Pin;
@@ -23,7 +23,7 @@ const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RE
 
 type Answer = Result<(), RDKafkaErrorCode>;
 
-/// Resolves when the coordinator has answered.
+/// An offset commit that resolves when the coordinator has responded.
 pub struct Commit {
     partitions: usize,
     answer: Pin<Box<dyn Future<Output = Answer> + Send>>,
@@ -78,9 +78,10 @@ fn send(consumer: &Arc<LastingConsumer>, offsets: &TopicPartitionList) -> Result
     let queue = unsafe { sys::rd_kafka_queue_new(client) };
     let queue = NonNull::new(queue).expect("librdkafka aborts when it has no memory");
     let keep = Arc::clone(consumer) as Arc<dyn Any + Send + Sync>;
-    // SAFETY: the queue is ours and the client goes along.
+    // SAFETY: we own the queue, and `keep` keeps the client alive.
     let queue = unsafe { Queue::new(queue, Arc::new(Notify::new()), keep) };
-    // SAFETY: client, list and queue are alive; the list is copied; without a callback the answer is an event.
+    // SAFETY: the client, list and queue are alive, and the list is copied. Without a callback, the result arrives as
+    // an event.
     let error =
         unsafe { sys::rd_kafka_commit_queue(client, offsets.ptr(), queue.ptr(), None, ptr::null_mut()) };
     if error == NO_ERROR {
@@ -101,7 +102,7 @@ async fn answer(queue: Queue) -> Answer {
     }
 }
 
-/// The whole may have succeeded while one partition did not.
+/// Checks each partition too, because one can fail although the request as a whole succeeded.
 fn outcome(event: &Event) -> Answer {
     if event.error() != NO_ERROR {
         return Err(RDKafkaErrorCode::from(event.error()));

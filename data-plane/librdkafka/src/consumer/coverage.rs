@@ -1,4 +1,4 @@
-//! Whether somebody reads each partition of the topics that a group is there for.
+//! Finds subscribed partitions that are not assigned to any member of the group.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use super::{BatchConsumer, TopicPartition, blocking};
 use crate::error::ConsumerError;
 use crate::reach::LastingConsumer;
 
-/// The state of a group that has shared its partitions out.
+/// The state of a group that has finished rebalancing.
 const STABLE: &str = "Stable";
 
-/// What a group reads of some topics.
+/// How well a group's assignment covers a set of topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Coverage {
-    /// The group is about to share its partitions out, or this member was not told yet.
+    /// The group is rebalancing, or this member has not received its assignment yet.
     Rebalancing,
-    /// These partitions are nobody's.
+    /// These partitions are not assigned to any member.
     Unread(Vec<TopicPartition>),
 }
 
 impl BatchConsumer {
-    /// Finds the partitions of these topics that no member reads. Asks the group only if `own`, this member's partitions, are
-    /// not all of them. Topics that do not exist have no partitions.
+    /// Finds the partitions of `topics` that are not assigned to any member. The group is queried only if `own`, this
+    /// member's partitions, do not cover them all. Missing topics are ignored.
     pub fn coverage(
         &self,
         topics: Vec<String>,
@@ -43,8 +43,8 @@ impl BatchConsumer {
     }
 }
 
-// Not by describing the group, which is the newer way: if that times out, librdkafka 2.12 resumes it once the coordinator is
-// back, and then uses memory that it has freed.
+// Uses the older group list API. If the newer describe call times out, librdkafka 2.12 resumes it when the coordinator
+// is back and then uses freed memory.
 fn look(
     consumer: &LastingConsumer,
     group: &str,
@@ -84,8 +84,8 @@ fn look(
     Ok(Coverage::Unread(unread.into_iter().collect()))
 }
 
-/// Reads an assignment as members of consumer groups send it to each other: what comes after the partitions is the
-/// assignor's, and what cannot be read is nobody's.
+/// Parses a member assignment in the consumer protocol's wire format. Assignor data after the partitions is ignored,
+/// and partitions that cannot be parsed count as unassigned.
 fn assigned(bytes: &[u8]) -> Vec<TopicPartition> {
     let mut all = Vec::new();
     let mut rest = bytes;
@@ -124,7 +124,6 @@ fn int(rest: &mut &[u8]) -> Option<i32> {
     Some(i32::from_be_bytes(*bytes))
 }
 
-/// The group of a consumer with this configuration.
 pub(super) fn group_of(config: &ClientConfig) -> String {
     config.get("group.id").unwrap_or_default().to_owned()
 }

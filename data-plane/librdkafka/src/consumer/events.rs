@@ -10,13 +10,13 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 use super::TopicPartition;
 use crate::native::{self, Event};
 
-/// What happened to the membership.
+/// A change of the group membership, or an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupEvent {
-    /// Partitions came; confirm with [`take_over`](super::BatchConsumer::take_over).
+    /// Partitions were assigned. Confirm with [`take_over`](super::BatchConsumer::take_over).
     Assigned(Vec<TopicPartition>),
-    /// Partitions go; confirm with [`release`](super::BatchConsumer::release). They are still this member's until then,
-    /// unless they are `lost`: then somebody else may have them already, and a commit would fail.
+    /// Partitions are being revoked. Confirm with [`release`](super::BatchConsumer::release). The member owns them
+    /// until then, unless they are `lost`: another member may already own those, and a commit would fail.
     Revoked {
         partitions: Vec<TopicPartition>,
         lost: bool,
@@ -24,8 +24,8 @@ pub enum GroupEvent {
     Error(GroupError),
 }
 
-/// An error that librdkafka tells of. It goes on by itself unless it is `fatal`; whether there is a point in waiting (no
-/// permission, say) is the caller's to judge.
+/// An error that librdkafka reports. librdkafka retries automatically unless the error is `fatal`. The caller decides
+/// whether waiting can help; for an authorization error it cannot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("could not consume: {code}: {text}")]
 pub struct GroupError {
@@ -34,13 +34,13 @@ pub struct GroupError {
     pub fatal: bool,
 }
 
-/// What an event was.
+/// A decoded event.
 #[derive(Debug)]
 pub(super) enum Seen {
     Assigned(Vec<TopicPartition>),
     Revoked(Vec<TopicPartition>),
     Error(GroupError),
-    /// A log line, which has been passed on, or a thing nobody asked for.
+    /// A log line, which has already been logged, or an irrelevant event.
     Nothing,
 }
 
@@ -52,8 +52,8 @@ pub(super) fn read(event: &Event) -> Seen {
             log_line(event);
             Seen::Nothing
         }
-        // Partitions are forwarded before they are assigned, so no record comes this way. If one did it would be lost,
-        // so the consumer must start again from what is committed.
+        // Partitions are forwarded before they are assigned, so no record should arrive here. One that did would be
+        // lost, so the consumer must restart from the committed offsets.
         sys::RD_KAFKA_EVENT_FETCH => Seen::Error(GroupError {
             code: RDKafkaErrorCode::Inconsistent,
             text: String::from("a record arrived outside the data queue"),
@@ -105,7 +105,7 @@ fn error(event: &Event) -> Seen {
 fn log_line(event: &Event) {
     let (mut facility, mut line) = (ptr::null::<c_char>(), ptr::null::<c_char>());
     let mut level = 0;
-    // SAFETY: the event is alive and lends two C strings.
+    // SAFETY: the event is alive and owns the two C strings that it returns.
     let failed =
         unsafe { sys::rd_kafka_event_log(event.ptr(), &raw mut facility, &raw mut line, &raw mut level) };
     if failed == 0 {

@@ -1,4 +1,4 @@
-//! The queue that all assigned partitions are forwarded to, and reading from it in batches.
+//! The data queue that all assigned partitions are forwarded to, and batch reads from it.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -19,27 +19,27 @@ use crate::native::{self, Queue};
 
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
 
-/// Messages that are taken out of librdkafka together: few enough to be in the processor's cache from the look at their
-/// lengths until they are freed, enough for the locks to cost nothing. Their copy is held as long as one of the records.
+/// How many messages are taken from librdkafka at once: few enough to stay in the CPU cache until they are freed, and
+/// enough to amortize locking. A chunk's copy stays in memory as long as any of its records does.
 const CHUNK: usize = 256;
 
-/// Of a consumer that has seen no record yet.
+/// The record size that is assumed until the first record arrives.
 const FIRST_BYTES: usize = 64 << 20;
-/// How fast large records are forgotten: by this factor with each chunk.
+/// The expected record size shrinks by at most this factor per chunk.
 const FORGETS: usize = 64;
 
 type Topics = Vec<(*mut sys::rd_kafka_topic_t, Arc<str>)>;
 
-/// How much is read at a time; at least one record is.
+/// The limits of one read. A read can always return at least one record.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadLimits {
     pub records: usize,
-    /// Of keys and values. May be exceeded by records that are much larger than those before.
+    /// The total size of keys and values. It can be exceeded when records are much larger than earlier ones.
     pub bytes: usize,
 }
 
 impl ReadLimits {
-    /// As many bytes as these records have.
+    /// Limits only the number of records.
     pub fn records(records: usize) -> Self {
         let bytes = usize::MAX;
         Self { records, bytes }
@@ -47,17 +47,17 @@ impl ReadLimits {
 }
 
 pub(super) struct DataQueue {
-    /// How large the next records may be, judged by the last ones. A message that was taken out cannot be put back, and its
-    /// copy costs memory for as long as the caller has it.
+    /// The expected size of the next record, based on recent ones. It sizes the next chunk, because a message cannot be
+    /// put back and its copy uses memory as long as the caller holds it.
     expected_bytes: usize,
-    /// The messages of the batch that is being read; kept for its memory.
+    /// The messages of the current batch. The buffer is reused between reads.
     batch: Vec<*mut sys::rd_kafka_message_t>,
-    /// Names of topics by librdkafka's handle. Valid for one assignment, which keeps the handles alive.
+    /// Topic names by librdkafka handle. Valid for one assignment, which keeps the handles alive.
     topics: Topics,
     queue: Queue,
 }
 
-// SAFETY: the pointers are handles to objects that are locked inside librdkafka; they are used with `&mut self` only.
+// SAFETY: the pointers are handles to objects that librdkafka locks internally, and are only used through `&mut self`.
 unsafe impl Send for DataQueue {}
 // SAFETY: nothing is reachable through `&self`.
 unsafe impl Sync for DataQueue {}
@@ -71,7 +71,7 @@ impl DataQueue {
         // SAFETY: the client is alive (`keep`).
         let queue = unsafe { sys::rd_kafka_queue_new(client) };
         let queue = NonNull::new(queue).expect("librdkafka aborts when it has no memory");
-        // SAFETY: the queue is ours and the client goes along.
+        // SAFETY: we own the queue, and `keep` keeps the client alive.
         let queue = unsafe { Queue::new(queue, ready, keep) };
         Self {
             expected_bytes: FIRST_BYTES,
@@ -81,7 +81,7 @@ impl DataQueue {
         }
     }
 
-    /// Lets a partition's records come to this queue. Must be called before the partition is assigned.
+    /// Forwards a partition's records to this queue. Must be called before the partition is assigned.
     pub(super) fn forward(&self, client: *mut sys::rd_kafka_t, partition: &TopicPartition) {
         let Ok(topic) = CString::new(&*partition.topic) else {
             return;
@@ -94,26 +94,26 @@ impl DataQueue {
         }
         // SAFETY: both queues are alive.
         unsafe { sys::rd_kafka_queue_forward(source, self.queue.ptr()) };
-        // SAFETY: only our reference goes; the partition keeps its queue.
+        // SAFETY: this releases only our reference. The partition keeps its queue.
         unsafe { sys::rd_kafka_queue_destroy(source) };
     }
 
-    /// Drops the records that are there.
+    /// Drops all queued records.
     pub(super) fn discard(&mut self) {
         while !self.take(CHUNK).is_empty() {}
     }
 
-    /// Tells librdkafka that somebody is there.
+    /// Polls without taking records, which resets librdkafka's `max.poll.interval.ms` timer.
     pub(super) fn poll_nothing(&mut self) {
         self.take(0);
     }
 
-    /// To be called when partitions go: their topic handles may be freed, and the memory given to another topic.
+    /// Must be called when partitions are revoked, because their topic handles may be freed and the addresses reused.
     pub(super) fn forget_topics(&mut self) {
         self.topics.clear();
     }
 
-    /// Reads what is there, within the limits, without waiting.
+    /// Reads the available records, within `limits`, without waiting.
     pub(super) fn read(
         &mut self,
         limits: ReadLimits,
@@ -160,7 +160,7 @@ impl fmt::Debug for DataQueue {
     }
 }
 
-/// Messages that we own until this is dropped.
+/// Messages taken from librdkafka. They are freed on drop.
 struct Batch<'a>(&'a mut Vec<*mut sys::rd_kafka_message_t>);
 
 impl Batch<'_> {
@@ -201,12 +201,12 @@ impl Batch<'_> {
                     out(message);
                     count += 1;
                 }
-                // Nothing after it may be consumed.
+                // No record after a fatal error may be consumed.
                 Err(error) if error.fatal => {
                     errors.push_front(error);
                     break;
                 }
-                // One is enough: they are told of again if they go on.
+                // Keep only one error. librdkafka reports it again if it persists.
                 Err(error) if errors.is_empty() => errors.push_back(error),
                 Err(_) => {}
             }
@@ -235,7 +235,7 @@ impl Arena {
         }
     }
 
-    /// The copy of the next slice, which must be asked for in the order in which it was copied.
+    /// Returns the arena's copy of `copied`. Slices must be requested in the order in which they were copied.
     fn next(&mut self, copied: &[u8]) -> Bytes {
         let start = self.used;
         self.used += copied.len();
@@ -269,7 +269,7 @@ fn read_message(
 }
 
 fn key_of(message: &sys::rd_kafka_message_t) -> Option<&[u8]> {
-    // SAFETY: the key of a message has the length it says, and lives as long as it does.
+    // SAFETY: the key has `key_len` bytes and lives as long as the message.
     unsafe { slice(message.key, message.key_len) }
 }
 
@@ -284,13 +284,13 @@ pub(super) unsafe fn slice<'a>(start: *const c_void, len: usize) -> Option<&'a [
     if start.is_null() {
         return None;
     }
-    // SAFETY: see above.
+    // SAFETY: guaranteed by the caller.
     Some(unsafe { std::slice::from_raw_parts(start.cast::<u8>(), len) })
 }
 
 fn topic_of(message: &sys::rd_kafka_message_t, topics: &mut Topics) -> Arc<str> {
     if let Some(at) = topics.iter().position(|(handle, _)| *handle == message.rkt) {
-        // Records come in runs of one topic.
+        // Records arrive in runs of one topic, so move it to the front.
         topics.swap(0, at);
         return Arc::clone(&topics[0].1);
     }
@@ -315,7 +315,7 @@ fn timestamp_of(message: &sys::rd_kafka_message_t) -> Option<Timestamp> {
     (millis >= 0).then_some(Timestamp { kind, millis })
 }
 
-/// A record that is left out would be lost, so nothing after it may count as consumed.
+/// Builds a fatal error. Skipping the record would lose it, so no later record may count as consumed.
 fn unreadable(message: &sys::rd_kafka_message_t, code: RDKafkaErrorCode) -> GroupError {
     let text = format!(
         "the headers of the record at offset {} cannot be read",
@@ -328,19 +328,19 @@ fn unreadable(message: &sys::rd_kafka_message_t, code: RDKafkaErrorCode) -> Grou
     }
 }
 
-/// librdkafka counts an error as a record that was read, so that a pause right after it would skip a record. Hence the
-/// position is set back to where the error was.
+/// Seeks back to the offset of an error. librdkafka advances the position past an error as if it were a record, so a
+/// pause right after it would skip a record.
 fn stay_at(message: &sys::rd_kafka_message_t) {
     if message.offset < 0 || message.rkt.is_null() {
         return;
     }
-    // SAFETY: the message is alive and keeps its topic. Without a time it waits for nothing; a partition that is not fetched
-    // any more needs no position.
+    // SAFETY: the message is alive and keeps its topic alive. With a timeout of 0 the call does not block. The result
+    // is ignored, because a partition that is no longer fetched needs no position.
     unsafe { sys::rd_kafka_seek(message.rkt, message.partition, message.offset, 0) };
 }
 
 fn error_of(message: &sys::rd_kafka_message_t) -> GroupError {
-    // SAFETY: the message is alive and lends its text.
+    // SAFETY: the message is alive and owns the returned text.
     let text = unsafe { sys::rd_kafka_message_errstr(message) };
     // SAFETY: null or a C string.
     let text = unsafe { native::text(text) }.into_owned();
@@ -352,7 +352,7 @@ fn error_of(message: &sys::rd_kafka_message_t) -> GroupError {
     }
 }
 
-/// Of a batch that is not as it was written. The next one may be.
+/// Whether `code` means a corrupt batch. That is fatal, because continuing with the next batch would skip records.
 fn is_unreadable(code: RDKafkaErrorCode) -> bool {
     matches!(
         code,

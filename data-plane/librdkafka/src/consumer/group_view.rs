@@ -1,4 +1,4 @@
-//! Read-only questions about a consumer's group, which need no access to the consumer itself.
+//! Read-only queries about a consumer's group, which do not borrow the consumer.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use crate::error::ConsumerError;
 use crate::native;
 use crate::reach::LastingConsumer;
 
-/// Does not keep the consumer alive.
+/// A handle for querying a consumer's group. It does not keep the consumer alive.
 #[derive(Debug)]
 pub struct GroupView(pub(super) Weak<LastingConsumer>);
 
-/// How the coordinator knows a member.
+/// The identity of a member, as its coordinator knows it.
 #[derive(Debug)]
 pub struct GroupMetadata {
     pub group_id: String,
@@ -26,7 +26,7 @@ pub struct GroupMetadata {
 }
 
 impl GroupView {
-    /// As [`BatchConsumer::committed`](super::BatchConsumer::committed).
+    /// Like [`BatchConsumer::committed`](super::BatchConsumer::committed).
     pub async fn committed(
         &self,
         partitions: &[TopicPartition],
@@ -47,7 +47,7 @@ impl GroupView {
         Ok(offsets_of(&list))
     }
 
-    /// The current membership. Asks librdkafka's own thread.
+    /// Returns the current membership. This is a round trip to librdkafka's main thread.
     pub async fn metadata(&self) -> Result<GroupMetadata, ConsumerError> {
         let inner = self.0.upgrade().ok_or(ConsumerError::Stopped)?;
         blocking(move || metadata(&inner))

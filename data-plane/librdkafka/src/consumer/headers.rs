@@ -1,4 +1,4 @@
-//! Headers of a message that was read.
+//! Reads the headers of a consumed message.
 
 use std::ptr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::native;
 
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
 
-/// The headers of a message; an error if they cannot be parsed.
+/// Returns the headers of a message, or an error if they cannot be parsed.
 pub(super) fn of(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKafkaErrorCode> {
     if has_none(message) {
         debug_assert_eq!(
@@ -26,14 +26,14 @@ pub(super) fn of(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKaf
     parse(message)
 }
 
-/// Whether the bytes of the record say that it has no headers.
+/// Whether the record's raw bytes show that it has no headers.
 ///
-/// Asking librdkafka costs a third of all it takes to consume a small record, since it sets up a parser each time to find
-/// that out. So one byte of the record is looked at. In a record of format 2, `value length, value, header count,
-/// headers` follow each other; librdkafka lends key and value as they lie in the buffer that was fetched or decompressed.
+/// Asking librdkafka takes a third of the time of consuming a small record, because it sets up a parser on each call.
+/// So this reads the header count directly. In record format 2, the fields are laid out as `value length, value, header
+/// count, headers`, and librdkafka's key and value pointers point into the fetched or decompressed buffer.
 fn has_none(message: &sys::rd_kafka_message_t) -> bool {
     const VALUE_IS_NULL: u8 = 1; // the length -1 as a zigzag varint
-    // Empty keys and values are not lent from the buffer, so they say nothing about what follows them.
+    // Empty keys and values do not point into the buffer, so the bytes after them mean nothing.
     let (last, skipped) = match (message.payload.is_null(), message.len, message.key_len) {
         (false, 1.., _) => (message.payload.cast::<u8>().wrapping_add(message.len), 0),
         (true, _, 1..) => (message.key.cast::<u8>().wrapping_add(message.key_len), 1),
@@ -42,7 +42,7 @@ fn has_none(message: &sys::rd_kafka_message_t) -> bool {
     // SAFETY: the message is alive.
     let epoch = unsafe { sys::rd_kafka_message_leader_epoch(message) };
     if epoch < 0 {
-        // Only format 2 has a leader epoch: in another format there may be nothing behind the value.
+        // Only format 2 has a leader epoch. In older formats, the buffer may end after the value.
         return false;
     }
     // SAFETY: in format 2 at least one byte follows value or key in the same buffer: the header count after a value,
@@ -54,7 +54,7 @@ fn has_none(message: &sys::rd_kafka_message_t) -> bool {
     if first != VALUE_IS_NULL {
         return false;
     }
-    // SAFETY: behind the length of a null value comes the header count.
+    // SAFETY: the header count follows the length of a null value.
     unsafe { last.wrapping_add(1).read() == 0 }
 }
 
@@ -70,7 +70,7 @@ fn parse(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKafkaErrorC
     let mut headers = Vec::new();
     loop {
         let (mut name, mut value, mut len) = (ptr::null(), ptr::null(), 0);
-        // SAFETY: the list is alive; an index beyond its end is answered with an error.
+        // SAFETY: the list is alive, and an index past its end returns an error.
         let error = unsafe {
             sys::rd_kafka_header_get_all(list, headers.len(), &raw mut name, &raw mut value, &raw mut len)
         };

@@ -1,7 +1,7 @@
-//! Leaving a group for good.
+//! Leaves a group and closes the consumer.
 //!
-//! With `group.instance.id` librdkafka leaves nothing when it is closed: that is what static membership is for. It does
-//! leave when it is unsubscribed, which is the only way to tell it to.
+//! With `group.instance.id`, librdkafka does not leave the group on close, which is the purpose of static membership.
+//! Unsubscribing is the only way to make it leave.
 
 use std::time::Duration;
 
@@ -14,20 +14,21 @@ use crate::ending::drop_here;
 use crate::error::ConsumerError;
 use crate::native;
 
-/// How often to check whether it has left: librdkafka has no event for that.
+/// How often to check whether the consumer has left. librdkafka has no event for that.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// What a consumer knows of its place in the group.
+/// The consumer's view of its group membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Membership {
-    /// It has asked for none.
+    /// The consumer has not subscribed.
     None,
-    /// It has asked for one, and the group may have it already: only the answer tells the member's id.
+    /// The consumer has asked to join. The group may already list it, but it learns its member id only from the
+    /// response.
     Joining,
-    /// It has asked for one, and something is in the way.
+    /// The consumer has asked to join, but an error has occurred.
     HeldUp,
     Member,
-    /// Another member has its place, or it is beyond repair.
+    /// Another member has taken its instance id, or it had another fatal error.
     Fenced,
 }
 
@@ -42,9 +43,9 @@ impl Membership {
 }
 
 impl BatchConsumer {
-    /// Leaves the group, also as a static member; [`Self::close`] comes after it. Revocations on the way are confirmed:
-    /// commit before. One that is about to join joins first, since a place that it was given unseen would be kept until
-    /// its session times out; that takes what the group waits for its first members.
+    /// Leaves the group, even as a static member. Call [`Self::close`] afterwards. Commit first, because revocations
+    /// are confirmed automatically. A consumer that is still joining finishes the join, since otherwise it could stay a
+    /// member until its session times out; this can take as long as the group's initial rebalance delay.
     pub async fn leave(&mut self, deadline: Duration) {
         if tokio::time::timeout(deadline, self.give_up_place())
             .await
@@ -66,14 +67,14 @@ impl BatchConsumer {
             return;
         }
         self.inner.unsubscribe();
-        // Forgotten when the request to leave is sent. Closing waits for the answer.
+        // The member id is cleared when the leave request is sent. `close` waits for the response.
         while self.membership == Membership::Member && !self.member_id().await.is_ok_and(|id| id.is_empty()) {
             self.confirm_events().await;
         }
     }
 
-    /// Ends the consumer, which leaves the group unless it is a static member: [`Self::leave`] is for that. Revocations on
-    /// the way are confirmed: commit before. What has not ended by the deadline ends in the background.
+    /// Closes the consumer. It leaves the group unless it is a static member, which needs [`Self::leave`]. Commit
+    /// first, because revocations are confirmed automatically. After the deadline, closing continues in the background.
     pub async fn close(mut self, deadline: Duration) {
         self.confirm_pending();
         let closed = async {
@@ -97,11 +98,11 @@ impl BatchConsumer {
             );
             return;
         }
-        // Joins librdkafka's threads, so not on a thread of the runtime. A panic in there is nothing to act on here.
+        // Dropping joins librdkafka's threads, so do it on a blocking thread. A panic there is ignored.
         let _closed = tokio::task::spawn_blocking(move || drop_here(self)).await;
     }
 
-    /// Confirms what has come, or waits for something, or for the time to look again.
+    /// Confirms pending events. If there are none, waits briefly for one.
     async fn confirm_events(&mut self) {
         let mut any = false;
         while self.poll_event().is_some() {
@@ -113,10 +114,10 @@ impl BatchConsumer {
         }
     }
 
-    /// A rebalance that was handed out and is not confirmed keeps everything else waiting.
+    /// Confirms the pending rebalance, which blocks all other events until then.
     fn confirm_pending(&mut self) {
         let confirmed = match &self.pending {
-            // Where they would be read does not matter, as nobody does.
+            // The start offsets do not matter, because nothing will be read.
             Some(Pending::Assign(partitions)) => self.assign(&vec![Offset::End; partitions.len()]),
             Some(Pending::Revoke(_) | Pending::Supersede(_)) => self.release(),
             None => Ok(()),
@@ -126,7 +127,8 @@ impl BatchConsumer {
         }
     }
 
-    /// Empty for one that has not joined or has left. Asks librdkafka's own thread.
+    /// Returns the member id, which is empty before joining and after leaving. This is a round trip to librdkafka's
+    /// main thread.
     async fn member_id(&self) -> Result<String, ConsumerError> {
         let inner = std::sync::Arc::clone(&self.inner);
         blocking(move || {
@@ -136,7 +138,7 @@ impl BatchConsumer {
             if id.is_null() {
                 return String::new();
             }
-            // SAFETY: a C string, which is ours until it is given back below.
+            // SAFETY: a C string that we own until it is freed below.
             let text = unsafe { native::text(id) }.into_owned();
             // SAFETY: it was allocated by this client and is not used any more.
             unsafe { sys::rd_kafka_mem_free(client, id.cast()) };

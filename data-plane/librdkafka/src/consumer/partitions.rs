@@ -1,4 +1,4 @@
-//! Partitions and offsets as librdkafka's lists.
+//! Converts partitions and offsets to and from librdkafka's lists.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,8 @@ pub(super) fn list_with_offsets(offsets: &[(TopicPartition, i64)]) -> KafkaResul
     Ok(list)
 }
 
-/// The first offsets that are as new as the times in the list, or the ends of partitions that have none. Blocks its thread.
+/// Returns the first offset at or after each timestamp in the list, or the end offset if there is none. Blocks the
+/// thread.
 pub(super) fn since(
     consumer: &LastingConsumer,
     times: TopicPartitionList,
@@ -48,19 +49,19 @@ pub(super) fn since(
     Ok(offsets)
 }
 
-/// Where these partitions end, with one request to each broker. Blocks its thread.
+/// Returns the end offsets of these partitions, with one request per broker. Blocks the thread.
 pub(super) fn ends(
     consumer: &LastingConsumer,
     partitions: &[TopicPartition],
     timeout: Duration,
 ) -> KafkaResult<Vec<(TopicPartition, i64)>> {
     let mut list = list_of(partitions)?;
-    // As a time, this means the end to Kafka.
+    // Used as a timestamp, `Offset::End` asks Kafka for the end offset.
     list.set_all_offsets(Offset::End)?;
     Ok(offsets_of(&consumer.offsets_for_times(list, timeout)?))
 }
 
-/// The entries that have a real offset.
+/// Returns the entries that have a concrete offset.
 pub(super) fn offsets_of(list: &TopicPartitionList) -> Vec<(TopicPartition, i64)> {
     let entries = list.elements();
     let known = entries.iter().filter_map(|entry| match entry.offset() {

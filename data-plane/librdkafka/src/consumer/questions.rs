@@ -1,4 +1,4 @@
-//! What a consumer can ask its cluster.
+//! Metadata and offset queries through a consumer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::context;
 use crate::error::ConsumerError;
 
 impl BatchConsumer {
-    /// The names of the topics that the cluster has. Internal ones are included.
+    /// Returns the names of all topics, including internal ones.
     pub async fn topics(&self, timeout: Duration) -> Result<Vec<String>, ConsumerError> {
         let inner = Arc::clone(&self.inner);
         let found = blocking(move || inner.fetch_metadata(None, timeout)).await?;
@@ -22,8 +22,8 @@ impl BatchConsumer {
             .collect())
     }
 
-    /// Whether the cluster has a topic. With `allow.auto.create.topics`, the question lets a broker that creates topics by
-    /// itself create this one, which subscribing alone does not.
+    /// Whether a topic exists. With `allow.auto.create.topics`, this request lets the broker auto-create the topic,
+    /// which subscribing alone does not.
     pub async fn has_topic(&self, topic: &str, timeout: Duration) -> Result<bool, ConsumerError> {
         let (inner, topic) = (Arc::clone(&self.inner), topic.to_owned());
         let found = blocking(move || inner.fetch_metadata(Some(&topic), timeout)).await?;
@@ -34,7 +34,7 @@ impl BatchConsumer {
             .any(|topic| topic.error().is_none() && !topic.partitions().is_empty()))
     }
 
-    /// Where these partitions end; `None` if the cluster does not say it within the time.
+    /// Returns the end offsets of these partitions, or `None` if the request fails or times out.
     pub fn ends(
         &self,
         wanted: Vec<TopicPartition>,
@@ -47,7 +47,7 @@ impl BatchConsumer {
         }
     }
 
-    /// Whether a broker answers within the time: what is asked is a topic that is subscribed to.
+    /// Whether a broker responds within `timeout` to a metadata request for `topic`, which should be a subscribed one.
     pub fn answers(&self, topic: String, timeout: Duration) -> impl Future<Output = bool> + Send + use<> {
         let inner = Arc::clone(&self.inner);
         async move {

@@ -1,4 +1,4 @@
-//! Requests of administration, which every client can make: their options, and where the answers arrive.
+//! Options and reply queues for admin requests, which any client can send.
 
 use std::ffi::c_int;
 use std::ptr::{self, NonNull};
@@ -8,7 +8,7 @@ use rdkafka_sys as sys;
 
 use super::Event;
 
-/// Of one request.
+/// The options of one admin request.
 pub(crate) struct Options(NonNull<sys::rd_kafka_AdminOptions_t>);
 
 impl Options {
@@ -23,16 +23,16 @@ impl Options {
         let options = unsafe { sys::rd_kafka_AdminOptions_new(rk, operation) };
         let options = NonNull::new(options).expect("librdkafka has options for each of its requests");
         let millis = c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX);
-        // SAFETY: the options are ours; no text is asked for. A time that is out of range leaves the default.
+        // SAFETY: we own the options, and no error text is requested. An out-of-range timeout leaves the default.
         unsafe {
             sys::rd_kafka_AdminOptions_set_request_timeout(options.as_ptr(), millis, ptr::null_mut(), 0)
         };
         Self(options)
     }
 
-    /// Has a broker asked that librdkafka would not choose by itself.
+    /// Sends the request to this broker instead of librdkafka's default choice.
     pub(crate) fn for_broker(self, id: i32) -> Self {
-        // SAFETY: the options are ours; no text is asked for. An id that cannot be leaves the default.
+        // SAFETY: we own the options, and no error text is requested. An invalid id leaves the default.
         unsafe { sys::rd_kafka_AdminOptions_set_broker(self.ptr(), id, ptr::null_mut(), 0) };
         self
     }
@@ -49,7 +49,7 @@ impl Drop for Options {
     }
 }
 
-/// Where the answer arrives.
+/// The queue that receives the response to an admin request.
 pub(crate) struct Replies(NonNull<sys::rd_kafka_queue_t>);
 
 impl Replies {
@@ -75,7 +75,7 @@ impl Replies {
 
 impl Drop for Replies {
     fn drop(&mut self) {
-        // SAFETY: the queue is ours and not used after this. An answer that comes later is dropped by librdkafka.
+        // SAFETY: we own the queue and do not use it after this. librdkafka drops a late response.
         unsafe { sys::rd_kafka_queue_destroy(self.ptr()) };
     }
 }

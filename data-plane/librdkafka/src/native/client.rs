@@ -1,4 +1,4 @@
-//! A client of our own making, and where its log lines go.
+//! A native client that is created without the `rdkafka` wrapper, and the forwarding of its log lines.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::fmt;
@@ -24,22 +24,22 @@ const ERROR_TEXT_BYTES: usize = 512;
 /// When a broker last throttled a client.
 type ThrottledAt = Mutex<Option<Instant>>;
 
-/// A librdkafka client of our own making: its log lines go straight to `tracing`, so no queue has to be served for them.
+/// A native librdkafka client. Its log lines go directly to `tracing`, so no queue must be polled for them.
 pub(crate) struct Client {
     rk: NonNull<sys::rd_kafka_t>,
     ending: EndsElsewhere<Ending>,
 }
 
-// SAFETY: librdkafka's client handle may be used from any thread, and from several at once (its documentation).
+// SAFETY: librdkafka documents that a client handle may be used from several threads at once.
 unsafe impl Send for Client {}
 // SAFETY: as above.
 unsafe impl Sync for Client {}
 
-/// Ends a client when it is dropped. The fields go after that, but for the one that is taken before.
+/// Destroys the client when dropped. `reach` is dropped before the client, and the other fields after it.
 struct Ending {
     rk: NonNull<sys::rd_kafka_t>,
     reach: Option<Reach>,
-    /// What the topics' partitioners refer to. librdkafka may call them until it has ended.
+    /// The state of the topics' partitioners, which librdkafka may call until it is destroyed.
     stickies: Mutex<Vec<Arc<Sticky>>>,
     /// The client's opaque, which the throttle callback writes to.
     throttled_at: Arc<ThrottledAt>,
@@ -57,23 +57,23 @@ impl Drop for Ending {
 }
 
 impl Client {
-    /// A producer whose delivery reports and errors arrive as events on its main queue. Errors are few: librdkafka repeats
-    /// one at most twice a minute for each broker.
+    /// Creates a producer whose delivery reports and errors arrive as events on its main queue. Errors are rare:
+    /// librdkafka repeats one at most twice a minute per broker.
     pub(crate) fn producer(config: &ClientConfig) -> Result<Self, ClientError> {
         let native = config.create_native_config().map_err(ClientError::from)?;
         let events = sys::RD_KAFKA_EVENT_DR | sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS;
         // SAFETY: `native` owns a valid configuration that no client has taken over yet.
         unsafe { sys::rd_kafka_conf_set_events(native.ptr(), events) };
-        // SAFETY: as above; `log_line` has the signature librdkafka asks for and lives for ever.
+        // SAFETY: as above. `log_line` is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_conf_set_log_cb(native.ptr(), Some(log_line)) };
         let throttled_at = Arc::<ThrottledAt>::default();
         let opaque = Arc::as_ptr(&throttled_at).cast_mut().cast::<c_void>();
         // SAFETY: as above; `Ending` keeps the opaque's object until the client is destroyed.
         unsafe { sys::rd_kafka_conf_set_opaque(native.ptr(), opaque) };
-        // SAFETY: as above; `note_throttle` has the signature librdkafka asks for and lives for ever.
+        // SAFETY: as above. `note_throttle` is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_conf_set_throttle_cb(native.ptr(), Some(note_throttle)) };
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
-        // SAFETY: the client ends after the value, when it is dropped.
+        // SAFETY: `Ending` drops this value before it destroys the client.
         let reach = unsafe { Reach::new(rk, config) };
         let ending = Ending {
             rk,
@@ -134,7 +134,7 @@ impl Client {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Why the client can no longer be used, if that is so.
+    /// Returns the client's fatal error, if any.
     pub(crate) fn fatal_error(&self) -> Option<String> {
         let (code, reason) = self.fatal()?;
         Some(format!("{code}: {reason}"))
@@ -194,8 +194,9 @@ unsafe extern "C" fn log_line(
     log(level, &client_name(client), &facility, &line);
 }
 
-/// Puts a log line of librdkafka where ours go. Its levels are syslog's; what it calls an error it recovers from by itself,
-/// so that is a warning here. Lost connections also come as errors of the client, to be told of once an outage.
+/// Forwards a librdkafka log line to `tracing`. Its levels are syslog's. librdkafka recovers automatically from what it
+/// calls errors, so those become warnings. Lost connections are logged at debug level, because they also arrive as
+/// client errors and are reported once per outage.
 pub(crate) fn log(level: c_int, client: &str, facility: &str, text: &str) {
     const TARGET: &str = "librdkafka";
     const LOST_CONNECTION: [&str; 2] = ["FAIL", "ERROR"];

@@ -1,8 +1,8 @@
-//! How large the batches of a topic may be.
+//! Batch size limits, and topics that reject batches.
 //!
-//! librdkafka gathers up to `batch.size` bytes, whatever the topic takes, and a batch that is too large is refused with all
-//! its records. Java's producer splits it and sends the parts; here whoever uses the producer has to take another one with a
-//! smaller `batch.size`, preferably before the first record.
+//! librdkafka fills a batch up to `batch.size` regardless of the topic's limit, and the broker rejects an oversized
+//! batch with all its records. Java's producer splits such a batch and retries. Here the caller must switch to a
+//! producer with a smaller `batch.size`, ideally before the first record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
@@ -18,22 +18,22 @@ use super::{BatchProducer, enqueue};
 use crate::native::admin::{Options, Replies};
 use crate::native::{Client, Event, text};
 
-/// librdkafka's default for both of its limits.
+/// librdkafka's default for both `batch.size` and `message.max.bytes`.
 const BATCH_BYTES: usize = 1_000_000;
-/// What a batch has beside keys and values, for two records at least: a record that needs the rest goes alone.
+/// The minimum overhead of a batch of two records. A record that fills the rest of a batch is sent alone.
 const FRAMING_BYTES: usize = 128;
 
 /// The configuration of a topic, by key.
 type TopicConfig = BTreeMap<String, String>;
 
-/// The batches of one producer.
+/// The batch size limit of one producer, and the topics that rejected its batches.
 #[derive(Debug)]
 pub(super) struct Batches {
-    /// What they may have, framing included. A record that is larger goes alone.
+    /// The maximum batch size, including framing. A larger record is sent alone.
     pub(super) most_bytes: usize,
-    /// Topics that have refused one of several records.
+    /// Topics that have rejected a multi-record batch as too large.
     refused_by: Mutex<BTreeSet<Arc<str>>>,
-    /// Topics that have rejected valid records together with an invalid one, until they are taken.
+    /// Topics that have rejected valid records together with an invalid one. Cleared when read.
     invalid_batches: Mutex<BTreeSet<Arc<str>>>,
 }
 
@@ -48,8 +48,8 @@ impl Batches {
         }
     }
 
-    /// What the refusal of a record means, which has `bytes` of key and value. The broker says the same of a record that is
-    /// too large and of one that was in a batch that is.
+    /// Classifies the error of a record with `bytes` of key and value. The broker returns the same code for an
+    /// oversized record and for a record in an oversized batch.
     #[cold]
     pub(super) fn judge(&self, code: RDKafkaErrorCode, bytes: usize, topic: &str) -> RDKafkaErrorCode {
         if code == RDKafkaErrorCode::InvalidDifferentRecord {
@@ -80,31 +80,32 @@ impl Batches {
 }
 
 impl BatchProducer {
-    /// How many bytes its batches may have.
+    /// Returns the maximum batch size in bytes.
     pub fn batch_bytes(&self) -> usize {
         self.shared.batches.most_bytes
     }
 
-    /// The topics that have refused a batch whose records may each be small enough. Their deliveries say
-    /// `MessageBatchTooLarge`; `MessageSizeTooLarge` is said only of records that went alone.
+    /// Returns the topics that rejected a batch as too large although each record may fit. Those records are reported
+    /// as `MessageBatchTooLarge`. `MessageSizeTooLarge` is reported only for records that were sent alone.
     pub fn refused_by(&self) -> Vec<Arc<str>> {
         let refused_by = &self.shared.batches.refused_by;
         let refused_by = refused_by.lock().unwrap_or_else(PoisonError::into_inner);
         refused_by.iter().cloned().collect()
     }
 
-    /// The topics for which a delivery has said `InvalidDifferentRecord` since the last call.
+    /// Returns the topics that had an `InvalidDifferentRecord` delivery error since the last call.
     pub fn take_invalid_batches(&self) -> BTreeSet<Arc<str>> {
         let topics = &self.shared.batches.invalid_batches;
         std::mem::take(&mut *topics.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The configuration of a topic; `None` if it cannot be read. Waits on a thread that may block.
+    /// Returns the configuration of a topic, or `None` if it cannot be read. Runs on a blocking thread.
     pub async fn topic_config(&self, topic: &str, timeout: Duration) -> Option<TopicConfig> {
         let (shared, name) = (Arc::clone(&self.shared), Arc::<str>::from(topic));
         let asked = tokio::task::spawn_blocking(move || {
             let topic = shared.topic(&name)?;
-            // Not the controller, which librdkafka would ask: this broker is there, and records go to it anyway.
+            // Ask a partition leader instead of librdkafka's default, the controller: the leader is known to exist, and
+            // records go to it anyway.
             let leader = enqueue::describe(&shared.client, &topic, timeout).ok()??.leader;
             topic_config(&shared.client, (&name, leader), timeout)
         });
@@ -115,7 +116,7 @@ impl BatchProducer {
 fn topic_config(client: &Client, (topic, broker): (&str, i32), timeout: Duration) -> Option<TopicConfig> {
     let topic = CString::new(topic).ok()?;
     let operation = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS;
-    // SAFETY: the client is borrowed, and outlives both.
+    // SAFETY: the client is borrowed and outlives both the options and the queue.
     let options = unsafe { Options::new(client.ptr(), operation, timeout) }.for_broker(broker);
     // SAFETY: as above.
     let replies = unsafe { Replies::new(client.ptr()) };
@@ -132,7 +133,7 @@ fn topic_config(client: &Client, (topic, broker): (&str, i32), timeout: Duration
 }
 
 fn config_in(event: &Event) -> Option<TopicConfig> {
-    // SAFETY: the event is alive; null if it is of another kind.
+    // SAFETY: the event is alive. The result is null for other event types.
     let result = unsafe { sys::rd_kafka_event_DescribeConfigs_result(event.ptr()) };
     if result.is_null() {
         return None;
@@ -145,7 +146,7 @@ fn config_in(event: &Event) -> Option<TopicConfig> {
     }
     // SAFETY: an array that is not empty.
     let resource = unsafe { *resources };
-    // SAFETY: the resource lives as long as the event. One that may not be read has no entries.
+    // SAFETY: the resource lives as long as the event. A resource that the client may not read has no entries.
     let entries = unsafe { sys::rd_kafka_ConfigResource_configs(resource, &raw mut count) };
     if count == 0 || ptr::eq(entries, ptr::null()) {
         return None;
@@ -153,11 +154,11 @@ fn config_in(event: &Event) -> Option<TopicConfig> {
     // SAFETY: an array of `count` entries that lives as long as the event.
     let entries = unsafe { std::slice::from_raw_parts(entries, count) };
     let pairs = entries.iter().map(|&entry| {
-        // SAFETY: the entry is alive and lends its name.
+        // SAFETY: the entry is alive and owns the returned name.
         let name = unsafe { sys::rd_kafka_ConfigEntry_name(entry) };
         // SAFETY: a C string that lives as long as the entry.
         let name = unsafe { text(name) };
-        // SAFETY: the entry is alive and lends its value, which may be null.
+        // SAFETY: the entry is alive and owns the returned value, which may be null.
         let value = unsafe { sys::rd_kafka_ConfigEntry_value(entry) };
         // SAFETY: null, or a C string that lives as long as the entry.
         let value = unsafe { text(value) };

@@ -15,11 +15,11 @@ use crate::native::{Client, Topic};
 
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
 
-/// What became of a run of records.
+/// The result of enqueuing a run of records.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) taken: usize,
-    /// Set if the record after the taken ones stays with the caller.
+    /// Why the next record was not accepted, if enqueuing must stop.
     pub(super) halt: Option<Halt>,
 }
 
@@ -30,12 +30,12 @@ pub(super) enum Halt {
     Fatal,
 }
 
-/// Where a record goes.
+/// The partition that is passed to librdkafka for a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Target {
-    /// What it says itself, or [`UNASSIGNED`] if its key says it.
+    /// The record's explicit partition, or [`UNASSIGNED`] if the partitioner decides.
     Given(i32),
-    /// What the topic's records without a key have, or [`UNASSIGNED`] if there is a choice to be made.
+    /// The topic's current sticky partition, or [`UNASSIGNED`] if a new one must be chosen.
     Sticky(i32),
 }
 
@@ -54,8 +54,8 @@ impl Target {
     }
 }
 
-/// Enqueues the records at the front that one native call can take: plain ones for the same topic and partition, or one
-/// record that has a timestamp or headers, which the batch call knows nothing of.
+/// Enqueues as many leading records as one native call can take: either a run of plain records for the same topic and
+/// partition, or a single record with a timestamp or headers, which the batch call does not support.
 pub(super) fn run<'r, R>(
     topic: Option<&Topic>,
     lane: LaneIndex,
@@ -77,7 +77,7 @@ pub(super) fn run<'r, R>(
     } else {
         CHUNK
     };
-    // Not an array: a run may be one record long, and all of an array would be cleared for it.
+    // A `Vec`, because a fixed array would be initialized in full even for a run of one record.
     let mut messages = Vec::with_capacity(most);
     let has_same_target = |record: &RecordRef<'_>| match record.partition {
         Some(_) => record.partition == first.partition,
@@ -96,9 +96,9 @@ pub(super) fn run<'r, R>(
         messages.push(message);
     }
     let count = messages.len();
-    // SAFETY: the topic is alive; `count` messages are filled, and what they point to is borrowed for the call, which
-    // copies it (`F_COPY`). The partition is passed once and not in the messages (`F_PARTITION`): with it, librdkafka
-    // 2.12 loses a message whose partition does not exist, and its share of the queue with it.
+    // SAFETY: the topic is alive, `count` messages are initialized, and their data is borrowed for the call, which
+    // copies it (`F_COPY`). The partition is passed once instead of per message (`F_PARTITION`), because with that flag
+    // librdkafka 2.12 leaks a message whose partition does not exist, along with its queue space.
     let accepted = unsafe {
         sys::rd_kafka_produce_batch(
             topic.ptr(),
@@ -139,13 +139,13 @@ fn is_plain(record: &RecordRef<'_>) -> bool {
     record.timestamp.is_none() && record.headers.is_empty()
 }
 
-/// What a record's error means for it.
+/// What happens to a record after an attempt to enqueue it.
 enum Judged {
-    /// Enqueued, or refused for good.
+    /// The record was enqueued or permanently rejected.
     Done,
-    /// It has to choose another partition.
+    /// The record must be retried with another partition.
     Again,
-    /// It stays with the caller.
+    /// The record was not accepted and stays with the caller.
     Halt(Halt),
 }
 
@@ -163,7 +163,7 @@ fn judge(
         (RDKafkaErrorCode::QueueFull, _) => Judged::Halt(Halt::Full),
         (RDKafkaErrorCode::UnknownTopic, _) => Judged::Halt(Halt::UnknownTopic),
         (RDKafkaErrorCode::Fatal, _) => Judged::Halt(Halt::Fatal),
-        // The topic was made anew with fewer partitions.
+        // The topic was recreated with fewer partitions.
         (RDKafkaErrorCode::UnknownPartition, Target::Sticky(0..)) => {
             topic.sticky().forget();
             Judged::Again
@@ -190,21 +190,21 @@ fn message_of(lane: LaneIndex, record: &RecordRef<'_>) -> sys::rd_kafka_message_
     }
 }
 
-/// Null and empty are different things: an empty slice has a pointer that is not null.
+/// Preserves the difference between null and empty: an empty slice has a non-null pointer.
 fn raw(bytes: Option<&[u8]>) -> (*mut c_void, usize) {
     bytes.map_or((ptr::null_mut(), 0), |bytes| {
         (bytes.as_ptr().cast_mut().cast::<c_void>(), bytes.len())
     })
 }
 
-/// A number in a pointer's clothes; it is never followed.
+/// Packs the lane and the token into a pointer, which is never dereferenced.
 fn opaque(lane: LaneIndex, token: u64) -> *mut c_void {
     const { assert!(usize::BITS == u64::BITS, "an opaque must hold a lane and a token") };
     #[expect(clippy::cast_possible_truncation, reason = "usize has 64 bits, see above")]
     ptr::without_provenance_mut(lane.opaque(token) as usize)
 }
 
-/// One record with a timestamp or headers.
+/// Enqueues one record that has a timestamp or headers.
 fn single(
     topic: &Topic,
     target: Target,
@@ -252,7 +252,7 @@ fn single(
         ),
         arg(vtype::RD_KAFKA_VTYPE_HEADERS, Arg { headers: headers.0 }),
     ];
-    // The list of headers comes last, so that it can be left out.
+    // The headers are the last argument, so that they can be omitted.
     let count = args.len() - usize::from(headers.0.is_null());
     let client = topic.client().ptr();
     // SAFETY: client and topic are alive, `count` arguments are set with the union field their type names, and what they
@@ -279,7 +279,7 @@ fn single(
     }
 }
 
-/// A list of headers on its way to librdkafka, which takes it over only if it accepts the message. Null if empty.
+/// A native header list, which librdkafka takes ownership of only if it accepts the message. Null if empty.
 struct Headers(*mut sys::rd_kafka_headers_t);
 
 impl Headers {
@@ -287,7 +287,7 @@ impl Headers {
         if headers.is_empty() {
             return Self(ptr::null_mut());
         }
-        // SAFETY: takes only a number.
+        // SAFETY: the call takes no pointers.
         let list = unsafe { sys::rd_kafka_headers_new(headers.len()) };
         for (name, value) in headers {
             let (value, len) = raw(value.as_deref());
@@ -315,15 +315,15 @@ impl Drop for Headers {
     }
 }
 
-/// What a cluster says of a topic.
+/// The metadata of a topic.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Described {
     pub(super) partitions: i32,
-    /// The broker that has a partition of it; -1 if none has one at the moment.
+    /// The leader of one of its partitions, or -1 if none has a leader.
     pub(super) leader: i32,
 }
 
-/// Asks the cluster for a topic; `None` if there is no such topic. Blocks for up to `timeout`.
+/// Fetches a topic's metadata. Returns `None` if the topic does not exist. Blocks for up to `timeout`.
 pub(super) fn describe(
     client: &Client,
     topic: &Topic,
@@ -369,9 +369,9 @@ fn described(topic: &sys::rd_kafka_metadata_topic_t) -> Result<Option<Described>
     }))
 }
 
-/// Has everything sent without lingering. Blocks until all is reported, or for `limit`.
+/// Sends all queued records without lingering. Blocks until all are reported, or for at most `limit`.
 pub(super) fn flush(client: &Client, limit: Duration) {
     let limit = c_int::try_from(limit.as_millis()).unwrap_or(c_int::MAX);
-    // SAFETY: the client is alive. That the time runs out is no error: nobody waits for the outcome.
+    // SAFETY: the client is alive. A timeout is not an error here, so the result is ignored.
     let _all_sent = unsafe { sys::rd_kafka_flush(client.ptr(), limit) };
 }

@@ -1,4 +1,4 @@
-//! One user's part of a producer.
+//! A lane: one user's handle to a shared producer.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use super::{BatchProducer, CHUNK, Delivery, MAX_TOKEN, RecordRef, Sent, Shared, 
 use crate::error::SendError;
 use crate::native::Topic;
 
-/// How long one flush may take of those that hurry records along: it wakes librdkafka's threads at its beginning only, and
-/// a partition whose leader is not known then lingers on.
+/// The duration of each flush call in [`Lane::hurry`]. It is short and repeated because a flush wakes librdkafka's
+/// threads only at its start, so a partition that has no known leader at that moment keeps lingering.
 const HURRY: Duration = Duration::from_millis(100);
 
-/// One user's part of a producer. Its records keep their order in each partition, retries included, as far as the
-/// producer's settings promise it. Dropping it drops the reports that are still to come; the records themselves cannot
-/// be called back.
+/// One user's handle to a shared producer. Its records keep their order within each partition, including across
+/// retries, if the producer's settings guarantee that. Dropping a lane discards its outstanding delivery reports but
+/// does not cancel the records.
 pub struct Lane {
     shared: Arc<Shared>,
     index: LaneIndex,
     delivered: Arc<Notify>,
-    /// How many messages had been freed when the last send found no room.
+    /// The producer's count of completed messages when this lane last tried to reserve space.
     drained_seen: u64,
-    /// Most records go to the topic of the one before.
+    /// Caches the last topic handle, because most records go to the same topic as the previous one.
     last_topic: Option<(Arc<str>, Option<Arc<Topic>>)>,
 }
 
@@ -41,10 +41,10 @@ impl Lane {
         })
     }
 
-    /// Hands over as many records from the front as there is room for. Never waits.
+    /// Enqueues as many leading records as fit into the buffer. Never waits.
     ///
-    /// A record that can never be sent (too large, no such partition) is taken too and gets a delivery that says so.
-    /// Deliveries are kept until they are drained: drain between two calls.
+    /// A record that can never be sent (too large, no such partition) is accepted too, and gets a failed delivery
+    /// report. Reports accumulate until they are drained, so drain them between calls.
     pub fn try_send<'r, R>(
         &mut self,
         records: &'r [R],
@@ -76,8 +76,7 @@ impl Lane {
         })
     }
 
-    /// Waits until deliveries, of whichever lane, have made room since the last send that found none. Dropping the
-    /// future loses nothing.
+    /// Waits until a delivery on any lane has freed space since the last send that found the buffer full. Cancel safe.
     pub async fn room(&self) {
         loop {
             let freed = self.shared.freed.notified();
@@ -94,25 +93,25 @@ impl Lane {
         }
     }
 
-    /// Moves the deliveries that have arrived to the end of `out`. Never waits.
+    /// Appends the available delivery reports to `out`. Never waits.
     pub fn drain_deliveries(&mut self, out: &mut Vec<Delivery>) {
         self.shared.pump();
         self.shared.lanes().drain(self.index, out);
     }
 
-    /// Whether deliveries wait to be drained.
+    /// Whether there are delivery reports to drain.
     pub fn has_deliveries(&self) -> bool {
         self.shared.lanes().has_deliveries(self.index)
     }
 
-    /// Waits until there is a delivery to drain. Dropping the future loses nothing.
+    /// Waits until there is a delivery report to drain. Cancel safe.
     pub async fn delivered(&self) {
         loop {
             self.shared.pump();
             if self.shared.lanes().has_deliveries(self.index) {
                 return;
             }
-            // Both keep a permit if they were notified since the look above.
+            // No wakeup is lost: both store a permit if they were notified since the check above.
             tokio::select! {
                 () = self.delivered.notified() => {}
                 () = self.shared.queue.ready().notified() => {}
@@ -125,8 +124,8 @@ impl Lane {
         self.shared.lanes().in_flight(self.index)
     }
 
-    /// Lets librdkafka send what it still gathers for larger batches, until as many records are reported as are in flight
-    /// now, or the lane is dropped. Records of other lanes do not linger meanwhile either.
+    /// Starts a background flush, which ends when as many records are reported as are in flight now, or when the lane
+    /// is dropped. Other lanes' records do not linger during that time either.
     pub fn hurry(&mut self) {
         if self.shared.lanes().hurry(self.index) == Hurry::Begin {
             let (shared, index) = (Arc::clone(&self.shared), self.index);
@@ -139,7 +138,7 @@ impl Lane {
         }
     }
 
-    /// Waits until every record of this lane has its report, which stays to be drained.
+    /// Waits until every record of this lane has a delivery report. The reports are not drained.
     pub async fn flushed(&self) {
         loop {
             let freed = self.shared.freed.notified();
@@ -163,7 +162,7 @@ impl Lane {
         }
     }
 
-    /// Books room for the records at the front that fit, one chunk at most.
+    /// Reserves buffer space for the leading records that fit, up to one chunk.
     fn reserve<'r, R>(
         &mut self,
         records: &'r [R],
@@ -186,7 +185,7 @@ impl Lane {
         Ok(records.get(..count).unwrap_or_default())
     }
 
-    /// Enqueues records that have room booked, and gives back the room of those that were not taken.
+    /// Enqueues records that have space reserved, and releases the space of those that were not accepted.
     fn enqueue<'r, R>(
         &mut self,
         records: &'r [R],

@@ -1,4 +1,5 @@
-//! Who has what in flight: room, mailboxes for deliveries, and whom a report belongs to. Pure bookkeeping.
+//! Per-lane bookkeeping for a shared producer: buffer space, records in flight, and the routing of delivery reports. It
+//! does no I/O.
 
 use std::sync::Arc;
 
@@ -9,22 +10,22 @@ use super::window::Window;
 use super::{Delivery, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, Position, TOKEN_BITS};
 use crate::error::SendError;
 
-/// As many as there are numbers beside the token in an opaque.
+/// The number of lane indexes that fit next to the token in an opaque.
 const MAX_LANES: usize = 1 << (u64::BITS - TOKEN_BITS);
 
-/// This part of the buffer is kept back and split evenly: each lane can always have its share of it in flight, even when
-/// the rest is full of records whose partitions are stuck. The rest belongs to whoever comes first.
+/// One quarter of the buffer is reserved and split evenly between the lanes, so each can send even when records for
+/// stuck partitions fill the rest. The rest is first come, first served.
 const RESERVED_PART: usize = 4;
 
-/// A capacity that a mailbox keeps when it is drained into an empty vector; above it, memory of a burst is given back.
+/// The capacity that a mailbox keeps after it is drained. Memory above this is released after a burst.
 const MAILBOX_KEEPS: usize = 4096;
 
-/// The number of a lane. It is given out again only when no report of its last user can arrive any more.
+/// The index of a lane. It is reused only after the last delivery report of its previous user has arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LaneIndex(u16);
 
 impl LaneIndex {
-    /// What librdkafka carries with a message.
+    /// Returns the opaque value that librdkafka carries with a message.
     pub(super) fn opaque(self, token: u64) -> u64 {
         u64::from(self.0) << TOKEN_BITS | token
     }
@@ -45,20 +46,20 @@ struct Lane {
     booked: usize,
     closed: bool,
     delivered: Arc<Notify>,
-    /// How many records ever got their report.
+    /// The total number of records that have been reported.
     reported: u64,
-    /// Records are hurried along until so many are reported.
+    /// The background flush continues until `reported` reaches this.
     hurried_until: u64,
-    /// Whether there is somebody who does that.
+    /// Whether a background flush is running.
     is_hurried: bool,
 }
 
-/// What to do for a lane that is in a hurry.
+/// Whether the caller must start a background flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hurry {
-    /// Hurry it along while [`Lanes::is_hurried`].
+    /// Start flushing, and continue while [`Lanes::is_hurried`] returns `true`.
     Begin,
-    /// Somebody does so, or there is nothing to hurry.
+    /// A flush is already running, or nothing is in flight.
     Nothing,
 }
 
@@ -67,13 +68,13 @@ pub(super) struct Lanes {
     slots: Vec<Option<Lane>>,
     free: Vec<LaneIndex>,
     limit: usize,
-    /// Of each lane.
+    /// The in-flight limit of each lane.
     window: Window,
-    /// The sum of what the lanes have booked.
+    /// The bytes reserved by all lanes.
     booked: usize,
     /// How many lanes are not closed.
     open: usize,
-    /// How many messages were ever freed: tells a waiter whether room was made since it looked.
+    /// The total number of completed messages. A waiter compares it to detect that space was freed.
     drained: u64,
 }
 
@@ -116,7 +117,7 @@ impl Lanes {
         Ok((index, delivered))
     }
 
-    /// The lane takes no more; its number is free again when its last report has come.
+    /// Closes a lane. Its index becomes free when its last delivery report has arrived.
     pub(super) fn close(&mut self, index: LaneIndex) {
         let lane = self.lane(index);
         lane.closed = true;
@@ -129,8 +130,8 @@ impl Lanes {
         self.open
     }
 
-    /// Books room for one record. A lane that has nothing in flight may always have one, so that a record larger than
-    /// its share does not wait for ever.
+    /// Reserves space for one record. A lane with nothing in flight always succeeds, so that a record larger than its
+    /// share does not wait forever.
     pub(super) fn book(&mut self, index: LaneIndex, cost: usize) -> bool {
         let reserved = self.limit / RESERVED_PART;
         let first_come = self.booked + cost <= self.limit - reserved;
@@ -148,7 +149,7 @@ impl Lanes {
         true
     }
 
-    /// Gives back room of records that were not taken.
+    /// Releases the space of records that librdkafka did not accept.
     pub(super) fn unbook(&mut self, index: LaneIndex, costs: impl Iterator<Item = usize>) {
         let (mut records, mut bytes) = (0, 0);
         for cost in costs {
@@ -161,13 +162,13 @@ impl Lanes {
         self.booked -= bytes;
     }
 
-    /// Takes in a report from librdkafka: `opaque` and size (key and value) of the message, and what became of it.
+    /// Routes a delivery report to its lane. `bytes` is the size of the message's key and value.
     pub(super) fn deliver(&mut self, opaque: u64, bytes: usize, result: Result<Position, RDKafkaErrorCode>) {
         let (index, token) = LaneIndex::of(opaque);
         self.settle(index, MESSAGE_OVERHEAD_BYTES + bytes, Delivery { token, result });
     }
 
-    /// Reports records that were taken but that librdkafka refused for good: token, cost, error.
+    /// Reports records that librdkafka permanently rejected on enqueue, each given as token, cost and error.
     pub(super) fn refuse(&mut self, index: LaneIndex, refused: &[(u64, usize, RDKafkaErrorCode)]) {
         for &(token, cost, error) in refused {
             self.settle(
@@ -192,7 +193,7 @@ impl Lanes {
             self.retire(index);
             return;
         }
-        // Whoever waits was told when the first one came in.
+        // Only the first report in an empty mailbox needs to wake the waiter.
         if lane.mailbox.is_empty() {
             lane.delivered.notify_one();
         }
@@ -217,7 +218,7 @@ impl Lanes {
         self.lane(index).in_flight
     }
 
-    /// What is in flight now is to be hurried along.
+    /// Requests a flush of the records that are in flight now.
     pub(super) fn hurry(&mut self, index: LaneIndex) -> Hurry {
         let lane = self.lane(index);
         lane.hurried_until = lane.reported + lane.in_flight as u64;
@@ -228,7 +229,7 @@ impl Lanes {
         Hurry::Begin
     }
 
-    /// Whether to go on. Whoever is told `false` stops.
+    /// Returns whether the background flush must continue. After `false`, it counts as stopped.
     pub(super) fn is_hurried(&mut self, index: LaneIndex) -> bool {
         let Some(lane) = &mut self.slots[index.slot()] else {
             return false;

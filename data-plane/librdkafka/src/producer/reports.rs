@@ -1,4 +1,4 @@
-//! What librdkafka reports of records.
+//! Reads delivery reports from librdkafka's events.
 
 use std::borrow::Cow;
 use std::ptr;
@@ -12,10 +12,10 @@ use crate::native::{Event, text};
 /// How many reports are read from an event at a time.
 const REPORTS: usize = 256;
 
-/// What became of a message.
+/// The delivery report of one message.
 pub(super) struct Report<'a> {
     pub(super) opaque: u64,
-    /// Of key and value.
+    /// The size of the key and value.
     pub(super) bytes: usize,
     pub(super) result: Result<Position, RDKafkaErrorCode>,
     message: &'a sys::rd_kafka_message_t,
@@ -52,7 +52,7 @@ pub(super) fn read(event: &Event, mut each: impl FnMut(Report<'_>)) {
                 })
             } else {
                 Err(match RDKafkaErrorCode::from(message.err) {
-                    // It was there when the record was taken: the topic is gone, or was created anew.
+                    // The partition existed when the record was enqueued, so the topic was deleted or recreated.
                     RDKafkaErrorCode::UnknownPartition => RDKafkaErrorCode::UnknownTopicOrPartition,
                     // librdkafka gives these codes to all records of a batch that has exactly one invalid record, so only a
                     // record that was sent alone is known to be invalid.

@@ -1,14 +1,14 @@
-//! The partition of records without a key: one for a stretch of them, then another, as Java's producer does it.
+//! Sticky partitioning: as in Java's producer, keyless records go to one partition for a while and then to another.
 //!
-//! librdkafka would ask its partitioner for each record, under locks, and sort them one by one. With the partition named,
-//! its batch call takes them all at once: that is a third of the cost of producing.
+//! librdkafka would call its partitioner for each record, under locks, and queue them one by one. With an explicit
+//! partition its batch call takes them all at once, which saves a third of the cost of producing.
 
 use std::ffi::c_void;
 use std::sync::atomic::{AtomicI32, AtomicU32, AtomicUsize, Ordering};
 
 use rdkafka_sys as sys;
 
-/// What librdkafka takes for "the partitioner chooses".
+/// The partition value that makes librdkafka call the partitioner.
 pub(crate) const UNASSIGNED: i32 = -1;
 
 /// A value of the `partitioner` setting that librdkafka itself does not have: each record goes to the next partition.
@@ -34,13 +34,13 @@ impl Partitioning {
     }
 }
 
-/// The choice for one topic. Lanes that use it at the same time may overrun the stretch by a batch each.
+/// The partitioner state of one topic. Concurrent lanes may each exceed `stretch` by one batch.
 #[derive(Debug)]
 pub(crate) struct Sticky {
     partitioning: Partitioning,
     /// The round-robin counter.
     turn: AtomicU32,
-    /// Bytes of keys and values until the next choice.
+    /// How many bytes of keys and values go to one partition before the next is chosen.
     stretch: usize,
     partition: AtomicI32,
     left: AtomicUsize,
@@ -57,7 +57,7 @@ impl Sticky {
         }
     }
 
-    /// Whether a record is one that this is about.
+    /// Whether a record with this key uses the sticky partition.
     pub(crate) fn is_for(&self, key: Option<&[u8]>) -> bool {
         match self.partitioning {
             Partitioning::ByKey => key.is_none(),
@@ -76,7 +76,8 @@ impl Sticky {
             .unwrap_or_else(next)
     }
 
-    /// [`UNASSIGNED`] if it is time for a choice: one record has to be sent so.
+    /// Returns the sticky partition, or [`UNASSIGNED`] if a new one is due. Sending one record unassigned then chooses
+    /// it.
     pub(crate) fn partition(&self) -> i32 {
         self.partition.load(Ordering::Relaxed)
     }
@@ -89,7 +90,7 @@ impl Sticky {
         }
     }
 
-    /// Has the next record choose.
+    /// Makes the next record choose a new partition.
     pub(crate) fn forget(&self) {
         self.partition.store(UNASSIGNED, Ordering::Relaxed);
     }
@@ -110,7 +111,7 @@ pub(crate) unsafe extern "C" fn partitioner(
     topic_opaque: *mut c_void,
     message_opaque: *mut c_void,
 ) -> i32 {
-    // SAFETY: the opaque of every topic is its `Sticky`, which the client keeps until librdkafka has ended.
+    // SAFETY: the opaque of every topic is its `Sticky`, which the client keeps alive until librdkafka is destroyed.
     let sticky = unsafe { &*topic_opaque.cast_const().cast::<Sticky>() };
     if sticky.partitioning == Partitioning::RoundRobin {
         // SAFETY: the topic is the one that librdkafka passed, and a partitioner may make this call.
@@ -131,7 +132,7 @@ pub(crate) unsafe extern "C" fn partitioner(
             )
         };
     }
-    // Records that waited for the topic's metadata come here one after another: the first of them chooses.
+    // Records that waited for the topic's metadata arrive here one by one. The first chooses the partition for all.
     let current = sticky.partition();
     if (0..partitions).contains(&current) {
         return current;

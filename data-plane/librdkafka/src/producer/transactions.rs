@@ -1,5 +1,5 @@
-//! Transactions of a producer that has a `transactional.id`: it has one lane, whose records all belong to the transaction
-//! that was begun last. The calls block, so each runs on a thread that may.
+//! Transactions of a producer that has a `transactional.id`. Such a producer has one lane, whose records all belong to
+//! the current transaction. The native calls block, so each runs on a blocking thread.
 
 use std::ffi::c_int;
 use std::ptr::NonNull;
@@ -13,12 +13,12 @@ use super::{BatchProducer, Shared};
 use crate::error::TransactionError;
 use crate::native::{Client, text};
 
-/// How long librdkafka's own thread may take for an answer that it knows.
+/// The timeout for a call that librdkafka's main thread can answer without a broker.
 const MOMENT: Duration = Duration::from_secs(1);
 
 impl BatchProducer {
-    /// Takes the transactional id over: whoever had it before is fenced, and what it left open is aborted. To be called
-    /// once, before the others. May be called again after a retriable error.
+    /// Initializes transactions, which fences the previous producer with this id and aborts its open transaction. Call
+    /// it once, before the other methods. It may be retried after a retriable error.
     pub async fn init_transactions(&self, timeout: Duration) -> Result<(), TransactionError> {
         let call = move |client: &Client| {
             // SAFETY: the client is alive.
@@ -27,7 +27,7 @@ impl BatchProducer {
         self.transact("take over the transactional id", call).await
     }
 
-    /// Begins a transaction. Records may be sent after this only.
+    /// Begins a transaction. Records may be sent only after this.
     pub async fn begin_transaction(&self) -> Result<(), TransactionError> {
         let call = |client: &Client| {
             // SAFETY: the client is alive.
@@ -36,8 +36,8 @@ impl BatchProducer {
         self.transact("begin a transaction", call).await
     }
 
-    /// Commits. Every report has to be in before, since librdkafka waits for them and nobody else hands them out
-    /// meanwhile. May be called again after a retriable error, and is then the same commit.
+    /// Commits the transaction. All delivery reports must have arrived first, because librdkafka waits for them and
+    /// nothing polls for them meanwhile. Retrying after a retriable error resumes the same commit.
     pub async fn commit_transaction(&self, timeout: Duration) -> Result<(), TransactionError> {
         let call = move |client: &Client| {
             // SAFETY: the client is alive.
@@ -46,9 +46,9 @@ impl BatchProducer {
         self.transact("commit a transaction", call).await
     }
 
-    /// Aborts: no reader of committed records sees what was sent. Every report has to be in before: librdkafka 2.12 aborts
-    /// before it has told the broker of a partition that the first records are on their way to, and the broker then
-    /// refuses, which ends the producer. May be called again after a retriable error.
+    /// Aborts the transaction, which hides its records from `read_committed` consumers. All delivery reports must have
+    /// arrived first: otherwise librdkafka 2.12 may abort before it has added a partition to the transaction, the
+    /// broker rejects that, and the producer fails fatally. It may be retried after a retriable error.
     pub async fn abort_transaction(&self, timeout: Duration) -> Result<(), TransactionError> {
         let call = move |client: &Client| {
             // SAFETY: the client is alive.
@@ -57,8 +57,8 @@ impl BatchProducer {
         self.transact("abort a transaction", call).await
     }
 
-    /// Why the transaction can only be aborted. To be asked when a report says that a record was taken out of it, and only
-    /// then: of a transaction that goes on this would be the commit. Waits a moment for librdkafka's own thread.
+    /// Returns why the transaction must be aborted. Call it only after a delivery report shows that a record was purged
+    /// from the transaction: on a healthy transaction it would commit. Blocks briefly on librdkafka's main thread.
     pub fn abort_cause(&self) -> Option<TransactionError> {
         // SAFETY: the client is alive.
         let error = unsafe { sys::rd_kafka_commit_transaction(self.shared.client.ptr(), millis(MOMENT)) };
@@ -84,13 +84,13 @@ impl BatchProducer {
     }
 }
 
-/// Takes over `error`, which is null if all went well.
+/// Takes ownership of `error`, which is null on success.
 fn outcome(attempt: &'static str, error: *mut sys::rd_kafka_error_t) -> Result<(), TransactionError> {
     let Some(error) = NonNull::new(error) else {
         return Ok(());
     };
     let error = error.as_ptr();
-    // SAFETY: the error is ours until it is destroyed below; so in the next calls.
+    // SAFETY: we own the error until it is destroyed below.
     let code = unsafe { sys::rd_kafka_error_code(error) };
     // SAFETY: as above.
     let is_fatal = unsafe { sys::rd_kafka_error_is_fatal(error) } != 0;
@@ -98,7 +98,7 @@ fn outcome(attempt: &'static str, error: *mut sys::rd_kafka_error_t) -> Result<(
     let is_retriable = unsafe { sys::rd_kafka_error_is_retriable(error) } != 0;
     // SAFETY: as above.
     let requires_abort = unsafe { sys::rd_kafka_error_txn_requires_abort(error) } != 0;
-    // SAFETY: as above; the error lends the text.
+    // SAFETY: as above. The error owns the returned text.
     let lent = unsafe { sys::rd_kafka_error_string(error) };
     // SAFETY: a C string that lives as long as the error.
     let reason = unsafe { text(lent) }.into_owned();

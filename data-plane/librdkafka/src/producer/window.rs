@@ -1,28 +1,28 @@
-//! How much of one lane is with librdkafka at a time.
+//! Limits how much one lane has in flight in librdkafka.
 //!
-//! An idempotent producer has one batch of a partition under way: librdkafka's limit of five requests counts messages. Once
-//! the oldest of those that wait behind it has waited for the linger time, librdkafka's thread spins until the answer comes,
-//! for a third of the cost of producing. So no more waits than is sent within the linger time, as long as brokers keep up:
-//! enough for a batch to be whole when the one before is answered.
+//! An idempotent producer has only one batch per partition in flight, because librdkafka's limit of five requests
+//! counts messages. Once the oldest queued record exceeds the linger time, librdkafka's thread busy-waits for the
+//! response, which takes a third of the CPU cost of producing. So the queue is limited to what is sent within the
+//! linger time while brokers keep up: enough for the next batch to be full when the previous one is acknowledged.
 
 use rdkafka::ClientConfig;
 
-/// librdkafka's defaults, as are those of Java's linger time.
+/// librdkafka's defaults. The linger time is also Java's default.
 const BATCH_RECORDS: usize = 10_000;
 const BATCH_BYTES: usize = 1_000_000;
 const LINGER_MS: usize = 5;
 
-/// A bound on what is handed over and has no report yet.
+/// The limit on records that are enqueued and have no delivery report yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Window {
     records: usize,
-    /// Of keys and values.
+    /// The total size of keys and values.
     bytes: usize,
 }
 
 impl Window {
-    /// A batch under way and half of one that gathers, of the usual size at least: smaller ones are sent faster. A longer
-    /// linger time leaves time for more.
+    /// Allows one batch in flight plus half of the next. Batches count as at least the default size, because smaller
+    /// ones are sent faster. The window grows with the linger time.
     pub(super) fn of(config: &ClientConfig) -> Self {
         let number = |key, default| {
             // `linger.ms` may have a fraction.

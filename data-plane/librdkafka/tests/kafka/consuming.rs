@@ -1,4 +1,4 @@
-//! Group consumers, against real Kafka.
+//! Tests for group consumers, against real Kafka.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ async fn records_arrive_as_they_were_sent() {
     assert!(Arc::ptr_eq(&got[0].topic, &got[2].topic), "one name for all");
 }
 
-/// Whether a record has headers is read from its bytes: every shape, in every encoding.
+/// The presence of headers is read from the raw bytes, so test every record shape with every codec.
 #[tokio::test]
 async fn headers_are_found_whatever_the_shape_of_the_record_and_its_compression() {
     let kafka = kafka().await;
@@ -215,7 +215,7 @@ async fn a_seek_drops_what_was_fetched_and_goes_on_elsewhere() {
     .await;
     let mut reader = consumer(&kafka, &unique("seek"));
     join(&mut reader, &[&topic]).await;
-    // At once, while the first offset is still being looked up.
+    // Seek immediately, while the start offset is still being looked up.
     reader.seek(&partition(&topic, 0), 10_000).await.unwrap();
     assert!(
         numbers(&read(&mut reader, 3000, 500).await)

@@ -1,4 +1,4 @@
-//! As much of a broker as it takes to do what neither Kafka nor librdkafka's mock cluster does when it is told to.
+//! A minimal fake broker, for behavior that cannot be provoked in Kafka or in librdkafka's mock cluster.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
@@ -15,13 +15,13 @@ pub(crate) const INIT_PRODUCER_ID: i16 = 22;
 
 type Heard = Arc<Mutex<Vec<i16>>>;
 
-/// Answers what APIs it has, with which topics, and with an id for a producer, and nothing else.
+/// Answers only ApiVersions, Metadata and InitProducerId requests.
 pub(crate) struct FakeBroker {
     pub(crate) port: u16,
-    /// Where it says that it is; 0 while it names no broker.
+    /// The advertised port. With 0, the metadata lists no broker.
     advertised: Arc<AtomicU16>,
     heard: Heard,
-    /// Ends with it.
+    /// The server task, aborted on drop.
     _serving: JoinSet<()>,
 }
 
@@ -30,7 +30,7 @@ impl FakeBroker {
         Self::slow(Duration::ZERO).await
     }
 
-    /// One that takes so long to say to a client what it can do, but for the first connection.
+    /// Starts a broker that delays its ApiVersions response on every connection except the first.
     pub(crate) async fn slow(delay: Duration) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -61,7 +61,7 @@ impl FakeBroker {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// What it was asked for so far, by the protocol's numbers.
+    /// Returns the API keys of the requests received so far.
     pub(crate) fn heard(&self) -> Vec<i16> {
         self.heard.lock().unwrap().clone()
     }
@@ -85,7 +85,7 @@ async fn serve(mut stream: TcpStream, advertised: Arc<AtomicU16>, heard: Heard, 
                 tokio::time::sleep(delay).await;
                 answer.extend(api_versions());
             }
-            // Throttled for no time, no error, number 7 in epoch 0.
+            // No throttle time, no error, producer id 7, epoch 0.
             INIT_PRODUCER_ID => answer.extend([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0]),
             METADATA => answer.extend(metadata(advertised.load(Ordering::Relaxed))),
             _ => return,
@@ -97,7 +97,7 @@ async fn serve(mut stream: TcpStream, advertised: Arc<AtomicU16>, heard: Heard, 
     }
 }
 
-/// Version 3: no error, metadata up to version 1, itself up to version 3, ids of producers in version 0.
+/// Builds an ApiVersions v3 response: no error; Metadata up to v1, ApiVersions up to v3, InitProducerId v0.
 fn api_versions() -> Vec<u8> {
     let mut body = vec![0, 0, 4];
     for (key, max) in [(METADATA, 1_i16), (API_VERSIONS, 3), (INIT_PRODUCER_ID, 0)] {
@@ -110,7 +110,7 @@ fn api_versions() -> Vec<u8> {
     body
 }
 
-/// Version 1. A port 0: no broker.
+/// Builds a Metadata v1 response. With port 0, it lists no broker.
 fn metadata(port: u16) -> Vec<u8> {
     let text = |text: &str| {
         [

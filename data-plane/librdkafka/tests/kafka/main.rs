@@ -1,4 +1,4 @@
-//! The crate under load: against librdkafka's own mock cluster, which can be told to misbehave, and against real Kafka.
+//! Tests the crate under load, against librdkafka's mock cluster for fault injection and against real Kafka.
 
 #[cfg(test)]
 mod consuming;

@@ -1,4 +1,4 @@
-//! The built-in broker as `towpath dev` uses it.
+//! Tests the built-in broker as `towpath dev` uses it.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! When an idempotent producer asks for its id. Until it has one it sends nothing.
+//! Tests when an idempotent producer requests its producer id. It sends nothing until it has one.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use towpath_librdkafka::BatchProducer;
 use crate::fake_broker::{FakeBroker, INIT_PRODUCER_ID, METADATA, TOPIC};
 use crate::support::{BUFFER, DEADLINE, producer_config};
 
-/// A broker that has told of the cluster over the connection to the bootstrap servers, and is slow to take the next one.
+/// Returns the requests that a producer sends to a broker that serves the bootstrap connection at once and later
+/// connections slowly.
 async fn asked(idempotence: &str) -> Vec<i16> {
     let broker = FakeBroker::slow(Duration::from_millis(100)).await;
     let mut config = producer_config(&broker.address());

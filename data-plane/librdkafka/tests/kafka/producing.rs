@@ -1,4 +1,4 @@
-//! One lane: reports, order, room, refusals. Against the mock cluster.
+//! Tests one lane against the mock cluster: delivery reports, ordering, buffer space and rejections.
 
 use std::collections::HashMap;
 use std::num::NonZeroUsize;

@@ -1,5 +1,5 @@
-//! Clients whose cluster names no broker for a while, as the only broker of a KRaft cluster does when it stops. Kafka does so
-//! for a few milliseconds only, and librdkafka's mock cluster never does.
+//! Tests clients whose cluster temporarily lists no brokers, as the only broker of a KRaft cluster does while it stops.
+//! Real Kafka does this for only a few milliseconds, and librdkafka's mock cluster never does.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use towpath_librdkafka::{BatchConsumer, BatchProducer};
 use crate::fake_broker::{FakeBroker, TOPIC};
 use crate::support::{BUFFER, consumer_config, producer_config};
 
-/// Within this a question that somebody hears is answered.
+/// The timeout for a request that should succeed.
 const ANSWER: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,4 @@
-//! Partitions that come, go and come back.
+//! Tests for partitions that are assigned, revoked and reassigned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ async fn a_partition_that_comes_back_is_not_paused_any_more() {
     assert!(numbers(&read(&mut reader, 100, 100).await).into_iter().eq(0..100));
 }
 
-/// librdkafka takes the error for a record, and a pause goes on behind what was read last.
+/// librdkafka counts the error as a record, and resuming continues after the last position.
 #[tokio::test]
 async fn an_error_in_front_of_a_record_skips_none_at_the_next_pause() {
     let broker = MockBroker::start().unwrap();
@@ -76,7 +76,7 @@ async fn an_assignment_that_takes_the_place_of_another_is_told_as_a_loss_and_rea
         panic!("an assignment comes first")
     };
     add_partition(&kafka, &topic).await;
-    // librdkafka looks at the topic meanwhile.
+    // Give librdkafka time to refresh the topic's metadata.
     tokio::time::sleep(Duration::from_secs(3)).await;
     take_over(&mut reader, &first).await;
     let lost = event(&mut reader).await;
@@ -116,7 +116,7 @@ async fn add_partition(kafka: &str, topic: &str) {
     assert!(created[0].is_ok());
 }
 
-/// A member that commits what it has read when a partition goes, as a sink does.
+/// A group member that, like a sink, commits its position when a partition is revoked.
 struct Member {
     consumer: BatchConsumer,
     owned: BTreeSet<TopicPartition>,
@@ -135,7 +135,7 @@ impl Member {
         }
     }
 
-    /// One round: events, then a batch.
+    /// Handles pending events, then reads one batch.
     async fn turn(&mut self) {
         while let Some(event) = self.consumer.poll_event() {
             match event {
@@ -244,7 +244,7 @@ async fn a_member_that_closes_gives_its_partitions_away_at_once() {
     ));
     first.release().unwrap();
     first.close(DEADLINE).await;
-    // Far less than the session's time-out of 45 s, which is what it would take if the first had just gone.
+    // Far less than the 45 s session timeout, which would apply if the first member had not left the group.
     let assigned =
         tokio::time::timeout(std::time::Duration::from_secs(20), join(&mut second, &[&topic])).await;
     assert!(!assigned.unwrap().is_empty());

@@ -1,4 +1,4 @@
-//! A broker that crashes under load.
+//! Tests a broker crash under load.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,4 +1,4 @@
-//! Several lanes of one producer.
+//! Tests several lanes that share one producer.
 
 use std::num::NonZeroUsize;
 
@@ -120,7 +120,7 @@ async fn waiting_for_deliveries_can_be_given_up_and_taken_up_again() {
         let records = numbered(&topic, round..round + 1);
         assert_eq!(one.try_send(&records, Record::view).unwrap().stop, Stop::Done);
         assert_eq!(two.try_send(&records, Record::view).unwrap().stop, Stop::Done);
-        // Whoever is woken first hands out both reports; the other's wait is dropped half-way.
+        // The lane that wakes first distributes both reports. The other lane's wait is cancelled.
         tokio::time::timeout(DEADLINE, async {
             tokio::select! {
                 () = one.delivered() => {}

@@ -1,4 +1,4 @@
-//! The partitions of records without a key.
+//! Tests sticky partitioning of records without a key.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -108,7 +108,7 @@ async fn a_topic_that_is_made_anew_with_fewer_partitions_gets_its_records() {
         .set("topic.metadata.refresh.interval.ms", "200");
     let producer = BatchProducer::new(&config, BUFFER).unwrap();
     let mut lane = producer.lane().unwrap();
-    // Until the choice is not the one that will be left.
+    // Send until the sticky partition is not 0, the only one that the recreated topic will have.
     let mut records = numbered(&topic, 0..1);
     records[0].value = Some(vec![b'x'; 600_000]);
     while partitions(deliver(&mut lane, &records).await) == [0] {}
@@ -124,8 +124,8 @@ async fn a_topic_that_is_made_anew_with_fewer_partitions_gets_its_records() {
         .as_ref()
         .unwrap();
     let made_anew = async {
-        // Until the broker has done away with the old one, and the producer has seen the new one. Its questions for the
-        // topic may let the broker make it, with one partition too.
+        // Wait until the broker has deleted the old topic and the producer has seen the new one. The producer's
+        // metadata requests may auto-create it, also with one partition.
         while producer.partition_count(&topic, DEADLINE).await != Ok(Some(1)) {
             let _is_there = try_create_topic(&bootstrap, &topic, 1).await;
             tokio::time::sleep(Duration::from_millis(100)).await;

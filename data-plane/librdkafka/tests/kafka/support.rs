@@ -1,4 +1,4 @@
-//! What the tests send and read.
+//! Shared test helpers for producing and consuming.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use towpath_testkit::{Service, Services};
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 pub(crate) const BUFFER: NonZeroUsize = NonZeroUsize::new(8 << 20).unwrap();
 
-/// A record that owns what it sends.
+/// An owned test record.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Record {
     pub(crate) topic: Arc<str>,
@@ -58,7 +58,7 @@ pub(crate) fn numbered(topic: &Arc<str>, tokens: std::ops::Range<u64>) -> Vec<Re
     tokens.map(|token| Record::numbered(topic, token)).collect()
 }
 
-/// The settings of the product's source producers that matter here.
+/// Returns the relevant settings of Towpath's source producers.
 pub(crate) fn producer_config(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap);
@@ -94,7 +94,7 @@ pub(crate) fn consumer(bootstrap: &str, group: &str) -> BatchConsumer {
     BatchConsumer::new(&consumer_config(bootstrap, group)).unwrap()
 }
 
-/// Real Kafka, shared with other tests.
+/// Returns the bootstrap servers of the real Kafka that tests share.
 pub(crate) async fn kafka() -> String {
     Services::require(&[Service::Kafka])
         .await
@@ -103,7 +103,7 @@ pub(crate) async fn kafka() -> String {
         .to_owned()
 }
 
-/// A name that no other test has.
+/// Returns a name that no other test uses.
 pub(crate) fn unique(name: &str) -> Arc<str> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     format!(
@@ -118,7 +118,7 @@ pub(crate) async fn create_topic(bootstrap: &str, name: &str, partitions: i32) {
     assert!(try_create_topic(bootstrap, name, partitions).await, "{name}");
 }
 
-/// Whether that worked.
+/// Returns whether the topic was created.
 pub(crate) async fn try_create_topic(bootstrap: &str, name: &str, partitions: i32) -> bool {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap);
@@ -128,7 +128,7 @@ pub(crate) async fn try_create_topic(bootstrap: &str, name: &str, partitions: i3
     created[0].is_ok()
 }
 
-/// A new topic of real Kafka.
+/// Creates a topic with a unique name on real Kafka.
 pub(crate) async fn topic(bootstrap: &str, name: &str, partitions: i32) -> Arc<str> {
     let name = unique(name);
     create_topic(bootstrap, &name, partitions).await;
@@ -142,7 +142,8 @@ pub(crate) fn partition(topic: &Arc<str>, partition: i32) -> TopicPartition {
     }
 }
 
-/// Sends all, waiting for room where there is none, and adds what was delivered meanwhile to `deliveries`.
+/// Sends all records, waiting for buffer space as needed, and appends the reports that arrive meanwhile to
+/// `deliveries`.
 pub(crate) async fn send_all(lane: &mut Lane, records: &[Record], deliveries: &mut Vec<Delivery>) {
     let mut rest = records;
     while !rest.is_empty() {
@@ -174,7 +175,7 @@ pub(crate) async fn collect_deliveries(lane: &mut Lane, count: usize, all: &mut 
     }
 }
 
-/// Sends all, waits for their deliveries, and checks that each was delivered once.
+/// Sends all records, waits for their reports, and checks that each was delivered once.
 pub(crate) async fn deliver(lane: &mut Lane, records: &[Record]) -> Vec<Delivery> {
     let mut all = Vec::new();
     send_all(lane, records, &mut all).await;
@@ -203,7 +204,7 @@ pub(crate) async fn event(consumer: &mut BatchConsumer) -> GroupEvent {
         .expect("a group event comes")
 }
 
-/// Subscribes, takes the first assignment over and returns it.
+/// Subscribes, confirms the first assignment and returns it.
 pub(crate) async fn join(consumer: &mut BatchConsumer, topics: &[&Arc<str>]) -> Vec<TopicPartition> {
     consumer.subscribe(topics.iter().map(|topic| &***topic)).unwrap();
     loop {
@@ -213,13 +214,13 @@ pub(crate) async fn join(consumer: &mut BatchConsumer, topics: &[&Arc<str>]) -> 
                 return partitions;
             }
             GroupEvent::Revoked { .. } => consumer.release().unwrap(),
-            // "Unknown topic" and the like, which passes.
+            // Transient errors such as "unknown topic" are expected.
             GroupEvent::Error(error) => assert!(!error.fatal, "{error}"),
         }
     }
 }
 
-/// Goes on where the group is.
+/// Confirms an assignment, starting at the group's committed offsets.
 pub(crate) async fn take_over(consumer: &mut BatchConsumer, partitions: &[TopicPartition]) {
     let committed = consumer.committed(partitions, DEADLINE).await.unwrap();
     consumer.take_over(&committed).unwrap();

@@ -1,4 +1,4 @@
-//! Transactions, on real Kafka.
+//! Tests for transactions, against real Kafka.
 
 use std::time::Duration;
 

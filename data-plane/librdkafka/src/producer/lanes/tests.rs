@@ -1,4 +1,4 @@
-//! The bookkeeping on its own; with a real librdkafka under it, see `tests/`.
+//! Unit tests for the lane bookkeeping. The tests with a real librdkafka are in `tests/`.
 
 use rdkafka::ClientConfig;
 
