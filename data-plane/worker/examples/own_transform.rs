@@ -1,5 +1,5 @@
-//! A worker that has a transform of one's own beside everything that Towpath brings:
-//! `cargo run -p towpath-worker --example own_transform -- worker.properties`.
+//! A custom worker with its own transform in addition to Towpath's built-in plugins: `cargo run -p towpath-worker
+//! --example own_transform -- worker.properties`.
 
 use std::process::ExitCode;
 
@@ -8,7 +8,7 @@ use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConnectRecord, Plugin, PluginFactory, Result, Transform,
 };
 
-/// Keeps the records whose value is a text with a certain word in it.
+/// Keeps only records whose value is a string that contains `word`.
 #[derive(Debug)]
 struct Grep {
     word: String,
@@ -35,7 +35,7 @@ fn new(config: &ConfigMap) -> Result<Box<dyn Transform>> {
     Ok(Box::new(Grep { word }))
 }
 
-/// What a crate with plugins exports.
+/// A plugin crate exports a function like this one.
 fn plugins() -> Vec<Plugin> {
     vec![Plugin {
         class: "com.example.Grep",

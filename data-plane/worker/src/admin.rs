@@ -1,4 +1,4 @@
-//! The worker's admin port: health and metrics, answered also while the data path is busy.
+//! The worker's admin port, which serves health and metrics even while the data path is busy.
 
 use std::convert::Infallible;
 use std::net::ToSocketAddrs;
@@ -22,17 +22,17 @@ use towpath_transport::{Connection, DIRECT_ROUTE, Protection, ROUTE_HEADER, Serv
 
 use crate::metrics::{Metrics, Names};
 
-/// Pieces of an answer that are made and not sent yet.
+/// How many chunks of a metrics response may be buffered before they are sent.
 const PIECES: usize = 4;
 
-/// Binds the port, for whichever runtime will serve it.
+/// Binds the port without tying it to a Tokio runtime.
 pub(crate) fn bind(address: impl ToSocketAddrs) -> std::io::Result<std::net::TcpListener> {
     let listener = std::net::TcpListener::bind(address)?;
     listener.set_nonblocking(true)?;
     Ok(listener)
 }
 
-/// What a worker answers itself.
+/// The routes that a worker serves itself instead of proxying them.
 pub(crate) fn router(state: Metrics) -> Router {
     Router::new()
         .route(
@@ -58,8 +58,8 @@ pub(crate) async fn serve(
     }
 }
 
-/// 200 when the worker can do its work. 503 without a session with the control plane, and before Kafka has first answered: it
-/// then starts nothing new. 500 while Kafka cannot be used.
+/// Returns 200 when the worker is healthy. Returns 503 without a control plane session or before Kafka has first
+/// responded; the worker starts no new units then. Returns 500 while Kafka is unavailable.
 async fn health(State(state): State<Metrics>) -> (StatusCode, Json<Value>) {
     let mut answer = json!({ "status": "healthy", "worker_id": state.worker_id.as_ref() });
     let (code, status, message) = if !*state.registered.borrow() {
@@ -80,7 +80,8 @@ async fn health(State(state): State<Metrics>) -> (StatusCode, Json<Value>) {
     (code, Json(answer))
 }
 
-/// The control plane takes a refused connection as proof that this process is dead only if it reaches the port directly.
+/// Tells the control plane whether its request arrived without a proxy. It treats a refused connection as proof that
+/// this process is dead only if it reaches the port directly.
 async fn confirm_direct_route(request: Request, next: Next) -> Response {
     let seen = request
         .extensions()
@@ -99,7 +100,7 @@ async fn confirm_direct_route(request: Request, next: Next) -> Response {
     response
 }
 
-/// The text for Prometheus. It is made on a thread that may take its time, and sent while it is made.
+/// Serves Prometheus metrics. The text is rendered on a blocking thread and streamed as it is produced.
 async fn metrics(State(state): State<Metrics>, RawQuery(query): RawQuery) -> Response {
     let names = match names_in(query.as_deref().unwrap_or_default()) {
         Ok(names) => names,
@@ -107,7 +108,7 @@ async fn metrics(State(state): State<Metrics>, RawQuery(query): RawQuery) -> Res
     };
     let (sender, pieces) = mpsc::channel(PIECES);
     let _ends_by_itself = tokio::task::spawn_blocking(move || {
-        // Whoever has gone away reads no more.
+        // Ignore send errors: they mean that the client has disconnected.
         let mut text = prometheus::Text::new(|piece| drop(sender.blocking_send(piece)));
         state.write(names, &mut text);
         text.finish();

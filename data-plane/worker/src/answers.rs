@@ -1,5 +1,5 @@
-//! Answers to what only a worker can say or do: validation of a configuration, a consumer group's offsets, changes of
-//! offsets. Each runs in a task of its own under the request's deadline, so a connector that hangs delays nothing else.
+//! Handles the control plane's requests that need a worker, such as validating a configuration and reading or changing
+//! offsets. Each runs in its own task under the request's deadline, so a hanging connector delays nothing else.
 
 mod changes;
 mod descriptions;
@@ -31,12 +31,12 @@ pub(crate) use self::records::MAX_READERS;
 use crate::outbox::Outbox;
 use crate::session::config_map;
 
-/// Requests that are answered at a time; further ones are refused at once.
+/// The maximum number of concurrent requests. Further ones are rejected immediately.
 const MAX_REQUESTS: usize = 64;
-/// Part of a request's deadline that is kept for the way back.
+/// The part of a request's deadline that is reserved for sending the response.
 const MARGIN: Duration = Duration::from_millis(200);
 
-/// What answers need.
+/// The state that request handlers share.
 #[derive(Clone, Debug)]
 pub(crate) struct Answering {
     pub(crate) environment: Environment,
@@ -44,22 +44,22 @@ pub(crate) struct Answering {
     pub(crate) outbox: Arc<Outbox>,
     /// When the worker was started.
     pub(crate) began: Instant,
-    /// One permit for each question about records that is being answered.
+    /// Limits the number of concurrent requests that read records.
     pub(crate) readers: Arc<Semaphore>,
     pub(crate) group_lags: Arc<GroupLags>,
 }
 
-/// The answers under way. Owned by the session's task.
+/// The requests in progress. Owned by the session's task.
 #[derive(Debug)]
 pub(crate) struct Answers {
     answering: Answering,
     under_way: JoinSet<v1::WorkerAnswer>,
-    /// Where plugins are asked, which may take all of a thread.
+    /// The runtime for request handlers. They call plugins, which may block a whole thread.
     runtime: Handle,
 }
 
 impl Answers {
-    /// Answers will be made on the runtime that this is called on.
+    /// Requests will be handled on the caller's Tokio runtime.
     pub(crate) fn new(answering: Answering) -> Self {
         Self {
             answering,
@@ -68,7 +68,7 @@ impl Answers {
         }
     }
 
-    /// Begins to answer.
+    /// Starts handling a request in the background.
     pub(crate) fn start(&mut self, request: v1::WorkerRequest) {
         let answering = self.answering.clone();
         let request_id = request.request_id;
@@ -91,18 +91,18 @@ impl Answers {
         self.under_way.spawn_on(answer, &self.runtime);
     }
 
-    /// Each session numbers its requests from 1, so a late answer would be taken for that of another request. The work
-    /// itself goes on until its deadline.
+    /// Discards the responses of all requests in progress. Each session numbers its requests from 1, so a late response
+    /// would be matched to the wrong request. The work itself continues until its deadline.
     pub(crate) fn forget(&mut self) {
         self.under_way.detach_all();
     }
 
-    /// The next answer; waits for ever when none is under way. Dropping the future loses nothing.
+    /// Returns the next response. Stays pending while no request is in progress. Cancel safe.
     pub(crate) async fn next(&mut self) -> v1::WorkerAnswer {
         loop {
             match self.under_way.join_next().await {
                 Some(Ok(answer)) => return answer,
-                // A panic: the control plane's deadline answers for it.
+                // The handler panicked. The control plane's request will time out.
                 Some(Err(panicked)) => {
                     tracing::error!(error = %panicked, "a request of the control plane panicked");
                 }

@@ -1,5 +1,5 @@
-//! The worker's half of `kcctl test`: reads a configuration and records as JSON from standard input, runs them through the
-//! pipeline that a task would have, and writes what became of each. No connector is started and no connection opened.
+//! The worker side of `kcctl test`. Reads a configuration and records as JSON from standard input, runs the records
+//! through a task's pipeline, and prints each result. It starts no connector and opens no connection.
 
 mod connector_side;
 mod record;
@@ -115,7 +115,8 @@ fn kind_of(config: &ConfigMap, stated: Option<Kind>, plugins: &InstalledPlugins)
     })
 }
 
-/// Returns warnings. A reference is an error, since taking it literally would test another pipeline than the real one.
+/// Returns the configuration warnings. A config provider reference is an error, because taking it literally would test
+/// a different pipeline from the real one.
 fn check_keys(config: &ConfigMap, plugins: &InstalledPlugins) -> Result<Vec<String>> {
     let warnings = pipeline_warnings(config, plugins);
     for (key, value) in config.iter() {
@@ -138,7 +139,7 @@ fn check_keys(config: &ConfigMap, plugins: &InstalledPlugins) -> Result<Vec<Stri
 }
 
 impl Pipeline {
-    /// An error means that the test is wrong, not the record.
+    /// Returns an error only if the test itself is invalid. A record that fails is an [`Outcome`].
     fn process(&mut self, record: &Record, side: &mut ConnectorSide) -> Result<Outcome> {
         let made = match self {
             Self::Source(pipeline) => match pipeline.process(side.read(record)?) {
@@ -169,7 +170,7 @@ fn failed(
     Outcome::Failed(format!("{} in {class}: {}", stage.name(), Chain(error)))
 }
 
-/// The lookup is never made: it could register a test's schema in a production registry.
+/// A test never contacts a schema registry, because it could register its schema in a production one.
 fn needs_registry(failure: &Failure) -> ConnectorError {
     ConnectorError::config(format!(
         "{} needs a schema registry, and a test contacts none; replace it with JsonConverter under `config`",

@@ -1,5 +1,5 @@
-//! Raises the limit of open files at start, as a JVM does. A sink may hold a file for each partition, and the usual soft
-//! limit is only 1,024.
+//! Raises the open file limit at startup, as a JVM does. A sink may keep one file open per partition, and the usual
+//! soft limit is only 1,024.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 

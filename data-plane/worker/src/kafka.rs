@@ -1,5 +1,5 @@
-//! Whether this worker can use Kafka, and the id of the cluster. Asked again and again, since brokers come and go while tasks
-//! wait. One task; stopped by its token.
+//! Checks periodically whether Kafka is available, and reads the cluster id. Brokers can fail and recover while tasks
+//! wait, so the check repeats. It runs as one task until its token is cancelled.
 
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
@@ -13,23 +13,23 @@ use towpath_runtime::clients::{ClientError, ClientOwner, KafkaClients, NewTopic}
 use towpath_runtime::secrets::masked;
 use tracing::{info, warn};
 
-/// First wait after Kafka did not answer.
+/// The initial backoff after a failed check.
 const FIRST_RETRY: Duration = Duration::from_millis(500);
-/// Longest wait after Kafka did not answer.
+/// The maximum backoff after a failed check.
 const MAX_RETRY: Duration = Duration::from_secs(10);
-/// Between two questions while Kafka answers.
+/// The interval between checks while Kafka is available.
 const INTERVAL: Duration = Duration::from_secs(15);
-/// Kafka counts as away when it has not answered for so long, though the question may take longer.
+/// Kafka is reported as unavailable after this long without a response, although the check keeps waiting.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(crate) struct KafkaWatch {
     pub(crate) clients: Arc<dyn KafkaClients>,
     /// Set once: a worker belongs to one cluster.
     pub(crate) cluster_id: Arc<OnceLock<String>>,
-    /// For source offsets, if source tasks write in transactions: without it none of them can start.
+    /// The source offsets topic, if exactly-once sources are enabled. No source task can start without it.
     pub(crate) offsets_topic: Option<NewTopic>,
     pub(crate) offsets_warning: Once,
-    /// Why Kafka cannot be used; `None` while it can, and before that is known.
+    /// Why Kafka is unavailable. `None` while it is available, and before the first check.
     pub(crate) error: watch::Sender<Option<String>>,
 }
 
@@ -84,7 +84,7 @@ impl KafkaWatch {
                 task: 0,
                 overrides: ConfigMap::new(),
             };
-            // Costs nothing once it is there.
+            // This makes no request once the topic is known to exist.
             match self.clients.ensure_topic(&worker, topic).await {
                 Ok(()) => {}
                 Err(error @ ClientError::Retriable(_)) => return Err(error),
@@ -97,7 +97,7 @@ impl KafkaWatch {
         Ok(())
     }
 
-    /// Logged once an outage.
+    /// Publishes the error, and logs it once per outage.
     fn away(&self, error: String) {
         let error = masked(&error).into_owned();
         self.error.send_if_modified(|known| {

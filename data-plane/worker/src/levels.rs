@@ -9,11 +9,11 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
-/// The logger that all others belong to.
+/// The name of the root logger.
 pub(crate) const ROOT: &str = "root";
 
-/// What logs, by the names of the modules. Without those whose levels are limited because they may log secrets: a change
-/// would have no effect.
+/// The modules whose levels can be changed. Modules that are capped because they may log secrets are omitted, since a
+/// change would have no effect.
 const MODULES: &[&str] = &[
     "h2",
     "hyper",
@@ -36,7 +36,7 @@ const MODULES: &[&str] = &[
     "towpath_worker",
 ];
 
-/// The modules that do the work of Kafka Connect's packages, for scripts that name these.
+/// Maps Kafka Connect's Java packages to the equivalent modules, for scripts that use the Java names.
 const JAVA_PACKAGES: &[(&str, &[&str])] = &[
     (
         "org.apache.kafka.clients",
@@ -65,15 +65,15 @@ const JAVA_PACKAGES: &[(&str, &[&str])] = &[
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Logger {
     pub(crate) level: LevelFilter,
-    /// Milliseconds since the epoch; `None` if it is as the worker was started with.
+    /// Milliseconds since the Unix epoch, or `None` if the level is unchanged since startup.
     pub(crate) last_modified: Option<i64>,
 }
 
-/// Changes what the process logs. Clones change the same.
+/// A cloneable handle for changing the log levels of the process.
 #[derive(Clone, Debug)]
 pub(crate) struct LogControl {
     filter: reload::Handle<EnvFilter, Registry>,
-    /// What the process was started with; parts in brackets go on to count.
+    /// The levels at startup. Their span directives (in brackets) stay in effect after changes.
     started_with: LogLevels,
     loggers: Arc<Mutex<BTreeMap<String, Logger>>>,
 }
@@ -93,7 +93,7 @@ impl LogControl {
         }
     }
 
-    /// All of them, by name.
+    /// Returns all loggers by name.
     pub(crate) fn loggers(&self) -> BTreeMap<String, Logger> {
         self.loggers
             .lock()
@@ -101,9 +101,9 @@ impl LogControl {
             .clone()
     }
 
-    /// Sets the level of the loggers that a name means: itself, those that begin with it, all of them (`root`), or those
-    /// that do the work of a package of Kafka Connect. `now` is in milliseconds since the epoch. Answers those that had
-    /// another level before; `None` when the name means nothing here.
+    /// Sets the level of the loggers that `name` selects: itself, those that it is a prefix of, all of them (`root`),
+    /// or the equivalents of a Kafka Connect package. `now` is in milliseconds since the Unix epoch. Returns the
+    /// loggers whose level changed, or `None` if the name is unknown.
     pub(crate) fn set(
         &self,
         name: &str,
@@ -117,7 +117,7 @@ impl LogControl {
             return Ok(None);
         }
         let mut names: BTreeSet<String> = meant.into_iter().map(str::to_owned).collect();
-        // As in Kafka Connect, what was set once can be read, and belongs to the names that begin it.
+        // As in Kafka Connect, a logger that was set once is listed from then on, and is selected by its prefixes.
         names.extend(loggers.keys().filter(|known| known.starts_with(name)).cloned());
         if name == ROOT {
             names.extend(loggers.keys().cloned());
@@ -138,7 +138,7 @@ impl LogControl {
         set_java_log_levels(java_levels(&loggers));
         let filter = self.filter_of(&loggers)?;
         if let Err(error) = self.filter.reload(filter) {
-            // Only when the subscriber is gone, and then nothing is logged at all.
+            // This fails only when the subscriber is gone, and then nothing is logged at all.
             tracing::debug!(%error, "the log levels cannot be changed");
         }
         log::set_max_level(as_log(LevelFilter::current()));
@@ -163,7 +163,8 @@ impl LogControl {
     }
 }
 
-/// Plugins may log records and secrets below INFO, so `TOWPATH_LOG=debug` does not reach them: it takes a request.
+/// Returns the levels for Java plugins. They may log records and secrets below INFO, so `TOWPATH_LOG=debug` does not
+/// apply to them; only an explicit request does.
 fn java_levels(loggers: &BTreeMap<String, Logger>) -> BTreeMap<String, String> {
     let level = |logger: &Logger| match logger.last_modified {
         Some(_) => logger.level,
@@ -205,7 +206,7 @@ fn meant(name: &str) -> Vec<&'static str> {
         .collect()
 }
 
-/// As `TOWPATH_LOG` says it: the longest module that fits decides.
+/// Returns a logger's level according to `TOWPATH_LOG`, where the longest matching module wins.
 fn level_at_start(levels: &LogLevels, name: &str) -> LevelFilter {
     let parts = levels
         .as_ref()

@@ -1,7 +1,8 @@
-//! The worker process: a session with the control plane, the units it assigns, the plugins of this build.
+//! The worker process: its session with the control plane, the units (connector instances and tasks) assigned to it,
+//! and the plugins of this build.
 //!
-//! [`run`] is the whole program: call it with [`plugins`] and your own for a worker that has those too. [`Worker::start`] is
-//! what `towpath dev` and `towpath standalone` use, in one process with the control plane.
+//! [`run`] is the whole program. To build a custom worker, call it with [`plugins`] plus your own. `towpath dev` and
+//! `towpath standalone` use [`Worker::start`] to run a worker in the same process as the control plane.
 
 mod admin;
 mod answers;
@@ -62,7 +63,7 @@ use crate::thread::SessionThread;
 
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// How long the session may take to say its last words.
+/// How long the session may take to send its final messages at shutdown.
 const SESSION_STOP: Duration = Duration::from_secs(1);
 
 /// Why a worker cannot start.
@@ -80,13 +81,13 @@ pub enum WorkerError {
     Thread(#[source] std::io::Error),
 }
 
-/// A worker that is to be started.
+/// A worker that has not been started yet.
 pub struct Worker {
     pub settings: WorkerSettings,
     pub clients: Arc<dyn KafkaClients>,
 }
 
-/// A worker that was started.
+/// A handle to a running worker.
 #[derive(Debug)]
 pub struct RunningWorker {
     pub admin_address: Option<SocketAddr>,
@@ -110,11 +111,11 @@ impl std::fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// Starts everything; returns once the ports are bound, before the control plane has answered. Units run on the tokio runtime
-    /// that this is called on.
+    /// Starts the worker. Returns once the ports are bound, without waiting for the control plane. Units run on the
+    /// caller's Tokio runtime.
     ///
     /// # Errors
-    /// When a port cannot be bound, or no thread be started.
+    /// If a port cannot be bound or the session thread cannot be started.
     pub fn start(self) -> Result<RunningWorker, WorkerError> {
         let ports = Ports::open(&self.settings)?;
         let thread = SessionThread::start().map_err(WorkerError::Thread)?;
@@ -262,18 +263,18 @@ fn offsets_topic(settings: &WorkerSettings) -> Option<NewTopic> {
 }
 
 impl RunningWorker {
-    /// Waits until the control plane knows this worker.
+    /// Waits until this worker is registered with the control plane.
     pub async fn wait_registered(&mut self) {
-        // An error means that the session has ended, which only `stop` brings about.
+        // An error means that the session has ended, which only `stop` causes.
         let _ended = self.registered.wait_for(|registered| *registered).await;
     }
 
-    /// Whether the control plane knows this worker now.
+    /// Whether this worker is currently registered with the control plane.
     pub fn is_registered(&self) -> bool {
         *self.registered.borrow()
     }
 
-    /// Stops the units (each commits, closes and is given back), then the session.
+    /// Stops the units, each of which commits, closes and is released, and then the session.
     pub async fn stop(mut self) {
         let log = log_lines::kept();
         let followers = log.map_or(0, |log| log.followers());

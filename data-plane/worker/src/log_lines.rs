@@ -1,5 +1,5 @@
-//! The last lines that this process has logged about each unit, for `kcctl logs`. In memory, with limits: the oldest go
-//! first. A line stays when its unit has left, so that one can still see why.
+//! A bounded in-memory buffer of each unit's recent log lines, for `kcctl logs`. The oldest lines are evicted first.
+//! Lines are kept after their unit has left the worker, so that users can see why it left.
 
 mod layer;
 #[cfg(test)]
@@ -19,60 +19,60 @@ use towpath_wire::v1;
 
 pub use layer::log_lines;
 
-/// Lines that are kept of each unit.
+/// The maximum number of lines per unit.
 const MAX_UNIT_LINES: usize = 500;
-/// Bytes that are kept of each unit, so that one that complains all the time does not push out the others.
+/// The maximum bytes per unit, so that a noisy unit cannot evict the lines of the others.
 const MAX_UNIT_BYTES: usize = 64 * 1024;
-/// Bytes that are kept of all units. An idle worker has 50 MB in all.
+/// The maximum bytes over all units. For comparison, an idle worker uses 50 MB.
 const MAX_BYTES: usize = 4 * 1024 * 1024;
-/// Bytes of the texts of one line. What is wrong stands at the beginning.
+/// The maximum text size of one line. The end is truncated, because the error is usually at the start.
 const MAX_LINE_BYTES: usize = 4 * 1024;
-/// What a line takes beside its texts.
+/// The memory overhead of a line, in addition to its text.
 const LINE_FRAME_BYTES: usize = 200;
-/// Lines that come closer than this are answered together.
+/// Lines that arrive within this interval are returned in one response.
 const GATHER: Duration = Duration::from_millis(50);
 
-/// How long a worker that stops waits for those who follow its log.
+/// How long a stopping worker waits for clients that follow its log.
 const READ_OUT: Duration = Duration::from_millis(500);
 
-/// A process has one log, so this is not passed around.
+/// A global, because a process has only one log.
 static KEPT: OnceLock<Arc<LogLines>> = OnceLock::new();
 
-/// What the process keeps; `None` if it has a log without [`log_lines`].
+/// Returns the process's log buffer, or `None` if the [`log_lines`] layer is not installed.
 pub(crate) fn kept() -> Option<&'static Arc<LogLines>> {
     KEPT.get()
 }
 
 #[derive(Debug)]
 pub(crate) struct LogLines {
-    /// Another one for each process.
+    /// A random id that is unique to this process.
     id: String,
-    /// A std mutex: held for a few lines, never across an await, and nothing is logged while it is held.
+    /// A std mutex: held only briefly, never across an await, and nothing is logged while it is held.
     kept: Mutex<Kept>,
     added: Notify,
-    /// Readers that have read everything and wait for more.
+    /// The number of readers that have read everything and are waiting for more.
     waiting: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
 struct Kept {
-    /// Of the newest line.
+    /// The sequence number of the newest line.
     last: u64,
     bytes: usize,
     lines: BTreeMap<u64, (UnitId, Line)>,
     units: BTreeMap<UnitId, UnitLines>,
-    /// Of the newest line that was dropped of units that have none left.
+    /// The highest evicted sequence number among units that have no lines left.
     dropped: u64,
 }
 
 #[derive(Debug, Default)]
 struct UnitLines {
-    /// In order.
+    /// The sequence numbers of the unit's lines, in ascending order.
     sequences: VecDeque<u64>,
     bytes: usize,
-    /// Of the newest line that was dropped.
+    /// The sequence number of the newest evicted line.
     dropped: u64,
-    /// When that was logged.
+    /// The timestamp of the newest evicted line.
     dropped_ms: Option<i64>,
 }
 
@@ -87,18 +87,18 @@ struct Line {
     fields: Vec<(&'static str, String)>,
 }
 
-/// Which lines somebody wants to read.
+/// Selects the lines to read.
 #[derive(Debug)]
 pub(crate) struct Wanted {
     pub(crate) connector: ConnectorName,
-    /// `None`: of the connector instance and of all tasks.
+    /// `None` selects the connector instance and all its tasks.
     pub(crate) task: Option<TaskNumber>,
     pub(crate) begin: Begin,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Begin {
-    /// After the line with this sequence.
+    /// Start after the line with this sequence number.
     After(u64),
     Newest {
         /// Milliseconds since the epoch.
@@ -126,11 +126,11 @@ impl LogLines {
         self.added.notify_waiters();
     }
 
-    /// Answers at once if there are such lines, otherwise when there are some or `wait` is over.
+    /// Returns the matching lines. If there are none, waits up to `wait` for some.
     pub(crate) async fn read(&self, wanted: &Wanted, wait: Duration) -> v1::LogRead {
         let end = Instant::now() + wait;
         loop {
-            // Made before the look, so that no line comes unnoticed between the two.
+            // Register before checking, so that a line added in between is not missed.
             let added = self.added.notified();
             let read = self.look(wanted);
             let waited = Instant::now() >= end;
@@ -146,12 +146,12 @@ impl LogLines {
         }
     }
 
-    /// Readers that wait for more.
+    /// Returns the number of readers that are waiting for new lines.
     pub(crate) fn followers(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// Gives so many readers a moment for the last lines, before the process ends and nobody has them any more.
+    /// Waits briefly for `followers` readers to fetch the last lines, which are lost when the process exits.
     pub(crate) async fn read_out(&self, followers: usize) {
         if followers == 0 {
             return;
@@ -198,14 +198,14 @@ impl Kept {
         }
     }
 
-    /// The oldest line of a unit that has too many.
+    /// Returns the unit's oldest line if the unit is over its limits.
     fn excess_of(&self, unit: &UnitId) -> Option<u64> {
         let of_unit = self.units.get(unit)?;
         let is_full = of_unit.sequences.len() > MAX_UNIT_LINES || of_unit.bytes > MAX_UNIT_BYTES;
         of_unit.sequences.front().copied().filter(|_| is_full)
     }
 
-    /// It has to be the oldest of its unit.
+    /// Evicts a line, which must be the oldest of its unit.
     fn drop_line(&mut self, sequence: u64) {
         let Some((unit, line)) = self.lines.remove(&sequence) else {
             return;
@@ -242,7 +242,7 @@ impl Kept {
         let count = chosen.len();
         let mut bytes = 0;
         let part = chosen.into_iter().take_while(|(_, line)| {
-            // The first one always goes.
+            // Always include the first line, however large.
             let fits = bytes == 0 || bytes + line.bytes() <= PART_BYTES;
             bytes += line.bytes();
             fits
@@ -259,7 +259,7 @@ impl Kept {
         }
     }
 
-    /// In order.
+    /// Returns the matching lines in sequence order.
     fn chosen(&self, wanted: &Wanted) -> Vec<(u64, &Line)> {
         let after = match wanted.begin {
             Begin::After(after) => after,

@@ -1,4 +1,4 @@
-//! What is logged.
+//! The log filter of the worker process.
 
 use std::sync::OnceLock;
 
@@ -9,15 +9,15 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 use crate::levels::LogControl;
 
-/// A process has one log, so this is the one thing that is not passed around.
+/// A global, because a process has only one log.
 static CONTROL: OnceLock<LogControl> = OnceLock::new();
 
-/// This module logs an error when a consumer is dropped after it was closed, which is what we always do.
+/// Silences a spurious error, which this module logs whenever a consumer is dropped after it was closed.
 const UNTRUE: &str = "rdkafka::consumer::base_consumer=off";
 
-/// Libraries that may log secrets, and the most detailed level of each that is safe. Below it they log SQL statements with
-/// their parameters, proxy addresses with passwords, and entries of the control plane's log. hyper, h2 and tonic are not in
-/// the list, because they do not log the content of headers and bodies.
+/// Libraries that may log secrets, each with its most verbose safe level. Beyond it they log SQL statements with
+/// parameters, proxy addresses with passwords, and entries of the control plane's log. hyper, h2 and tonic are not
+/// listed, because they do not log header or body contents.
 const SECRETIVE: &[(&str, LevelFilter)] = &[
     ("tokio_postgres", LevelFilter::WARN),
     ("mysql_async", LevelFilter::WARN),
@@ -25,14 +25,14 @@ const SECRETIVE: &[(&str, LevelFilter)] = &[
     ("openraft", LevelFilter::INFO),
 ];
 
-/// The filter for these levels. Messages that are wrong and messages that may hold secrets are never logged, whatever the
-/// levels say.
+/// Builds the log filter for these levels. Spurious messages and messages that may contain secrets are never logged, at
+/// any level.
 ///
-/// Use it for the whole subscriber, not for one layer: a filter on a layer loses the line after somebody has asked whether
-/// a level is enabled (tokio-rs/tracing issue 2519), and that happens whenever a Kafka client is made.
+/// Apply it to the whole subscriber, not to one layer. A per-layer filter loses the next line after a check for whether
+/// a level is enabled (tokio-rs/tracing issue 2519), and such a check happens whenever a Kafka client is created.
 ///
 /// # Errors
-/// When something in brackets is not understood.
+/// If a span directive (in brackets) is invalid.
 pub fn log_filter(levels: &LogLevels) -> Result<impl Layer<Registry> + Send + Sync + use<>, ParseError> {
     let limits = Targets::new()
         .with_default(LevelFilter::TRACE)
@@ -42,7 +42,8 @@ pub fn log_filter(levels: &LogLevels) -> Result<impl Layer<Registry> + Send + Sy
     Ok(limits.and_then(filter))
 }
 
-/// Changes the levels of the first filter that [`log_filter`] has made; `None` if the process has a log of its own.
+/// Returns the control for the first filter that [`log_filter`] created, or `None` if the process set up its own
+/// logging.
 pub(crate) fn log_control() -> Option<&'static LogControl> {
     CONTROL.get()
 }
@@ -66,7 +67,7 @@ mod tests {
 
     use super::*;
 
-    /// What is logged, as text.
+    /// Captures log output as text.
     #[derive(Clone, Default)]
     struct Log(Arc<Mutex<Vec<u8>>>);
 
@@ -79,7 +80,7 @@ mod tests {
         }
     }
 
-    /// What these levels let pass of what is said.
+    /// Runs `say` with these log levels and returns the output.
     fn logged_of(levels: &str, say: impl FnOnce()) -> String {
         let log = Log::default();
         let writer = log.clone();
@@ -92,7 +93,7 @@ mod tests {
         String::from_utf8(log.0.lock().unwrap().clone()).unwrap()
     }
 
-    /// What these levels let pass of what a library says of a secret.
+    /// Returns the output at these levels when libraries log a secret.
     fn logged(levels: &str) -> String {
         logged_of(levels, || {
             let span = tracing::info_span!(target: "mysql_async", "prepare", sql = "SELECT 'hush'");
@@ -106,7 +107,8 @@ mod tests {
         })
     }
 
-    /// A question of `log`, which rdkafka asks when a client is configured: of a place that is known to nobody else.
+    /// A callsite that only checks whether a level is enabled, as rdkafka does through `log` when it configures a
+    /// client.
     struct Question;
 
     static METADATA: Metadata<'static> = Metadata::new(

@@ -1,5 +1,5 @@
-//! What a worker measures, by the names that dashboards for Kafka Connect query. `docs/metrics.md` says what there is, and
-//! what there is not.
+//! The worker's metrics, under the names that Kafka Connect dashboards query. `docs/metrics.md` lists which exist and
+//! which do not.
 
 mod clients;
 mod mbeans;
@@ -27,7 +27,7 @@ pub(crate) use names::Names;
 pub(crate) use tests::test_metrics;
 use workers::Worker;
 
-/// Where the numbers are.
+/// The sources of the worker's metrics.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     pub(crate) worker_id: Arc<str>,
@@ -36,14 +36,15 @@ pub(crate) struct Metrics {
     pub(crate) clients: Arc<dyn KafkaClients>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) registered: watch::Receiver<bool>,
-    /// Why Kafka cannot be used.
+    /// Why Kafka is unavailable, if it is.
     pub(crate) kafka_error: watch::Receiver<Option<String>>,
-    /// Set once Kafka has answered.
+    /// Set after Kafka's first response.
     pub(crate) kafka_cluster_id: Arc<OnceLock<String>>,
 }
 
 impl Metrics {
-    /// Gives everything that is known now. Takes some milliseconds for a thousand tasks, so not on a thread that others need.
+    /// Writes all current metrics. This takes several milliseconds for a thousand tasks, so call it on a thread that
+    /// may block.
     pub(crate) fn write(&self, names: Names, out: &mut dyn Samples) {
         let mut units = self.diagnostics.activities();
         units.sort_unstable_by(|one, other| one.unit.cmp(&other.unit));
@@ -70,7 +71,7 @@ impl Metrics {
         self.write_health(out);
     }
 
-    /// Sends them to a collector too, if the environment names one.
+    /// Also exports the metrics to a collector, if the environment configures one.
     pub(crate) async fn export(self, stop: CancellationToken) {
         let collect = move |out: &mut dyn Samples| self.write(Names::default(), out);
         towpath_telemetry::metrics::export(collect, stop.cancelled()).await;

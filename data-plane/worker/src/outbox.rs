@@ -1,6 +1,6 @@
-//! What the worker has to tell the control plane, kept as state and not as a stream of events: the newest report of each
-//! unit, its task configurations, the topics it used, and offsets that wait for an answer. A session takes what is new; a
-//! new session starts by taking everything that is still true. Bounded by the number of units (invariant 7).
+//! Pending messages for the control plane, kept as state instead of as an event stream: each unit's latest report, task
+//! configurations and used topics, plus offset requests that await a response. A session sends what has changed, and a
+//! new session starts by resending the whole current state. The size is bounded by the number of units.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,12 +13,12 @@ use towpath_runtime::offsets::{KeptOffsets, OffsetCommit, OffsetStore};
 use towpath_runtime::unit::{Reports, TaskConfigsReport, UnitReport};
 use towpath_types::{Epoch, UnitId, shortened_trace};
 
-/// The answer to a commit, for the task that waits.
+/// Delivers the result of a commit to the waiting task.
 pub(crate) type CommitAnswer = oneshot::Sender<Result<()>>;
-/// The answer to a read, for each task that waits for the offsets of the same connector.
+/// Delivers a connector's offsets to one of the tasks that wait for them.
 pub(crate) type ReadAnswer = oneshot::Sender<Result<Arc<KeptOffsets>>>;
 
-/// What a session is to send now.
+/// The messages that the session should send now.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     pub(crate) units: Vec<UnitReport>,
@@ -30,20 +30,20 @@ pub(crate) struct Outgoing {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The newest report of each unit that is here.
+    /// The latest report of each unit on this worker.
     units: HashMap<UnitId, UnitReport>,
-    /// Units whose report was not sent in this session.
+    /// Units whose latest report has not been sent in this session.
     news: HashSet<UnitId>,
-    /// Reports of units that are gone; each is sent once, and again until the release is over.
+    /// Reports for units that have ended. Each is sent once; the reconciler adds it again until the release completes.
     ended: HashMap<UnitId, UnitReport>,
-    /// The newest tasks of each connector that runs here.
+    /// The latest task configurations of each connector on this worker.
     task_configs: HashMap<UnitId, TaskConfigsReport>,
     task_config_news: HashSet<UnitId>,
     topics: HashMap<UnitId, Vec<Topic>>,
     topic_news: HashSet<UnitId>,
     commits: Vec<(OffsetCommit, CommitAnswer)>,
     reads: HashMap<String, Vec<ReadAnswer>>,
-    /// Which units are here, running or stopping, and in which run.
+    /// The units on this worker, running or stopping, with their epochs.
     held: HashMap<UnitId, Epoch>,
 }
 
@@ -56,25 +56,26 @@ impl State {
 /// Shared by the units, the reconciler and the session.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    /// A std mutex: held for a few lines, never across an await.
+    /// A std mutex: held only briefly, never across an await.
     state: Mutex<State>,
     wake: Notify,
-    /// How often lists of topics were emptied. Read by every task, for each batch.
+    /// How often a connector's active topics were reset. Every task reads this for each batch.
     topic_resets: AtomicU64,
 }
 
 impl Outbox {
-    /// Waits until there may be something to send. Dropping the future loses nothing.
+    /// Waits until there may be something to send. Cancel safe.
     pub(crate) async fn news(&self) {
         self.wake.notified().await;
     }
 
-    /// There may be something to send that was left when [`Self::take`] was called.
+    /// Wakes the session to send anything that an earlier [`Self::take`] left behind.
     pub(crate) fn look_again(&self) {
         self.wake.notify_one();
     }
 
-    /// A new session begins: everything that is still true has to be sent again. Commits of the old session stay unanswered.
+    /// Marks the whole current state for resending in a new session, and returns the held units. Commits sent in the
+    /// old session get no response.
     pub(crate) fn begin_session(&self) -> HashMap<UnitId, Epoch> {
         let mut state = self.lock();
         state.news = state.units.keys().cloned().collect();
@@ -86,7 +87,7 @@ impl Outbox {
         held
     }
 
-    /// Takes what is to be sent. Commits stay here while another one is under way, so that they are sent in batches.
+    /// Takes the pending messages. Commits stay queued while another is in flight, so that they are batched.
     pub(crate) fn take(&self, commit_under_way: bool) -> Outgoing {
         let mut guard = self.lock();
         let state = &mut *guard;
@@ -114,18 +115,18 @@ impl Outbox {
         }
     }
 
-    /// A run of a unit starts here.
+    /// Records that a unit starts on this worker with this epoch.
     pub(crate) fn hold(&self, unit: &UnitId, epoch: Epoch) {
         let mut state = self.lock();
         state.held.insert(unit.clone(), epoch);
-        // Reports of an earlier run no longer count.
+        // Discard the reports of an earlier run.
         state.units.remove(unit);
         state.ended.remove(unit);
         state.task_configs.remove(unit);
         state.topics.remove(unit);
     }
 
-    /// A unit has ended here. Its reports no longer count.
+    /// Records that a unit has ended on this worker, and discards its reports.
     pub(crate) fn let_go(&self, unit: &UnitId) {
         let mut state = self.lock();
         state.held.remove(unit);
@@ -134,7 +135,7 @@ impl Outbox {
         state.topics.remove(unit);
     }
 
-    /// The list of topics that the connector uses was emptied: what was said before counts no more.
+    /// Discards the topics reported for a connector, after its active topics were reset.
     pub(crate) fn forget_topics(&self, connector: &str) {
         let is_other = |task: &UnitId| task.connector_name().as_str() != connector;
         let mut state = self.lock();
@@ -163,7 +164,7 @@ impl Outbox {
     }
 }
 
-/// Leaves out commits whose task no longer waits. It will commit again.
+/// Takes the queued commits, dropping those whose task has stopped waiting. That task will commit again.
 fn take_open(commits: &mut Vec<(OffsetCommit, CommitAnswer)>) -> Vec<(OffsetCommit, CommitAnswer)> {
     std::mem::take(commits)
         .into_iter()
@@ -175,7 +176,7 @@ impl Reports for Outbox {
     fn unit(&self, mut report: UnitReport) {
         report.trace = report.trace.map(shortened_trace);
         let mut state = self.lock();
-        // A run that is over may still report something. Only the current run counts.
+        // Ignore late reports from an earlier run.
         if state.held.get(&report.unit) == Some(&report.epoch) {
             state.news.insert(report.unit.clone());
             state.units.insert(report.unit.clone(), report);
@@ -208,7 +209,7 @@ impl Reports for Outbox {
     }
 }
 
-/// Offsets kept by the control plane: a commit counts when it is acknowledged.
+/// Stores offsets in the control plane. A commit succeeds once it is acknowledged.
 #[async_trait]
 impl OffsetStore for Outbox {
     async fn commit(&self, commit: OffsetCommit) -> Result<()> {

@@ -1,5 +1,6 @@
-//! The worker's ports: opened before anything else runs. The control plane is told of them, and takes the process for dead when
-//! its connection breaks and they are closed. So they stay open until the last unit has ended.
+//! The worker's ports, which are opened before anything else runs. The control plane knows them, and considers the
+//! process dead when its session breaks and the ports are closed. They therefore stay open until the last unit has
+//! ended.
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -17,13 +18,13 @@ const ADMIN_LISTENER: &str = "worker.admin.listener";
 
 #[derive(Debug)]
 pub(crate) struct Ports {
-    /// For health and metrics.
+    /// Serves health and metrics.
     admin: Option<TcpListener>,
-    /// For these and the REST API.
+    /// Serve health, metrics and the REST API.
     rest: Vec<(TcpListener, Protection)>,
 }
 
-/// Keeps the ports open, whatever becomes of those who serve them.
+/// Keeps the ports open even if their server tasks end.
 #[derive(Debug)]
 pub(crate) struct HeldPorts {
     _listeners: Vec<TcpListener>,
@@ -31,7 +32,7 @@ pub(crate) struct HeldPorts {
 
 impl Ports {
     /// # Errors
-    /// When one that the user has chosen cannot be opened.
+    /// If a port that the user has configured cannot be opened.
     pub(crate) fn open(settings: &WorkerSettings) -> Result<Self, WorkerError> {
         Ok(Self {
             rest: rest::bind(&settings.rest_listeners, &settings.security)?,
@@ -46,7 +47,7 @@ impl Ports {
         self.rest.iter().map(|(listener, _)| listener).chain(&self.admin)
     }
 
-    /// Of those at which the control plane can ask for `/health`, which it does without TLS or a login.
+    /// Returns the ports on which the control plane can probe `/health`, which it does without TLS or credentials.
     pub(crate) fn numbers(&self) -> Vec<u32> {
         let open = self.rest.iter().filter(|(_, protection)| protection.is_open());
         let addresses = open
@@ -69,7 +70,7 @@ impl Ports {
         }
     }
 
-    /// Serves them until stopped.
+    /// Serves all ports until stopped.
     pub(crate) fn serve(
         self,
         metrics: Metrics,
@@ -93,7 +94,7 @@ impl Ports {
     }
 }
 
-/// `None`: nobody has chosen it, and another worker of this machine has it.
+/// Returns `None` if the default admin port cannot be opened, usually because another worker on this host uses it.
 fn open_admin(address: SocketAddr, settings: &WorkerSettings) -> Result<Option<TcpListener>, WorkerError> {
     match admin::bind(address) {
         Ok(listener) => Ok(Some(listener)),

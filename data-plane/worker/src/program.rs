@@ -1,4 +1,5 @@
-//! The whole program: arguments, the properties file, log, threads, then the worker until a signal.
+//! The worker's `main`: parses arguments, reads the properties file, sets up logging and threads, and runs until a
+//! signal arrives.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -22,23 +23,23 @@ use crate::{VERSION, Worker, WorkerSettings, log_filter, log_lines, task_runtime
 
 /// `EX_USAGE` of sysexits.h.
 const BAD_CONFIGURATION: u8 = 64;
-/// How long the last traces may take.
+/// How long flushing the remaining traces may take at shutdown.
 const TRACES_DEADLINE: Duration = Duration::from_secs(2);
 
-/// A worker of Towpath's data plane: runs connectors and tasks, keeps nothing on disk.
+/// A Towpath worker: runs connectors and tasks, and keeps no state on disk.
 #[derive(Debug, Parser)]
 #[command(name = "towpath-worker", version)]
 struct Args {
-    /// The properties file, as for connect-distributed, and `control.plane.endpoints`
+    /// The worker configuration, as for connect-distributed, plus `control.plane.endpoints`
     #[arg(value_name = "worker.properties", required = true)]
     properties: Option<PathBuf>,
     /// For `kcctl test`: run the records on standard input through a pipeline, and exit
     #[arg(long, hide = true, conflicts_with = "properties")]
     dry_run_records: bool,
-    /// What is logged: a level, or levels by module
+    /// The log level, or a list of levels by module
     #[arg(long, env = "TOWPATH_LOG", default_value = "info")]
     log: LogLevels,
-    /// The form of the log: `text`, or `json` for one object a line
+    /// The log format: `text`, or `json` for one object per line
     #[arg(long, env = "TOWPATH_LOG_FORMAT", default_value = "text")]
     log_format: LogFormat,
     /// Refuse to start unless the control plane and all `listeners` use TLS
@@ -46,8 +47,8 @@ struct Args {
     require_tls: bool,
 }
 
-/// Is the program `towpath-worker`, with these plugins: reads the arguments of the process, sets up its log, and runs until
-/// SIGTERM or SIGINT. To be called once, by `main`, whose exit code it returns.
+/// Runs the `towpath-worker` program with these plugins: parses the process arguments, sets up logging, and runs until
+/// SIGTERM or SIGINT. Call it once from `main`, and return its exit code.
 pub fn run(plugins: Vec<Plugin>) -> ExitCode {
     let args = Args::parse();
     let (Some(properties), false) = (&args.properties, args.dry_run_records) else {
@@ -90,7 +91,7 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
         }
     };
     let outcome = run_until_signal(settings);
-    // What could not be sent has been complained of.
+    // Export failures have already been logged.
     traces.end(TRACES_DEADLINE);
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -123,7 +124,7 @@ fn run_until_signal(settings: WorkerSettings) -> Result<(), Box<dyn Error + Send
         worker.stop().await;
         Ok(())
     });
-    // Calls of librdkafka that still wait for a broker must not delay the end of the process.
+    // librdkafka calls that are still waiting for a broker must not delay the exit.
     runtime.shutdown_background();
     outcome
 }

@@ -1,4 +1,4 @@
-//! Config providers of a worker: what replaces `${provider:path:key}` in configurations.
+//! A worker's config providers, which resolve `${provider:path:key}` in configurations.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use towpath_connect::{ConfigMap, Result};
 use towpath_plugin_host::Hosted;
 use towpath_runtime::unit::Resolve;
 
-/// The resolver that the worker's file declares.
+/// Builds the resolver from the providers that the worker configuration declares.
 ///
 /// # Errors
-/// When a provider's class is not known or its parameters are wrong.
+/// If a provider's class is unknown or its parameters are invalid.
 pub(crate) fn resolver(file: &ConfigMap, hosted: &Hosted) -> Result<Arc<Resolve>> {
-    // The one place that reads variables by names that users choose.
+    // The only place that reads environment variables with user-chosen names.
     let environment = Environment::new(|name| std::env::var_os(name)?.into_string().ok());
     let in_java = |class: &str, params: &ConfigMap| hosted.config_provider(class, params);
     let providers = ConfigProviders::from_worker_with(file, &environment, in_java)?;

@@ -1,5 +1,5 @@
-//! Makes what runs here equal to what the control plane wants. Level-triggered: it looks at the whole desired set,
-//! never at what changed. One task owns the units; it is stopped by the worker's token.
+//! Reconciles the units on this worker with the control plane's assignment. It is level-triggered: it compares against
+//! the whole desired set, not against changes. One task owns all units and runs until the worker's token is cancelled.
 
 #[cfg(test)]
 mod tests;
@@ -24,10 +24,10 @@ use crate::metrics::Membership;
 use crate::outbox::Outbox;
 use crate::session::Term;
 
-/// How long a worker that stops waits for the commits of retained offsets.
+/// How long a stopping worker waits for retained offsets to be committed.
 const LAST_COMMITS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One unit that is wanted here.
+/// A unit that is assigned to this worker.
 #[derive(Clone, Debug)]
 pub(crate) struct Desired {
     pub(crate) spec: UnitSpec,
@@ -38,18 +38,19 @@ pub(crate) struct Desired {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Wanted {
     pub(crate) units: HashMap<UnitId, Arc<Desired>>,
-    /// Units to let go, and the epoch to confirm that with.
+    /// Units to release, each with the epoch to confirm the release with.
     pub(crate) releases: HashMap<UnitId, Epoch>,
-    /// Of the assignment. Grows with each.
+    /// The assignment's revision, which increases with each assignment.
     pub(crate) revision: u64,
 }
 
-/// A worker that stops has to announce it before it gives its units back, or it would get them again.
+/// Coordinates a graceful shutdown. A stopping worker must announce that it is leaving before it releases its units, or
+/// they would be reassigned to it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Departure {
     /// Cancelled when the worker stops and still has units.
     pub(crate) begun: CancellationToken,
-    /// Cancelled when the control plane has noted it: this process gets no unit any more.
+    /// Cancelled when the control plane has acknowledged the departure. This process gets no more units after that.
     pub(crate) noted: CancellationToken,
 }
 
@@ -57,30 +58,31 @@ pub(crate) struct Reconciler {
     environment: Environment,
     outbox: Arc<Outbox>,
     wanted: watch::Receiver<Arc<Wanted>>,
-    /// Until when the lease holds, by this worker's own clock.
+    /// When the lease expires, by this worker's own clock.
     lease: watch::Receiver<Option<Term>>,
     policy: LeaseLost,
     departure: Departure,
     units: Units,
     kinds: HashMap<UnitId, ConnectorKind>,
-    /// Of every unit that this worker holds: one that runs or is stopping, or that has ended and is in `late_commits`. A held
-    /// unit is neither restarted nor released, and is named when the worker registers, so its epoch stays valid.
+    /// The retained offsets of every unit that this worker holds: running, stopping, or ended with an entry in
+    /// `late_commits`. A held unit is neither restarted nor released, and is listed when the worker registers, so its
+    /// epoch stays valid.
     retained: HashMap<UnitId, RetainedOffsets>,
     /// Commits of the offsets that ended tasks have retained.
     late_commits: JoinSet<UnitId>,
-    /// When units that were asked to stop are ended wherever they are.
+    /// When each stopping unit is aborted if it has not ended yet.
     deadlines: HashMap<UnitId, Instant>,
     graceful: Duration,
     lease_is_lost: bool,
-    /// Units that this worker has given back while it stops. Each is reported once.
+    /// Units that this worker has released during shutdown. Each is reported once.
     given_back: HashSet<(UnitId, Epoch)>,
-    /// Where units run. This task may run on another thread, which no unit can occupy.
+    /// The runtime for units. The reconciler may run on another thread, which no unit can block.
     runtime: Handle,
     membership: Arc<Membership>,
 }
 
 impl Reconciler {
-    /// Units will run on the runtime that this is called on.
+    /// Units will run on the caller's Tokio runtime.
     pub(crate) fn new(
         environment: Environment,
         outbox: Arc<Outbox>,
@@ -109,13 +111,13 @@ impl Reconciler {
         }
     }
 
-    /// Where it notes what it does, for metrics.
+    /// Returns the membership metrics that the reconciler updates.
     pub(crate) fn membership(&self) -> Arc<Membership> {
         Arc::clone(&self.membership)
     }
 
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        // Looking at all units takes time that grows with their number, so it is done when something can have come of it.
+        // Reconciling is linear in the number of units, so do it only after something relevant has changed.
         let mut may_differ = true;
         loop {
             let is_leaving = stop.is_cancelled();
@@ -137,7 +139,7 @@ impl Reconciler {
                         "stopping with uncommitted source offsets; records since the last commit will be sent again"
                     );
                 }
-                // The session's good-bye gives back what is left.
+                // The session's `Goodbye` releases the remaining units.
                 return;
             }
             let awaits_note = is_leaving && !self.departure.noted.is_cancelled();
@@ -156,7 +158,7 @@ impl Reconciler {
                 }
                 ended = self.units.next_ended(), if !self.kinds.is_empty() => {
                     self.on_ended(ended);
-                    // Many end together when a connector goes.
+                    // Handle them together: many units end at once when a connector is removed.
                     while let Some(Some(next)) = self.units.next_ended().now_or_never() {
                         self.on_ended(Some(next));
                     }
@@ -208,8 +210,8 @@ impl Reconciler {
         }
     }
 
-    /// The worker stops. All its units stop, and each is given back as soon as it has committed its last offsets and ended,
-    /// without waiting for the slowest.
+    /// Advances the worker's shutdown. All units are stopped, and each is released as soon as it has committed its last
+    /// offsets and ended, without waiting for the slowest.
     fn leave(&mut self) {
         let wanted = Arc::clone(&self.wanted.borrow_and_update());
         let here: Vec<UnitId> = self.units.iter().map(|(unit, _)| unit.clone()).collect();
@@ -226,15 +228,15 @@ impl Reconciler {
         let runs = units.map(|(unit, desired)| (unit, desired.spec.epoch));
         let releases = wanted.releases.iter().map(|(unit, epoch)| (unit, *epoch));
         for (unit, epoch) in runs.chain(releases) {
-            // Invariant 5: only units that no longer run here.
+            // Release only units that no longer run here, so that no unit runs on two workers.
             if !self.retained.contains_key(unit) && self.given_back.insert((unit.clone(), epoch)) {
                 self.outbox.ended(unit, epoch);
             }
         }
     }
 
-    /// Whether this unit must not run because the lease is lost and nothing else would fence a second run of it. Sinks are
-    /// fenced by their consumer group, exactly-once sources by their transactional id.
+    /// Whether this unit must not run because the lease has expired and nothing else would fence a second instance.
+    /// Sinks are fenced by their consumer group, and exactly-once sources by their transactional id.
     fn is_unfenced(&self, kind: ConnectorKind, unit: &UnitId) -> bool {
         let is_source_task = kind == ConnectorKind::Source && unit.task_number().is_some();
         let kafka_fences = self.environment.exactly_once().is_some();
@@ -250,7 +252,7 @@ impl Reconciler {
         self.retained.insert(unit, retained);
     }
 
-    /// The deadline for a unit that is told to stop now.
+    /// Returns the deadline for a unit that is stopped now.
     fn stop_deadline(&self, unit: &UnitId) -> Instant {
         let graceful = Instant::now() + self.graceful;
         let is_unfenced = self
@@ -258,14 +260,14 @@ impl Reconciler {
             .get(unit)
             .is_some_and(|kind| self.is_unfenced(*kind, unit));
         match *self.lease.borrow() {
-            // Invariant 5: the leader will soon give it to another worker, and would refuse a last commit. The task retains
-            // its offsets in case it stays here.
+            // The leader will soon reassign the task, which must not run twice, and would reject a final commit. The
+            // task retains its offsets in case it stays on this worker.
             Some(term) if is_unfenced => graceful.min(term.until + term.grace),
             _ => graceful,
         }
     }
 
-    /// For a unit that is stopping already, the deadline can only come closer.
+    /// Stops a unit. If it is already stopping, its deadline can only move earlier.
     fn stop(&mut self, unit: &UnitId, deadline: Instant) {
         if !self.units.is_stopping(unit) {
             self.units.stop(unit);

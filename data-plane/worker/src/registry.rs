@@ -1,5 +1,5 @@
-//! Every plugin of this build: one line a family, connectors and converters each behind their cargo feature (rule D5).
-//! Those of `plugin.path` are added to them.
+//! The plugins of this build, one line per family. Connectors and converters each have their own Cargo feature. Plugins
+//! from `plugin.path` are added to these.
 
 use tokio_util::sync::CancellationToken;
 use towpath_connect::Plugin;
@@ -10,7 +10,7 @@ use towpath_wire::v1;
 
 use crate::WorkerSettings;
 
-/// The plugins that this build holds.
+/// Returns the plugins that are compiled into this build.
 pub fn plugins() -> Vec<Plugin> {
     let mut all = towpath_builtins::plugins();
     all.extend(towpath_transforms::plugins());
@@ -35,13 +35,13 @@ pub fn plugins() -> Vec<Plugin> {
     all
 }
 
-/// These, and those that run in side processes.
+/// Combines native plugins with those that run in plugin host processes.
 pub(crate) fn with_hosted(plugins: Vec<Plugin>, hosted: Vec<InstalledPlugin>) -> InstalledPlugins {
     let native = plugins.into_iter().map(InstalledPlugin::from);
     InstalledPlugins::of(native.chain(hosted))
 }
 
-/// Keeps the worker's plugins in step with `plugin.path`, until `stop`.
+/// Updates the worker's plugins whenever `plugin.path` changes, until `stop` is cancelled.
 pub(crate) async fn follow(mut settings: WorkerSettings, stop: CancellationToken) {
     while let Some(hosted) = stop.run_until_cancelled(settings.plugin_watch.changed()).await {
         let mut plugins = settings.plugins.current().list(false).to_vec();
@@ -51,7 +51,7 @@ pub(crate) async fn follow(mut settings: WorkerSettings, stop: CancellationToken
     }
 }
 
-/// The plugins as the control plane is told of them.
+/// Describes the plugins for registration with the control plane.
 pub(crate) fn registered(plugins: &InstalledPlugins) -> Vec<v1::RegisteredPlugin> {
     let registered = |plugin: &InstalledPlugin| v1::RegisteredPlugin {
         class: plugin.class.to_owned(),

@@ -1,5 +1,5 @@
-//! The REST API at the worker's `listeners`, where users, load balancers and probes of Kafka Connect look for it. The control
-//! plane answers; health and metrics are the worker's own.
+//! Serves the REST API on the worker's `listeners`, where Kafka Connect's users, load balancers and probes expect it.
+//! Requests are proxied to the control plane, except for health and metrics.
 
 use std::io;
 use std::net::TcpListener as StdTcpListener;
@@ -28,20 +28,20 @@ use crate::admin;
 use crate::metrics::Metrics;
 use crate::security::WorkerSecurity;
 
-/// Where a node of the control plane has its REST API on its gRPC port.
+/// The path prefix of the REST API on a control plane node's gRPC port.
 const REST_PREFIX: &str = "/towpath.v1.Rest";
-/// Tells the control plane who has asked.
+/// Carries the client's address to the control plane.
 const CALLER: HeaderName = HeaderName::from_static("towpath-caller");
-/// Tells it how, for links in its answers.
+/// Carries the client's URL scheme, for links in responses.
 const SCHEME: HeaderName = HeaderName::from_static("towpath-scheme");
-/// Tells it at which worker: log levels are each worker's own.
+/// Carries the id of the proxying worker, because log levels are per worker.
 const WORKER: HeaderName = HeaderName::from_static("towpath-worker");
-/// The largest body that is passed on, as of the control plane itself.
+/// The maximum body size, which is the same as the control plane's.
 const MAX_BODY_BYTES: usize = 10 * 1024 * 1024;
 const BODY_DEADLINE: Duration = Duration::from_secs(30);
-/// Requests that are passed on at the same time. Others are refused with 503.
+/// The maximum number of concurrently proxied requests. Further ones get 503.
 const MAX_REQUESTS: usize = 64;
-/// How long a request waits for a control plane: longer than an election takes.
+/// How long a request waits for a control plane connection. It is longer than a leader election.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The node of the control plane that this worker has a session with.
@@ -54,7 +54,7 @@ struct Face {
     slots: Arc<Semaphore>,
 }
 
-/// An address that cannot be listened at.
+/// An address in `listeners` could not be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("the worker cannot listen at {address}, which `listeners` names")]
 pub struct ListenError {
@@ -63,11 +63,11 @@ pub struct ListenError {
     source: io::Error,
 }
 
-/// Opens the ports. One that is taken is left out: the control plane of the same machine may have it. Not so one with
-/// TLS or a login, since whoever has it may ask for neither.
+/// Binds the listeners. A port that is in use is skipped, because a control plane on the same host may have it. That
+/// does not apply to a listener with TLS or authentication, since the process that has the port may require neither.
 ///
 /// # Errors
-/// When an address is not one of this machine, or the port is not allowed.
+/// If an address is not local, or binding the port is not permitted.
 pub(crate) fn bind(
     listeners: &[Listener],
     security: &WorkerSecurity,
@@ -82,7 +82,7 @@ pub(crate) fn bind(
         };
         let host = listener.host.as_str();
         let opened = if host.is_empty() {
-            // Both kinds of addresses, as in Java; machines without IPv6 have the older kind only.
+            // Listen on IPv4 and IPv6, as Java does. Fall back to IPv4 on hosts without IPv6.
             admin::bind(("::", listener.port)).or_else(|error| match error.kind() {
                 io::ErrorKind::AddrInUse => Err(error),
                 _ => admin::bind(("0.0.0.0", listener.port)),
@@ -153,12 +153,12 @@ async fn pass_on(
             Err(error) => error,
         };
         debug!(error = %Chain(&error), "the control plane went away");
-        // A request that only reads may be sent twice.
+        // Only read-only requests are safe to retry.
         if !head.method.is_safe() {
             let what = "The control plane went away; look whether the request was carried out, and try again";
             return refused(StatusCode::SERVICE_UNAVAILABLE, what);
         }
-        // The session finds the next one.
+        // Wait for the session to connect to another node.
         if !matches!(timeout_at(deadline, control_plane.changed()).await, Ok(Ok(()))) {
             return refused(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -168,7 +168,7 @@ async fn pass_on(
     }
 }
 
-/// `None` if the body breaks off.
+/// Reads the request body. Returns `None` if the client aborts it.
 async fn receive(body: Body) -> Option<Result<Bytes, UploadError>> {
     let (mut chunks, mut upload) = (body.into_data_stream(), Upload::new(MAX_BODY_BYTES));
     while let Some(chunk) = chunks.next().await {
@@ -189,7 +189,7 @@ fn refused(status: StatusCode, message: &str) -> Response {
     (status, Json(body)).into_response()
 }
 
-/// `None` if the path does not fit.
+/// Builds the proxied request. Returns `None` if the path is too long.
 fn for_control_plane(
     head: &Parts,
     body: &Bytes,
@@ -201,7 +201,7 @@ fn for_control_plane(
     let headers = request.headers_mut();
     let sent = head.headers.iter().filter(|(name, _)| travels(name));
     headers.extend(sent.map(|(name, value)| (name.clone(), value.clone())));
-    // Answers may contain links, which have to name this worker as the caller knows it.
+    // Responses may contain links, which must use the host name that the client used.
     if let Some(authority) = head.uri.authority()
         && !headers.contains_key(HOST)
     {
@@ -218,7 +218,7 @@ fn for_control_plane(
     Some(request)
 }
 
-/// The root has no slash of its own there.
+/// Returns the path on the control plane, where the root has no trailing slash.
 fn path_there(uri: &Uri) -> String {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let path = if uri.path() == "/" {
@@ -229,7 +229,7 @@ fn path_there(uri: &Uri) -> String {
     format!("{REST_PREFIX}{path}")
 }
 
-/// False for headers that are about a single connection, or that only nodes of the control plane may send.
+/// Whether a header is forwarded. Hop-by-hop headers and Towpath's internal headers are not.
 fn travels(name: &HeaderName) -> bool {
     ![CONNECTION, TRANSFER_ENCODING, UPGRADE, CONTENT_LENGTH].contains(name)
         && *name != "keep-alive"

@@ -1,5 +1,5 @@
-//! The security keys of a worker's file: TLS to the control plane, and Kafka Connect's keys for TLS and logins at `listeners`.
-//! Nothing is served with less protection than the file asks for.
+//! The security settings of the worker configuration: TLS to the control plane, and Kafka Connect's settings for TLS
+//! and authentication on `listeners`. Nothing is ever served with less protection than is configured.
 
 mod basic_auth;
 mod ssl;
@@ -20,11 +20,11 @@ const ENDPOINTS: &str = "control.plane.endpoints";
 
 #[derive(Debug, Clone, Default)]
 pub struct WorkerSecurity {
-    /// How the control plane is reached.
+    /// Connects to the control plane, with TLS if configured.
     pub dialer: Dialer,
     https: Option<Tls>,
     passwords: Option<PasswordFile>,
-    /// Why `listeners` cannot be protected as asked, and stay closed.
+    /// Why `listeners` cannot be protected as configured. They stay closed in that case.
     pub(crate) unmet: Option<SettingError>,
 }
 
@@ -33,7 +33,7 @@ impl WorkerSecurity {
         let dialer = dialer(config.file())?;
         match Self::for_listeners(config) {
             Ok(security) => Ok(Self { dialer, ..security }),
-            // A worker of a cluster runs its tasks without a REST API of its own.
+            // A worker in a cluster can still run tasks without its own REST API.
             Err(error) if matches!(config.membership, Membership::Cluster(_)) => {
                 tracing::error!(%error, "this worker's `listeners` stay closed; the control plane's REST API has its own settings");
                 Ok(Self {
@@ -66,7 +66,7 @@ impl WorkerSecurity {
         })
     }
 
-    /// What a listener of this scheme asks of its clients.
+    /// Returns the TLS and authentication requirements for a listener with this scheme.
     pub fn protection(&self, scheme: Scheme) -> Protection {
         Protection {
             tls: self.https.clone().filter(|_| scheme == Scheme::Https),
@@ -77,7 +77,7 @@ impl WorkerSecurity {
 }
 
 impl WorkerSettings {
-    /// For `--require-tls`.
+    /// Enforces `--require-tls`.
     pub(crate) fn refuse_plain_text(&self) -> Result<(), SettingError> {
         if let Some(unmet) = &self.security.unmet {
             return Err(unmet.clone());
@@ -133,7 +133,7 @@ impl WorkerSettings {
     }
 }
 
-/// Enforces `connector.allowed.hosts`, and warns of the ways around it that the file leaves open.
+/// Enforces `connector.allowed.hosts`, and warns about settings that allow it to be bypassed.
 pub(crate) fn limit_hosts(config: &WorkerConfig, has_hosted_plugins: bool) -> towpath_connect::Result<()> {
     let Some(list) = config.file().get(ALLOWED_HOSTS) else {
         return Ok(());

@@ -1,5 +1,5 @@
-//! The worker's session with the control plane: one stream, opened again whenever it breaks. Runs in a task of its own, on the
-//! session's thread; stopped by the worker's token after the units have ended.
+//! The worker's session with the control plane: one gRPC stream, reopened whenever it breaks. It runs as its own task
+//! on the session thread, and is stopped after the units have ended.
 
 mod assigned;
 mod departure;
@@ -35,48 +35,50 @@ use lease::Lease;
 pub(crate) use lease::Term;
 use stream::Stream;
 
-/// Messages that are on their way to the connection: few, since a heartbeat waits behind them.
+/// The capacity of the outgoing channel. It is small because a heartbeat has to queue behind these messages.
 const OUTGOING_LIMIT: usize = 4;
-/// First wait before the control plane is tried again.
+/// The initial reconnect backoff.
 const FIRST_RECONNECT: Duration = Duration::from_millis(50);
-/// Longest wait while the lease holds. A new leader is there within a second, and units may be waiting for this worker.
+/// The maximum reconnect backoff while the lease is valid. A new leader is elected within a second, and units may be
+/// waiting for this worker.
 const MAX_RECONNECT_IN_LEASE: Duration = Duration::from_millis(100);
-/// Longest wait before the control plane is tried again, once the lease is over.
+/// The maximum reconnect backoff after the lease has expired.
 const MAX_RECONNECT: Duration = Duration::from_secs(1);
-/// Different reasons that are logged between two sessions.
+/// The maximum number of distinct errors that are logged between two sessions.
 const MAX_REPORTED: usize = 32;
 /// How long the control plane may take to answer the registration.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Metadata of a refusal: the address of the leader.
+/// The gRPC metadata key with which a node that rejects a session names the leader.
 const LEADER_METADATA: &str = "towpath-leader";
-/// Metadata of a refusal: this worker's `group.id` or Kafka is not that of the cluster.
+/// The gRPC metadata key that marks a rejection because the worker's `group.id` or Kafka cluster differs from the
+/// cluster's.
 const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
 
-/// Who this worker is.
+/// The details with which a worker registers.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// host:port that statuses show.
+    /// The `host:port` that appears in connector and task statuses.
     pub worker_id: String,
     pub version: String,
     pub group_id: String,
-    /// Found in the background, so that a worker is ready before a broker has answered.
+    /// Fetched in the background, so that a worker is ready before any broker has responded.
     pub kafka_cluster_id: Arc<OnceLock<String>>,
     pub labels: HashMap<String, String>,
-    /// Of this start of the process.
+    /// A random id that changes with each start of the process.
     pub process_id: String,
     pub plugins: Vec<v1::RegisteredPlugin>,
-    /// Where `/health` is answered for as long as the process lives.
+    /// The ports that serve `/health` for as long as the process lives.
     pub ports: Vec<u32>,
 }
 
-/// What the session tells the rest of the worker.
+/// The state that the session publishes to the rest of the worker.
 #[derive(Debug)]
 pub(crate) struct SessionOutputs {
     pub(crate) wanted: watch::Sender<Arc<Wanted>>,
     pub(crate) lease: watch::Sender<Option<Term>>,
     pub(crate) registered: watch::Sender<bool>,
-    /// The node that leads, for requests of users; `None` while there is no session.
+    /// A channel to the leader for proxied REST requests, or `None` while there is no session.
     pub(crate) control_plane: watch::Sender<Option<Channel>>,
     /// For metrics.
     pub(crate) membership: Arc<Membership>,
@@ -90,7 +92,7 @@ pub(crate) struct Session {
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) departure: Departure,
     pub(crate) answers: Answers,
-    /// Why Kafka cannot be used.
+    /// Why Kafka is unavailable, if it is.
     pub(crate) kafka_error: watch::Receiver<Option<String>>,
     pub(crate) assigned: Assigned,
     pub(crate) outputs: SessionOutputs,
@@ -139,9 +141,9 @@ impl SessionError {
 
 /// Why the worker has ended a session.
 enum Ended {
-    /// It has stopped; there is no next session.
+    /// The worker has stopped, so there is no next session.
     Left,
-    /// It registers again, as after a change of leader, which stops no unit.
+    /// The worker registers again with its new plugins. As after a leader change, no unit stops.
     PluginsChanged,
 }
 
@@ -169,7 +171,7 @@ impl Session {
                 reported.clear();
                 warn!(error = %towpath_connect::error::Chain(&ended), "lost the control plane; trying again until it is back");
             } else if self.may_be_denial(&ended) {
-                // Each reason once: the first may only be that a node does not lead.
+                // Log each distinct error once, because the first may only say that a node is not the leader.
                 let error = towpath_connect::error::Chain(&ended).to_string();
                 if reported.len() < MAX_REPORTED && !reported.contains(&error) {
                     warn!(error, "no session with the control plane; trying again");
@@ -182,7 +184,7 @@ impl Session {
                 self.give_up_units();
             }
             endpoint = self.follow_hint(&ended, endpoint);
-            // A new leader waits only one lease before it gives this worker's units to others.
+            // Reconnect quickly: a new leader waits only one lease period before it reassigns this worker's units.
             let wait = if self.has_lease() || ended.is_redirect() {
                 quick.next_wait()
             } else {
@@ -192,7 +194,8 @@ impl Session {
         }
     }
 
-    /// Sinks and exactly-once sources outlive the lease, but must not keep running on a worker that the cluster has refused.
+    /// Stops all units. Sinks and exactly-once sources outlive the lease, but must not keep running on a worker that
+    /// the cluster has rejected.
     fn give_up_units(&self) {
         if !self.outputs.wanted.borrow().units.is_empty() {
             warn!("this worker does not belong to the cluster, so it stops all connectors and tasks");
@@ -200,7 +203,7 @@ impl Session {
         }
     }
 
-    /// Whether the cause may be a certificate or the worker configuration, which somebody has to fix.
+    /// Whether the cause may be a certificate or the worker configuration, which an operator has to fix.
     fn may_be_denial(&self, ended: &SessionError) -> bool {
         let SessionError::Refused { source, .. } = ended else {
             return self.dialer.has_tls() || matches!(ended, SessionError::Foreign { .. });
@@ -213,7 +216,8 @@ impl Session {
         lease.is_some_and(|term| term.until > Instant::now())
     }
 
-    /// The leader, if a follower has named it, else the next endpoint.
+    /// Returns the index of the endpoint to try next: the leader if a follower has named it, or else the next in the
+    /// list.
     fn follow_hint(&mut self, ended: &SessionError, endpoint: usize) -> usize {
         let SessionError::Refused { source, .. } = ended else {
             return endpoint + 1;
@@ -235,7 +239,7 @@ impl Session {
             })
     }
 
-    /// One session from its begin to its end.
+    /// Runs one session until it ends.
     async fn serve(&mut self, endpoint: &str, stop: &CancellationToken) -> Result<Ended, SessionError> {
         let (outgoing, receiver) = mpsc::channel(OUTGOING_LIMIT);
         let held = self.outbox.begin_session();
@@ -281,7 +285,7 @@ impl Session {
                 room = stream.room(), if stream.has_messages() => {
                     stream.send_next(room.map_err(|_| SessionError::Closed)?);
                 }
-                // Runs beside the other branches: units that stop still have to commit.
+                // Runs concurrently with the other branches, because stopping units still have to commit.
                 () = &mut announced, if !departure.noted.is_cancelled() => {}
                 () = self.outbox.news(), if stream.is_free() => self.take_news(&mut stream),
                 answer = self.answers.next() => stream.say(FromWorker::Answer(answer)),
@@ -294,7 +298,7 @@ impl Session {
                     stream.kafka_state(error);
                 }
                 Ok(()) = self.plugins.changed(), if !stream.commit_is_under_way() => return Ok(Ended::PluginsChanged),
-                // If no heartbeat is answered within a lease, the connection is as good as dead.
+                // Treat the connection as dead if no heartbeat is acknowledged within one lease period.
                 () = stream.silent_for_too_long() => return Err(SessionError::Closed),
                 () = stop.cancelled() => return self.leave(stream, incoming).await,
             }
@@ -309,7 +313,7 @@ impl Session {
         stream.take_up(self.outbox.take(stream.commit_is_under_way()));
     }
 
-    /// Sends what is left to be sent and the good-bye, and waits until that is in the log.
+    /// Sends the remaining messages and `Goodbye`, and waits until the control plane has written it to its log.
     async fn leave(
         &mut self,
         mut stream: Stream,
@@ -317,7 +321,7 @@ impl Session {
     ) -> Result<Ended, SessionError> {
         self.take_news(&mut stream);
         stream.send_last(FromWorker::Goodbye(v1::Goodbye {})).await?;
-        // The control plane ends the stream when the good-bye is written. Other messages come too late.
+        // The control plane closes the stream once `Goodbye` is written. Ignore any other messages.
         while let Ok(Some(_late)) = incoming.message().await {}
         Ok(Ended::Left)
     }
@@ -344,7 +348,7 @@ impl Session {
             }
             FromControlPlane::OffsetCommitted(answer) => {
                 stream.commit_answered(&answer);
-                // Commits that came meanwhile were left in the outbox.
+                // Send the commits that were queued in the meantime.
                 self.outbox.look_again();
             }
             FromControlPlane::OffsetsFound(answer) => stream.read_answered(answer),
@@ -356,7 +360,8 @@ impl Session {
     fn want(&self, stream: &mut Stream, wanted: Wanted) {
         debug!(units = wanted.units.len(), "assignment received");
         self.outputs.wanted.send_replace(Arc::new(wanted));
-        // After the assignment, so that nobody sees the new lease with the old assignment.
+        // Publish the lease after the assignment, so that the reconciler never sees the new lease with the old
+        // assignment.
         stream.lease.assigned();
         self.renew_lease(stream);
     }

@@ -1,4 +1,4 @@
-//! What a worker is started with, from the properties file that people have for Kafka Connect.
+//! A worker's settings, read from a Kafka Connect worker properties file.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use crate::providers;
 use crate::registry;
 use crate::security::{WorkerSecurity, limit_hosts};
 
-/// Stands in for the host name of a machine that has none.
+/// The fallback for a machine without a host name.
 const UNNAMED_HOST: &str = "localhost";
 
 /// Why a worker's configuration cannot be used.
@@ -47,34 +47,35 @@ pub enum SettingsError {
     Security(#[from] SettingError),
 }
 
-/// A worker's settings. Values may be secrets: `Debug` leaves them out.
+/// A worker's settings. `Debug` omits the values, which may be secrets.
 #[derive(Clone)]
 pub struct WorkerSettings {
-    /// host:port that statuses show; no other worker of the cluster may have it.
+    /// The `host:port` that appears in connector and task statuses. It must be unique in the cluster.
     pub worker_id: String,
     pub group_id: String,
     pub labels: Labels,
     /// Addresses of control-plane nodes, tried in turn.
     pub control_plane_endpoints: Vec<String>,
-    /// Where `/health` is served; `None` for nowhere.
+    /// Where `/health` is served, or `None` to disable the admin port.
     pub admin_listener: Option<SocketAddr>,
     pub lease_lost_policy: LeaseLost,
-    /// Of a worker of a cluster.
+    /// Settings for source offsets in Kafka. `None` in standalone mode.
     pub offsets_in_kafka: Option<Arc<OffsetsInKafka>>,
     /// Where `towpath standalone` serves the REST API.
     pub listeners: Vec<Listener>,
-    /// Where a worker of a cluster serves it, and passes requests on to the control plane. Empty if its file does not say it.
+    /// Where a distributed worker serves the REST API, which it proxies to the control plane. Empty unless `listeners`
+    /// is set.
     pub rest_listeners: Vec<Listener>,
     pub security: WorkerSecurity,
     pub runtime: RuntimeSettings,
     pub plugins: PluginCatalog,
     pub(crate) plugin_watch: PluginWatch,
-    /// The whole file, secrets resolved.
+    /// The complete worker configuration, with secrets resolved.
     pub config: Arc<ConfigMap>,
     pub defaults: Arc<WorkerDefaults>,
     /// Resolves references to secrets in connector configurations.
     pub resolve: Arc<Resolve>,
-    /// Of the secrets in the file.
+    /// Masks the secrets of the worker configuration.
     pub(crate) masking: Masking,
 }
 
@@ -88,18 +89,19 @@ impl std::fmt::Debug for WorkerSettings {
 }
 
 impl WorkerSettings {
-    /// Reads a properties file, for a worker with the plugins of this build. Keys without effect are named in warnings.
+    /// Reads a properties file, for a worker with the plugins of this build. Logs a warning for keys that have no
+    /// effect.
     ///
     /// # Errors
-    /// When the file cannot be read, or with every key that is wrong.
+    /// If the file cannot be read or has invalid settings, all of which are listed.
     pub fn from_file(file: &Path, kind: WorkerKind) -> Result<Self, SettingsError> {
         Self::from_file_with(file, kind, registry::plugins())
     }
 
-    /// As [`WorkerSettings::from_file`], for a worker with these plugins.
+    /// Like [`WorkerSettings::from_file`], for a worker with these plugins.
     ///
     /// # Errors
-    /// When the file cannot be read, or with every key that is wrong.
+    /// If the file cannot be read or has invalid settings, all of which are listed.
     pub fn from_file_with(
         file: &Path,
         kind: WorkerKind,
@@ -117,16 +119,16 @@ impl WorkerSettings {
         Self::with_plugins(properties, kind, plugins)
     }
 
-    /// Settings from the content of a properties file.
+    /// Builds the settings from parsed properties.
     ///
     /// # Errors
-    /// With every key that is wrong.
+    /// If there are invalid settings, all of which are listed.
     pub fn new(file: ConfigMap, kind: WorkerKind) -> Result<Self, SettingsError> {
         Self::with_plugins(file, kind, registry::plugins())
     }
 
     fn with_plugins(file: ConfigMap, kind: WorkerKind, plugins: Vec<Plugin>) -> Result<Self, SettingsError> {
-        // Before anything is resolved, since a JVM may have to do that.
+        // Scan for plugins before resolving references, because a config provider may be a Java plugin.
         let (plugin_watch, hosted) = PluginWatch::scan(&file);
         let resolve = providers::resolver(&file, &hosted).map_err(SettingsError::Providers)?;
         let has_hosted = !hosted.plugins.is_empty();

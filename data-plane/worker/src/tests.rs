@@ -1,4 +1,4 @@
-//! The session and the admin port go on, whatever the threads of the units are busy with.
+//! Tests that the session and the admin port keep working while units block all their threads.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -21,7 +21,7 @@ use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// A control plane that wants nothing, and tells of each heartbeat.
+/// A control plane that assigns nothing and reports each heartbeat to the test.
 struct Idle {
     heartbeats: mpsc::Sender<u64>,
 }
@@ -45,7 +45,7 @@ impl WorkerSessions for Idle {
                     ..v1::Registered::default()
                 })),
                 Some(Heard::Heartbeat(v1::Heartbeat { sequence, .. })) => {
-                    // The test is over when nobody listens.
+                    // The receiver is gone once the test is over.
                     let _over = heartbeats.send(sequence);
                     Some(Said::HeartbeatAck(v1::HeartbeatAck { sequence }))
                 }
@@ -58,7 +58,7 @@ impl WorkerSessions for Idle {
     }
 }
 
-/// On a thread of its own.
+/// Starts the fake control plane on its own thread.
 fn serve(heartbeats: mpsc::Sender<u64>) -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -93,7 +93,7 @@ fn settings(control_plane: SocketAddr) -> WorkerSettings {
     WorkerSettings::new(file.into_iter().collect(), WorkerKind::Distributed).unwrap()
 }
 
-/// Without the runtime of the test.
+/// Requests `/health` with blocking I/O, independently of the test's runtime.
 fn health(address: SocketAddr) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -116,7 +116,7 @@ async fn a_plugin_that_takes_every_thread_does_not_end_the_session() {
     .unwrap();
     worker.wait_registered().await;
 
-    // From here on this thread, the only one that units have, does not let go.
+    // From here on, the test blocks this thread, which is the only one that units run on.
     while heard.try_recv().is_ok() {}
     for _ in 0..10 {
         heard.recv_timeout(DEADLINE).expect("a heartbeat");

@@ -1,18 +1,18 @@
-//! A thread for what must never wait for a plugin: the session with the control plane, the clock of the lease, the admin
-//! port. Tasks share the threads of the process's runtime, and one that computes for seconds takes a whole one.
+//! A dedicated thread for work that must never wait for a plugin: the control plane session, the lease timer and the
+//! admin port. Tasks share the main runtime's threads, and a CPU-bound task can occupy one for seconds.
 
 use std::io;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Plugins that compute for long each take a thread. With more threads than cores the system lets the others run beside them.
+/// A CPU-bound plugin occupies a whole thread. With more threads than cores, the OS still schedules the other tasks.
 const THREADS_PER_CORE: usize = 3;
 
-/// The runtime of a process that runs tasks.
+/// Builds the Tokio runtime for a process that runs tasks.
 ///
 /// # Errors
-/// When the system gives no more threads.
+/// If the threads cannot be created.
 pub fn task_runtime() -> io::Result<Runtime> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Builder::new_multi_thread()
@@ -21,7 +21,7 @@ pub fn task_runtime() -> io::Result<Runtime> {
         .build()
 }
 
-/// Ends when it is dropped, with everything that still runs there.
+/// The session thread. Dropping it stops the thread and everything that still runs on it.
 #[derive(Debug)]
 pub(crate) struct SessionThread {
     pub(crate) runtime: Handle,

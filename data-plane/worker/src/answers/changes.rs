@@ -1,4 +1,4 @@
-//! Changes of a stopped connector's offsets.
+//! Alters or resets the offsets of a stopped connector.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What is known of the units of a connector that run here.
+//! Reports diagnostics for a connector's units on this worker.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -13,7 +13,7 @@ use crate::session::json;
 
 impl Answering {
     pub(super) fn describe(&self, connector: &str) -> Answer {
-        // Nothing runs here of a connector that cannot be.
+        // An invalid connector name has no units.
         let units =
             ConnectorName::new(connector).map(|name| self.environment.diagnostics.of_connector(&name));
         let mut units: Vec<_> = units.iter().flatten().map(unit).collect();
@@ -74,7 +74,7 @@ fn record_error(error: &RecordError) -> v1::RecordError {
     }
 }
 
-/// Since 1970.
+/// Converts to milliseconds since the Unix epoch.
 pub(super) fn millis(time: SystemTime) -> i64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -16,7 +16,8 @@ use towpath_wire::v1;
 
 /// The shortest time between two measurements of a sink.
 const MIN_AGE: Duration = Duration::from_secs(10);
-/// A lag is kept for this many times the duration of its round, which bounds the cost of many stopped sinks.
+/// Results are cached for this many times the duration of the measurement round, which bounds the cost of many stopped
+/// sinks.
 const AGE_PER_ROUND: u32 = 10;
 /// How long the request that starts a round waits for it, so that `kcctl top --once` gets a number.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
@@ -25,7 +26,7 @@ const FIRST_WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct GroupLags {
     /// A std mutex: never held across an await.
     state: Arc<Mutex<State>>,
-    /// At most one round.
+    /// The running measurement round, if any.
     rounds: Mutex<JoinSet<()>>,
 }
 
@@ -47,7 +48,7 @@ enum LagError {
 }
 
 impl GroupLags {
-    /// The known lags of these sinks. Sinks that are not named are forgotten.
+    /// Returns the cached lags of these sinks, and evicts all other sinks from the cache.
     pub(super) async fn get(
         &self,
         environment: &Environment,
@@ -67,7 +68,7 @@ impl GroupLags {
         known.collect()
     }
 
-    /// The receiver is closed when the round ends.
+    /// Starts a measurement round if one is due. The returned channel closes when the round ends.
     fn start_round(
         &self,
         environment: &Environment,

@@ -1,4 +1,4 @@
-//! How much this process and its tasks do.
+//! Reports the load of this process and its tasks.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -45,10 +45,11 @@ fn task(activity: &UnitActivity) -> v1::MeasuredTask {
             in_per_second: measured.read.rate(),
             out_per_second: measured.delivered.rate(),
             errors: meter.errors.get(),
-            // A sink whose system is away tries whole batches again, and no single record.
+            // Include batch retries: while its external system is down, a sink retries whole batches, not single
+            // records.
             retries: meter.retries.get() + meter.repeats.get(),
             lag: measured.lag,
-            // While the task waits, its trace has the reason for that instead.
+            // While the task is blocked, its status trace shows that reason instead.
             is_skipping: activity.is_skipping && activity.waited.is_zero(),
         }),
     }
@@ -58,7 +59,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// `None` on systems without `/proc`.
+/// Returns the resident memory, or `None` on systems without `/proc`.
 fn memory_bytes() -> Option<u64> {
     let pages = std::fs::read_to_string("/proc/self/statm").ok()?;
     let resident: u64 = pages.split(' ').nth(1)?.parse().ok()?;
@@ -66,14 +67,14 @@ fn memory_bytes() -> Option<u64> {
     resident.checked_mul(page)
 }
 
-/// Of all threads, also of those that have ended. `None` on systems without `/proc`.
+/// Returns the CPU time of all threads, including finished ones, or `None` on systems without `/proc`.
 fn cpu_time() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     cpu_time_of(&stat, rustix::param::clock_ticks_per_second())
 }
 
 fn cpu_time_of(stat: &str, ticks_per_second: u64) -> Option<Duration> {
-    // The name of the program, in brackets, may hold blanks and brackets.
+    // The program name, in parentheses, may itself contain spaces and parentheses.
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut fields = fields.split(' ').skip(11);
     let ticks = fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?;

@@ -1,4 +1,4 @@
-//! Lines of this process's log about a connector.
+//! Returns this process's buffered log lines for a connector.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! The log levels of this process.
+//! Lists and sets the log levels of this process.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;

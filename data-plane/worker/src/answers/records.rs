@@ -1,5 +1,5 @@
-//! Questions about the records in a connector's topics. Each has its own thread, Kafka clients and converters, so no task
-//! ever waits for one.
+//! Handles requests for the records in a connector's topics. Each request has its own thread, Kafka clients and
+//! converters, so it never blocks a task.
 
 mod causes;
 mod cursor;
@@ -24,9 +24,9 @@ use towpath_wire::v1::worker_answer::Answer;
 use super::{Answering, error, sink_offsets};
 use crate::session::config_map;
 
-/// Such questions that a worker answers at a time.
+/// The maximum number of record requests that a worker handles concurrently.
 pub(crate) const MAX_READERS: usize = 4;
-/// How long a question waits for its turn.
+/// How long a request waits for a free slot.
 const QUEUE_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
@@ -41,11 +41,11 @@ enum RecordsError {
     Kafka(#[from] ClientError),
 }
 
-/// The connector that a question is about.
+/// The connector that a request is about.
 struct Subject<'a> {
     environment: &'a Environment,
     name: &'a str,
-    /// Secrets resolved.
+    /// The connector configuration, with secrets resolved.
     config: &'a ConfigMap,
     is_sink: bool,
 }
@@ -135,7 +135,7 @@ impl Subject<'_> {
         if partitions.is_empty() {
             return refuse("none of the connector's topics exists: check `topics` or `topics.regex`");
         }
-        // The ends first, so that a record written in between is not skipped.
+        // Read the end offsets first, so that a record written between the two calls is not skipped.
         let mut offsets = reader.offsets(&partitions, Mark::End)?;
         offsets.extend(reader.offsets(&partitions, Mark::Time(time_ms))?);
         Ok(sink_offsets(&offsets))

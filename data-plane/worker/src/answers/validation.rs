@@ -1,4 +1,4 @@
-//! Answers about a configuration: its validation, and the warnings of a stored one.
+//! Validates a connector configuration, and computes the warnings for a stored one.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ impl Answering {
 
     pub(super) fn check_settings(&self, question: v1::CheckSettings) -> Answer {
         let raw = config_map(question.config.unwrap_or_default());
-        // A provider that fails also fails the connector, whose status has the reason.
+        // Ignore a config provider error here. It also fails the connector, whose status shows the cause.
         let resolved = self.environment.resolved(&raw).ok();
         let check = SettingsCheck {
             raw: &raw,

@@ -1,4 +1,4 @@
-//! Records as a source task makes them and a sink task gets them, in JsonConverter's notation, which users know.
+//! Test records on the connector's side of the pipeline, written in JsonConverter's familiar notation.
 
 use serde_json::{Value as Json, json};
 use towpath_connect::{

@@ -1,4 +1,4 @@
-//! A record as a test file writes it, and what that means on Kafka's side of the pipeline, where all is bytes.
+//! A record as written in a test file, and its form as bytes on the Kafka side of the pipeline.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use towpath_connect::{ConnectorError, Result, TimestampType, Topic};
 use towpath_runtime::clients::{ConsumedRecord, OutgoingRecord};
 
-/// The only member of an object that stands for bytes.
+/// The key of a single-member object that represents binary data.
 const BASE64: &str = "$base64";
 
 #[derive(Deserialize)]
@@ -34,7 +34,7 @@ impl Record {
             .map_err(|cause| ConnectorError::config("`in` is not a record").with_source(cause))
     }
 
-    /// They are written as an object, or as a list of objects if a name repeats.
+    /// Returns the headers, which are written as an object, or as a list of objects if a name repeats.
     pub(super) fn headers(&self) -> Result<Vec<(&String, &Value)>> {
         let objects = match &self.headers {
             Some(Value::Array(list)) => list.as_slice(),

@@ -1,4 +1,4 @@
-//! Finds out which unit a line of the log is about, and keeps it.
+//! The `tracing` layer that attributes log lines to units and buffers them.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -16,19 +16,19 @@ use tracing_subscriber::registry::LookupSpan;
 
 use super::{KEPT, Line, LogLines, MAX_LINE_BYTES};
 
-/// The span in which everything happens that a unit does, and a field with its name.
+/// The name of the span that a unit runs in, and of the field that holds the unit's name.
 const UNIT: &str = "unit";
 const CONNECTOR: &str = "connector";
 const TASK: &str = "task";
-/// What the `log` crate's lines have in front of the names of their fields.
+/// The prefix of the field names in lines from the `log` crate.
 const OF_LOG_CRATE: &str = "log.";
 
-/// Keeps what the layers below it let pass. See [`log_lines`].
+/// Buffers the log lines that pass the filters below it. See [`log_lines`].
 #[derive(Debug)]
 pub struct LogLinesLayer(pub(super) Arc<LogLines>);
 
-/// Has the process keep the last lines about each unit, for `kcctl logs`. Put it on top of [`crate::log_filter`], so that
-/// it sees exactly what is logged.
+/// Returns a layer that buffers each unit's recent log lines for `kcctl logs`. Add it after [`crate::log_filter`], so
+/// that it sees exactly the lines that are logged.
 pub fn log_lines() -> LogLinesLayer {
     LogLinesLayer(Arc::clone(KEPT.get_or_init(|| Arc::new(LogLines::new()))))
 }
@@ -51,7 +51,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LogLinesLayer {
         if around.is_none() && event.metadata().fields().field(CONNECTOR).is_none() {
             return;
         }
-        // Before anything is locked: what formats a value may log itself.
+        // Format the fields before taking any lock, because formatting a value may itself log.
         let read = || {
             let mut seen = Seen::default();
             event.record(&mut seen);
@@ -60,7 +60,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LogLinesLayer {
         let Some(unit) = around.or_else(|| read().unit()) else {
             return;
         };
-        // The line may come from a thread outside of the unit's scope, but its readers are those of this connector.
+        // Mask this connector's secrets even if the line comes from a thread outside the unit's scope, because the
+        // connector's users will read it.
         let seen = SecretScope::connector(unit.connector_name().as_str()).enter(read);
         let metadata = event.metadata();
         let line = Line {
@@ -80,16 +81,16 @@ fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The fields of a span or of a line.
+/// The collected fields of a span or event.
 #[derive(Debug, Default)]
 struct Seen {
     connector: Option<String>,
     task: Option<u32>,
-    /// Of a line that came through the `log` crate.
+    /// The target of a line from the `log` crate.
     target: Option<String>,
     message: String,
     fields: Vec<(&'static str, String)>,
-    /// Of `message` and `fields`.
+    /// The total size of `message` and `fields`.
     bytes: usize,
 }
 
@@ -103,7 +104,7 @@ impl Seen {
     }
 
     fn text(&mut self, value: fmt::Arguments<'_>) -> String {
-        // Masked before it is cut, which could leave half a secret.
+        // Mask before truncating, which could otherwise leave half a secret.
         let text = value.to_string();
         let text = masked(&text);
         let room = MAX_LINE_BYTES.saturating_sub(self.bytes);
@@ -132,7 +133,7 @@ impl Visit for Seen {
             CONNECTOR => self.connector = Some(format!("{value:?}")),
             TASK => self.task = format!("{value:?}").parse().ok(),
             "log.target" => self.target = Some(format!("{value:?}")),
-            // Said by the line already.
+            // Redundant: the line is stored under its unit.
             UNIT => {}
             name if name.starts_with(OF_LOG_CRATE) => {}
             name => {

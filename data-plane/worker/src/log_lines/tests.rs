@@ -1,4 +1,4 @@
-//! What is kept of the log, and what readers get.
+//! Tests which log lines are buffered and what readers receive.
 
 use tracing::subscriber::with_default;
 use tracing_subscriber::layer::SubscriberExt;
@@ -44,7 +44,7 @@ fn messages(read: &v1::LogRead) -> Vec<&str> {
     read.lines.iter().map(|line| line.message.as_str()).collect()
 }
 
-/// What is kept of what is said with these levels.
+/// Runs `say` with these log levels and returns the buffered lines.
 fn kept_of(levels: &str, say: impl FnOnce()) -> Arc<LogLines> {
     let lines = Arc::new(LogLines::new());
     let filter = crate::log_filter(&levels.parse().unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! The groups of Kafka clients, made of what librdkafka measures.
+//! The metric groups of Kafka clients, derived from librdkafka's statistics.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use towpath_telemetry::metrics::{Kind, Label, Samples, number};
 
 use super::names::{Attribute, Group, Names, PARTITION, Row, TOPIC, both, full, jmx, measured, write};
 
-/// Of one sort of clients.
+/// The metric groups of one client type.
 struct Groups {
     domain: &'static str,
     client: Group,
@@ -32,21 +32,21 @@ const PRODUCER_TOPIC: Group = group("producer", "producer-topic");
 const COORDINATOR: Group = group("consumer", "consumer-coordinator");
 const FETCHES: Group = group("consumer", "consumer-fetch-manager");
 const SECONDS_IN_HOUR: f64 = 3_600.0;
-/// Label of clients in Confluent's family.
+/// The client type label in Confluent's naming scheme.
 const CLIENT_TYPE: &str = "client_type";
 
 const fn group(domain: &'static str, name: &'static str) -> Group {
     Group { domain, name }
 }
 
-/// What the group about fetching has numbers of.
+/// The subject of a fetch manager metric: a whole consumer, a topic or a partition.
 enum Fetched<'a> {
     All(&'a ClientStatistics, &'a ConsumerStatistics, Totals),
     Topic(&'a TopicStatistics),
     Partition(&'a PartitionStatistics),
 }
 
-/// Of all topics together.
+/// Totals over all topics of a client.
 #[derive(Clone, Copy, Default)]
 struct Totals {
     records: Count,
@@ -95,7 +95,7 @@ fn write_common(out: &mut dyn Samples, names: Names, groups: &Groups, clients: &
     write_application(out, names, groups.domain, &rows);
 }
 
-/// What a client is: its version, and since when it is there.
+/// Writes each client's version and start time.
 fn write_application(
     out: &mut dyn Samples,
     names: Names,
@@ -197,7 +197,7 @@ fn write_consumers(
     write(out, names, FETCHES, &fetched(), &fetches);
 }
 
-/// The client's, and those behind them.
+/// Returns the client's labels combined with `rest`.
 fn labels<'a>(
     names: Names,
     domain: &'static str,
@@ -211,7 +211,7 @@ fn labels<'a>(
     labels
 }
 
-/// Strimzi's rules take the topic of a consumer's numbers for a part of the client's name, and so do queries.
+/// Strimzi's rules include the topic in the client id label of a consumer's topic metrics, and queries rely on that.
 fn topic_labels<'a>(
     names: Names,
     client: &'a ClientStatistics,
@@ -242,7 +242,7 @@ impl Totals {
     }
 }
 
-/// What there was of one for each of another, lately.
+/// Returns the ratio of `part` to `of` over the last interval.
 fn each(part: Count, of: Count) -> Option<f64> {
     measured((of.recent > 0.0).then(|| part.recent / of.recent))
 }
@@ -255,7 +255,7 @@ fn max(spread: Spread) -> Option<f64> {
     measured(spread.max)
 }
 
-/// Of producers and consumers.
+/// Attributes common to producers and consumers.
 fn connections<'a>() -> Vec<Attribute<&'a ClientStatistics>> {
     vec![
         both("connection-count", |c| Some(c.connections)),
@@ -289,7 +289,7 @@ fn connections<'a>() -> Vec<Attribute<&'a ClientStatistics>> {
     ]
 }
 
-/// Of one connection.
+/// Attributes of one broker connection.
 fn traffic<'a>() -> Vec<Attribute<&'a Traffic>> {
     vec![
         both("request-total", |t| Some(t.requests.total)),
@@ -336,11 +336,11 @@ fn producer<'a>() -> Vec<Attribute<Producer<'a>>> {
         }),
         full("produce-throttle-time-max", |(_, own, _)| max(own.throttle_time)),
         both("metadata-age", |(_, own, _)| own.metadata_age),
-        // Tasks wait for room in the buffer, without a thread, and no record is dropped for want of it.
+        // Always zero: tasks wait for buffer space without blocking a thread, and no record is dropped for lack of it.
         both("buffer-exhausted-total", |_| Some(0.0)),
         full("buffer-exhausted-rate", |_| Some(0.0)),
         both("waiting-threads", |_| Some(0.0)),
-        // Batches that are too large for a topic are avoided, not split.
+        // Always zero: oversized batches are avoided, not split.
         both("batch-split-total", |_| Some(0.0)),
         full("batch-split-rate", |_| Some(0.0)),
     ]
@@ -407,7 +407,7 @@ impl Fetched<'_> {
         }
     }
 
-    /// Those that an extreme is of: one, or all of the client.
+    /// The partitions that a minimum or maximum covers: a single one, or all of the client's.
     fn partitions(&self) -> Option<Vec<&PartitionStatistics>> {
         match self {
             Self::All(client, ..) => Some(client.topics.iter().flat_map(|topic| &topic.partitions).collect()),
@@ -425,7 +425,7 @@ impl Fetched<'_> {
     }
 }
 
-/// Of a number that was told twice.
+/// Yields the known values from the last two statistics reports.
 fn both_times(now: Option<u64>, before: Option<u64>) -> impl Iterator<Item = f64> {
     now.into_iter().chain(before).map(number)
 }

@@ -1,4 +1,5 @@
-//! The MBeans that Java plugins register. Debezium's get the names and labels that its public dashboards query.
+//! Exports the MBeans that Java plugins register. Debezium's MBeans get the names and labels that its public dashboards
+//! query.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use towpath_telemetry::metrics::{Kind, Label, Samples};
 use super::plugins::identifier;
 
 pub(super) fn write_mbeans(out: &mut dyn Samples, samples: &[MBeanSample]) {
-    // By labels too: while a task moves to a new JVM both may report it, and a scrape must not repeat a series.
+    // Deduplicate by labels: while a task moves to a new JVM, both may report it, and a scrape must not repeat a
+    // series.
     let mut families: BTreeMap<String, BTreeMap<Vec<Label<'_>>, f64>> = BTreeMap::new();
     for sample in samples {
         let (name, labels) = series(sample);
@@ -48,7 +50,7 @@ fn series(sample: &MBeanSample) -> (String, Vec<Label<'_>>) {
         // The prefix keeps a plugin from taking the name of one of the worker's metrics.
         None => format!("mbean_{domain}_{attribute}"),
     };
-    // Two keys may become the same identifier.
+    // Deduplicate again, because two keys may map to the same identifier.
     let labels = labels.into_iter();
     let labels: BTreeMap<_, _> = labels
         .map(|(key, value)| (interned(&identifier(key)), value.into()))

@@ -1,5 +1,5 @@
-//! This worker in its cluster: who leads, and how often what it runs has changed. The session and the reconciler write it,
-//! metrics read it.
+//! Cluster membership metrics: the current leader, heartbeats and rebalances. The session and the reconciler update
+//! them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -8,7 +8,7 @@ use towpath_runtime::meter::{Window, WindowStats};
 
 #[derive(Debug, Default)]
 pub(crate) struct Membership {
-    /// A std mutex: held for a few lines, never across an await.
+    /// A std mutex: held only briefly, never across an await.
     state: Mutex<State>,
 }
 
@@ -18,9 +18,9 @@ struct State {
     registrations: u64,
     heartbeats: u64,
     heartbeat: Option<Instant>,
-    /// Of the last assignment.
+    /// The revision of the last assignment.
     revision: u64,
-    /// A rebalance is under way.
+    /// When the current rebalance began, if one is in progress.
     began: Option<Instant>,
     ended: Option<Instant>,
     rebalances: u64,
@@ -28,47 +28,47 @@ struct State {
     times: Window,
 }
 
-/// What is known at some moment. A rebalance begins when the control plane wants other units here, and ends when those that
-/// go have stopped.
+/// A snapshot of the membership metrics. A rebalance begins when this worker's assignment changes, and ends when the
+/// revoked units have stopped.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Membered {
-    /// The address of the node that leads the control plane, if it answers.
+    /// The address of the control plane's leader, while there is a session.
     pub(super) leader: Option<Arc<str>>,
     pub(super) registrations: u64,
     pub(super) heartbeats: u64,
     pub(super) seconds_since_heartbeat: Option<f64>,
-    /// Grows with each assignment.
+    /// Increases with each assignment.
     pub(super) revision: u64,
     pub(super) is_rebalancing: bool,
     pub(super) rebalances: u64,
-    /// Of all rebalances together.
+    /// The total duration of all rebalances.
     pub(super) rebalance_ms: f64,
     pub(super) seconds_since_rebalance: Option<f64>,
-    /// Milliseconds of each rebalance of the last minute.
+    /// The durations of the rebalances in the last minute, in milliseconds.
     pub(super) times: WindowStats,
 }
 
 impl Membership {
-    /// The control plane has taken this worker in.
+    /// Records that this worker has registered with the control plane.
     pub(crate) fn registered(&self, leader: &str) {
         let mut state = self.lock();
         state.leader = Some(leader.into());
         state.registrations += 1;
     }
 
-    /// The session is over.
+    /// Records that the session has ended.
     pub(crate) fn disconnected(&self) {
         self.lock().leader = None;
     }
 
-    /// The control plane has answered a heartbeat.
+    /// Records that the control plane has acknowledged a heartbeat.
     pub(crate) fn heard(&self) {
         let mut state = self.lock();
         state.heartbeats += 1;
         state.heartbeat = Some(Instant::now());
     }
 
-    /// This assignment is followed now.
+    /// Records that this assignment is being applied. A new revision begins a rebalance.
     pub(crate) fn follows(&self, revision: u64) {
         let mut state = self.lock();
         if state.revision != revision {
@@ -77,7 +77,7 @@ impl Membership {
         }
     }
 
-    /// Nothing runs here that is not wanted.
+    /// Records that all revoked units have stopped, which ends the rebalance.
     pub(crate) fn settled(&self) {
         let mut state = self.lock();
         if let Some(began) = state.began.take() {

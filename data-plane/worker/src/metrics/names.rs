@@ -1,18 +1,19 @@
-//! Names and labels. Kafka Connect has its metrics as attributes of groups (JMX), and what dashboards query is made of these
-//! by one of two sets of rules in common use, Strimzi's and Confluent's. Here both are made from the same tables.
+//! Metric names and labels. Kafka Connect exposes metrics as attributes of JMX groups, and dashboards query the
+//! Prometheus names that one of two common rule sets derives from them: Strimzi's or Confluent's. Both naming schemes
+//! are generated here from the same tables.
 
 use std::borrow::Cow;
 
 use towpath_telemetry::metrics::{Kind, Label, Samples};
 
-/// Label keys that both families have.
+/// Label keys common to both naming schemes.
 pub(super) const CONNECTOR: &str = "connector";
 pub(super) const TASK: &str = "task";
 pub(super) const STATUS: &str = "status";
 pub(super) const TOPIC: &str = "topic";
 pub(super) const PARTITION: &str = "partition";
 
-/// Which rules the names follow.
+/// The naming scheme for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Names {
     #[default]
@@ -20,16 +21,17 @@ pub(crate) enum Names {
     Confluent,
 }
 
-/// A group of attributes.
+/// A JMX metric group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Group {
-    /// Of Kafka Connect itself, or of one sort of Kafka clients.
+    /// The JMX domain: Kafka Connect itself or a Kafka client type.
     pub(super) domain: &'static str,
-    /// Without `-metrics` at its end.
+    /// The group name without its `-metrics` suffix.
     pub(super) name: &'static str,
 }
 
-/// An attribute, and how its value follows from what it is about. `None`: there is no true value, so it is left out.
+/// A JMX attribute and the function that computes it from a subject. The sample is omitted if the function returns
+/// `None`.
 pub(super) struct Attribute<S> {
     pub(super) name: &'static str,
     value: fn(&S) -> Option<f64>,
@@ -39,17 +41,17 @@ pub(super) struct Attribute<S> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Families {
     Both,
-    /// Strimzi's rules leave it out.
+    /// Only in Confluent's scheme.
     Confluent,
 }
 
-/// What an attribute is about, with its labels.
+/// The subject of a set of attributes, with its labels.
 pub(super) struct Row<'a, S> {
     pub(super) labels: Vec<Label<'a>>,
     pub(super) subject: S,
 }
 
-/// An attribute that both families have.
+/// An attribute in both naming schemes.
 pub(super) const fn both<S>(name: &'static str, value: fn(&S) -> Option<f64>) -> Attribute<S> {
     Attribute {
         name,
@@ -58,7 +60,7 @@ pub(super) const fn both<S>(name: &'static str, value: fn(&S) -> Option<f64>) ->
     }
 }
 
-/// An attribute that Strimzi's rules leave out.
+/// An attribute that only Confluent's scheme has.
 pub(super) const fn full<S>(name: &'static str, value: fn(&S) -> Option<f64>) -> Attribute<S> {
     Attribute {
         name,
@@ -68,7 +70,7 @@ pub(super) const fn full<S>(name: &'static str, value: fn(&S) -> Option<f64>) ->
 }
 
 impl Names {
-    /// `None` for names that do not exist.
+    /// Parses a scheme name. Returns `None` if it is unknown.
     pub(crate) fn of(name: &str) -> Option<Self> {
         match name {
             "strimzi" => Some(Self::Strimzi),
@@ -77,19 +79,19 @@ impl Names {
         }
     }
 
-    /// The name of a family.
+    /// Returns the Prometheus metric name of an attribute.
     pub(super) fn name(self, group: Group, attribute: &str) -> String {
         let Group { domain, name } = group;
         let name = match self {
             Self::Confluent => format!("kafka_{domain}_{name}-metrics_{attribute}"),
             Self::Strimzi => {
-                // The rule for totals takes the name up to that word.
+                // Strimzi's rule for totals cuts the name after `total`.
                 let attribute = if attribute == "buffer-total-bytes" {
                     "buffer-total"
                 } else {
                     attribute
                 };
-                // `connect-worker` has its domain in its name, `connector-task` has not.
+                // Do not repeat the domain: `connect-worker` already starts with it, but `connector-task` does not.
                 let rest = name.strip_prefix(domain);
                 if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-')) {
                     format!("kafka_{name}_{attribute}")
@@ -101,7 +103,7 @@ impl Names {
         name.replace('-', "_")
     }
 
-    /// The type that the rules give a family.
+    /// Returns the metric type that this scheme gives a metric.
     pub(super) fn kind(self, group: Group, name: &str) -> Kind {
         match self {
             Self::Strimzi if name.ends_with("_total") => Kind::Counter,
@@ -110,7 +112,7 @@ impl Names {
         }
     }
 
-    /// The label keys of a client's id and of a node's.
+    /// Returns the label keys for the client id and the node id.
     pub(super) fn client_keys(self) -> (&'static str, &'static str) {
         match self {
             Self::Strimzi => ("clientid", "nodeid"),
@@ -119,7 +121,7 @@ impl Names {
     }
 }
 
-/// Writes the families of a group.
+/// Writes the metric families of a group.
 pub(super) fn write<S>(
     out: &mut dyn Samples,
     names: Names,
@@ -142,12 +144,12 @@ pub(super) fn write<S>(
     }
 }
 
-/// A value that there always is, and that is not a number while nothing was measured.
+/// Maps a missing measurement to NaN, so that the series is always present.
 pub(super) fn measured(value: Option<f64>) -> Option<f64> {
     Some(value.unwrap_or(f64::NAN))
 }
 
-/// A name as JMX has it, and thus dashboards: in quotation marks if there is anything unusual in it.
+/// Quotes a name that has special characters as JMX does, because dashboards expect that form.
 pub(super) fn jmx(name: &str) -> Cow<'_, str> {
     let is_usual = |c: char| c.is_ascii_alphanumeric() || "_-%. \t".contains(c);
     if name.chars().all(is_usual) {

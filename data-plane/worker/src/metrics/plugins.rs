@@ -7,7 +7,8 @@ use towpath_runtime::plugin::interned;
 use towpath_telemetry::metrics::{Kind, Label, Samples};
 
 pub(super) fn write_plugins(out: &mut dyn Samples, metrics: &[PluginMetric]) {
-    // By labels too: while a task moves to a new JVM both may report it, and a scrape must not repeat a series.
+    // Deduplicate by labels: while a task moves to a new JVM, both may report it, and a scrape must not repeat a
+    // series.
     let mut families: BTreeMap<String, BTreeMap<Vec<Label<'_>>, &PluginMetric>> = BTreeMap::new();
     for metric in metrics {
         let name = identifier(&format!("kafka_connect_plugins_{}", metric.name));
@@ -34,7 +35,7 @@ pub(super) fn write_plugins(out: &mut dyn Samples, metrics: &[PluginMetric]) {
     }
 }
 
-/// A name that Prometheus accepts.
+/// Converts a name into a valid Prometheus identifier.
 pub(super) fn identifier(name: &str) -> String {
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     if name.starts_with(|c: char| c.is_ascii_alphabetic()) {

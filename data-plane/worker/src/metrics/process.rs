@@ -1,5 +1,4 @@
-//! The process: its version, what the system says of it, and the three numbers of a Java process that dashboards for Kafka
-//! Connect ask for.
+//! Process metrics: the version, OS statistics, and the three JVM metrics that Kafka Connect dashboards query.
 
 use std::borrow::Cow;
 
@@ -29,7 +28,7 @@ pub(super) fn write_process(out: &mut dyn Samples, names: Names, metrics: &Metri
     out.sample(&[id], length(metrics.clients.admin_client_count()));
 }
 
-/// By the names of a Java process, so that panels about memory and threads have something to show.
+/// Writes process statistics under JVM metric names, so that memory and thread panels have data.
 fn write_as_java(out: &mut dyn Samples, process: &Process) {
     let area = |area: &'static str| -> [Label<'static>; 1] { [("area", Cow::Borrowed(area))] };
     out.family(
@@ -57,7 +56,7 @@ fn write_as_java(out: &mut dyn Samples, process: &Process) {
 }
 
 fn write_version(out: &mut dyn Samples, names: Names, (worker, began): (&str, Option<f64>)) {
-    // Kafka Connect has it for the worker and for the client that is the member of its group.
+    // Kafka Connect reports the version for both the worker and its group membership client.
     let ids = [jmx(worker), jmx(&format!("connect-{worker}")).into_owned().into()];
     let client = names.client_keys().0;
     let version = |id: &Cow<'_, str>| -> [Label<'_>; 2] {

@@ -1,4 +1,4 @@
-//! The groups of connectors and tasks.
+//! The metric groups of connectors and tasks.
 
 use std::borrow::Cow;
 
@@ -30,11 +30,11 @@ const ERROR_GROUP: Group = Group {
     domain: "connect",
     name: "task-error",
 };
-/// Of every task: how its records ended.
+/// Counts each task's records by outcome.
 const RECORDS: &str = "towpath_task_records_total";
 const OUTCOME: &str = "outcome";
 
-/// A task and its numbers of the last minute.
+/// A task and its measurements over the last minute.
 pub(super) struct Task<'a> {
     pub(super) activity: &'a UnitActivity,
     measured: Measured,
@@ -53,7 +53,7 @@ impl Task<'_> {
     }
 }
 
-/// The tasks among the units, in order.
+/// Returns one row for each task in `units`, in order.
 pub(super) fn rows(units: &[UnitActivity]) -> Vec<Row<'_, Task<'_>>> {
     let tasks = units.iter().filter_map(|activity| {
         let task = activity.unit.task_number()?;
@@ -71,7 +71,7 @@ pub(super) fn rows(units: &[UnitActivity]) -> Vec<Row<'_, Task<'_>>> {
     tasks.collect()
 }
 
-/// Writes the groups of all tasks.
+/// Writes the metric groups of all tasks.
 pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_, Task<'_>>>) {
     write(out, names, TASK_GROUP, &task(), &tasks);
     if names == Names::Strimzi {
@@ -125,7 +125,7 @@ pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_
     }
 }
 
-/// Every way in which a record can end, beside those that were read.
+/// Writes the number of records read, and the number for each outcome.
 fn write_outcomes(out: &mut dyn Samples, tasks: &[Row<'_, Task<'_>>]) {
     out.family(
         "towpath_task_records_read_total",
@@ -164,7 +164,7 @@ fn write_outcomes(out: &mut dyn Samples, tasks: &[Row<'_, Task<'_>>]) {
 /// A label, and its value for a connector instance.
 type Fact = (&'static str, fn(&UnitActivity) -> Option<&'static str>);
 
-/// What connector instances are.
+/// Writes the status, class, type and version of each connector instance.
 pub(super) fn write_connectors(out: &mut dyn Samples, names: Names, units: &[UnitActivity]) {
     let instances = || units.iter().filter(|unit| unit.unit.task_number().is_none());
     let facts: [Fact; 4] = [
@@ -259,7 +259,7 @@ fn source<'a>() -> Vec<Attribute<Task<'a>>> {
             measured(t.measured.active.max)
         }),
         full("source-record-active-count-avg", |t| average(&t.measured.active)),
-        // Only of tasks that write in transactions.
+        // Present only for tasks that use transactions.
         full("transaction-size-min", |t| t.measured.transactions.min),
         both("transaction-size-max", |t| t.measured.transactions.max),
         both("transaction-size-avg", |t| t.measured.transactions.average()),
@@ -291,7 +291,7 @@ fn sink<'a>() -> Vec<Attribute<Task<'a>>> {
         both("offset-commit-completion-rate", |t| {
             Some(t.measured.commits.rate())
         }),
-        // Kafka Connect skips answers to commits that come after those to later ones. Here each is waited for.
+        // Always zero: Kafka Connect skips commit responses that arrive out of order, but Towpath awaits each commit.
         both("offset-commit-skip-total", |_| Some(0.0)),
         both("offset-commit-skip-rate", |_| Some(0.0)),
         both("put-batch-max-time-ms", |t| measured(t.measured.batch_time.max)),
@@ -302,7 +302,7 @@ fn sink<'a>() -> Vec<Attribute<Task<'a>>> {
 fn errors<'a>() -> Vec<Attribute<Task<'a>>> {
     vec![
         both("total-record-failures", |t| {
-            // Whatever was tried again had failed before.
+            // Every retry follows a failure.
             Some(number(t.meter().errors.get() + t.meter().retries.get()))
         }),
         both("total-record-errors", |t| Some(number(t.meter().errors.get()))),

@@ -1,4 +1,4 @@
-//! Names as the two sets of rules give them. That every recorded one is there is for the end-to-end tests.
+//! Tests metric names in both schemes. End-to-end tests check that every name recorded from Kafka Connect is present.
 
 use towpath_memory_kafka::MemoryKafka;
 use towpath_telemetry::prometheus;
@@ -6,7 +6,7 @@ use towpath_telemetry::prometheus;
 use super::names::Group;
 use super::*;
 
-/// Of a worker that runs nothing.
+/// Returns the metrics of a worker that runs no units.
 pub(crate) fn test_metrics(
     registered: &watch::Sender<bool>,
     kafka_error: &watch::Sender<Option<String>>,

@@ -1,4 +1,4 @@
-//! The groups of the worker as a whole: what it runs, and its place in the cluster.
+//! Worker-level metric groups: unit counts and cluster membership.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -23,23 +23,23 @@ const COORDINATOR_GROUP: Group = Group {
     domain: "connect",
     name: "connect-coordinator",
 };
-/// What Kafka Connect's newest protocol is called. Units stay where they are unless they have to move, as with that.
+/// The name of Kafka Connect's newest rebalance protocol. As with that protocol, units move only when they must.
 const PROTOCOL: &str = "SESSIONED";
 const SECONDS_IN_HOUR: f64 = 3_600.0;
 
-/// The worker, with the numbers of its units.
+/// The data for the worker-level metrics.
 pub(super) struct Worker<'a> {
     pub(super) id: &'a str,
     pub(super) membered: Membered,
     pub(super) connector_starts: &'a Starts,
     pub(super) task_starts: &'a Starts,
-    /// Since the worker began.
+    /// The worker's uptime.
     pub(super) seconds: f64,
     pub(super) connectors: usize,
     pub(super) tasks: usize,
 }
 
-/// The tasks of one connector that run here.
+/// The number of one connector's tasks on this worker, by state.
 #[derive(Default)]
 struct TaskCounts {
     total: f64,
@@ -51,7 +51,7 @@ struct TaskCounts {
 }
 
 pub(super) fn write_worker(out: &mut dyn Samples, names: Names, worker: Worker<'_>, units: &[UnitActivity]) {
-    // Confluent's rules have one name for both parts of the group.
+    // Confluent's rules use one metric name for both worker totals and per-connector values.
     let aggregate = || match names {
         Names::Strimzi => Vec::new(),
         Names::Confluent => vec![(CONNECTOR, Cow::Borrowed("aggregate"))],
@@ -83,7 +83,7 @@ pub(super) fn write_worker(out: &mut dyn Samples, names: Names, worker: Worker<'
     write(out, names, COORDINATOR_GROUP, &coordinator(), &rows);
 }
 
-/// As what Kafka Connect's workers are members of their group.
+/// Returns the client id that a Kafka Connect worker has as a member of its group.
 fn member_id<'a>(worker: &Worker<'_>) -> Cow<'a, str> {
     Cow::Owned(jmx(&format!("connect-{}", worker.id)).into_owned())
 }
@@ -187,7 +187,7 @@ fn tasks_of_connector() -> Vec<Attribute<TaskCounts>> {
         both("connector-failed-task-count", |c| Some(c.failed)),
         both("connector-unassigned-task-count", |c| Some(c.unassigned)),
         both("connector-restarting-task-count", |c| Some(c.restarting)),
-        // A task that is gone is in no count.
+        // Always zero: a destroyed task is not counted anywhere.
         both("connector-destroyed-task-count", |_| Some(0.0)),
     ]
 }

@@ -1,4 +1,4 @@
-//! What ends with the lease and with the worker, and how soon.
+//! Tests which units stop, and how soon, when the lease expires or the worker shuts down.
 
 mod leaving;
 
@@ -21,7 +21,7 @@ const LEASE: Duration = Duration::from_secs(3);
 const GRACE: Duration = Duration::from_millis(200);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
-/// Its tasks never finish stopping.
+/// A source connector whose tasks never finish stopping.
 struct Stubborn;
 
 #[async_trait]
@@ -143,7 +143,7 @@ fn desired(name: &str, class: &str, kind: ConnectorKind) -> (UnitId, Arc<Desired
     (task(name), Arc::new(Desired { spec, kind }))
 }
 
-/// A reconciler that is to run a source task and a sink task.
+/// A running reconciler that is assigned one source task and one sink task.
 struct Running {
     outbox: Arc<Outbox>,
     wanted: watch::Sender<Arc<Wanted>>,
@@ -188,7 +188,7 @@ impl Running {
         running
     }
 
-    /// Until exactly these run here or are stopping.
+    /// Waits until the worker holds exactly these units, running or stopping.
     async fn until_here(&self, names: &[&str]) {
         let names: Vec<UnitId> = names.iter().map(|name| task(name)).collect();
         loop {

@@ -1,5 +1,5 @@
-//! `rest.extension.classes`: finds the password file of Kafka Connect's basic-auth extension. Other extensions are refused,
-//! because they may be what keeps strangers out.
+//! Handles `rest.extension.classes` by finding the password file of Kafka Connect's basic auth extension. Other
+//! extensions are rejected instead of ignored, because they may implement access control.
 
 use std::path::Path;
 

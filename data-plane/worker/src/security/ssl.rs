@@ -1,4 +1,4 @@
-//! Kafka's `ssl.*` keys under a prefix, as TLS for the listeners or for the connection to the control plane.
+//! Builds TLS settings for the listeners or the control plane connection from Kafka's `ssl.*` keys under a prefix.
 
 use std::path::PathBuf;
 
@@ -20,11 +20,11 @@ const CIPHER_SUITES: &str = "ssl.cipher.suites";
 
 struct SslKeys {
     prefix: &'static str,
-    /// Without the prefix.
+    /// The settings, with the prefix removed.
     keys: ConfigMap,
 }
 
-/// As in Kafka Connect, the plain `ssl.*` keys count only if there is no key with the prefix.
+/// As in Kafka Connect, the unprefixed `ssl.*` keys apply only if no key has the `listeners.https.` prefix.
 pub(super) fn for_listeners(file: &ConfigMap) -> Result<Tls, SettingError> {
     let (plain, prefixed) = (SslKeys::under("", file), SslKeys::under(LISTENERS, file));
     if prefixed.keys.is_empty() && !plain.keys.is_empty() {
@@ -47,7 +47,7 @@ pub(super) fn for_control_plane(file: &ConfigMap) -> Result<Option<Tls>, Setting
 impl SslKeys {
     fn under(prefix: &'static str, file: &ConfigMap) -> Self {
         let all = file.with_prefix(prefix);
-        // Everything under a prefix is taken, so that a misspelt key is refused.
+        // Take every key under a prefix, so that a misspelled one is rejected.
         let is_taken = |key: &str| key.starts_with("ssl.") || (!prefix.is_empty() && key != "endpoints");
         let keys = all.iter().filter(|(key, _)| is_taken(key));
         Self {
@@ -93,7 +93,7 @@ impl SslKeys {
             "ssl.keystore.type" | "ssl.truststore.type" => is_one_of(&["JKS", "PKCS12", "PEM"]),
             "ssl.protocol" => is_one_of(&["TLS", "TLSv1.2", "TLSv1.3"]),
             "ssl.keymanager.algorithm" | "ssl.trustmanager.algorithm" => is_one_of(&["SunX509", "PKIX"]),
-            // Only clients check host names, and ours always do.
+            // Only clients verify host names, and the worker's client always does.
             "ssl.endpoint.identification.algorithm" => is_server || is_one_of(&["https"]),
             _ => value.is_empty(),
         }
@@ -158,7 +158,8 @@ impl SslKeys {
         )
     }
 
-    /// The key lists what is allowed, so leaving out what rustls lacks is only stricter. Empty if the key is not set.
+    /// Returns the supported entries of an allowlist, or nothing if the key is not set. Skipping entries that rustls
+    /// lacks only makes the list stricter.
     fn chosen<T: Copy>(&self, key: &str, known: &[(String, T)]) -> Result<Vec<T>, SettingError> {
         let Some(list) = self.get(key) else {
             return Ok(Vec::new());

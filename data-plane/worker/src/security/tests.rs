@@ -1,4 +1,4 @@
-//! Security keys either work or are refused.
+//! Tests that every security setting is either enforced or rejected.
 
 use towpath_runtime::worker_config::WorkerKind;
 use towpath_transport::{Authority, BasicLogin, CertificateRequest, Subject, unix_seconds};

@@ -1,4 +1,4 @@
-//! The assignment of this worker, put together from the changes that the control plane sends in a session.
+//! This worker's assignment, built from the incremental changes that the control plane sends during a session.
 
 use std::sync::Arc;
 
@@ -9,18 +9,18 @@ use towpath_wire::v1;
 use super::encode::{config_map, desired};
 use crate::reconcile::Wanted;
 
-/// Begins anew with each session.
+/// The assignment received so far. It is reset for each session.
 #[derive(Debug, Default)]
 pub(crate) struct Assigned {
     wanted: Wanted,
 }
 
 impl Assigned {
-    /// The whole set, once the last part of a change is there.
+    /// Applies one part of a change. Returns the complete assignment after the last part.
     pub(super) fn change(&mut self, change: v1::AssignmentChange) -> Result<Option<Wanted>, WireError> {
         let mut connector_config = None;
         for mut unit in change.units {
-            // Units of one connector come together and share its configuration.
+            // The units of one connector are consecutive and share its configuration, which is sent only once.
             match unit.connector_config.take() {
                 Some(config) => connector_config = Some(config_map(config)),
                 None if connector_config.is_some() => {}
@@ -50,7 +50,7 @@ impl Assigned {
         Ok(Some(self.wanted.clone()))
     }
 
-    /// The whole set at once, from a control plane of an older version.
+    /// Converts a complete assignment, which older control plane versions send instead of changes.
     pub(super) fn whole(assignment: v1::Assignment) -> Result<Wanted, WireError> {
         let change = v1::AssignmentChange {
             revision: assignment.revision,

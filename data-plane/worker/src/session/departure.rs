@@ -1,5 +1,5 @@
-//! Tells the control plane that this worker is about to stop, before it gives units back. The session's good-bye comes later,
-//! when nothing runs here any more.
+//! Tells the control plane that this worker is stopping, before it releases any units. The session's `Goodbye` follows
+//! later, when nothing runs on the worker any more.
 
 use tonic::transport::Channel;
 use towpath_connect::error::Chain;
@@ -11,10 +11,11 @@ use tracing::{info, warn};
 use super::{FIRST_RECONNECT, MAX_RECONNECT};
 use crate::reconcile::Departure;
 
-/// Waits until the worker is told to stop, then asks the control plane to drain it: it gets no more units, and those it has
-/// go to others. Tries until the control plane has noted it. Runs as part of a session, and is dropped with it.
+/// Waits until the worker starts to shut down, then asks the control plane to drain it: it gets no new units, and its
+/// current ones move to other workers. Retries until the control plane acknowledges. It runs as part of a session and
+/// is dropped with it.
 ///
-/// The drain counts for this process only, so the worker takes units when it is started again.
+/// The drain applies only to this process, so the worker accepts units again after a restart.
 pub(super) async fn announce(
     channel: Channel,
     (worker_id, process_id): (String, String),
@@ -53,7 +54,7 @@ mod tests {
 
     use super::*;
 
-    /// Refuses the first drains, so many.
+    /// A control plane that rejects the first `left` drain requests.
     struct Refusing {
         left: Arc<AtomicUsize>,
         asked: mpsc::Sender<String>,

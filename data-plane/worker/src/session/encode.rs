@@ -1,4 +1,4 @@
-//! Between the worker's values and the messages of the session.
+//! Converts between the worker's types and the session's protobuf messages.
 
 use std::collections::HashMap;
 
@@ -16,9 +16,9 @@ use super::Identity;
 use crate::outbox::CommitAnswer;
 use crate::reconcile::Desired;
 
-/// The longest source offset, with its partition: about what Kafka takes as one record.
+/// The maximum size of a source offset including its partition, about the size limit of a Kafka record.
 const MAX_OFFSET_BYTES: usize = 1024 * 1024;
-/// What the names and numbers around a text take in a message, roughly.
+/// The approximate overhead of one entry in a message, in addition to its text.
 const FRAME_BYTES: usize = 200;
 
 pub(super) fn register(identity: &Identity, held: &HashMap<UnitId, Epoch>) -> v1::Register {
@@ -43,7 +43,7 @@ pub(super) fn register(identity: &Identity, held: &HashMap<UnitId, Epoch>) -> v1
     }
 }
 
-/// In messages of limited size: traces may be long.
+/// Splits the reports into messages of limited size, because traces can be long.
 pub(super) fn unit_reports(reports: &[UnitReport]) -> impl Iterator<Item = FromWorker> {
     let bytes_of = |report: &&UnitReport| FRAME_BYTES + report.trace.as_ref().map_or(0, String::len);
     parts(reports, bytes_of).into_iter().map(|reports| {
@@ -63,7 +63,7 @@ fn unit_report(report: &UnitReport) -> v1::UnitReport {
     }
 }
 
-/// In parts, if the control plane takes them.
+/// Encodes a connector's task configurations, in several parts if the control plane supports that.
 pub(super) fn task_configs(report: &TaskConfigsReport, takes_parts: bool) -> Vec<FromWorker> {
     let configs = |configs: Vec<&ConfigMap>| v1::TaskConfigs {
         connector: Some((&report.connector).into()),
@@ -75,7 +75,7 @@ pub(super) fn task_configs(report: &TaskConfigsReport, takes_parts: bool) -> Vec
         return vec![FromWorker::TaskConfigs(configs(report.configs.iter().collect()))];
     }
     let mut parts = parts(&report.configs, |config| FRAME_BYTES + text_bytes(config));
-    // A connector without tasks says so, too.
+    // A connector without tasks still sends one empty part.
     let last = parts.pop().unwrap_or_default();
     let part = |(part, more)| {
         FromWorker::TaskConfigsPart(v1::TaskConfigsPart {
@@ -123,8 +123,8 @@ pub(super) fn topics(task: &UnitId, topics: &[Topic]) -> v1::TopicsUsed {
     }
 }
 
-/// Commits of limited size, one entry a task, and who waits for each. An offset that can never be kept fails its task, and
-/// holds up no other.
+/// Groups commits into messages of limited size, with one entry per task, and returns the waiters for each message. An
+/// oversized offset fails only its own task.
 pub(super) fn commits(
     commits: Vec<(OffsetCommit, CommitAnswer)>,
 ) -> impl Iterator<Item = (Vec<v1::UnitOffsets>, Vec<(UnitId, CommitAnswer)>)> {
@@ -138,7 +138,7 @@ pub(super) fn commits(
             })
             .collect();
         if let Some(bytes) = offsets.iter().map(bytes_of_offset).find(|bytes| *bytes > MAX_OFFSET_BYTES) {
-            // A task that no longer waits commits again.
+            // If the task has stopped waiting, it will commit again.
             let _gone = answer.send(Err(ConnectorError::external(format!(
                 "a source offset of {} takes {bytes} bytes with its partition, and at most {MAX_OFFSET_BYTES} can be kept",
                 commit.unit
@@ -177,7 +177,7 @@ pub(super) fn offsets_found(answer: v1::OffsetsFound) -> towpath_connect::Result
     kept_offsets(answer.offsets, answer.in_kafka)
 }
 
-/// What the control plane keeps, without the null partition: no task can ask for it.
+/// Decodes the offsets that the control plane stores. The null partition is skipped, because no task can request it.
 pub(crate) fn kept_offsets(
     offsets: Vec<v1::Offset>,
     in_kafka: Option<v1::KafkaOffsets>,
@@ -186,7 +186,7 @@ pub(crate) fn kept_offsets(
     for offset in offsets {
         let Some(text) = &offset.offset_json else { continue };
         if let Some(partition) = partition_of(&offset.partition_json)? {
-            // An offset that cannot be read is an error, never "none": the task would silently start over.
+            // An unreadable offset must be an error. If it counted as missing, the task would silently start over.
             let offset =
                 serde_json::from_str(text).map_err(|cause| unreadable(&offset.partition_json, cause))?;
             kept.offsets.push((partition, offset));
@@ -235,7 +235,7 @@ pub(super) fn desired(unit: v1::DesiredUnit, connector_config: ConfigMap) -> Res
     Ok(Desired { spec, kind })
 }
 
-/// A context that cannot be understood is none: the unit starts without a trace.
+/// Returns `None` for an invalid context, so the unit starts without a trace.
 fn span_context(context: v1::TraceContext) -> Option<SpanContext> {
     let carried = Carried {
         traceparent: context.traceparent,

@@ -1,33 +1,34 @@
-//! Until when the lease holds, by this worker's own clock.
+//! Tracks when the lease expires, by this worker's own clock.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// After the lease, units that nothing else fences get this fraction of it to stop. The leader waits a sixth of the lease
-/// before it gives them to another worker; the difference allows for clocks that differ.
+/// After the lease expires, units that nothing else fences get `1 / GRACE` of the lease duration to stop. The leader
+/// waits a sixth of the lease before it reassigns them; the difference allows for clock drift.
 const GRACE: u32 = 15;
 
-/// What the rest of the worker has to know about the lease.
+/// The current lease, as published to the rest of the worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Term {
     pub(crate) until: Instant,
-    /// How long units that have to stop at the end of the lease may take.
+    /// How long units may take to stop after the lease expires.
     pub(crate) grace: Duration,
 }
 
 #[derive(Debug)]
 pub(super) struct Lease {
     duration: Duration,
-    /// When the last message was sent that the control plane has answered. The leader counts from when it received it.
+    /// When the last acknowledged message was sent. The leader counts from when it received that message, which is
+    /// later.
     answered: Instant,
-    /// Whether the control plane has sent an assignment in this session. Until then the assignment is that of an earlier
-    /// session, and units that stopped at the end of the last lease may run elsewhere by now.
+    /// Whether the control plane has sent an assignment in this session. Until then the worker has a stale one, and
+    /// units that stopped when the last lease expired may already run elsewhere.
     is_assigned: bool,
 }
 
 impl Lease {
-    /// `sent`: when the registration was.
+    /// `sent` is when the registration was sent.
     pub(super) fn new(duration: Duration, sent: Instant) -> Self {
         Self {
             duration,
@@ -40,7 +41,7 @@ impl Lease {
         self.duration
     }
 
-    /// The control plane has answered a message that was sent at this time.
+    /// Renews the lease from the send time of an acknowledged message.
     pub(super) fn answered(&mut self, sent: Instant) {
         self.answered = sent;
     }
@@ -49,7 +50,7 @@ impl Lease {
         self.is_assigned = true;
     }
 
-    /// `None` until there is an assignment: the lease of the last session is not renewed.
+    /// Returns `None` until an assignment has arrived, so that the previous session's lease is not renewed.
     pub(super) fn term(&self) -> Option<Term> {
         self.is_assigned.then(|| Term {
             until: self.answered + self.duration,

@@ -13,14 +13,15 @@ use towpath_wire::v1::worker_sessions_client::WorkerSessionsClient;
 
 use super::{REGISTRATION_TIMEOUT, SessionError};
 
-/// After this time another node of the control plane is tried.
+/// After this timeout, the next control plane node is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval and time-out of keep-alives while a request of a user waits.
+/// The keepalive interval and timeout while a proxied request is waiting.
 const KEEPALIVE: Duration = Duration::from_secs(2);
-/// Largest message taken: the whole desired set of a worker with thousands of large configurations.
+/// The maximum incoming message size. It must fit the whole assignment of a worker with thousands of large
+/// configurations.
 const MAX_MESSAGE_BYTES: usize = 256 * 1024 * 1024;
 
-/// An address as a URI.
+/// Adds the URI scheme to an address that has none.
 pub(super) fn with_scheme(address: &str, dialer: &Dialer) -> String {
     if address.contains("://") {
         address.to_owned()
@@ -33,7 +34,7 @@ pub(super) fn with_scheme(address: &str, dialer: &Dialer) -> String {
 
 type Messages = (mpsc::Sender<v1::WorkerMessage>, mpsc::Receiver<v1::WorkerMessage>);
 
-/// A connection of its own for requests of users, which may be long. It is made when the first of them comes.
+/// Returns a separate channel for proxied REST requests, which may be large. It connects on first use.
 pub(super) fn for_users(dialer: &Dialer, endpoint: &str) -> Option<Channel> {
     let endpoint = dialer.endpoint(endpoint).ok()?;
     let endpoint = endpoint
@@ -44,9 +45,9 @@ pub(super) fn for_users(dialer: &Dialer, endpoint: &str) -> Option<Channel> {
     Some(dialer.connect_lazy(&endpoint))
 }
 
-/// A stream that was opened.
+/// An open, registered session stream.
 pub(super) struct Opened {
-    /// The connection, for requests beside the stream: to the node that leads.
+    /// The connection to the leader, for requests outside the stream.
     pub(super) channel: Channel,
     pub(super) incoming: tonic::Streaming<v1::ControlMessage>,
     pub(super) registered: v1::Registered,
@@ -79,7 +80,7 @@ pub(super) async fn open(
             .map_err(refused)?
             .into_inner();
         let mut answer = incoming.message().await.map_err(refused)?;
-        // A control plane of an older version does not ask.
+        // Older control plane versions do not ask for this confirmation.
         if is_question(answer.as_ref()) {
             say(&outgoing, FromWorker::Confirmed(v1::Confirmed {})).await?;
             answer = incoming.message().await.map_err(refused)?;
@@ -105,7 +106,7 @@ async fn say(outgoing: &mpsc::Sender<v1::WorkerMessage>, message: FromWorker) ->
     outgoing.send(message).await.map_err(|_| SessionError::Closed)
 }
 
-/// Whether the control plane asks if this connection is still used.
+/// Whether the control plane asks the worker to confirm that this connection is still in use.
 fn is_question(message: Option<&v1::ControlMessage>) -> bool {
     let said = message.and_then(|message| message.message.as_ref());
     matches!(said, Some(FromControlPlane::Confirm(_)))

@@ -1,4 +1,4 @@
-//! One stream to the control plane: what waits to be sent over it, and who waits for an answer.
+//! One stream to the control plane, with its send queues and the requests that await a response.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
@@ -21,14 +21,15 @@ use crate::outbox::{CommitAnswer, Outgoing, ReadAnswer};
 
 pub(super) struct Stream {
     outgoing: mpsc::Sender<v1::WorkerMessage>,
-    /// Whether the control plane takes what is long in parts.
+    /// Whether the control plane accepts large messages in parts.
     takes_parts: bool,
-    /// Bounded by what there is to say of the units: no more is taken from the outbox before these are sent.
+    /// The send queue. It is bounded by the state of the units, because nothing more is taken from the outbox until it
+    /// is empty.
     waiting: VecDeque<FromWorker>,
-    /// Task configurations, which may be many: everything else goes first.
+    /// A lower-priority queue for task configurations, which can be numerous.
     task_sets: VecDeque<FromWorker>,
     pub(super) lease: Lease,
-    /// When each heartbeat that is not answered yet was sent.
+    /// The send time of each unacknowledged heartbeat.
     sent_heartbeats: HashMap<u64, Instant>,
     next_id: u64,
     commits: HashMap<u64, Vec<(UnitId, CommitAnswer)>>,
@@ -60,7 +61,7 @@ impl Stream {
         self.waiting.is_empty()
     }
 
-    /// Waits until the connection takes another message.
+    /// Waits until the connection can take another message.
     pub(super) fn room(
         &self,
     ) -> impl Future<Output = Result<OwnedPermit<v1::WorkerMessage>, SendError<()>>> + use<> {
@@ -76,7 +77,8 @@ impl Stream {
         }
     }
 
-    /// Everything but task sets, which nobody needs of a worker that leaves.
+    /// Sends the queue, followed by `last`. Task configurations are skipped, because those of a leaving worker are not
+    /// needed.
     pub(super) async fn send_last(&mut self, last: FromWorker) -> Result<(), SessionError> {
         self.waiting.push_back(last);
         while !self.waiting.is_empty() {
@@ -90,7 +92,7 @@ impl Stream {
         self.waiting.push_back(message);
     }
 
-    /// Before everything that waits.
+    /// Queues a heartbeat ahead of all other messages.
     pub(super) fn heartbeat(&mut self, kafka_cluster_id: String) {
         let sequence = self.take_id();
         self.sent_heartbeats.insert(sequence, Instant::now());
@@ -100,7 +102,7 @@ impl Stream {
         }));
     }
 
-    /// Whether the lease is longer now.
+    /// Handles a heartbeat acknowledgement. Returns whether it extended the lease.
     pub(super) fn heartbeat_answered(&mut self, sequence: u64) -> bool {
         let Some(sent) = self.sent_heartbeats.remove(&sequence) else {
             return false;
@@ -127,7 +129,7 @@ impl Stream {
         !self.commits.is_empty()
     }
 
-    /// What the units have said since.
+    /// Queues the messages that were taken from the outbox.
     pub(super) fn take_up(&mut self, outgoing: Outgoing) {
         self.waiting.extend(encode::unit_reports(&outgoing.units));
         for report in &outgoing.task_configs {
@@ -162,7 +164,7 @@ impl Stream {
                 ))),
                 None => Ok(()),
             };
-            // A task that no longer waits commits again.
+            // If the task has stopped waiting, it will commit again.
             let _gone = waiter.send(result);
         }
     }

@@ -38,7 +38,8 @@ pub(super) fn by_cause(mut letters: Vec<ConsumedRecord>) -> Vec<v1::DeadLetterCa
     causes
 }
 
-/// Converters wrap all their errors in one message, and only the stack trace has the reason.
+/// Appends the `Caused by:` messages of the stack trace. Converters wrap all errors in one generic message, so only the
+/// trace has the cause.
 fn with_causes(message: &str, trace: &str) -> String {
     let mut text = message.to_owned();
     for line in trace.lines().filter_map(|line| line.strip_prefix("Caused by: ")) {
@@ -51,7 +52,7 @@ fn with_causes(message: &str, trace: &str) -> String {
     brief(&text)
 }
 
-/// A message without what varies from record to record: text in quotes or parentheses, and words with digits.
+/// Strips the parts of a message that vary between records: text in quotes or parentheses, and words with digits.
 fn shape(message: &str) -> Vec<&str> {
     let words = message
         .split(['"', '(', ')'])

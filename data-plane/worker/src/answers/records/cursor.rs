@@ -1,4 +1,4 @@
-//! How far a tap has read, as text that the client sends back: `orders:0=17,1=4/refunds:0=2`.
+//! Encodes a tap's read position as text that the client sends back: `orders:0=17,1=4/refunds:0=2`.
 
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 

@@ -12,7 +12,7 @@ use super::{RecordsError, Subject, checked_limit, refuse, window};
 
 pub(super) const CONTEXT_PREFIX: &str = "__connect.errors.";
 const MAX_LETTERS: u32 = 1_000;
-/// Of a key or a value. A whole letter then fits in the 4 MB that gRPC clients take.
+/// The display limit for a key or value. It keeps a dead letter within the 4 MB message limit of gRPC clients.
 const SHOWN_BYTES: usize = 512 << 10;
 
 impl Subject<'_> {
@@ -30,7 +30,7 @@ impl Subject<'_> {
             .iter()
             .filter(|(partition, range)| range.start > ranges[*partition].start);
         let before = shortened.map(|(_, range)| range.start).max();
-        // One boundary for all partitions, so that no letter is on two pages.
+        // Use one boundary for all partitions, so that no dead letter appears on two pages.
         for range in wanted.values_mut() {
             range.start = before.unwrap_or(range.start).clamp(range.start, range.end);
         }
@@ -74,7 +74,7 @@ impl Subject<'_> {
         })
     }
 
-    /// All of these letters or an error: each once, in the order of their partitions.
+    /// Returns each of these dead letters once, in partition order. Fails if any is missing.
     pub(super) fn find_letters(&self, ids: &[String]) -> Result<Vec<ConsumedRecord>, RecordsError> {
         if !(1..=MAX_LETTERS as usize).contains(&ids.len()) {
             return refuse(format!("`letters` must name from 1 to {MAX_LETTERS} letters"));
@@ -130,7 +130,8 @@ impl Subject<'_> {
         Ok((reader, ranges))
     }
 
-    /// Connectors may share the topic, and a role may cover only one of them.
+    /// Whether the dead letter belongs to this connector. Connectors may share a DLQ topic, and a role may cover only
+    /// one of them.
     fn owns(&self, letter: &ConsumedRecord) -> bool {
         let setting = self.config.get("errors.deadletterqueue.context.headers.enable");
         let signs_its_letters = setting.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
@@ -142,7 +143,8 @@ pub(super) fn id_of(letter: &ConsumedRecord) -> String {
     format!("{}:{}", letter.partition, letter.offset)
 }
 
-/// The last header of a name counts: earlier ones came with the record.
+/// Returns an error context header. The last header with the name wins, because earlier ones came with the original
+/// record.
 pub(super) fn context<'a>(letter: &'a ConsumedRecord, name: &str) -> Option<&'a str> {
     let (_, value) = letter
         .headers

@@ -14,9 +14,10 @@ use super::letters::{CONTEXT_PREFIX, context, id_of};
 use super::shown::{Decoder, unreadable};
 use super::{RecordsError, Subject, refuse};
 
-/// Longer than the producer's own timeout, so that its reason is heard.
+/// Longer than the producer's delivery timeout, so that the producer's own error is reported.
 const SEND_TIME: Duration = Duration::from_secs(25);
-/// With these the producer is not shared with a task, and does not deliver long after the caller was told that it failed.
+/// These overrides keep the producer separate from tasks' producers, and stop it from delivering long after a failure
+/// was reported to the caller.
 const PRODUCER: [(&str, &str); 4] = [
     ("client.id", "connector-replay"),
     ("delivery.timeout.ms", "20000"),
@@ -35,7 +36,7 @@ impl Subject<'_> {
             return refuse("a new key or value is for one letter: send mended letters one at a time");
         }
         let mut letters = self.find_letters(&request.letters)?;
-        // A task that dies before it commits writes a second letter for the same record.
+        // Remove duplicates: a task that dies before it commits writes a second dead letter for the same record.
         let mut seen = HashSet::new();
         letters.retain(|letter| {
             let place = ["topic", "partition", "offset"].map(|name| context(letter, name).map(str::to_owned));
@@ -54,7 +55,7 @@ impl Subject<'_> {
             letter.topic = origin.topic;
             letter.key = key.clone().or(letter.key);
             letter.value = value.clone().or(letter.value);
-            // Our context begins with the last `topic`. Any before it came with the record.
+            // The error context starts at the last `topic` header. Earlier headers came with the original record.
             let ours = letter
                 .headers
                 .iter()
@@ -114,7 +115,7 @@ impl Subject<'_> {
         Ok(())
     }
 
-    /// A record's token is its index, in `ids` too.
+    /// Sends the records. Each record's token is its index in both `records` and `ids`.
     fn send(&self, ids: &[String], records: &[OutgoingRecord]) -> Result<v1::Replayed, ClientError> {
         let mut deliveries = Vec::new();
         let produced = tokio::time::timeout(SEND_TIME, self.produce(records, &mut deliveries));
@@ -178,7 +179,8 @@ impl Subject<'_> {
     }
 }
 
-/// Whoever can write to the dead letter topic chooses these headers, so they count only within the connector's topics.
+/// Returns the partition that a dead letter came from. Anyone who can write to the DLQ topic can forge these headers,
+/// so the partition must be one that the connector reads.
 fn origin(letter: &ConsumedRecord, allowed: &[TopicPartition]) -> Result<TopicPartition, RecordsError> {
     let id = id_of(letter);
     let partition = context(letter, "partition").and_then(|text| text.parse().ok());

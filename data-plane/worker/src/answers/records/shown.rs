@@ -1,4 +1,4 @@
-//! Records as text: their bytes, or what the connector's converters read in them.
+//! Renders records for display, either as raw bytes or decoded by the connector's converters.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use towpath_wire::v1;
 
 use super::Subject;
 
-/// For all that one request asks a schema registry.
+/// The total time that one request may spend on schema registry lookups.
 const LOOKUP_TIME: Duration = Duration::from_secs(5);
 const MAX_HEADERS: usize = 64;
-/// Enough for a dead letter's trace.
+/// The display limit for a header value, large enough for a dead letter's stack trace.
 const HEADER_BYTES: usize = 8 << 10;
 const BRIEF_CHARS: usize = 500;
 
@@ -85,7 +85,7 @@ impl Decoder {
         })
     }
 
-    /// What cannot be decoded is shown as it is, with the reason.
+    /// Decodes a record for display. A key or value that cannot be decoded is shown raw, with the error.
     pub(super) fn show(&mut self, record: &ConsumedRecord, max_bytes: usize) -> v1::ShownRecord {
         let mut shown = raw(record, max_bytes);
         for (role, part) in [
@@ -114,9 +114,9 @@ pub(super) fn brief(text: &str) -> String {
     text.chars().take(BRIEF_CHARS).collect()
 }
 
-/// Key and value are each cut at `max_bytes`.
+/// Renders a record without decoding it. The key and the value are each truncated to `max_bytes`.
 pub(super) fn raw(record: &ConsumedRecord, max_bytes: usize) -> v1::ShownRecord {
-    // The last ones are kept: they hold a dead letter's context.
+    // Keep the last headers, which hold a dead letter's error context.
     let surplus = record.headers.len().saturating_sub(MAX_HEADERS);
     let headers = record
         .headers
@@ -140,7 +140,7 @@ pub(super) fn raw(record: &ConsumedRecord, max_bytes: usize) -> v1::ShownRecord 
 
 fn content(bytes: &[u8], max_bytes: usize) -> v1::Content {
     let start = &bytes[..bytes.len().min(max_bytes)];
-    // Short Avro and Protobuf records are often valid UTF-8.
+    // Check for control characters too, because short Avro and Protobuf records are often valid UTF-8.
     let is_binary = |byte: &u8| *byte < b' ' && !byte.is_ascii_whitespace();
     let (format, text) = if str::from_utf8(bytes).is_ok() && !bytes.iter().any(is_binary) {
         ("text", start.utf8_chunks().map(|chunk| chunk.valid()).collect())

@@ -11,11 +11,11 @@ use super::{RecordsError, Subject, checked_limit, cursor, refuse, window};
 
 const DEFAULT_RECORDS: u32 = 20;
 const MAX_RECORDS: u32 = 500;
-/// Read for one answer, from all partitions together.
+/// The maximum number of offsets that one request reads, over all partitions.
 const MAX_OFFSETS: u32 = 2_000;
-/// Of a key or a value.
+/// The display limit for a key or value.
 const SHOWN_BYTES: usize = 16 << 10;
-/// The answer shares the worker's session with its heartbeats and commits.
+/// The response is kept small because it shares the session stream with heartbeats and commits.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 impl Subject<'_> {
@@ -54,7 +54,7 @@ impl Subject<'_> {
                 range.start = range.start.max(*read);
             }
         }
-        // Every other offset may be a transaction marker.
+        // Read twice the limit, because every second offset may be a transaction marker.
         let wanted = window::newest(&new, 2 * limit, MAX_OFFSETS);
         let passed_over = window::count(&new) - window::count(&wanted);
         let (mut read, unread) = window::read(&*reader, wanted, Some)?;
@@ -72,7 +72,7 @@ impl Subject<'_> {
         })
     }
 
-    /// Leaves in `read` what does not fit in the answer.
+    /// Removes and renders the newest records of `read`. Those that do not fit in the response remain.
     fn take_newest(
         &self,
         read: &mut Vec<ConsumedRecord>,
@@ -97,7 +97,7 @@ impl Subject<'_> {
     }
 }
 
-/// By time, but a partition's records stay in order whatever their timestamps say.
+/// Sorts by timestamp, but keeps each partition's records in offset order.
 fn sort(records: &mut Vec<ConsumedRecord>) {
     let mut latest = HashMap::new();
     let mut timed = Vec::new();

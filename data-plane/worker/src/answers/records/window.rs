@@ -9,10 +9,10 @@ use towpath_runtime::clients::{ConsumedRecord, Mark, OffsetRanges, TopicReader};
 use super::{RecordsError, refuse};
 
 const MAX_PARTITIONS: usize = 1_000;
-/// Of the records that one request holds.
+/// The maximum size of the records that one request holds in memory.
 const MAX_BYTES: usize = 32 << 20;
 
-/// The offsets that the partitions have now.
+/// Returns the current offset range of each partition.
 pub(super) fn available(
     reader: &dyn TopicReader,
     partitions: &[TopicPartition],
@@ -46,7 +46,7 @@ pub(super) fn newest(ranges: &OffsetRanges, each: u32, total: u32) -> OffsetRang
     tails.collect()
 }
 
-/// The records that `keep` returns, and what a limit has left unread.
+/// Reads the ranges. Returns the records that `keep` accepts, and the ranges that a limit left unread.
 pub(super) fn read(
     reader: &dyn TopicReader,
     ranges: OffsetRanges,

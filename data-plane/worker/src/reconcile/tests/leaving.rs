@@ -1,11 +1,11 @@
-//! A worker that stops gives back each unit when that has ended.
+//! Tests that a stopping worker releases each unit as soon as it has ended.
 
 use super::*;
 
 const GRACEFUL: Duration = Duration::from_secs(5);
 
 impl Running {
-    /// What is given back or confirmed next; whatever else is said goes unheard.
+    /// Waits for the next reports of ended units, and discards all other reports.
     async fn next_ended(&self) -> Vec<(UnitId, Epoch)> {
         let begun = Instant::now();
         loop {
@@ -26,7 +26,7 @@ impl Running {
         ended
     }
 
-    /// The control plane answers with another set of what it wants.
+    /// Simulates a changed assignment from the control plane.
     fn want(&self, change: impl FnOnce(&mut Wanted)) {
         self.wanted.send_modify(|wanted| {
             let mut changed = Wanted::clone(wanted);
@@ -35,7 +35,7 @@ impl Running {
         });
     }
 
-    /// Told to stop, and the control plane has noted that.
+    /// Stops the worker and simulates the control plane's acknowledgement.
     async fn leave(&self) {
         self.stop.cancel();
         self.departure.begun.cancelled().await;
@@ -94,13 +94,13 @@ async fn what_a_leaving_worker_is_given_or_told_to_let_go_of_is_answered_once() 
     running.leave().await;
     assert_eq!(running.next_ended().await, [(task("sink"), Epoch(1))]);
 
-    // On its way when the worker began to leave.
+    // This assignment was in flight when the worker began to leave.
     let (late, wanted) = desired("late", "test.Sink", ConnectorKind::Sink);
     running.want(|all| drop(all.units.insert(late.clone(), wanted)));
     assert_eq!(running.next_ended().await, [(late.clone(), Epoch(1))]);
     running.until_here(&["source"]).await;
 
-    // The drain takes everything from it; the source has not ended.
+    // The drain revokes all units, but the source has not ended yet.
     running.want(|all| {
         all.units.clear();
         all.releases = [(task("source"), Epoch(3)), (late.clone(), Epoch(3))].into();
