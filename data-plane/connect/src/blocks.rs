@@ -1,20 +1,21 @@
-//! The bytes of finished records, cut from blocks, so that a small record costs no allocation.
+//! Allocates the bytes of serialized records from shared blocks, so that a small record needs no allocation of its own.
 
 use bytes::{Bytes, BytesMut};
 
-/// The size of the blocks from which the bytes of records are cut. A block lives as long as one of its records.
+/// The size of a shared block. A block is freed only when all of its records are dropped.
 const BLOCK_BYTES: usize = 16 * 1024;
-/// A record of this size gets an allocation of its own.
+/// Records of at least this size get their own allocation.
 const LARGE_BYTES: usize = 4 * 1024;
 
-/// For converters that write each record into the same buffer: turns what is in it into bytes for Kafka.
+/// Turns the contents of a converter's reusable output buffer into [`Bytes`] for Kafka.
 #[derive(Debug, Default)]
 pub struct Blocks {
     block: BytesMut,
 }
 
 impl Blocks {
-    /// The bytes of `record`, which may be empty afterwards.
+    /// Returns the contents of `record` as [`Bytes`]. A large record is moved rather than copied, which leaves `record`
+    /// empty.
     pub fn bytes(&mut self, record: &mut Vec<u8>) -> Bytes {
         if record.len() >= LARGE_BYTES {
             return Bytes::from(std::mem::take(record));

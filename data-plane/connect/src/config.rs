@@ -1,11 +1,11 @@
-//! The configuration of a plugin as text, after config providers were resolved.
+//! A plugin's raw configuration, after config provider placeholders have been resolved.
 
 use std::fmt;
 
 use indexmap::IndexMap;
 
-/// Keys and values of a plugin's configuration, in the order of submission. Values are resolved, so they may hold
-/// secrets: `Debug` prints the keys only.
+/// The keys and values of a plugin's configuration, in the order they were submitted. Resolved values may contain
+/// secrets, so `Debug` prints only the keys.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ConfigMap {
     entries: IndexMap<String, Option<String>>,
@@ -22,12 +22,12 @@ impl ConfigMap {
         self.entries.get(key).and_then(Option::as_deref)
     }
 
-    /// Whether the key is there, even with a null value.
+    /// Whether the key is present, even if its value is null.
     pub fn contains_key(&self, key: &str) -> bool {
         self.entries.contains_key(key)
     }
 
-    /// Sets a key. One that exists keeps its place.
+    /// Sets a key. An existing key keeps its position.
     pub fn insert(&mut self, key: impl Into<String>, value: impl Into<String>) {
         self.entries.insert(key.into(), Some(value.into()));
     }
@@ -42,14 +42,14 @@ impl ConfigMap {
         self.entries.shift_remove(key).flatten()
     }
 
-    /// The entries in order; `None` stands for null.
+    /// Iterates over the entries in order. A null value is `None`.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.entries
             .iter()
             .map(|(key, value)| (key.as_str(), value.as_deref()))
     }
 
-    /// The entries whose key begins with `prefix`, without the prefix.
+    /// Returns the entries whose key starts with `prefix`, with the prefix stripped.
     pub fn with_prefix(&self, prefix: &str) -> Self {
         let entries = self
             .entries
@@ -64,7 +64,7 @@ impl ConfigMap {
         self.entries.len()
     }
 
-    /// Whether there is no key.
+    /// Whether the configuration has no keys.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -87,7 +87,7 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for ConfigMap {
     }
 }
 
-/// A secret. It prints as `[hidden]` whatever asks.
+/// A secret. Both `Display` and `Debug` print it as `[hidden]`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Password(String);
 
@@ -97,7 +97,7 @@ impl Password {
         Self(secret.into())
     }
 
-    /// The secret itself, for the one place that sends it to the other system.
+    /// Returns the secret in plain text. Call this only where the secret is sent to the external system.
     pub fn expose(&self) -> &str {
         &self.0
     }

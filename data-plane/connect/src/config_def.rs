@@ -1,4 +1,4 @@
-//! Definitions of configuration keys, and parsing and validating by them, with Kafka Connect's `ConfigDef` messages.
+//! Defines, parses and validates configuration keys. Error messages match Kafka Connect's `ConfigDef`.
 
 mod key;
 mod parse;
@@ -25,7 +25,7 @@ pub struct ConfigDef {
 }
 
 impl ConfigDef {
-    /// No keys.
+    /// Creates an empty definition.
     pub fn new() -> Self {
         Self {
             keys: Vec::new(),
@@ -35,7 +35,7 @@ impl ConfigDef {
         }
     }
 
-    /// Adds a key; one of the same name is replaced in its place.
+    /// Adds a key. An existing key with the same name is replaced and keeps its position.
     pub fn define(mut self, key: ConfigKey) -> Self {
         match self.keys.iter_mut().find(|k| k.name == key.name) {
             Some(old) => *old = key,
@@ -44,13 +44,14 @@ impl ConfigDef {
         self
     }
 
-    /// Declares a key of the original plugin that has no effect here. It may also be defined, so that it is listed.
+    /// Declares a key of the original Java plugin that has no effect in Towpath. The key may also be defined, so that
+    /// it is listed.
     pub fn unsupported(mut self, key: UnsupportedKey) -> Self {
         self.unsupported.push(key);
         self
     }
 
-    /// Adds a check whose findings [`ConfigDef::warnings`] returns.
+    /// Adds a custom check. [`ConfigDef::warnings`] includes its results.
     pub fn warn_with(mut self, check: WarningCheck) -> Self {
         self.checks.push(check);
         self
@@ -78,7 +79,7 @@ impl ConfigDef {
         self.key(name).is_some() || self.unsupported.iter().any(|key| key.matches(name))
     }
 
-    /// The settings of this configuration that are not honored. Unknown keys are not included.
+    /// Returns warnings for the settings in `config` that the plugin does not honor. Unknown keys are not included.
     pub fn warnings(&self, config: &ConfigMap) -> Vec<ConfigWarning> {
         let unsupported = config.iter().filter_map(|(name, value)| {
             let key = self.unsupported.iter().find(|key| key.matches(name))?;
@@ -88,17 +89,17 @@ impl ConfigDef {
         unsupported.chain(checked).collect()
     }
 
-    /// The keys in the order of definition.
+    /// The keys in the order they were defined.
     pub fn keys(&self) -> &[ConfigKey] {
         &self.keys
     }
 
-    /// One key.
+    /// Looks up a key by name.
     pub fn key(&self, name: &str) -> Option<&ConfigKey> {
         self.keys.iter().find(|key| key.name == name)
     }
 
-    /// Parses and checks every key, keeping all problems of each: what `…/config/validate` answers.
+    /// Parses and validates every key and collects all errors per key, for the response of `…/config/validate`.
     pub fn validate(&self, config: &ConfigMap) -> Vec<KeyResult> {
         self.keys
             .iter()
@@ -106,10 +107,10 @@ impl ConfigDef {
             .collect()
     }
 
-    /// Parses and checks every key.
+    /// Parses and validates every key.
     ///
     /// # Errors
-    /// `Config` with every problem of every key, one a line.
+    /// `Config`, listing all errors of all keys, one per line.
     pub fn parse(&self, config: &ConfigMap) -> Result<ParsedConfig> {
         let results: Vec<KeyResult> = self
             .keys

@@ -1,19 +1,20 @@
-//! What a connector instance (source or sink) is given to talk back to the runtime.
+//! The context through which a source or sink connector calls back into the runtime.
 
 use std::sync::Arc;
 
 use crate::error::ConnectorError;
 use crate::source::OffsetReader;
 
-/// Takes what a connector instance says while it runs. Implemented by the runtime.
+/// Receives requests and errors from a running connector. Implemented by the runtime.
 pub trait ConnectorEvents: Send + Sync {
-    /// The set of tasks may have changed: `task_configs` is to be asked again soon. Calls are merged.
+    /// Asks the runtime to call `task_configs` again soon, because the set of tasks may have changed. Repeated requests
+    /// are coalesced.
     fn request_task_reconfiguration(&self);
-    /// The connector instance cannot go on: it becomes FAILED.
+    /// Reports an unrecoverable error. The connector's state becomes FAILED.
     fn raise_error(&self, error: ConnectorError);
 }
 
-/// Handed to a connector instance at start. Cheap to clone.
+/// The context passed to a connector's `start`. Cheap to clone.
 #[derive(Clone)]
 pub struct ConnectorContext {
     name: Arc<str>,
@@ -30,7 +31,7 @@ impl std::fmt::Debug for ConnectorContext {
 }
 
 impl ConnectorContext {
-    /// A context of the connector with this name.
+    /// Creates the context for the named connector.
     pub fn new(name: impl Into<Arc<str>>, events: Arc<dyn ConnectorEvents>) -> Self {
         Self {
             name: name.into(),
@@ -39,13 +40,13 @@ impl ConnectorContext {
         }
     }
 
-    /// With access to the stored offsets of a source connector; for the runtime.
+    /// Adds access to a source connector's stored offsets. Called by the runtime.
     pub fn with_offset_reader(mut self, offsets: Arc<dyn OffsetReader>) -> Self {
         self.offsets = Some(offsets);
         self
     }
 
-    /// Reads the offsets that the connector's tasks have committed; `None` for a sink.
+    /// The reader for the offsets that the connector's tasks have committed, or `None` for a sink connector.
     #[doc(alias = "SourceConnectorContext#offsetStorageReader")]
     pub fn offset_reader(&self) -> Option<&dyn OffsetReader> {
         self.offsets.as_deref()
@@ -61,7 +62,7 @@ impl ConnectorContext {
         self.events.request_task_reconfiguration();
     }
 
-    /// Makes the connector FAILED with this error.
+    /// Reports an unrecoverable error. The connector's state becomes FAILED.
     pub fn raise_error(&self, error: ConnectorError) {
         self.events.raise_error(error);
     }

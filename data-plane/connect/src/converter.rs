@@ -1,4 +1,4 @@
-//! Converters: between the bytes in Kafka and the Connect data model.
+//! Converters translate between the bytes in Kafka and the Connect data model.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use crate::config::ConfigMap;
 use crate::data::{SchemaRef, Value};
 use crate::error::Result;
 
-/// What a converter is used for; the implied key `converter.type`.
+/// Whether a converter handles keys, values or headers. Corresponds to the implicit key `converter.type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "named as in Kafka Connect")]
 pub enum ConverterRole {
@@ -30,7 +30,7 @@ impl ConverterRole {
     }
 }
 
-/// A value and its schema; both absent for a tombstone.
+/// A value and its schema. A tombstone has a null value and no schema.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "named as in Kafka Connect")]
 pub struct SchemaAndValue {
@@ -38,21 +38,20 @@ pub struct SchemaAndValue {
     pub value: Value,
 }
 
-/// A header as Kafka has it: its name and its bytes, `None` for a null.
+/// A header as stored in Kafka: its name and its bytes, or `None` for a null value.
 pub type RawHeader = (Arc<str>, Option<Bytes>);
 
-/// An answer that a converter waits for; see [`Converter::lookup`].
+/// A converter's pending request to an external service. See [`Converter::lookup`].
 pub type Lookup<'a> = Pin<Box<dyn Future<Output = Result<()>> + Send + 'a>>;
 
-/// Converts keys or values. One instance belongs to one task and is called by it alone, so it may keep buffers and
-/// caches.
+/// Converts record keys or values. Each instance is used by a single task, so it may keep buffers and caches.
 #[expect(clippy::wrong_self_convention, reason = "named as in Kafka Connect")]
 pub trait Converter: Send + std::fmt::Debug {
-    /// The bytes for Kafka; `None` is a null. Called once a record, after transforms; `topic` is the one after
-    /// transforms.
+    /// Serializes a value for Kafka. `None` is a null key or value. Called once per record, after transforms, so
+    /// `topic` is the transformed topic.
     ///
     /// # Errors
-    /// `Data` when the value has no such form.
+    /// `Data` if the value cannot be represented in this format.
     fn from_connect(
         &mut self,
         topic: &str,
@@ -60,18 +59,18 @@ pub trait Converter: Send + std::fmt::Debug {
         value: &Value,
     ) -> Result<Option<Bytes>>;
 
-    /// The value of bytes from Kafka; `None` is a null. Text and bytes of the result may be slices of `bytes`. Called
-    /// once a record, before transforms.
+    /// Deserializes bytes from Kafka. `None` is a null key or value. Strings and bytes in the result may be slices of
+    /// `bytes`. Called once per record, before transforms.
     ///
     /// # Errors
-    /// `Data` when the bytes cannot be read.
+    /// `Data` if the bytes cannot be deserialized.
     fn to_connect(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue>;
 
-    /// As [`Converter::from_connect`], for converters that write headers too: `headers` has those of the record as they
-    /// go to Kafka, and more can be added. The runtime calls this one.
+    /// Like [`Converter::from_connect`], for converters that also write headers. `headers` holds the record's
+    /// serialized headers, and the converter may add more. The runtime calls this method.
     ///
     /// # Errors
-    /// As [`Converter::from_connect`].
+    /// See [`Converter::from_connect`].
     fn from_connect_with_headers(
         &mut self,
         topic: &str,
@@ -82,10 +81,10 @@ pub trait Converter: Send + std::fmt::Debug {
         self.from_connect(topic, schema, value)
     }
 
-    /// As [`Converter::to_connect`], for converters that look at the headers too. The runtime calls this one.
+    /// Like [`Converter::to_connect`], for converters that also read headers. The runtime calls this method.
     ///
     /// # Errors
-    /// As [`Converter::to_connect`].
+    /// See [`Converter::to_connect`].
     fn to_connect_with_headers(
         &mut self,
         topic: &str,
@@ -95,28 +94,30 @@ pub trait Converter: Send + std::fmt::Debug {
         self.to_connect(topic, bytes)
     }
 
-    /// Asks a service what conversions had to know and did not, such as the schema of an id.
+    /// Fetches data that earlier conversions were missing from an external service, such as the schema for a schema ID.
     ///
-    /// Conversions never wait. One that lacks an answer keeps the question and fails with `Retriable`. The runtime then
-    /// awaits this and converts the record again; it may first convert the records behind it, so that the questions of a
-    /// batch are asked together. `None` when there is no question: the failure is the record's. The future may be
-    /// dropped at any time, and the questions are kept then.
+    /// Conversions never block. A conversion that is missing data queues a request and fails with `Retriable`. The
+    /// runtime then awaits this future and converts the record again. It may first try the later records of the batch,
+    /// so that their requests are sent together.
+    ///
+    /// Returns `None` if no request is queued, which means that the record itself caused the failure. The future may be
+    /// dropped at any time; the queued requests are then kept.
     ///
     /// # Errors
-    /// From the future: `Retriable` when the service is away, which is never held against a record; `Data` or `Config`
-    /// is better kept and returned by the conversion that needs the answer.
+    /// The future returns `Retriable` if the service is unavailable, which never counts as a bad record. Prefer to
+    /// store a `Data` or `Config` error and return it from the conversion that needs the data.
     fn lookup(&mut self) -> Option<Lookup<'_>> {
         None
     }
 }
 
-/// Converts headers; as [`Converter`], called once a header.
+/// Converts header values. Like [`Converter`], but called once per header.
 #[expect(clippy::wrong_self_convention, reason = "named as in Kafka Connect")]
 pub trait HeaderConverter: Send + std::fmt::Debug {
-    /// The bytes for Kafka; `None` is a null.
+    /// Serializes a header value for Kafka. `None` is a null value.
     ///
     /// # Errors
-    /// `Data` when the value has no such form.
+    /// `Data` if the value cannot be represented in this format.
     fn from_connect_header(
         &mut self,
         topic: &str,
@@ -125,10 +126,10 @@ pub trait HeaderConverter: Send + std::fmt::Debug {
         value: &Value,
     ) -> Result<Option<Bytes>>;
 
-    /// The value of bytes from Kafka.
+    /// Deserializes a header value from Kafka.
     ///
     /// # Errors
-    /// `Data` when the bytes cannot be read.
+    /// `Data` if the bytes cannot be deserialized.
     fn to_connect_header(
         &mut self,
         topic: &str,
@@ -137,7 +138,7 @@ pub trait HeaderConverter: Send + std::fmt::Debug {
     ) -> Result<SchemaAndValue>;
 }
 
-/// Makes a converter from its configuration (prefix removed).
+/// Creates a converter from its configuration, with the key prefix stripped.
 pub type NewConverter = fn(&ConfigMap, ConverterRole) -> Result<Box<dyn Converter>>;
-/// Makes a header converter from its configuration (prefix removed).
+/// Creates a header converter from its configuration, with the key prefix stripped.
 pub type NewHeaderConverter = fn(&ConfigMap) -> Result<Box<dyn HeaderConverter>>;

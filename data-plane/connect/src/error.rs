@@ -1,29 +1,29 @@
-//! The one error of the plugin boundary: a kind, what happened, and a cause. What a kind leads to is decided in the
-//! runtime's `errors/disposition.rs` and nowhere else.
+//! The error type of the plugin API: a kind, a message and an optional cause. The runtime's `errors/disposition.rs`
+//! alone decides how each kind is handled.
 
 use std::error::Error as StdError;
 use std::fmt;
 
-/// Result of everything a plugin does.
+/// The result type of all plugin operations.
 pub type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
-/// What sort of thing went wrong.
+/// The category of an error, which determines how the runtime handles it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// It may work if tried again as it is (a lost connection, a busy system).
+    /// A transient error, such as a lost connection or a busy system. Retrying the same operation may succeed.
     Retriable,
-    /// The configuration is wrong; a person has to change it.
+    /// The configuration is invalid, and a user has to fix it.
     Config,
     /// This record (its bytes, value or schema) cannot be processed.
     Data,
-    /// The other system refused for good.
+    /// The external system returned a permanent error.
     External,
-    /// An invariant of ours is broken.
+    /// An internal invariant was violated.
     Bug,
 }
 
 impl ErrorKind {
-    /// Whether the error would hit every record alike, so that `errors.tolerance` must not skip it.
+    /// Whether the error would affect every record, in which case `errors.tolerance` must not skip it.
     pub fn breaks_pipeline(self) -> bool {
         match self {
             Self::Config | Self::Bug => true,
@@ -31,7 +31,7 @@ impl ErrorKind {
         }
     }
 
-    /// The Java exception class that clients see in traces and dead-letter headers for this kind.
+    /// The Java exception class shown for this kind in status traces and dead letter queue (DLQ) headers.
     pub fn java_class(self) -> &'static str {
         match self {
             Self::Retriable => "org.apache.kafka.connect.errors.RetriableException",
@@ -43,9 +43,9 @@ impl ErrorKind {
     }
 }
 
-/// An error of a connector, converter or transform.
+/// An error from a connector, converter or transform.
 ///
-/// `Display` gives the message without the cause; use [`Chain`] to print both.
+/// `Display` prints the message without the cause. Use [`Chain`] to print both.
 #[derive(Debug)]
 pub struct ConnectorError {
     kind: ErrorKind,
@@ -54,7 +54,7 @@ pub struct ConnectorError {
 }
 
 impl ConnectorError {
-    /// An error of this kind. The message says what was attempted, what is wrong and what to do.
+    /// Creates an error of the given kind. The message should say what was attempted, what is wrong and what to do.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
             kind,
@@ -63,27 +63,27 @@ impl ConnectorError {
         }
     }
 
-    /// [`ErrorKind::Retriable`].
+    /// Creates an [`ErrorKind::Retriable`] error.
     pub fn retriable(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Retriable, message)
     }
 
-    /// [`ErrorKind::Config`].
+    /// Creates an [`ErrorKind::Config`] error.
     pub fn config(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Config, message)
     }
 
-    /// [`ErrorKind::Data`].
+    /// Creates an [`ErrorKind::Data`] error.
     pub fn data(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Data, message)
     }
 
-    /// [`ErrorKind::External`].
+    /// Creates an [`ErrorKind::External`] error.
     pub fn external(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::External, message)
     }
 
-    /// [`ErrorKind::Bug`].
+    /// Creates an [`ErrorKind::Bug`] error.
     pub fn bug(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Bug, message)
     }
@@ -94,7 +94,7 @@ impl ConnectorError {
         self
     }
 
-    /// The kind.
+    /// The category of the error.
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
@@ -117,13 +117,14 @@ impl StdError for ConnectorError {
     }
 }
 
-/// A cause for which nobody has to do anything: what the task ran in has ended, and the task can begin again from its committed
-/// offsets at once. To be attached with [`ConnectorError::with_source`].
+/// An error cause that needs no operator action: the task's execution environment has ended, and the task can restart
+/// immediately from its committed offsets. Attach it with [`ConnectorError::with_source`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Interruption(pub String);
 
-/// Prints an error with all its causes, `a: b: c`. For the edge only: a log line, a REST body, the CLI.
+/// Displays an error with all its causes, as `a: b: c`. Use it only for final output, such as a log line, a REST
+/// response or the CLI.
 #[derive(Debug)]
 pub struct Chain<'a>(pub &'a (dyn StdError + Send + Sync + 'static));
 

@@ -1,5 +1,5 @@
-//! The hosts that plugins may connect to. An operator lists them in the worker's file, and a plugin calls [`check`] for each
-//! address in its configuration.
+//! The allowlist of hosts that plugins may connect to. An operator sets it in the worker configuration, and a plugin
+//! calls [`check`] for each address in its own configuration.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -9,25 +9,27 @@ use ipnet::IpNet;
 
 use crate::ConnectorError;
 
-/// The key in a worker's file.
+/// The worker configuration key that holds the allowlist.
 pub const ALLOWED_HOSTS: &str = "connector.allowed.hosts";
 
-/// Global, because converters and validation are given nothing but their own configuration.
+/// The allowlist is global because converters and validation receive only their own configuration.
 static ALLOWED: OnceLock<AllowedHosts> = OnceLock::new();
 
-/// A comma-separated list of `host`, `*.domain` and `10.0.0.0/8`, each with an optional `:port`. IPv6 goes in brackets.
+/// A comma-separated list of entries such as `host`, `*.domain` or `10.0.0.0/8`, each with an optional `:port`. IPv6
+/// addresses are written in brackets.
 #[derive(Clone, Debug)]
 pub struct AllowedHosts(Vec<(Hosts, Option<u16>)>);
 
 #[derive(Clone, Debug)]
 enum Hosts {
     Name(String),
-    /// With its leading dot.
+    /// A domain suffix, including its leading dot.
     Domain(String),
     Network(IpNet),
 }
 
-/// An address that is not in the list. The message continues a sentence that begins with the key.
+/// The error for an address that is not on the allowlist. The message is meant to be prefixed with the configuration
+/// key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "names `{0}`, which connectors may not reach; ask your operator to add it to `{ALLOWED_HOSTS}` in the worker's file"
@@ -35,16 +37,17 @@ enum Hosts {
 pub struct ForbiddenHost(String);
 
 impl ForbiddenHost {
-    /// A `Config` error about this key.
+    /// Converts this to a `Config` error that names `key`.
     pub fn for_key(&self, key: &str) -> ConnectorError {
         ConnectorError::config(format!("`{key}` {self}"))
     }
 }
 
-/// Checks a host and port as a URL parser gives them. Names are compared as written, not resolved.
+/// Checks a host and port, as returned by a URL parser, against the allowlist. Host names are compared as written,
+/// without DNS resolution.
 ///
 /// # Errors
-/// When the worker has a list and this address is not in it.
+/// If the worker has an allowlist and the address is not on it.
 pub fn check(host: Option<&str>, port: Option<u16>) -> Result<(), ForbiddenHost> {
     let (host, port) = (host.unwrap_or_default(), port.unwrap_or_default());
     if ALLOWED.get().is_none_or(|allowed| allowed.contains(host, port)) {
@@ -54,7 +57,7 @@ pub fn check(host: Option<&str>, port: Option<u16>) -> Result<(), ForbiddenHost>
 }
 
 impl AllowedHosts {
-    /// Makes this the list of the process. The first call counts.
+    /// Installs this list as the process-wide allowlist. Only the first call has an effect.
     pub fn enforce(self) {
         ALLOWED.get_or_init(|| self);
     }

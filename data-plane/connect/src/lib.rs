@@ -1,5 +1,6 @@
-//! What the author of a connector, converter or transform sees: the Connect data model, records, the plugin traits,
-//! configuration definitions and errors. It knows no Kafka client, no HTTP stack and no async runtime.
+//! The plugin API for authors of connectors, converters and transforms: the Connect data model, records, the plugin
+//! traits, configuration definitions and errors. This crate does not depend on a Kafka client, an HTTP stack or an
+//! async runtime.
 #![deny(missing_docs)]
 
 mod blocks;

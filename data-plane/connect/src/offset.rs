@@ -1,5 +1,5 @@
-//! Source partitions and source offsets: small ordered maps of primitive values. Two entries need no allocation, so a
-//! file source can attach an offset to each of millions of records.
+//! Source partitions and source offsets, which are small ordered maps of primitive values. Up to two entries are stored
+//! inline, so a source can attach an offset to every record without allocating.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,17 +17,17 @@ pub enum OffsetValue {
     Null,
     /// JSON boolean.
     Boolean(bool),
-    /// JSON integer; Kafka Connect reads every integer back as 64 bits.
+    /// JSON integer. Kafka Connect reads every integer back as 64 bits.
     Long(i64),
     /// JSON number with a fraction or exponent.
     Double(f64),
-    /// JSON text.
+    /// JSON string.
     String(Arc<str>),
 }
 
 /// A source partition or a source offset, for example `{"filename":"in.txt"}` or `{"position":30}`.
 ///
-/// Equality is semantic: the order of the keys does not matter.
+/// Equality ignores the order of the keys.
 #[derive(Clone, Debug, Default)]
 pub struct OffsetMap {
     entries: SmallVec<[(Arc<str>, OffsetValue); 2]>,
@@ -39,14 +39,14 @@ impl OffsetMap {
         Self::default()
     }
 
-    /// A map of one entry; allocates nothing.
+    /// Creates a map with one entry, without allocating.
     pub fn single(key: Arc<str>, value: OffsetValue) -> Self {
         let mut entries = SmallVec::new();
         entries.push((key, value));
         Self { entries }
     }
 
-    /// Adds or replaces an entry.
+    /// Adds or replaces an entry and returns the map, for chaining.
     pub fn with(mut self, key: impl Into<Arc<str>>, value: impl Into<OffsetValue>) -> Self {
         self.insert(key, value);
         self
@@ -69,7 +69,7 @@ impl OffsetMap {
             .map(|(_, value)| value)
     }
 
-    /// The integer of a key, if it is one.
+    /// Returns the value for a key if it is an integer.
     pub fn get_long(&self, key: &str) -> Option<i64> {
         match self.get(key) {
             Some(OffsetValue::Long(n)) => Some(*n),
@@ -82,7 +82,7 @@ impl OffsetMap {
         self.entries.iter().map(|(key, value)| (key.as_ref(), value))
     }
 
-    /// Whether there is no entry.
+    /// Whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -109,7 +109,7 @@ impl From<&str> for OffsetValue {
 impl<'de> Deserialize<'de> for OffsetValue {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         use serde_json::Value;
-        // Through a JSON value: it knows how numbers of any size are handed over.
+        // Deserialize via `serde_json::Value`, which handles arbitrary-precision numbers.
         Ok(match Value::deserialize(deserializer)? {
             Value::Null => Self::Null,
             Value::Bool(value) => Self::Boolean(value),

@@ -1,4 +1,4 @@
-//! Java regular expressions: full match and `replaceFirst` as `java.util.regex` has them, on the `fancy-regex` engine.
+//! Java regular expressions on top of `fancy-regex`. Full match and `replaceFirst` behave as in `java.util.regex`.
 
 mod class;
 mod escape;
@@ -7,8 +7,8 @@ mod translate;
 
 use std::fmt;
 
-/// How many steps back a match may take. Only look-around and back references make any; patterns that nest repetitions in
-/// them would take hours. Some milliseconds are far more than a name of a topic needs.
+/// The backtracking limit for one match. Only lookaround and backreferences backtrack, and with nested repetition they
+/// could run for hours. This limit allows a few milliseconds, far more than a topic name needs.
 const MAX_STEPS_BACK: usize = 100_000;
 
 /// A compiled Java regular expression.
@@ -18,7 +18,7 @@ pub struct Pattern {
     full: fancy_regex::Regex,
 }
 
-/// Why a pattern or a replacement is no good.
+/// The error for an invalid pattern or replacement, or for a match that takes too long.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatternError(String);
 
@@ -34,7 +34,7 @@ impl Pattern {
     /// Compiles a pattern.
     ///
     /// # Errors
-    /// What is wrong with it, in Java's words where they are known.
+    /// If the pattern is invalid or unsupported. Common errors are worded as in Java.
     pub fn compile(text: &str) -> Result<Self, PatternError> {
         let translated = translate::translate(text)
             .map_err(|problem| PatternError(syntax::located(&problem.text, text, problem.index)))?;
@@ -50,21 +50,21 @@ impl Pattern {
         })
     }
 
-    /// The pattern as given.
+    /// The original pattern text.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Whether the whole of `input` matches (Java's `Matcher#matches`). A match that would take too long counts as none;
-    /// [`Pattern::full_match`] tells the difference.
+    /// Whether all of `input` matches, like Java's `Matcher#matches`. Returns false if the backtracking limit is
+    /// exceeded; use [`Pattern::full_match`] to detect that case.
     pub fn is_full_match(&self, input: &str) -> bool {
         self.full_match(input).unwrap_or(false)
     }
 
-    /// Whether the whole of `input` matches.
+    /// Whether all of `input` matches.
     ///
     /// # Errors
-    /// When the pattern takes too long to say so.
+    /// If the backtracking limit is exceeded.
     pub fn full_match(&self, input: &str) -> Result<bool, PatternError> {
         self.full.is_match(input).map_err(|_| self.takes_too_long(input))
     }
@@ -76,11 +76,11 @@ impl Pattern {
         ))
     }
 
-    /// `Some(result of replaceFirst)` if the whole of `input` matches, else `None`. The replacement has Java's syntax:
-    /// `$1`, `${name}`, and a backslash for a literal next character.
+    /// Returns the result of Java's `replaceFirst` if all of `input` matches, otherwise `None`. The replacement uses
+    /// Java's syntax: `$1`, `${name}`, and a backslash to escape the next character.
     ///
     /// # Errors
-    /// A reference to a group that does not exist, or a replacement that ends in `$` or `\`.
+    /// If the replacement refers to a group that does not exist, or ends in `$` or `\`.
     pub fn replace_full_match(&self, input: &str, replacement: &str) -> Result<Option<String>, PatternError> {
         let captures = self
             .full
@@ -100,7 +100,7 @@ impl Pattern {
 
 type Rest<'r> = std::iter::Peekable<std::str::Chars<'r>>;
 
-/// What the groups of a pattern matched.
+/// The capture groups of a match.
 struct Groups<'p, 't> {
     captures: fancy_regex::Captures<'t>,
     pattern: &'p fancy_regex::Regex,
@@ -123,7 +123,8 @@ impl Groups<'_, '_> {
         Ok(out)
     }
 
-    /// After `$`. A group that took no part in the match is empty text.
+    /// Resolves the group reference that follows a `$`. A group that did not participate in the match expands to an
+    /// empty string.
     fn reference(&self, rest: &mut Rest<'_>) -> Result<&str, PatternError> {
         if rest.next_if_eq(&'{').is_some() {
             return self.named(rest);
@@ -140,7 +141,7 @@ impl Groups<'_, '_> {
         if number >= self.captures.len() {
             return Err(PatternError(format!("No group {number}")));
         }
-        // Java takes further digits as long as such a group exists.
+        // Java consumes more digits as long as they form the number of an existing group.
         while let Some(digit) = rest.peek().and_then(|c| c.to_digit(10)) {
             let longer = number * 10 + usize::try_from(digit).unwrap_or_default();
             if longer >= self.captures.len() {
@@ -152,7 +153,7 @@ impl Groups<'_, '_> {
         Ok(self.captures.get(number).map_or("", |group| group.as_str()))
     }
 
-    /// After `${`.
+    /// Resolves the named group reference that follows `${`.
     fn named(&self, rest: &mut Rest<'_>) -> Result<&str, PatternError> {
         let mut name = String::new();
         while let Some(c) = rest.next_if(char::is_ascii_alphanumeric) {
@@ -176,7 +177,7 @@ impl Groups<'_, '_> {
     }
 }
 
-/// The engine wraps what is wrong in errors that say nothing.
+/// Returns the innermost message, because the regex engine wraps it in uninformative errors.
 fn root_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {

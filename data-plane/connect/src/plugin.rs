@@ -1,4 +1,4 @@
-//! A plugin is data that a crate exports: names, version, configuration definition and constructor.
+//! The plugin descriptor that a crate exports: names, version, configuration definition and constructor.
 
 use crate::config_def::ConfigDef;
 use crate::converter::{NewConverter, NewHeaderConverter};
@@ -6,10 +6,10 @@ use crate::sink::SinkConnector;
 use crate::source::SourceConnector;
 use crate::transform::{NewPredicate, NewTransform};
 
-/// The release of Kafka Connect whose contract is kept: the version shown for the plugins that come with it.
+/// The Kafka Connect release that Towpath is compatible with. Plugins that ship with Kafka Connect report this version.
 pub const KAFKA_CONNECT_VERSION: &str = "4.3.1";
 
-/// What sort of plugin it is.
+/// The kind of a plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[expect(
     missing_docs,
@@ -25,7 +25,7 @@ pub enum PluginKind {
 }
 
 impl PluginKind {
-    /// The `type` in answers of the REST API.
+    /// The `type` used in REST API responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Sink => "sink",
@@ -37,7 +37,7 @@ impl PluginKind {
         }
     }
 
-    /// The Java interface (or class, for connectors) that messages name.
+    /// The name of the Java interface (or base class, for connectors), as used in error messages.
     pub fn interface(self) -> &'static str {
         match self {
             Self::Sink => "SinkConnector",
@@ -50,7 +50,7 @@ impl PluginKind {
     }
 }
 
-/// How an instance is made.
+/// The constructor of a plugin, which also determines its kind.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "one a kind")]
 pub enum PluginFactory {
@@ -62,23 +62,24 @@ pub enum PluginFactory {
     Predicate(NewPredicate),
 }
 
-/// One plugin. A crate exports a `pub fn plugins() -> Vec<Plugin>`.
+/// Describes a plugin. A plugin crate exports `pub fn plugins() -> Vec<Plugin>`.
 #[derive(Clone, Copy, Debug)]
 pub struct Plugin {
-    /// The class name under which it is listed, for example `org.apache.kafka.connect.file.FileStreamSourceConnector`.
+    /// The class name under which the plugin is listed, for example
+    /// `org.apache.kafka.connect.file.FileStreamSourceConnector`.
     pub class: &'static str,
-    /// Every further name that people have in their configurations, beyond the short names that follow from `class`.
+    /// Other names that configurations may use, in addition to the short names derived from `class`.
     pub aliases: &'static [&'static str],
-    /// Shown in plugin lists and statuses.
+    /// The version shown in plugin lists and statuses.
     pub version: &'static str,
-    /// The plugin's own keys.
+    /// Returns the definition of the plugin's own configuration keys.
     pub config_def: fn() -> ConfigDef,
-    /// How an instance is made.
+    /// Creates an instance of the plugin.
     pub factory: PluginFactory,
 }
 
 impl Plugin {
-    /// What sort of plugin it is.
+    /// The kind of the plugin.
     pub fn kind(&self) -> PluginKind {
         match self.factory {
             PluginFactory::Source(_) => PluginKind::Source,

@@ -1,5 +1,5 @@
-//! Every plugin that a process knows, and the names by which a configuration may call them: the class name, the simple
-//! name, the simple name without its kind, and the aliases that a plugin brings along.
+//! The registry of all plugins in a process. A configuration can refer to a plugin by its class name, its simple name,
+//! its simple name without the kind suffix (such as `Connector`), or one of its aliases.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
@@ -7,17 +7,17 @@ use std::fmt;
 
 use crate::plugin::{Plugin, PluginKind};
 
-/// What a [`PluginSet`] has to know of a plugin. Only the runtime has plugins other than [`Plugin`].
+/// The plugin metadata that a [`PluginSet`] needs. Only the runtime implements this for types other than [`Plugin`].
 pub trait NamedPlugin {
-    /// The class name under which it is listed.
+    /// The class name under which the plugin is listed.
     fn class(&self) -> &'static str;
-    /// Every further name that people have in their configurations.
+    /// Other names that configurations may use.
     fn aliases(&self) -> &[&'static str];
-    /// Shown in plugin lists and statuses.
+    /// The version shown in plugin lists and statuses.
     fn version(&self) -> &'static str;
-    /// What sort of plugin it is.
+    /// The kind of the plugin.
     fn kind(&self) -> PluginKind;
-    /// Which of two plugins of one class is the older version.
+    /// Compares the versions of two plugins of the same class. The older version is `Less`.
     fn compare_versions(&self, _other: &Self) -> Ordering {
         Ordering::Equal
     }
@@ -41,36 +41,36 @@ impl NamedPlugin for Plugin {
     }
 }
 
-/// Why a name leads to no plugin. `Display` has Kafka Connect's words.
+/// The error for a name that does not resolve to a plugin. `Display` matches Kafka Connect's messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
     /// No plugin has this name.
     #[error("{}", not_found(.connectors.as_deref(), .name))]
     NotFound {
-        /// The name as given.
+        /// The name that was looked up.
         name: String,
-        /// The descriptions of all connectors, if a connector was looked for.
+        /// The descriptions of all available connectors, if the lookup was for a connector.
         connectors: Option<String>,
     },
-    /// The name fits several connectors.
+    /// The name matches more than one connector.
     #[error(
         "More than one connector matches alias {name}. Please use full package and class name instead. Classes found: {matches}"
     )]
     Ambiguous {
-        /// The name as given.
+        /// The name that was looked up.
         name: String,
-        /// The descriptions of the connectors it fits.
+        /// The descriptions of the matching connectors.
         matches: String,
     },
-    /// The name is that of a plugin of another kind.
+    /// The name belongs to a plugin of a different kind.
     #[error("Class class {class} does not implement the {} interface", .wanted.interface())]
     WrongKind {
-        /// The class that has this name.
+        /// The class that the name resolved to.
         class: &'static str,
-        /// The kind that was looked for.
+        /// The kind that was requested.
         wanted: PluginKind,
     },
-    /// The name is that of the outer class of plugins with variants, for example `…ReplaceField`.
+    /// The name is an outer class such as `…ReplaceField`, where a variant such as `…ReplaceField$Value` is required.
     #[error("This class is abstract and cannot be created. Did you mean {}?", .variants.join(", "))]
     Abstract {
         /// The class names of the variants.
@@ -87,11 +87,11 @@ fn not_found(connectors: Option<&str>, name: &str) -> String {
     }
 }
 
-/// All plugins of a process, sorted by kind, class and version. A name leads to the newest version of its class.
+/// All plugins in a process, sorted by kind, class and version. A name resolves to the newest version of its class.
 #[derive(Clone, Debug)]
 pub struct PluginSet<P = Plugin> {
     plugins: Vec<P>,
-    /// Short names and aliases, without those that would mean two classes.
+    /// Maps short names and aliases to class names. Ambiguous names are omitted.
     classes: HashMap<&'static str, &'static str>,
 }
 
@@ -102,14 +102,14 @@ impl Default for PluginSet {
 }
 
 impl PluginSet {
-    /// A set of these plugins.
+    /// Creates a set from these plugins.
     pub fn new(plugins: Vec<Plugin>) -> Self {
         Self::of(plugins)
     }
 }
 
 impl<P: NamedPlugin> PluginSet<P> {
-    /// A set of these plugins, in the form that the runtime holds.
+    /// Creates a set from these plugins, converting them to the runtime's plugin type.
     pub fn of(plugins: impl IntoIterator<Item = impl Into<P>>) -> Self {
         let mut plugins: Vec<P> = plugins.into_iter().map(Into::into).collect();
         plugins.sort_by(|one, other| {
@@ -122,8 +122,8 @@ impl<P: NamedPlugin> PluginSet<P> {
         Self { plugins, classes }
     }
 
-    /// The plugins in the order of `GET /connector-plugins`: sinks, sources, and unless `connectors_only`
-    /// transformations, predicates, converters and header converters.
+    /// Returns the plugins in the order of `GET /connector-plugins`: sinks, sources, transformations, predicates,
+    /// converters and header converters. With `connectors_only`, returns only sinks and sources.
     pub fn list(&self, connectors_only: bool) -> &[P] {
         let end = if connectors_only {
             self.plugins
@@ -134,7 +134,7 @@ impl<P: NamedPlugin> PluginSet<P> {
         &self.plugins[..end]
     }
 
-    /// The class names of all plugins of a kind, sorted: what a form offers.
+    /// Returns the sorted class names of all plugins of one kind, for use as recommended values.
     pub fn classes(&self, kind: PluginKind) -> impl Iterator<Item = &'static str> {
         let mut last = None;
         self.of_kind(kind)
@@ -142,7 +142,7 @@ impl<P: NamedPlugin> PluginSet<P> {
             .filter(move |class| last.replace(*class) != Some(*class))
     }
 
-    /// Every name that leads to this class, its own first.
+    /// Returns every name that resolves to `class`, starting with the class name itself.
     pub fn names_of(&self, class: &'static str) -> impl Iterator<Item = &'static str> {
         let mut short: Vec<&'static str> = self
             .classes
@@ -154,10 +154,11 @@ impl<P: NamedPlugin> PluginSet<P> {
         std::iter::once(class).chain(short.into_iter().filter(move |name| *name != class))
     }
 
-    /// The plugin of this kind and name. For a connector of either kind use [`PluginSet::find_connector`].
+    /// Finds a plugin by kind and name. To find a connector that may be a source or a sink, use
+    /// [`PluginSet::find_connector`].
     ///
     /// # Errors
-    /// When there is none, the name fits several, or it is the name of something else.
+    /// If the name is unknown or ambiguous, or does not refer to a plugin of this kind.
     pub fn find(&self, kind: PluginKind, name: &str) -> Result<&P, LookupError> {
         if matches!(kind, PluginKind::Sink | PluginKind::Source) {
             let connector = self.find_connector(name)?;
@@ -190,10 +191,10 @@ impl<P: NamedPlugin> PluginSet<P> {
         })
     }
 
-    /// The source or sink connector of this name.
+    /// Finds a source or sink connector by name.
     ///
     /// # Errors
-    /// When there is none or the name fits several.
+    /// If the name is unknown or ambiguous.
     pub fn find_connector(&self, name: &str) -> Result<&P, LookupError> {
         let connectors = self.list(true);
         if let Some(plugin) = newest(connectors, self.class_of(name)) {
@@ -221,8 +222,8 @@ impl<P: NamedPlugin> PluginSet<P> {
         })
     }
 
-    /// The plugin of this name, of whatever kind; of a class of several kinds the first in the order of
-    /// [`PluginSet::list`].
+    /// Finds a plugin of any kind by name. If the class is registered as several kinds, returns the first in the order
+    /// of [`PluginSet::list`].
     pub fn find_any(&self, name: &str) -> Option<&P> {
         let class = self.class_of(name);
         let first = self.plugins.iter().find(|plugin| plugin.class() == class)?;
@@ -244,7 +245,7 @@ impl<P: NamedPlugin> PluginSet<P> {
     }
 }
 
-/// The newest version of a class; the first of those that are equally new.
+/// Returns the newest version of a class. On a tie, the first plugin wins.
 fn newest<'a, P: NamedPlugin + 'a>(plugins: impl IntoIterator<Item = &'a P>, class: &str) -> Option<&'a P> {
     plugins
         .into_iter()
@@ -252,7 +253,7 @@ fn newest<'a, P: NamedPlugin + 'a>(plugins: impl IntoIterator<Item = &'a P>, cla
         .min_by(|one, other| other.compare_versions(one))
 }
 
-/// Every short name and alias that leads to one class only. A name that is itself a class leads there.
+/// Maps every unambiguous short name and alias to its class. A full class name always maps to itself.
 fn short_names<P: NamedPlugin>(plugins: &[P]) -> HashMap<&'static str, &'static str> {
     let mut classes: HashMap<&'static str, BTreeSet<&'static str>> = HashMap::new();
     for plugin in plugins {
@@ -261,7 +262,7 @@ fn short_names<P: NamedPlugin>(plugins: &[P]) -> HashMap<&'static str, &'static 
             classes.entry(name).or_default().insert(plugin.class());
         }
     }
-    // What an alias says outright beats what only follows from the names of classes.
+    // An explicit alias takes precedence over a short name derived from a class name.
     let aliases = || {
         plugins
             .iter()
@@ -283,12 +284,12 @@ fn short_names<P: NamedPlugin>(plugins: &[P]) -> HashMap<&'static str, &'static 
         .collect()
 }
 
-/// The part after the last `.` and `$`.
+/// Returns the part of a class name after the last `.` or `$`.
 fn simple_name(class: &'static str) -> &'static str {
     class.rsplit(['.', '$']).next().unwrap_or(class)
 }
 
-/// A simple name up to the last occurrence of the word for its kind, unless it begins with that.
+/// Cuts a simple name at the last occurrence of its kind (such as `Connector`), unless the result would be empty.
 fn pruned(simple: &'static str, kind: PluginKind) -> &'static str {
     let word = match kind {
         PluginKind::Sink | PluginKind::Source => "Connector",

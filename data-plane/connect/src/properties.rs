@@ -1,11 +1,11 @@
-//! Java's properties files: the format of worker files, connector files and files of secrets that people have. Reading
-//! only.
+//! A parser for Java properties files, the format of existing worker configurations, connector configurations and
+//! secrets files.
 
 use std::borrow::Cow;
 
 use crate::config::ConfigMap;
 
-/// Why a text is no properties file.
+/// The error for a malformed properties file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PropertiesError {
     /// `\u` without four hexadecimal digits.
@@ -13,29 +13,30 @@ pub enum PropertiesError {
         "Malformed \\uxxxx encoding in line {line}: write four hexadecimal digits after \\u, or \\\\ for a backslash"
     )]
     Unicode {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
 }
 
-/// The text of a configuration file in any form that editors save: UTF-8 with a byte-order mark or without, or UTF-16.
-/// `None`: it is something else. The mark is no part of the text.
+/// Decodes a configuration file saved as UTF-8 or UTF-16, and strips any byte order mark (BOM). Returns `None` if the
+/// bytes are in neither encoding.
 pub fn decode(bytes: &[u8]) -> Option<Cow<'_, str>> {
     let encoding = match bytes {
-        // UTF-16 without a mark: no configuration has a zero in it, and all begin with a character of ASCII.
+        // Detect UTF-16 without a BOM: a configuration starts with an ASCII character and never contains NUL.
         [0, 1..=255, ..] => encoding_rs::UTF_16BE,
         [1..=255, 0, ..] => encoding_rs::UTF_16LE,
         _ => encoding_rs::UTF_8,
     };
-    // A mark overrules the encoding.
+    // A BOM overrides the detected encoding.
     let (text, _, is_damaged) = encoding.decode(bytes);
     (!is_damaged).then_some(text)
 }
 
-/// Reads the bytes of a file. Java takes them for Latin-1; most files are UTF-8 by now, so they are that if they can be.
+/// Parses the contents of a properties file. Java assumes Latin-1, but most files today are UTF-8, so Latin-1 is used
+/// only if [`decode`] fails.
 ///
 /// # Errors
-/// As [`parse`].
+/// See [`parse`].
 pub fn parse_bytes(bytes: &[u8]) -> Result<ConfigMap, PropertiesError> {
     match decode(bytes) {
         Some(text) => parse(&text),
@@ -43,10 +44,10 @@ pub fn parse_bytes(bytes: &[u8]) -> Result<ConfigMap, PropertiesError> {
     }
 }
 
-/// Reads a text. Of a key that is there twice the last value counts.
+/// Parses properties text. If a key is repeated, the last value wins.
 ///
 /// # Errors
-/// When an escape cannot be read.
+/// If an escape sequence is malformed.
 pub fn parse(text: &str) -> Result<ConfigMap, PropertiesError> {
     let mut config = ConfigMap::new();
     for (line, logical) in logical_lines(text) {
@@ -56,8 +57,8 @@ pub fn parse(text: &str) -> Result<ConfigMap, PropertiesError> {
     Ok(config)
 }
 
-/// Lines without blank lines, comments and leading blanks, with those that a backslash continues put together; each
-/// with the number of its first.
+/// Returns the logical lines, each with its starting line number. Drops blank lines, comments and leading whitespace,
+/// and joins lines that end in a backslash.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let unified = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = unified.split('\n').zip(1..);
@@ -75,7 +76,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
                 .next()
                 .map_or("", |(next, _)| next.trim_start_matches(BLANKS));
             logical.push_str(next);
-            // Looking at the whole again would take as long for each line as all before it are.
+            // Check only the new line. Rescanning the joined line would take quadratic time.
             goes_on = ends_in_a_backslash(next);
         }
         found.push((number, logical));
@@ -85,12 +86,13 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
 
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
-/// One that is not itself escaped.
+/// Whether the line ends in an unescaped backslash.
 fn ends_in_a_backslash(line: &str) -> bool {
     line.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1
 }
 
-/// The key ends at the first `=`, `:` or blank that is not escaped; blanks and one `=` or `:` stand before the value.
+/// Splits a line into key and value. The key ends at the first unescaped `=`, `:` or whitespace. Whitespace and one `=`
+/// or `:` are skipped before the value.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|c| {
@@ -105,7 +107,7 @@ fn split(line: &str) -> (&str, &str) {
 }
 
 fn unescape(text: &str, line: usize) -> Result<String, PropertiesError> {
-    // In UTF-16: a character beyond 16 bits is written as two escapes.
+    // Collect UTF-16 code units, because a character above U+FFFF is written as two escapes.
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
@@ -129,7 +131,7 @@ fn unescape(text: &str, line: usize) -> Result<String, PropertiesError> {
     Ok(String::from_utf16_lossy(&units))
 }
 
-/// Four hexadecimal digits.
+/// Parses the four hexadecimal digits of a Unicode escape.
 fn code_unit(chars: &mut std::str::Chars<'_>) -> Option<u16> {
     let mut unit = 0_u16;
     for _ in 0..4 {

@@ -1,4 +1,4 @@
-//! Records: what transforms may change, and around it what they may not.
+//! Source and sink records. Each wraps a [`ConnectRecord`], which transforms may change, in metadata that they may not.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use crate::error::{ConnectorError, Result};
 use crate::offset::OffsetMap;
 use crate::report::{OriginalRecord, RecordReference};
 
-/// The name of a topic, shared between the records that go there.
+/// A topic name, shared between records.
 pub type Topic = Arc<str>;
 
-/// One header. Names may repeat.
+/// A record header. Several headers may have the same key.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "the parts of a header")]
 pub struct Header {
@@ -19,19 +19,19 @@ pub struct Header {
     pub value: Value,
 }
 
-/// Headers in order; an ordered multi-map.
+/// The headers of a record, as an ordered multimap.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Headers {
     headers: Vec<Header>,
 }
 
 impl Headers {
-    /// No headers; allocates nothing.
+    /// Creates an empty collection without allocating.
     pub const fn new() -> Self {
         Self { headers: Vec::new() }
     }
 
-    /// Appends a header; equal names are kept.
+    /// Appends a header. Existing headers with the same key are kept.
     pub fn add(&mut self, key: impl Into<Arc<str>>, schema: Option<SchemaRef>, value: Value) {
         self.headers.push(Header {
             key: key.into(),
@@ -40,10 +40,10 @@ impl Headers {
         });
     }
 
-    /// [`Headers::add`] after checking the value against the schema.
+    /// Like [`Headers::add`], but first validates the value against the schema.
     ///
     /// # Errors
-    /// `Data` when the value does not fit the schema.
+    /// `Data` if the value does not match the schema.
     pub fn add_checked(
         &mut self,
         key: impl Into<Arc<str>>,
@@ -68,7 +68,7 @@ impl Headers {
         Ok(())
     }
 
-    /// The last header of this name.
+    /// Returns the last header with this key.
     pub fn last_with_name(&self, key: &str) -> Option<&Header> {
         self.headers
             .iter()
@@ -76,7 +76,7 @@ impl Headers {
             .find(|header| header.key.as_ref() == key)
     }
 
-    /// Removes every header of this name.
+    /// Removes every header with this key.
     pub fn remove(&mut self, key: &str) {
         self.headers.retain(|header| header.key.as_ref() != key);
     }
@@ -86,7 +86,7 @@ impl Headers {
         self.headers.iter()
     }
 
-    /// Whether there is none.
+    /// Whether there are no headers.
     pub fn is_empty(&self) -> bool {
         self.headers.is_empty()
     }
@@ -97,19 +97,19 @@ impl Headers {
 #[expect(missing_docs, reason = "the parts of a record, named as in Kafka Connect")]
 pub struct ConnectRecord {
     pub topic: Topic,
-    /// `None`: the partitioner decides.
+    /// The partition, or `None` to let the partitioner choose.
     pub partition: Option<i32>,
     pub key_schema: Option<SchemaRef>,
     pub key: Value,
     pub value_schema: Option<SchemaRef>,
     pub value: Value,
-    /// Milliseconds since the epoch; `None`: now, when it is sent.
+    /// Milliseconds since the epoch, or `None` to use the time at which the record is sent.
     pub timestamp: Option<i64>,
     pub headers: Headers,
 }
 
 impl ConnectRecord {
-    /// A record of a value only.
+    /// Creates a record with a value but no key, partition, timestamp or headers.
     pub fn of_value(topic: Topic, value_schema: Option<SchemaRef>, value: Value) -> Self {
         Self {
             topic,
@@ -124,19 +124,19 @@ impl ConnectRecord {
     }
 }
 
-/// A record on its way from another system to Kafka.
+/// A record read from an external system, to be written to Kafka.
 #[derive(Clone, Debug)]
 pub struct SourceRecord {
-    /// What transforms may change.
+    /// The part that transforms may change.
     pub record: ConnectRecord,
-    /// Where in the source it comes from: shared by all records of a source partition, so that the tracker compares
-    /// pointers. `None` when the source keeps no offsets.
+    /// The source partition that the record came from, or `None` if the source does not track offsets. Share one `Arc`
+    /// between all records of a partition, so that the offset tracker can compare pointers.
     pub source_partition: Option<Arc<OffsetMap>>,
-    /// Where to go on after this record. `None`: nothing is stored.
+    /// The offset from which to resume after this record. If `None`, no offset is stored.
     pub source_offset: Option<OffsetMap>,
 }
 
-/// What the timestamp of a consumed record means.
+/// Whether the timestamp of a consumed record was set by the producer or by the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as in Kafka")]
 pub enum TimestampType {
@@ -145,7 +145,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// Where in Kafka a record was read.
+/// The topic, partition and offset from which a record was consumed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as in Kafka")]
 pub struct SinkPlace {
@@ -155,18 +155,19 @@ pub struct SinkPlace {
     pub timestamp_type: TimestampType,
 }
 
-/// A record on its way from Kafka to another system. The place it was read from cannot be changed by a transform.
+/// A record consumed from Kafka, to be written to an external system. Transforms cannot change its original topic,
+/// partition or offset.
 #[derive(Clone, Debug)]
 pub struct SinkRecord {
-    /// What transforms may change.
+    /// The part that transforms may change.
     pub record: ConnectRecord,
     place: SinkPlace,
-    /// Kept only for a connector with a dead letter topic.
+    /// The raw Kafka record. Kept only if the connector has a dead letter topic.
     original: Option<Arc<OriginalRecord>>,
 }
 
 impl SinkRecord {
-    /// A record as read: its topic is that of `record` at this moment.
+    /// Creates a sink record from an untransformed record. `record.topic` becomes the original topic.
     pub fn new(record: ConnectRecord, partition: i32, offset: i64, timestamp_type: TimestampType) -> Self {
         let place = SinkPlace {
             topic: Arc::clone(&record.topic),
@@ -177,7 +178,7 @@ impl SinkRecord {
         Self::at(place, record)
     }
 
-    /// A record that transforms have changed, with the place it was read from.
+    /// Creates a sink record from a transformed record and the position it was consumed from.
     pub fn at(place: SinkPlace, record: ConnectRecord) -> Self {
         Self {
             record,
@@ -186,33 +187,34 @@ impl SinkRecord {
         }
     }
 
-    /// With what was read, for a dead letter.
+    /// Attaches the raw Kafka record, so that it can be written to the dead letter topic.
     pub fn with_original(mut self, original: Arc<OriginalRecord>) -> Self {
         self.original = Some(original);
         self
     }
 
-    /// What names the record after `put` has returned, for [`SinkTaskContext::report`](crate::SinkTaskContext::report).
+    /// Returns a handle for [`SinkTaskContext::report`](crate::SinkTaskContext::report) that stays valid after `put`
+    /// returns.
     pub fn reference(&self) -> RecordReference {
         RecordReference::new(self.place.clone(), self.original.clone())
     }
 
-    /// The topic it was read from, whatever transforms made of `record.topic`.
+    /// The topic that the record was consumed from, even if a transform changed `record.topic`.
     pub fn original_topic(&self) -> &Topic {
         &self.place.topic
     }
 
-    /// The partition it was read from.
+    /// The partition that the record was consumed from.
     pub fn original_partition(&self) -> i32 {
         self.place.partition
     }
 
-    /// The offset it was read at.
+    /// The record's offset in its original partition.
     pub fn original_offset(&self) -> i64 {
         self.place.offset
     }
 
-    /// What its timestamp means.
+    /// Whether the timestamp was set by the producer or by the broker.
     pub fn timestamp_type(&self) -> TimestampType {
         self.place.timestamp_type
     }

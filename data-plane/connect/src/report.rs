@@ -1,5 +1,5 @@
-//! What a sink task says of single records, and what it writes to topics of its own. The runtime does the writing, so that
-//! connectors know no Kafka client.
+//! Errant records that a sink task reports, and records that it writes to its own topics. The runtime produces both to
+//! Kafka, so that connectors do not need a Kafka client.
 
 use std::mem;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::error::{ConnectorError, Result};
 use crate::record::{SinkPlace, Topic};
 
-/// What Kafka had of a record, before converters and transforms.
+/// A record as consumed from Kafka, before converters and transforms.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as in Kafka")]
 pub struct OriginalRecord {
@@ -20,8 +20,8 @@ pub struct OriginalRecord {
     pub headers: Vec<(Arc<str>, Option<Bytes>)>,
 }
 
-/// Names a record that a sink task was given, so that the task can report it after `put` has returned. Cheap to clone and
-/// to keep: it holds the consumed bytes only if the connector has a dead letter topic.
+/// A handle to a sink record, with which a task can report the record after `put` has returned. Cheap to clone and
+/// keep: it holds the consumed bytes only if the connector has a dead letter topic.
 #[derive(Clone, Debug)]
 pub struct RecordReference {
     place: SinkPlace,
@@ -29,69 +29,71 @@ pub struct RecordReference {
 }
 
 impl RecordReference {
-    /// A record read at `place`; for the runtime and for tests, others call
+    /// Creates a reference to the record consumed at `place`. Intended for the runtime and tests; plugins call
     /// [`SinkRecord::reference`](crate::SinkRecord::reference).
     pub fn new(place: SinkPlace, original: Option<Arc<OriginalRecord>>) -> Self {
         Self { place, original }
     }
 
-    /// Where it was read.
+    /// The topic, partition and offset that the record was consumed from.
     pub fn place(&self) -> &SinkPlace {
         &self.place
     }
 
-    /// What was read; `None` if nobody needs it.
+    /// The raw Kafka record, or `None` if it is not needed for a dead letter topic.
     pub fn original(&self) -> Option<&Arc<OriginalRecord>> {
         self.original.as_ref()
     }
 }
 
-/// A record that a sink task could not write, and why.
+/// A record that a sink task could not write, with the reason.
 #[derive(Debug)]
 pub struct ReportedRecord {
-    /// The record.
+    /// The record that failed.
     pub record: RecordReference,
-    /// What is wrong with it.
+    /// The reason it failed.
     pub error: ConnectorError,
-    /// A setting of the connector leaves it out, so that `errors.tolerance` is not asked.
+    /// Whether the record was skipped because of one of the connector's own settings, in which case `errors.tolerance`
+    /// does not apply.
     pub left_out: bool,
 }
 
-/// A record for a topic of the sink's own, for example with what the other system answered.
+/// A record that a sink writes to one of its own topics, for example to publish the external system's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as in Kafka")]
 pub struct TopicRecord {
-    /// The topic, which is created if it is not there.
+    /// The topic, which is created if it does not exist.
     pub topic: Topic,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<(Arc<str>, Option<Bytes>)>,
 }
 
-/// What a sink task has handed over since the runtime last looked.
+/// The error reports and records that a sink task has queued since the runtime last collected them.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Outgoing {
     /// Records that could not be written.
     pub reported: Vec<ReportedRecord>,
-    /// Records for topics of the sink's own.
+    /// Records for the sink's own topics.
     pub records: Vec<TopicRecord>,
-    /// The first reported error that may not be skipped. The task fails with it, and its record gets no dead letter.
+    /// The first reported error that cannot be tolerated. The task fails with it, and its record is not sent to the
+    /// dead letter topic.
     pub failure: Option<ConnectorError>,
 }
 
 impl Outgoing {
-    /// Whether there is nothing.
+    /// Whether there are no reports, no records and no failure.
     pub fn is_empty(&self) -> bool {
         self.reported.is_empty() && self.records.is_empty() && self.failure.is_none()
     }
 }
 
-/// Between a sink task and the runtime.
+/// The queue through which a sink task passes error reports and records to the runtime.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     tolerates_errors: bool,
-    /// A std mutex: held for a push, never across an await.
+    /// A std mutex is sufficient: it is held only for a push, never across an await.
     outgoing: Arc<Mutex<Outgoing>>,
 }
 
@@ -119,7 +121,7 @@ impl Outbox {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Fails the task for a bad record that would be skipped without a trace.
+    /// Fails the task because a bad record would otherwise be skipped silently.
     pub(crate) fn refuse_unrecorded(
         &self,
         record: &RecordReference,
@@ -164,7 +166,8 @@ impl Outbox {
     }
 }
 
-/// The error with the record's place, since the status shows nothing else of it.
+/// Adds the record's topic, partition and offset to the error, because the task status does not otherwise identify the
+/// record.
 fn located(record: &RecordReference, error: &ConnectorError) -> ConnectorError {
     let SinkPlace {
         topic,

@@ -22,33 +22,34 @@ pub struct TopicPartition {
     pub partition: i32,
 }
 
-/// The next offset to read of each partition: one more than the last record that is done.
+/// The next offset to consume for each partition, that is, the offset of the last processed record plus one.
 pub type TopicPartitionOffsets = BTreeMap<TopicPartition, i64>;
 
-/// One configured sink. All calls come from one place, one at a time.
+/// A sink connector, which splits its work into tasks. The runtime never calls its methods concurrently.
 #[async_trait]
 #[doc(alias = "org.apache.kafka.connect.sink.SinkConnector")]
 pub trait SinkConnector: Send + Sync {
-    /// Called once before the others, except `validate`.
+    /// Starts the connector. Called once, before any other method except `validate`.
     ///
     /// # Errors
-    /// After a `Retriable` one another instance is started after a while, and meanwhile the status shows the error. Any
-    /// other error makes the connector FAILED.
+    /// After a `Retriable` error, the status shows the error and the runtime starts a new instance after a delay. Any
+    /// other error fails the connector.
     async fn start(&mut self, context: ConnectorContext, config: &ConfigMap) -> Result<()>;
 
-    /// The configurations of at most `max_tasks` tasks.
+    /// Returns the configurations for at most `max_tasks` tasks.
     ///
     /// # Errors
-    /// Why the work cannot be split now; retried with back-off.
+    /// If the work cannot be split at the moment. The runtime retries with backoff.
     async fn task_configs(&mut self, max_tasks: usize) -> Result<Vec<ConfigMap>>;
 
-    /// As [`SourceConnector::validate`](crate::SourceConnector::validate).
+    /// See [`SourceConnector::validate`](crate::SourceConnector::validate).
     async fn validate(&self, _config: &ConfigMap, _results: &mut Vec<KeyResult>) {}
 
-    /// Whether an alteration of these consumer offsets (`None`: reset) is fine; `Ok(true)` if nothing else is to do.
+    /// Validates a request to alter these consumer offsets, where `None` resets an offset. Returns `Ok(true)` if
+    /// nothing more needs to be done in the external system.
     ///
     /// # Errors
-    /// What is wrong with an offset.
+    /// If an offset is invalid.
     async fn alter_offsets(
         &mut self,
         _config: &ConfigMap,
@@ -57,60 +58,63 @@ pub trait SinkConnector: Send + Sync {
         Ok(false)
     }
 
-    /// Releases everything. Called once, also after a failed start.
+    /// Releases all resources. Called once, even if `start` failed.
     async fn stop(&mut self);
 
-    /// A task that was not started.
+    /// Creates a task without starting it.
     fn new_task(&self) -> Box<dyn SinkTask>;
 
-    /// The class name of the tasks, the key `task.class`.
+    /// The class name of the tasks, used as the value of `task.class`.
     fn task_class(&self) -> &'static str;
 }
 
-/// Writes records to a system. All calls come from one place, one at a time: start, then open, put, `pre_commit` and
-/// close in any number, then stop.
+/// Writes records to an external system. The runtime never calls its methods concurrently. It calls `start` first, then
+/// `open`, `put`, `pre_commit` and `close` any number of times, and finally `stop`.
 #[async_trait]
 #[doc(alias = "org.apache.kafka.connect.sink.SinkTask")]
 pub trait SinkTask: Send {
-    /// Called once, before partitions are assigned.
+    /// Starts the task. Called once, before partitions are assigned.
     ///
     /// # Errors
-    /// After a `Retriable` one another instance is started after a while, and meanwhile the status shows the error; this
-    /// one is dropped. Any other error makes the task FAILED.
+    /// After a `Retriable` error, the status shows the error, and the runtime drops this instance and starts a new one
+    /// after a delay. Any other error fails the task.
     async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()>;
 
-    /// These partitions are the task's from now on; records of them follow.
+    /// Called when these partitions are assigned to the task, before any of their records are delivered.
     ///
     /// # Errors
-    /// After a `Retriable` one it is called again with the same partitions. Any other error makes the task FAILED.
+    /// After a `Retriable` error, `open` is called again with the same partitions. Any other error fails the task.
     async fn open(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
         Ok(())
     }
 
-    /// Takes records, in order per partition; also called with none, so that buffered ones can be written. `Ok` means
-    /// taken, not written: what is written is said by `pre_commit`. Dropping the future happens only at a forced stop.
+    /// Delivers a batch of records, in order within each partition. Also called with an empty batch, so that the task
+    /// can flush buffered records.
+    ///
+    /// `Ok` means that the records were accepted, not that they were written: `pre_commit` reports what has been
+    /// written. The future is dropped only on a forced stop.
     ///
     /// # Errors
-    /// `Retriable`: nothing of the batch was taken; the same slice comes again after a back-off. Others make the task
-    /// FAILED.
+    /// `Retriable` means that none of the batch was accepted, and the same batch is redelivered after a backoff. Any
+    /// other error fails the task.
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()>;
 
-    /// Which of the delivered offsets may be committed, because everything before them is written for good. Called at
-    /// intervals, and before partitions are closed (then it should write what it can first).
+    /// Returns the offsets that are safe to commit, because every record before them is durably written. Called
+    /// periodically, and before partitions are closed, when the task should first flush what it can.
     ///
     /// # Errors
-    /// The commit is skipped; consumption goes back to the last committed offsets.
+    /// On any error, the commit is skipped and the consumer rewinds to the last committed offsets.
     #[doc(alias = "SinkTask#flush")]
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets>;
 
-    /// These partitions are no longer the task's. Always called, even if `pre_commit` failed.
+    /// Called when these partitions are revoked from the task, even if `pre_commit` failed.
     async fn close(&mut self, _partitions: &[TopicPartition]) {}
 
-    /// Releases everything. Called once after a successful start.
+    /// Releases all resources. Called once, and only if `start` succeeded.
     async fn stop(&mut self);
 }
 
-/// Identifies a member of a consumer group, so that Kafka can refuse its commits once it is replaced.
+/// Identifies a member of a consumer group, so that Kafka can reject its commits after it has been replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "ConsumerGroupMetadata")]
 #[expect(missing_docs, reason = "named as in Kafka")]
@@ -121,23 +125,24 @@ pub struct GroupMetadata {
     pub group_instance_id: Option<String>,
 }
 
-/// The task's consumer group, for sinks that commit offsets in Kafka transactions of their own. Implemented by the runtime.
+/// The task's consumer group, for sinks that commit offsets in their own Kafka transactions. Implemented by the
+/// runtime.
 #[async_trait]
 pub trait ConsumerGroup: std::fmt::Debug + Send + Sync {
-    /// The task's current membership.
+    /// Returns the task's current group membership.
     ///
     /// # Errors
-    /// When the consumer is closed.
+    /// If the consumer is closed.
     async fn metadata(&self) -> Result<GroupMetadata>;
 
-    /// The group's committed offsets; partitions without one are left out.
+    /// Returns the group's committed offsets. Partitions without a committed offset are omitted.
     ///
     /// # Errors
-    /// When the consumer is closed or the coordinator does not answer.
+    /// If the consumer is closed or the group coordinator does not respond.
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionOffsets>;
 }
 
-/// What a sink task asked for since the runtime last looked.
+/// The requests that a sink task has made since the runtime last collected them.
 #[derive(Debug, Default)]
 #[expect(missing_docs, reason = "named after the methods of the context")]
 pub struct SinkRequests {
@@ -148,23 +153,23 @@ pub struct SinkRequests {
     pub timeout: Option<Duration>,
 }
 
-/// Handed to a sink task at start. Requests are taken up by the runtime before it polls again.
+/// The context passed to a sink task's `start`. The runtime applies requests made through it before the next poll.
 #[derive(Clone, Debug)]
 pub struct SinkTaskContext {
     connector: Arc<str>,
     task: u32,
-    /// A std mutex: held for a push, never across an await.
+    /// A std mutex is sufficient: it is held only for a push, never across an await.
     requests: Arc<Mutex<SinkRequests>>,
     outbox: Outbox,
     keeps_reports: bool,
-    /// Set by [`SinkTaskContext::use_own_offsets`], for all clones.
+    /// Set by [`SinkTaskContext::use_own_offsets`] and shared by all clones.
     own_offsets: Arc<OnceLock<()>>,
     mask: fn(&str) -> Cow<'_, str>,
     group: Arc<OnceLock<Arc<dyn ConsumerGroup>>>,
 }
 
 impl SinkTaskContext {
-    /// The context of a task.
+    /// Creates the context for a task.
     pub fn new(connector: impl Into<Arc<str>>, task: u32) -> Self {
         Self {
             connector: connector.into(),
@@ -178,38 +183,38 @@ impl SinkTaskContext {
         }
     }
 
-    /// With `errors.tolerance=all` or, as at first, `none`; for the runtime.
+    /// Sets whether `errors.tolerance` is `all`. The default is `none`. Called by the runtime.
     pub fn tolerating_errors(mut self, tolerates: bool) -> Self {
         self.outbox = Outbox::tolerating(tolerates);
         self
     }
 
-    /// With a log or a dead letter topic for records that are reported; for the runtime.
+    /// Sets whether reported records go to the error log or a dead letter topic. Called by the runtime.
     pub fn keeping_reports(mut self, keeps: bool) -> Self {
         self.keeps_reports = keeps;
         self
     }
 
-    /// With the function behind [`SinkTaskContext::masked`]; for the runtime.
+    /// Sets the function that [`SinkTaskContext::masked`] uses. Called by the runtime.
     pub fn masking_with(mut self, mask: fn(&str) -> Cow<'_, str>) -> Self {
         self.mask = mask;
         self
     }
 
-    /// The text without the secrets that the worker knows, for a message that the sink itself writes somewhere. Errors and
-    /// log lines are masked without this.
+    /// Masks all secrets known to the worker in `text`. Use this for messages that the sink itself writes somewhere.
+    /// Errors and log lines are masked automatically.
     pub fn masked<'t>(&self, text: &'t str) -> Cow<'t, str> {
         (self.mask)(text)
     }
 
-    /// Whether reported records are not only counted: the user has `errors.log.enable` or a dead letter topic. Kafka Connect
-    /// gives tasks a reporter only then.
+    /// Whether reported records are logged (`errors.log.enable`) or sent to a dead letter topic, rather than only
+    /// counted. Kafka Connect gives tasks an errant record reporter only in that case.
     #[doc(alias = "errantRecordReporter")]
     pub fn keeps_reports(&self) -> bool {
         self.keeps_reports
     }
 
-    /// Whether [`SinkTaskContext::report`] lets the task go on.
+    /// Whether the task can continue after [`SinkTaskContext::report`], that is, whether `errors.tolerance` is `all`.
     pub fn tolerates_errors(&self) -> bool {
         self.outbox.tolerates_errors()
     }
@@ -219,38 +224,39 @@ impl SinkTaskContext {
         &self.connector
     }
 
-    /// The number of the task in its connector, from 0.
+    /// The zero-based index of the task within its connector.
     pub fn task(&self) -> u32 {
         self.task
     }
 
-    /// The task's consumer group; `None` during `start`, which runs before there is a consumer.
+    /// The task's consumer group, or `None` during `start`, which runs before the consumer is created.
     pub fn consumer_group(&self) -> Option<&dyn ConsumerGroup> {
         self.group.get().map(|group| &**group)
     }
 
-    /// Makes the group available to this context and its clones; for the runtime.
+    /// Makes the consumer group available to this context and its clones. Called by the runtime.
     pub fn set_consumer_group(&self, group: Arc<dyn ConsumerGroup>) {
         self.group.get_or_init(|| group);
     }
 
-    /// For a task that stores offsets in its own system: from now on, `put` is called only when Kafka has acknowledged all
-    /// dead letters. A task that reports a record must return a `Retriable` error before it stores an offset past it.
+    /// Declares that the task stores offsets in the external system. From then on, `put` is called only after Kafka has
+    /// acknowledged all dead letters. After reporting a record, the task must return a `Retriable` error before it
+    /// stores an offset past that record.
     pub fn use_own_offsets(&self) {
         self.own_offsets.get_or_init(|| ());
     }
 
-    /// Whether [`SinkTaskContext::use_own_offsets`] was called; for the runtime.
+    /// Whether [`SinkTaskContext::use_own_offsets`] was called. Used by the runtime.
     pub fn has_own_offsets(&self) -> bool {
         self.own_offsets.get().is_some()
     }
 
-    /// Asks for an offset commit soon.
+    /// Asks the runtime to commit offsets soon.
     pub fn request_commit(&self) {
         self.with(|requests| requests.commit = true);
     }
 
-    /// No records of these partitions until they are resumed.
+    /// Pauses consumption from these partitions until they are resumed.
     pub fn pause(&self, partitions: &[TopicPartition]) {
         self.with(|requests| {
             requests
@@ -260,7 +266,7 @@ impl SinkTaskContext {
         });
     }
 
-    /// Records of these partitions again.
+    /// Resumes consumption from these partitions.
     pub fn resume(&self, partitions: &[TopicPartition]) {
         self.with(|requests| {
             requests.pause.retain(|partition| !partitions.contains(partition));
@@ -268,34 +274,38 @@ impl SinkTaskContext {
         });
     }
 
-    /// Reads on from these offsets.
+    /// Moves the consumer to these offsets.
     #[doc(alias = "SinkTaskContext#offset")]
     pub fn seek(&self, offsets: &TopicPartitionOffsets) {
         self.with(|requests| requests.seek.extend(offsets.iter().map(|(p, o)| (p.clone(), *o))));
     }
 
-    /// The next wait for records, or the back-off before a batch comes again, takes at most this long. Holds once.
+    /// Limits the next wait for records, or the next backoff before a batch is redelivered, to `timeout`. Applies only
+    /// once.
     pub fn timeout(&self, timeout: Duration) {
         self.with(|requests| requests.timeout = Some(timeout));
     }
 
-    /// Reports a record that cannot be written, though others can: the user's `errors.*` keys decide what becomes of it
-    /// (dead letter topic, log line, the end of the task). After `Ok` the task goes on as if it was written; its offset is
-    /// committed only when the dead letter is. Can be called at any time, also after `put` has returned.
+    /// Reports an errant record: one that cannot be written although others can. The `errors.*` settings decide whether
+    /// it is sent to the dead letter queue (DLQ), is logged, or fails the task.
+    ///
+    /// After `Ok`, the task continues as if the record had been written. Its offset is committed only after its dead
+    /// letter has been written. This method can be called at any time, even after `put` has returned.
     ///
     /// # Errors
-    /// When bad records are not tolerated, or the error [breaks the pipeline](crate::ErrorKind::breaks_pipeline). Return it
-    /// from `put` or `pre_commit`; the task fails with it in any case.
+    /// If bad records are not tolerated, or the error [breaks the pipeline](crate::ErrorKind::breaks_pipeline). Return
+    /// the error from `put` or `pre_commit`. The task fails even if you do not.
     #[doc(alias = "ErrantRecordReporter#report")]
     pub fn report(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         self.outbox.report(record, error)
     }
 
-    /// As [`SinkTaskContext::report`], but the record is skipped only if the user also has a dead letter topic or the error
-    /// log. Java sinks behave this way, and users set `errors.tolerance=all` alone to get past converter errors.
+    /// Like [`SinkTaskContext::report`], but skips the record only if a dead letter topic or the error log is also
+    /// enabled. Java sinks behave this way, and users set `errors.tolerance=all` on its own just to skip converter
+    /// errors.
     ///
     /// # Errors
-    /// As `report`, and when the record would be skipped without a trace.
+    /// In the same cases as `report`, and if the record would be skipped silently.
     pub fn report_or_fail(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         if self.tolerates_errors() && !self.keeps_reports && !error.kind().breaks_pipeline() {
             return Err(self.outbox.refuse_unrecorded(record, &error));
@@ -303,29 +313,31 @@ impl SinkTaskContext {
         self.report(record, error)
     }
 
-    /// As [`SinkTaskContext::report`], for a record that a setting of the connector itself leaves out: it is logged, counted
-    /// and written to the dead letter topic, if there is one, and never ends the task.
+    /// Like [`SinkTaskContext::report`], for a record that is skipped because of one of the connector's own settings.
+    /// The record is logged, counted and sent to the dead letter topic, if there is one. This never fails the task.
     pub fn leave_out(&self, record: &RecordReference, error: ConnectorError) {
         self.outbox.push(record, error, true);
     }
 
-    /// Writes a record to a topic of the sink's own. Offsets that `pre_commit` names afterwards are committed only when Kafka
-    /// has acknowledged it.
+    /// Writes a record to one of the sink's own topics. Offsets that `pre_commit` returns later are committed only
+    /// after Kafka has acknowledged this record.
     pub fn write(&self, record: TopicRecord) {
         self.outbox.write(record);
     }
 
-    /// Takes what the task reported and wrote; for the runtime.
+    /// Takes the error reports and records that the task has queued. Called by the runtime.
     pub fn take_outgoing(&self) -> Outgoing {
         self.outbox.take()
     }
 
-    /// Takes what [`SinkTaskContext::timeout`] asked for, and leaves the rest; for the runtime.
+    /// Takes the pending [`SinkTaskContext::timeout`] request and leaves other requests in place. Called by the
+    /// runtime.
     pub fn take_timeout(&self) -> Option<Duration> {
         self.with(|requests| requests.timeout.take())
     }
 
-    /// Takes what [`SinkTaskContext::seek`] asked for of these partitions, and leaves the rest; for the runtime.
+    /// Takes the pending [`SinkTaskContext::seek`] requests for these partitions and leaves other requests in place.
+    /// Called by the runtime.
     pub fn take_seeks(&self, partitions: &[TopicPartition]) -> TopicPartitionOffsets {
         self.with(|requests| {
             let taken = partitions
@@ -335,7 +347,7 @@ impl SinkTaskContext {
         })
     }
 
-    /// Takes the requests; for the runtime.
+    /// Takes all pending requests. Called by the runtime.
     pub fn take_requests(&self) -> SinkRequests {
         self.with(std::mem::take)
     }

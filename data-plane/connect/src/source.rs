@@ -13,7 +13,7 @@ use crate::offset::OffsetMap;
 use crate::record::{SourceRecord, Topic};
 use crate::transaction::TransactionContext;
 
-/// What a source connector promises about exactly-once delivery.
+/// Whether a source connector supports exactly-once semantics (EOS).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as in Kafka Connect")]
 pub enum ExactlyOnceSupport {
@@ -21,57 +21,62 @@ pub enum ExactlyOnceSupport {
     Unsupported,
 }
 
-/// One configured source: watches its system and splits the work into tasks. All calls come from one place, one at a
-/// time.
+/// A source connector, which monitors an external system and splits the work into tasks. The runtime never calls its
+/// methods concurrently.
 #[async_trait]
 #[doc(alias = "org.apache.kafka.connect.source.SourceConnector")]
 pub trait SourceConnector: Send + Sync {
-    /// Called once before the others, except `validate`. `Ok` promises that `task_configs` can be asked. Dropping the
-    /// future abandons the instance.
+    /// Starts the connector. Called once, before any other method except `validate`. After `Ok`, the runtime may call
+    /// `task_configs`. If the future is dropped, the instance is discarded.
     ///
     /// # Errors
-    /// `Config` when the configuration cannot work, `Retriable` when what it needs is away for the moment: then another
-    /// instance is started after a while, and meanwhile the status shows the error. Any other error makes the connector
-    /// FAILED.
+    /// Return `Config` if the configuration cannot work, and `Retriable` if a dependency is temporarily unavailable.
+    /// After a `Retriable` error, the status shows the error and the runtime starts a new instance after a delay. Any
+    /// other error fails the connector.
     async fn start(&mut self, context: ConnectorContext, config: &ConfigMap) -> Result<()>;
 
-    /// The configurations of at most `max_tasks` tasks. Called after start and whenever the connector asked for it
-    /// through its context. An error is retried with back-off by the runtime.
+    /// Returns the configurations for at most `max_tasks` tasks. Called after `start`, and whenever the connector
+    /// requests a reconfiguration through its context.
     ///
     /// # Errors
-    /// Why the work cannot be split now.
+    /// If the work cannot be split at the moment. The runtime retries with backoff.
     async fn task_configs(&mut self, max_tasks: usize) -> Result<Vec<ConfigMap>>;
 
-    /// Checks what single keys cannot show (keys against each other, a live connection); adds messages to `results`,
-    /// which hold what the `ConfigDef` found. Called on an instance of its own that was not started; may take as long
-    /// as the request's deadline.
+    /// Runs the checks that a `ConfigDef` cannot, such as checks across keys or a test connection. `results` holds the
+    /// outcome of `ConfigDef` validation; add error messages to it. Called on a separate instance that has not been
+    /// started. May run until the request's deadline.
     async fn validate(&self, _config: &ConfigMap, _results: &mut Vec<KeyResult>) {}
 
-    /// Whether the connector can deliver exactly once with this configuration; `None`: it does not say. Called on an
-    /// instance that was not started, when a user asks for `exactly.once.support=required`.
+    /// Whether the connector supports exactly-once delivery with this configuration, or `None` if it does not declare
+    /// this. Called on an instance that has not been started, when a user sets `exactly.once.support=required`.
     ///
     /// # Errors
-    /// Why that cannot be said.
+    /// If support cannot be determined.
     fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
         Ok(None)
     }
 
-    /// Whether the tasks can define the boundaries of transactions with this configuration. Called on an instance that
-    /// was not started, when a user asks for `transaction.boundary=connector`.
+    /// Whether the tasks can define their own transaction boundaries with this configuration. Called on an instance
+    /// that has not been started, when a user sets `transaction.boundary=connector`.
     ///
     /// # Errors
-    /// Why that cannot be said.
+    /// If support cannot be determined.
     fn can_define_transaction_boundaries(&self, _config: &ConfigMap) -> Result<bool> {
         Ok(false)
     }
 
-    /// Whether an alteration of these offsets (`None`: removal) is fine; `Ok(true)` if nothing else is to be done in the
-    /// connector's system. Called on an instance that was not started, while no task runs; again if what follows fails.
-    /// A partition may be null (`None`), as users can write it. Removals should be let through: an earlier configuration
-    /// may have left any partition behind.
+    /// Validates a request to alter source offsets, given as pairs of partition and offset. Returns `Ok(true)` if
+    /// nothing more needs to be done in the external system.
+    ///
+    /// A `None` offset removes the partition's offset. Removals should always be accepted, because an earlier
+    /// configuration may have left any partition behind. The partition can also be `None`, because users can submit
+    /// null.
+    ///
+    /// Called on an instance that has not been started, while no tasks are running. May be called again if a later step
+    /// of the request fails.
     ///
     /// # Errors
-    /// What is wrong with a partition or an offset.
+    /// If a partition or offset is invalid.
     async fn alter_offsets(
         &mut self,
         _config: &ConfigMap,
@@ -80,111 +85,115 @@ pub trait SourceConnector: Send + Sync {
         Ok(false)
     }
 
-    /// Releases everything. Called once, also after a failed start.
+    /// Releases all resources. Called once, even if `start` failed.
     async fn stop(&mut self);
 
-    /// A task that was not started.
+    /// Creates a task without starting it.
     fn new_task(&self) -> Box<dyn SourceTask>;
 
-    /// The class name of the tasks, the key `task.class`.
+    /// The class name of the tasks, used as the value of `task.class`.
     fn task_class(&self) -> &'static str;
 }
 
-/// What became of a record that a source task gave.
+/// The outcome of a record that a source task returned from `poll`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordEnd {
-    /// Kafka has it.
+    /// The record was written to Kafka.
     Written,
-    /// A transform dropped it, or it could not be processed and that is tolerated.
+    /// The record was filtered by a transform, or skipped because of a tolerated error.
     LeftOut,
 }
 
-/// Where in its topic a record was written.
+/// The partition and offset at which a record was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(alias = "RecordMetadata")]
 pub struct Position {
-    /// The partition's number.
+    /// The partition number.
     pub partition: i32,
-    /// Negative if the broker did not report it (`acks=0`).
+    /// The offset, which is negative if the broker did not report it (`acks=0`).
     pub offset: i64,
 }
 
-/// Is told what becomes of each record, for systems where each is confirmed on its own.
+/// Receives the outcome of each record, for source systems that acknowledge records individually.
 pub trait RecordFollower: Send + Sync {
-    /// `record` is its number, in the order in which `poll` gave them, from 0. Called once for each that is done, in any
-    /// order and beside calls of the task. It has to return at once.
+    /// Called once for each record that was written or skipped. `record` is its zero-based sequence number, in the
+    /// order that `poll` returned the records. Calls arrive in any order and concurrently with the task's methods, and
+    /// must not block.
     fn ended(&self, record: u64, end: RecordEnd);
 
-    /// Called instead of [`RecordFollower::ended`] when it is known where the record was written.
+    /// Called instead of [`RecordFollower::ended`] when the record's position in Kafka is known.
     fn written(&self, record: u64, _topic: &Topic, _position: Position) {
         self.ended(record, RecordEnd::Written);
     }
 }
 
-/// Copies data from a part of a system. All calls come from one place, one at a time, in the order
-/// start, poll and commit…, stop.
+/// Reads records from an external system. The runtime never calls its methods concurrently. It calls `start` first,
+/// then `poll` and `commit` any number of times, and finally `stop`.
 #[async_trait]
 #[doc(alias = "org.apache.kafka.connect.source.SourceTask")]
 pub trait SourceTask: Send {
-    /// Called once. `Ok` promises that `poll` can be called; connections may be opened here or later. The stored
-    /// offsets are read through the context.
+    /// Starts the task. Called once. After `Ok`, the runtime may call `poll`. Connections may be opened here or later.
+    /// Read stored offsets through the context.
     ///
     /// # Errors
-    /// After a `Retriable` one another instance is started after a while, and meanwhile the status shows the error; this
-    /// one is dropped. Any other error makes the task FAILED.
+    /// After a `Retriable` error, the status shows the error, and the runtime drops this instance and starts a new one
+    /// after a delay. Any other error fails the task.
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()>;
 
-    /// The next records, waiting at most about `max_wait` for some; empty when there are none. Called again as soon as
-    /// the records were handed to the producer, before they are acknowledged. Dropping the future happens only when
-    /// the task is about to be stopped: records read so far may be lost then, since their offsets were not committed.
+    /// Returns the next records, waiting up to roughly `max_wait`, or an empty batch if there are none. Called again as
+    /// soon as the records have been passed to the producer, without waiting for acknowledgements.
+    ///
+    /// The future is dropped only when the task is about to stop. Records read so far can then be safely discarded,
+    /// because their offsets have not been committed.
     ///
     /// # Errors
-    /// `Retriable`: logged, and polled again after a back-off. Others make the task FAILED.
+    /// A `Retriable` error is logged, and `poll` is called again after a backoff. Any other error fails the task.
     async fn poll(&mut self, max_wait: Duration) -> Result<Vec<SourceRecord>>;
 
-    /// These offsets are durable on our side; the source may forget what lies before them. Called after each
-    /// successful commit, with the newest offset of each source partition that moved (empty if none did).
+    /// Notifies the task that these offsets are durably stored, so the source system may discard earlier data. Called
+    /// after each successful offset commit, with the latest offset of each source partition that advanced. The slice is
+    /// empty if none did.
     ///
     /// # Errors
-    /// Logged only.
+    /// Errors are logged and otherwise ignored.
     async fn commit(&mut self, _durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
         Ok(())
     }
 
-    /// Who wants to know of each record when it is done. `None`, as nearly always: nobody, and nothing is kept for it. Asked
-    /// once, after a successful start.
+    /// Returns a listener for the outcome of each record. Most tasks keep the default of `None`, which avoids
+    /// per-record tracking. Called once, after `start` succeeds.
     #[doc(alias = "SourceTask#commitRecord")]
     fn follower(&self) -> Option<Arc<dyn RecordFollower>> {
         None
     }
 
-    /// Whether the offset of a record that a transform drops is committed too. Otherwise offsets only advance with the next
-    /// record that is written. Asked once, after a successful start.
+    /// Whether to also commit the offset of a record that a transform drops. If false, offsets advance only with the
+    /// next record that is written. Called once, after `start` succeeds.
     fn commits_filtered_offsets(&self) -> bool {
         false
     }
 
-    /// Whether the timestamp of every record is the moment at which it was read. Where nothing looks at it, the Kafka
-    /// client may set it instead, when the record is sent a moment later. Asked once, after a successful start.
+    /// Whether every record's timestamp is simply the time at which it was read. If so, and nothing reads the
+    /// timestamp, the Kafka client may set it instead when it sends the record. Called once, after `start` succeeds.
     fn stamps_with_now(&self) -> bool {
         false
     }
 
-    /// Releases everything. Called once after a successful start, when no other call runs.
+    /// Releases all resources. Called once, only if `start` succeeded, and never while another call is in progress.
     async fn stop(&mut self);
 }
 
 /// Reads the stored source offsets of the task's connector. Implemented by the runtime.
 #[async_trait]
 pub trait OffsetReader: Send + Sync {
-    /// The stored offset of each partition, `None` where nothing is stored.
+    /// Returns the stored offset for each partition, or `None` for a partition that has no stored offset.
     ///
     /// # Errors
-    /// `Retriable` when the store cannot be reached; it was tried for a while.
+    /// `Retriable` if the offset store is still unreachable after retries.
     async fn offsets(&self, partitions: &[OffsetMap]) -> Result<Vec<Option<OffsetMap>>>;
 }
 
-/// Handed to a source task at start.
+/// The context passed to a source task's `start`.
 #[derive(Clone)]
 pub struct SourceTaskContext {
     connector: Arc<str>,
@@ -203,7 +212,7 @@ impl std::fmt::Debug for SourceTaskContext {
 }
 
 impl SourceTaskContext {
-    /// The context of a task.
+    /// Creates the context for a task.
     pub fn new(connector: impl Into<Arc<str>>, task: u32, offsets: Arc<dyn OffsetReader>) -> Self {
         Self {
             connector: connector.into(),
@@ -213,14 +222,14 @@ impl SourceTaskContext {
         }
     }
 
-    /// With the say over where transactions end.
+    /// Lets the task define its own transaction boundaries.
     pub fn with_transactions(mut self, transactions: TransactionContext) -> Self {
         self.transactions = Some(transactions);
         self
     }
 
-    /// Where to say that a transaction ends; `None` unless `transaction.boundary=connector` and the worker delivers
-    /// exactly once.
+    /// The handle for defining transaction boundaries. `None` unless `transaction.boundary=connector` and exactly-once
+    /// delivery is enabled on the worker.
     pub fn transactions(&self) -> Option<&TransactionContext> {
         self.transactions.as_ref()
     }
@@ -230,24 +239,24 @@ impl SourceTaskContext {
         &self.connector
     }
 
-    /// The number of the task in its connector, from 0.
+    /// The zero-based index of the task within its connector.
     pub fn task(&self) -> u32 {
         self.task
     }
 
-    /// The stored offset of one source partition.
+    /// Returns the stored offset for one source partition.
     ///
     /// # Errors
-    /// As [`OffsetReader::offsets`].
+    /// See [`OffsetReader::offsets`].
     pub async fn offset(&self, partition: &OffsetMap) -> Result<Option<OffsetMap>> {
         let found = self.offsets.offsets(std::slice::from_ref(partition)).await?;
         Ok(found.into_iter().next().flatten())
     }
 
-    /// The stored offsets of several source partitions, in their order.
+    /// Returns the stored offsets for several source partitions, in the same order.
     ///
     /// # Errors
-    /// As [`OffsetReader::offsets`].
+    /// See [`OffsetReader::offsets`].
     pub async fn offsets(&self, partitions: &[OffsetMap]) -> Result<Vec<Option<OffsetMap>>> {
         self.offsets.offsets(partitions).await
     }

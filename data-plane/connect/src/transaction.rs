@@ -1,29 +1,30 @@
-//! How a source task says where the transactions of its records end, if the user left that to the connector.
+//! Connector-defined transaction boundaries for source tasks (`transaction.boundary=connector`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::error::{ConnectorError, Result};
 
-/// How a transaction is to end.
+/// Whether a transaction is committed or aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionEnd {
-    /// Its records become visible.
+    /// The transaction's records become visible to consumers.
     Commit,
-    /// Its records are dropped. Their source offsets are committed all the same: they are not read again.
+    /// The transaction's records are discarded. Their source offsets are still committed, so the records are not read
+    /// again.
     Abort,
 }
 
-/// Takes a task's requests. Handed to tasks with `transaction.boundary=connector`; cheap to clone. Nothing is committed
-/// before the task asks for it.
+/// Lets a source task commit or abort transactions. Available with `transaction.boundary=connector`, in which case
+/// nothing is committed until the task requests it. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 #[doc(alias = "org.apache.kafka.connect.source.TransactionContext")]
 pub struct TransactionContext {
-    /// A std mutex: held for a line, never across an await.
+    /// A std mutex is sufficient: it is held only briefly, never across an await.
     requests: Arc<Mutex<TransactionRequests>>,
 }
 
-/// What a task has asked for since it was last looked at. Read by the runtime.
+/// The transaction boundaries that a task has requested since the runtime last collected them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionRequests {
     after_batch: Option<Requested>,
@@ -47,12 +48,12 @@ impl Requested {
 }
 
 impl TransactionContext {
-    /// Nothing asked for.
+    /// Creates a context with no pending requests.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The transaction ends with the last record of the batch that `poll` returns next. Called during `poll`.
+    /// Ends the transaction after the last record of the batch that `poll` is about to return. Call this during `poll`.
     #[doc(alias = "commitTransaction")]
     #[doc(alias = "abortTransaction")]
     pub fn end_after_batch(&self, end: TransactionEnd) {
@@ -60,15 +61,15 @@ impl TransactionContext {
         requests.after_batch = Some(Requested::with(requests.after_batch, end));
     }
 
-    /// The transaction ends with the record at this place, from 0, of the batch that `poll` returns next. Called during
-    /// `poll`.
+    /// Ends the transaction after the record at the zero-based `index` in the batch that `poll` is about to return.
+    /// Call this during `poll`.
     pub fn end_after_record(&self, index: usize, end: TransactionEnd) {
         let mut requests = self.lock();
         let before = requests.after_records.get(&index).copied();
         requests.after_records.insert(index, Requested::with(before, end));
     }
 
-    /// Takes what was asked for; the next batch begins without.
+    /// Takes the pending requests, so that the next batch starts with none.
     pub fn take_requests(&self) -> TransactionRequests {
         std::mem::take(&mut *self.lock())
     }
@@ -79,20 +80,21 @@ impl TransactionContext {
 }
 
 impl TransactionRequests {
-    /// What was asked for after the whole batch.
+    /// Returns the commit or abort requested for the end of the batch, if any.
     ///
     /// # Errors
-    /// `Bug` when both ends were asked for.
+    /// `Bug` if both a commit and an abort were requested.
     pub fn after_batch(&self) -> Result<Option<TransactionEnd>> {
         one(self.after_batch, || {
             "Connector requested both commit and abort of same transaction".to_owned()
         })
     }
 
-    /// What was asked for after the record at this place; `place` names the record in the error.
+    /// Returns the commit or abort requested after the record at `index`, if any. `place` describes the record for the
+    /// error message.
     ///
     /// # Errors
-    /// `Bug` when both ends were asked for.
+    /// `Bug` if both a commit and an abort were requested.
     pub fn after_record(&self, index: usize, place: impl Fn() -> String) -> Result<Option<TransactionEnd>> {
         one(self.after_records.get(&index).copied(), || {
             let place = place();

@@ -1,37 +1,37 @@
-//! Single message transforms and predicates: plain functions over one record.
+//! Single message transforms (SMTs) and predicates, which operate on one record at a time.
 
 use crate::config::ConfigMap;
 use crate::data::Value;
 use crate::error::Result;
 use crate::record::{ConnectRecord, Topic};
 
-/// What kind of record a transform gets, beside the part that it may change.
+/// Tells a transform whether it is processing a source record or a sink record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordOrigin {
-    /// On its way to Kafka.
+    /// A source record, to be written to Kafka.
     Source,
-    /// Read from Kafka at this offset.
+    /// A sink record, consumed from Kafka.
     Sink {
-        /// The offset it was read at.
+        /// The record's offset in its Kafka partition.
         offset: i64,
     },
 }
 
-/// Changes or drops a record. One instance belongs to one task and is called by it alone, once a record, in the order
-/// of the records; it may keep caches and state.
+/// Modifies or drops records. Each instance is used by a single task and is called once per record, in order, so it may
+/// keep caches and state.
 #[doc(alias = "Transformation")]
 pub trait Transform: Send + std::fmt::Debug {
-    /// The changed record, or `None` to drop it.
+    /// Returns the transformed record, or `None` to drop it.
     ///
     /// # Errors
-    /// `Data` when this record cannot be transformed.
+    /// `Data` if this record cannot be transformed.
     fn apply(&mut self, record: ConnectRecord, origin: RecordOrigin) -> Result<Option<ConnectRecord>>;
 
-    /// As [`Transform::apply`], on a record that stays where it is: a copy costs as much as a small change. False drops the
-    /// record. The runtime calls this one.
+    /// Like [`Transform::apply`], but modifies the record in place, because moving a record costs as much as a small
+    /// change to it. Returns false to drop the record. The runtime calls this method.
     ///
     /// # Errors
-    /// As [`Transform::apply`]. What is left of the record is of no use then.
+    /// See [`Transform::apply`]. After an error, the contents of the record are unspecified.
     fn apply_in_place(&mut self, record: &mut ConnectRecord, origin: RecordOrigin) -> Result<bool> {
         let nothing = ConnectRecord::of_value(Topic::clone(&record.topic), None, Value::Null);
         let changed = self.apply(std::mem::replace(record, nothing), origin)?;
@@ -45,14 +45,14 @@ pub trait Transform: Send + std::fmt::Debug {
 
 /// Decides whether a transform is applied to a record.
 pub trait Predicate: Send + std::fmt::Debug {
-    /// Whether the record is one of those meant.
+    /// Whether the record matches the predicate.
     ///
     /// # Errors
-    /// `Data` when it cannot be said for this record.
+    /// `Data` if the predicate cannot be evaluated for this record.
     fn test(&mut self, record: &ConnectRecord) -> Result<bool>;
 }
 
-/// Makes a transform from its configuration (prefix removed).
+/// Creates a transform from its configuration, with the key prefix stripped.
 pub type NewTransform = fn(&ConfigMap) -> Result<Box<dyn Transform>>;
-/// Makes a predicate from its configuration (prefix removed).
+/// Creates a predicate from its configuration, with the key prefix stripped.
 pub type NewPredicate = fn(&ConfigMap) -> Result<Box<dyn Predicate>>;

@@ -1,4 +1,4 @@
-//! Configurations and secrets.
+//! Tests for `ConfigMap` and `Password`.
 
 use super::*;
 

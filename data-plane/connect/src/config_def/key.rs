@@ -1,8 +1,8 @@
-//! What is known of one configuration key.
+//! The definition of a single configuration key.
 
 use super::Validator;
 
-/// How the text of a value is read.
+/// The type of a key, which determines how its value is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as in Kafka's ConfigDef.Type")]
 pub enum ConfigType {
@@ -18,7 +18,7 @@ pub enum ConfigType {
 }
 
 impl ConfigType {
-    /// Upper-case name as in answers of the REST API.
+    /// The upper-case name used in REST API responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Boolean => "BOOLEAN",
@@ -44,7 +44,7 @@ pub enum Importance {
 }
 
 impl Importance {
-    /// Upper-case name as in answers of the REST API.
+    /// The upper-case name used in REST API responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::High => "HIGH",
@@ -54,7 +54,7 @@ impl Importance {
     }
 }
 
-/// How wide a field for the value a form shows.
+/// The suggested width of the key's input field in a UI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as in Kafka's ConfigDef.Width")]
 pub enum Width {
@@ -65,7 +65,7 @@ pub enum Width {
 }
 
 impl Width {
-    /// Upper-case name as in answers of the REST API.
+    /// The upper-case name used in REST API responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "NONE",
@@ -76,27 +76,27 @@ impl Width {
     }
 }
 
-/// What stands for a key that is not set.
+/// The value used when a key is not set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Default {
-    /// Nothing: the key must be set.
+    /// There is no default: the key must be set.
     Required,
-    /// Null.
+    /// The default is null.
     Null,
-    /// This text, read like a value of the user's.
+    /// The default is this text, parsed like a user-supplied value.
     Text(String),
 }
 
-/// Where the values that a form offers come from.
+/// The values that a UI suggests for a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recommend {
-    /// None are offered.
+    /// No suggestions.
     Nothing,
-    /// These.
+    /// A fixed list of suggestions.
     Values(Vec<String>),
 }
 
-/// One configuration key. Made by the constructor of its type, then refined by the setters.
+/// The definition of a configuration key. Create it with the constructor for its type, then chain setters.
 #[derive(Clone, Debug)]
 #[expect(
     missing_docs,
@@ -115,7 +115,7 @@ pub struct ConfigKey {
     pub display_name: String,
     pub dependents: Vec<String>,
     pub recommend: Recommend,
-    /// Not listed in answers: keys that a connector writes into the configurations of its tasks.
+    /// Hides the key from REST API responses. Used for keys that a connector writes into its task configurations.
     pub internal: bool,
 }
 
@@ -126,7 +126,8 @@ macro_rules! constructors {
 }
 
 impl ConfigKey {
-    /// A required key of this type: importance medium, no group, no width, displayed as its name.
+    /// Creates a required key of the given type, with medium importance, no group, no width, and its name as the
+    /// display name.
     pub fn new(name: impl Into<String>, kind: ConfigType) -> Self {
         let name = name.into();
         Self {
@@ -149,7 +150,7 @@ impl ConfigKey {
     constructors! {
         /// A key that is `true` or `false`.
         boolean => Boolean;
-        /// A text key; blanks around the value are removed.
+        /// A string key. Whitespace around the value is trimmed.
         string => String;
         /// A 32-bit integer.
         int => Int;
@@ -159,55 +160,55 @@ impl ConfigKey {
         long => Long;
         /// A floating-point number.
         double => Double;
-        /// A list separated by commas.
+        /// A comma-separated list.
         list => List;
-        /// The name or alias of a plugin's class.
+        /// A plugin's class name or alias.
         class => Class;
         /// A secret.
         password => Password;
     }
 
-    /// Not set means this value.
+    /// Sets the default value.
     pub fn default(mut self, text: impl Into<String>) -> Self {
         self.default = Default::Text(text.into());
         self
     }
 
-    /// Not set means null.
+    /// Makes null the default, so that the key is optional.
     pub fn default_null(mut self) -> Self {
         self.default = Default::Null;
         self
     }
 
-    /// Values are checked by this.
+    /// Sets the validator.
     pub fn valid(mut self, validator: Validator) -> Self {
         self.validator = Some(validator);
         self
     }
 
-    /// How much the key matters.
+    /// Sets the importance.
     pub fn importance(mut self, importance: Importance) -> Self {
         self.importance = importance;
         self
     }
 
-    /// Importance high.
+    /// Sets the importance to high.
     pub fn high(self) -> Self {
         self.importance(Importance::High)
     }
 
-    /// Importance low.
+    /// Sets the importance to low.
     pub fn low(self) -> Self {
         self.importance(Importance::Low)
     }
 
-    /// What the key does.
+    /// Sets the documentation text.
     pub fn doc(mut self, text: impl Into<String>) -> Self {
         self.documentation = text.into();
         self
     }
 
-    /// The group and the place in it, the width and the title in forms.
+    /// Sets how a UI displays the key: its group, position in the group, field width and label.
     pub fn shown(mut self, group: &str, order_in_group: i32, width: Width, display_name: &str) -> Self {
         self.group = Some(group.to_owned());
         self.order_in_group = order_in_group;
@@ -216,19 +217,19 @@ impl ConfigKey {
         self
     }
 
-    /// The values that a form offers.
+    /// Sets the values that a UI suggests.
     pub fn recommended(mut self, values: Vec<String>) -> Self {
         self.recommend = Recommend::Values(values);
         self
     }
 
-    /// Keys that depend on this one.
+    /// Sets the keys that depend on this key.
     pub fn dependents(mut self, keys: &[&str]) -> Self {
         self.dependents = keys.iter().map(|&key| key.to_owned()).collect();
         self
     }
 
-    /// Marks a key that a connector writes for its tasks and no user sets.
+    /// Marks the key as internal: the connector sets it for its tasks, and users do not.
     pub fn internal(mut self) -> Self {
         self.internal = true;
         self

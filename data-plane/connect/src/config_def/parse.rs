@@ -1,4 +1,5 @@
-//! Reads one key. A key that cannot be read keeps the message, and its validator still runs on null, as in Kafka.
+//! Parses and validates a single key. As in Kafka, if parsing fails, the error is recorded and the validator still runs
+//! on null.
 
 use std::collections::HashSet;
 
@@ -6,23 +7,23 @@ use super::{ConfigKey, ConfigType, ConfigValue, Default};
 use crate::config::{ConfigMap, Password};
 use crate::data::java_text;
 
-/// What came out for one key.
+/// The result of parsing and validating one key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyResult {
-    /// The key.
+    /// The name of the key.
     pub name: String,
-    /// The parsed value; null when it could not be read.
+    /// The parsed value, or null if parsing failed.
     pub value: ConfigValue,
-    /// Everything that is wrong, in Kafka Connect's words.
+    /// All error messages for the key, worded as in Kafka Connect.
     pub errors: Vec<String>,
 }
 
-/// Reads the text of a value.
+/// Parses `text` as a value of the given type.
 ///
 /// # Errors
-/// What is wrong with the text, without the key: for example `Not a number of type INT`.
+/// A message that does not name the key, for example `Not a number of type INT`.
 pub fn parse_value(kind: ConfigType, text: &str) -> Result<ConfigValue, String> {
-    // Java's trim: blanks and all control characters before them in ASCII.
+    // Like Java's `trim`, strips spaces and the ASCII control characters below them.
     let trimmed = text.trim_matches(|c| c <= ' ');
     Ok(match kind {
         ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => ConfigValue::Boolean(true),
@@ -39,7 +40,7 @@ pub fn parse_value(kind: ConfigType, text: &str) -> Result<ConfigValue, String> 
         ConfigType::List => {
             ConfigValue::List(trimmed.split(',').map(|item| item.trim().to_owned()).collect())
         }
-        // Whether the class exists is known to whoever holds the plugins, not here.
+        // Whether the class exists is checked later, by the code that owns the plugin set.
         ConfigType::Class if trimmed.is_empty() => return Err(format!("Class {text} could not be found.")),
         ConfigType::Class => ConfigValue::Class(trimmed.to_owned()),
         ConfigType::Password => ConfigValue::Password(Password::new(trimmed)),
@@ -54,14 +55,15 @@ fn not_a_number(kind: ConfigType) -> String {
     format!("Not a number of type {}", kind.name())
 }
 
-/// Reads and checks a key, keeping everything that is wrong.
+/// Parses and validates a key, collecting all errors.
 pub(super) fn validate_key(key: &ConfigKey, config: &ConfigMap) -> KeyResult {
     let mut errors = Vec::new();
     let value = read(key, config, &mut errors);
     check(key, value, errors)
 }
 
-/// Reads and checks a key that is to be used: a list that must not repeat its items loses those that it repeats.
+/// Parses and validates a key for use by a plugin. Unlike `validate_key`, drops duplicates from a list whose items must
+/// be unique.
 pub(super) fn parse_key(key: &ConfigKey, config: &ConfigMap) -> KeyResult {
     let mut errors = Vec::new();
     let mut value = read(key, config, &mut errors);
@@ -80,7 +82,7 @@ fn check(key: &ConfigKey, value: ConfigValue, mut errors: Vec<String>) -> KeyRes
     if let Some(validator) = &key.validator
         && let Err(message) = validator.check(&key.name, &value)
     {
-        // A required key that is missing or unreadable is checked as null; most validators accept that.
+        // A required key that is missing or fails to parse is validated as null, which most validators accept.
         errors.push(message);
     }
     KeyResult {

@@ -21,7 +21,7 @@ pub enum ConfigValue {
 }
 
 impl ConfigValue {
-    /// The text form in answers of the REST API; a secret is `[hidden]`.
+    /// The text used in REST API responses. A secret is shown as `[hidden]`.
     pub fn to_text(&self) -> Option<String> {
         Some(match self {
             Self::Null => return None,
@@ -36,7 +36,7 @@ impl ConfigValue {
         })
     }
 
-    /// The form in messages: lists print as `[a, b]`, null as `null`.
+    /// The text used in error messages: a list prints as `[a, b]` and null as `null`.
     pub fn in_message(&self) -> String {
         match self {
             Self::List(items) => format!("[{}]", items.join(", ")),
@@ -45,10 +45,10 @@ impl ConfigValue {
     }
 }
 
-/// The values of all defined keys, defaults applied.
+/// The values of all defined keys, with defaults applied.
 ///
-/// The getters give a neutral value (`""`, 0, false, an empty list) for a key that is null or not defined with that
-/// type; a key that must be set was already required by its definition.
+/// The getters return a zero value (`""`, 0, false or an empty list) if the key is null or is not defined with that
+/// type. Missing required keys have already been rejected by parsing.
 #[derive(Clone, Debug, Default)]
 pub struct ParsedConfig {
     values: HashMap<String, ConfigValue>,
@@ -66,12 +66,12 @@ impl ParsedConfig {
         self.values.get(key).unwrap_or(&ConfigValue::Null)
     }
 
-    /// The text of a STRING or CLASS key, `""` when null.
+    /// The value of a STRING or CLASS key, or `""` if it is null.
     pub fn string(&self, key: &str) -> &str {
         self.optional_string(key).unwrap_or_default()
     }
 
-    /// The text of a STRING or CLASS key.
+    /// The value of a STRING or CLASS key, or `None` if it is null.
     pub fn optional_string(&self, key: &str) -> Option<&str> {
         match self.value(key) {
             ConfigValue::String(text) | ConfigValue::Class(text) => Some(text),
@@ -89,7 +89,7 @@ impl ParsedConfig {
         self.optional_long(key).unwrap_or_default()
     }
 
-    /// The value of an INT, SHORT or LONG key.
+    /// The value of an INT, SHORT or LONG key, or `None` if it is null.
     pub fn optional_long(&self, key: &str) -> Option<i64> {
         match self.value(key) {
             ConfigValue::Int(n) => Some(i64::from(*n)),
@@ -99,12 +99,12 @@ impl ParsedConfig {
         }
     }
 
-    /// The value of an INT key as a size or count; negative values are 0.
+    /// The value of an INT key as a size or count. Negative values become 0.
     pub fn count(&self, key: &str) -> usize {
         usize::try_from(self.long(key)).unwrap_or_default()
     }
 
-    /// The value of a key in milliseconds; negative values are zero.
+    /// The value of a key in milliseconds, as a duration. Negative values become zero.
     pub fn duration_ms(&self, key: &str) -> std::time::Duration {
         std::time::Duration::from_millis(u64::try_from(self.long(key)).unwrap_or_default())
     }

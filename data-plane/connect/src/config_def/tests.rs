@@ -1,4 +1,4 @@
-//! Definitions, parsing and checks, against the contract's vectors and Java's numbers.
+//! Tests for defining, parsing and validating keys, against Kafka Connect's messages and Java's number parsing.
 
 use super::*;
 use crate::config::Password;
@@ -282,7 +282,8 @@ fn numbers_are_read_as_in_java() {
             ConfigType::Double,
         ];
         for (kind, expected) in kinds.into_iter().zip(&columns[2..]) {
-            // Keys are trimmed before; Java's own parsers of whole numbers are not asked to.
+            // Configuration values are trimmed before parsing, but the Java integer parsers that produced the vectors
+            // do not trim.
             if columns[1].starts_with(' ') {
                 continue;
             }

@@ -1,45 +1,45 @@
-//! Checks on parsed values, with Kafka's messages.
+//! Validators for parsed values. Error messages match Kafka's.
 
 use std::collections::HashSet;
 
 use super::ConfigValue;
 use crate::pattern::Pattern;
 
-/// A check on the value of one key.
+/// Validates the value of one key.
 #[derive(Clone, Copy, Debug)]
 pub enum Validator {
-    /// At least this (integers).
+    /// An integer greater than or equal to this minimum.
     AtLeast(i64),
-    /// Between these, both included (integers).
+    /// An integer in this inclusive range.
     Between(i64, i64),
-    /// One of these texts, case-sensitive.
+    /// One of these strings, case-sensitive.
     OneOf(&'static [&'static str]),
-    /// One of these texts in any case; listed in messages as given here.
+    /// One of these strings, ignoring case. Error messages list them as written here.
     OneOfIgnoreCase(&'static [&'static str]),
-    /// Null, or text that is not empty.
+    /// Null or a non-empty string.
     NonEmptyString,
-    /// Null, or text that is neither empty nor holds control characters.
+    /// Null, or a non-empty string without control characters.
     NonEmptyStringWithoutControlChars,
     /// Not null.
     NonNull,
     /// A list with at least one item.
     NonEmptyList,
-    /// A list, perhaps empty, of items that are neither empty nor there twice. When a configuration is parsed, and not
-    /// only validated, a repeated item is dropped.
+    /// A possibly empty list of non-empty, unique items. [`ConfigDef::validate`](crate::ConfigDef::validate) reports
+    /// duplicates as errors; [`ConfigDef::parse`](crate::ConfigDef::parse) drops them.
     UniqueItems,
     /// [`Validator::UniqueItems`] with at least one item.
     SomeUniqueItems,
     /// A valid Java regular expression.
     Regex,
-    /// Anything else: gets the key and the value, answers with the whole message.
+    /// A custom function that takes the key and the value, and returns the complete error message on failure.
     Custom(fn(&str, &ConfigValue) -> Result<(), String>),
 }
 
 impl Validator {
-    /// Checks a value.
+    /// Validates a value.
     ///
     /// # Errors
-    /// The whole message, which names the key.
+    /// The complete error message, including the key.
     pub fn check(&self, key: &str, value: &ConfigValue) -> Result<(), String> {
         let bad = |problem: String| Err(invalid(key, value, &problem));
         match (self, value) {
@@ -88,7 +88,7 @@ impl Validator {
 }
 
 impl Validator {
-    /// Whether a parsed list loses its repeated items before it is checked.
+    /// Whether duplicates are removed from a parsed list before it is validated.
     pub(super) fn drops_repeated_items(&self) -> bool {
         matches!(self, Self::UniqueItems | Self::SomeUniqueItems)
     }
@@ -113,7 +113,7 @@ impl Validator {
     }
 }
 
-/// The usual message about a value: `Invalid value V for configuration K: problem`.
+/// Formats Kafka's standard message for an invalid value: `Invalid value V for configuration K: problem`.
 pub fn invalid(key: &str, value: &ConfigValue, problem: &str) -> String {
     format!(
         "Invalid value {} for configuration {key}: {problem}",

@@ -1,21 +1,23 @@
-//! Settings that a plugin accepts but does not honor. The runtime shows them wherever a configuration is checked.
+//! Warnings for settings that a plugin accepts but does not honor. The runtime shows them wherever a configuration is
+//! validated.
 
 use crate::config::ConfigMap;
 
-/// A setting that does not do what the user expects.
+/// A warning about a setting that does not do what the user expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConfigWarning {
-    /// The key, without the prefix of a converter or transform.
+    /// The key, without the converter's or transform's prefix.
     pub key: String,
     /// What is wrong and what to do. Never contains a secret.
     pub message: String,
-    /// The setting decides what is written or where, so a new connector is refused. A stored connector still starts.
+    /// Whether a new connector with this setting is rejected, because the setting affects what is written or where. A
+    /// connector that is already stored still starts.
     pub is_blocking: bool,
 }
 
 impl ConfigWarning {
-    /// A warning that is shown and refuses nothing.
+    /// Creates a warning that is only displayed.
     pub fn new(key: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             key: key.into(),
@@ -24,7 +26,7 @@ impl ConfigWarning {
         }
     }
 
-    /// A warning for which a new connector is refused.
+    /// Creates a warning that causes a new connector to be rejected.
     pub fn blocking(key: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             is_blocking: true,
@@ -33,10 +35,10 @@ impl ConfigWarning {
     }
 }
 
-/// Finds warnings that depend on values, or on several keys. It must not block or connect to anything.
+/// A function that returns warnings which depend on values or on several keys. It must not block or open connections.
 pub type WarningCheck = fn(&ConfigMap) -> Vec<ConfigWarning>;
 
-/// A key of the original Java plugin that has no effect here.
+/// A key of the original Java plugin that has no effect in Towpath.
 #[derive(Clone, Debug)]
 pub struct UnsupportedKey {
     name: String,
@@ -46,8 +48,8 @@ pub struct UnsupportedKey {
 }
 
 impl UnsupportedKey {
-    /// A key that can be ignored with a warning. A name that ends in `*` is a prefix. The advice says what happens instead,
-    /// or what to do.
+    /// Declares a key that is ignored with a warning. A name that ends in `*` matches as a prefix. `advice` explains
+    /// what happens instead, or what the user should do.
     pub fn ignored(name: impl Into<String>, advice: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -57,7 +59,8 @@ impl UnsupportedKey {
         }
     }
 
-    /// A key that decides what is written, where, or with whose credentials. See [`ConfigWarning::is_blocking`].
+    /// Declares a key that affects what is written, where, or with which credentials, and so cannot be safely ignored.
+    /// See [`ConfigWarning::is_blocking`].
     pub fn blocking(name: impl Into<String>, advice: impl Into<String>) -> Self {
         Self {
             is_blocking: true,
@@ -65,13 +68,13 @@ impl UnsupportedKey {
         }
     }
 
-    /// Values that ask for what the plugin does anyway, and so get no warning. Case is ignored.
+    /// Suppresses the warning for these values, which match what the plugin does anyway. The comparison ignores case.
     pub fn unless(mut self, values: &[&str]) -> Self {
         self.equivalent_values = values.iter().map(|&value| value.to_owned()).collect();
         self
     }
 
-    /// The key, or the prefix with its `*`.
+    /// The name of the key, or the prefix including its `*`.
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -1,4 +1,4 @@
-//! Decimal numbers of any size with Java's `BigDecimal` text form.
+//! Arbitrary-precision decimal numbers that format like Java's `BigDecimal`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use crate::error::ConnectorError;
 
-/// `unscaled × 10^-scale`. Equality is Java's `equals`: `1.0` and `1.00` differ.
+/// The number `unscaled × 10^-scale`. As with Java's `equals`, `1.0` and `1.00` are not equal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[doc(alias = "java.math.BigDecimal")]
 pub struct Decimal {
@@ -18,7 +18,7 @@ pub struct Decimal {
 }
 
 impl Decimal {
-    /// `unscaled × 10^-scale`.
+    /// Creates the number `unscaled × 10^-scale`.
     pub fn new(unscaled: impl Into<BigInt>, scale: i32) -> Self {
         Self {
             unscaled: unscaled.into(),
@@ -26,7 +26,7 @@ impl Decimal {
         }
     }
 
-    /// From two's complement big-endian bytes; no bytes are zero.
+    /// Creates a decimal from the big-endian two's complement bytes of its unscaled value. An empty slice means zero.
     pub fn from_bytes(bytes: &[u8], scale: i32) -> Self {
         Self {
             unscaled: BigInt::from_signed_bytes_be(bytes),
@@ -34,14 +34,14 @@ impl Decimal {
         }
     }
 
-    /// The number without its scale as two's complement big-endian bytes, as few as possible. Allocates nothing for
-    /// numbers of the usual size.
+    /// Returns the shortest big-endian two's complement encoding of the unscaled value. Does not allocate if the value
+    /// fits in 128 bits.
     pub fn unscaled_bytes(&self) -> SmallVec<[u8; 16]> {
         let Some(number) = self.unscaled.to_i128() else {
             return SmallVec::from_vec(self.unscaled.to_signed_bytes_be());
         };
         let bytes = number.to_be_bytes();
-        // Leading bytes say nothing that the sign bit after them does not say.
+        // Drop leading bytes that only repeat the sign bit.
         let sign = if number < 0 { 0xff } else { 0 };
         let spare = bytes
             .windows(2)
@@ -50,35 +50,35 @@ impl Decimal {
         SmallVec::from_slice(&bytes[spare..])
     }
 
-    /// The number without its scale.
+    /// The unscaled value.
     pub fn unscaled(&self) -> &BigInt {
         &self.unscaled
     }
 
-    /// Digits after the decimal point; negative for multiples of powers of ten.
+    /// The number of digits after the decimal point. A negative scale multiplies the unscaled value by a power of ten.
     pub fn scale(&self) -> i32 {
         self.scale
     }
 
-    /// The nearest double.
+    /// Converts to the nearest `f64`.
     pub fn to_f64(&self) -> f64 {
-        // Through text: scaling in floating point would round twice.
+        // Convert via text, because scaling in floating point would round twice.
         self.to_string().parse().unwrap_or(f64::NAN)
     }
 
-    /// The value without its fraction, if it fits.
+    /// Returns the integer part, or `None` if it does not fit in an `i64`.
     pub fn to_i64(&self) -> Option<i64> {
-        // An integer of 64 bits has at most 19 digits, so no greater power of ten is worth making.
+        // An `i64` has at most 19 digits, so skip computing a larger power of ten.
         if self.scale < -19 && self.unscaled.sign() != Sign::NoSign {
             return None;
         }
         self.truncated().to_i64()
     }
 
-    /// The lowest 64 bits of the value without its fraction (Java's `longValue`).
+    /// Returns the low 64 bits of the integer part, like Java's `longValue`.
     #[doc(alias = "longValue")]
     pub fn low_bits(&self) -> i64 {
-        // 10^64 is a multiple of 2^64: nothing of the number is left in the low bits.
+        // 10^64 is a multiple of 2^64, so the low 64 bits are all zero.
         if self.scale <= -64 {
             return 0;
         }
@@ -87,10 +87,10 @@ impl Decimal {
         low.to_u64().map_or(0, u64::cast_signed)
     }
 
-    /// The value without its fraction (Java's `toBigInteger`). A number of a scale far below zero is as long as that:
-    /// look at the scale first where the number is somebody else's.
+    /// Returns the integer part, like Java's `toBigInteger`. A large negative scale produces that many digits, so check
+    /// the scale first if the number is untrusted.
     pub fn truncated(&self) -> BigInt {
-        // Ten to a power of more than a number has bits is greater than the number.
+        // If the scale exceeds the number of bits, 10^scale is greater than the unscaled value.
         if i64::from(self.scale) > i64::try_from(self.unscaled.bits()).unwrap_or(i64::MAX) {
             return BigInt::ZERO;
         }
@@ -106,7 +106,8 @@ impl Decimal {
     }
 }
 
-/// Java's `BigDecimal#toString`: plain when the scale is not negative and the exponent is at least -6, else scientific.
+/// Formats like Java's `BigDecimal#toString`: plain notation if the scale is not negative and the exponent is at least
+/// -6, otherwise scientific notation.
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sign = if self.unscaled.sign() == Sign::Minus {
@@ -144,7 +145,8 @@ impl fmt::Display for Decimal {
 impl FromStr for Decimal {
     type Err = ConnectorError;
 
-    /// Java's `new BigDecimal(text)`: an optional sign, digits, an optional fraction, an optional exponent.
+    /// Parses like Java's `new BigDecimal(text)`: an optional sign, digits, an optional fraction and an optional
+    /// exponent.
     fn from_str(text: &str) -> Result<Self, ConnectorError> {
         let bad = || ConnectorError::data("the text is not a decimal number");
         let (mantissa, exponent) = match text.split_once(['e', 'E']) {

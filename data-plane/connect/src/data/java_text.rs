@@ -1,15 +1,15 @@
-//! The text that Java's `toString` gives for a value: what StringConverter and the file sink write.
+//! Formats values like Java's `toString`. StringConverter and the file sink write this text.
 
 use std::fmt::{self, Write};
 
 use crate::data::{Struct, Value};
 
-/// Where Java writes numbers without an exponent, as ryu does there.
+/// The range in which Java writes numbers without an exponent. `ryu` does the same in this range.
 const PLAIN_FROM: f64 = 1e-3;
 const PLAIN_BELOW: f64 = 1e7;
 
-/// Appends `value.toString()` as Java has it. `byte[]` has no stable text in Java (an object identity); here it is
-/// `[B@` and the length, so that equal records give equal text.
+/// Appends the text of Java's `value.toString()`. Java prints a `byte[]` as its object identity, which is not stable.
+/// This function prints `[B@` and the length instead, so that equal records produce equal text.
 pub fn append(out: &mut String, value: &Value) {
     let written = match value {
         Value::Null => write!(out, "null"),
@@ -40,7 +40,7 @@ pub fn append(out: &mut String, value: &Value) {
     debug_assert!(written.is_ok(), "writing to a string cannot go wrong");
 }
 
-/// [`append`] into a new string.
+/// Like [`append`], but returns a new string.
 pub fn to_string(value: &Value) -> String {
     let mut out = String::new();
     append(&mut out, value);
@@ -90,7 +90,8 @@ fn append_struct(out: &mut String, value: &Struct) {
     out.push('}');
 }
 
-/// Java's `Double.toString`: shortest digits that read back, `1.0E10` outside `[1e-3, 1e7)`.
+/// Formats like Java's `Double.toString`: the shortest digits that round-trip, in scientific notation (`1.0E10`)
+/// outside `[1e-3, 1e7)`.
 pub fn float64(value: f64) -> String {
     let mut out = String::new();
     let written = append_float64(&mut out, value);
@@ -98,7 +99,7 @@ pub fn float64(value: f64) -> String {
     out
 }
 
-/// Java's `Float.toString`.
+/// Formats like Java's `Float.toString`.
 pub fn float32(value: f32) -> String {
     let mut out = String::new();
     let written = append_float32(&mut out, value);
@@ -106,10 +107,10 @@ pub fn float32(value: f32) -> String {
     out
 }
 
-/// Appends [`float64`].
+/// Appends the text of [`float64`] to `out`.
 ///
 /// # Errors
-/// Those of `out`.
+/// If writing to `out` fails.
 pub fn append_float64(out: &mut impl Write, value: f64) -> fmt::Result {
     if !value.is_finite() {
         return out.write_str(non_finite(value.is_nan(), value > 0.0));
@@ -123,17 +124,18 @@ pub fn append_float64(out: &mut impl Write, value: f64) -> fmt::Result {
     let mut digits = Scientific::default();
     write!(digits, "{value:e}")?;
     if digits.has_one_digit() {
-        // Java writes at least two digits, and the nearest two need not end in 0.
+        // Java writes at least two significant digits, and in the closest two-digit form the second digit is not always
+        // 0.
         digits = Scientific::default();
         write!(digits, "{value:.1e}")?;
     }
     digits.append(out)
 }
 
-/// Appends [`float32`].
+/// Appends the text of [`float32`] to `out`.
 ///
 /// # Errors
-/// Those of `out`.
+/// If writing to `out` fails.
 pub fn append_float32(out: &mut impl Write, value: f32) -> fmt::Result {
     if !value.is_finite() {
         return out.write_str(non_finite(value.is_nan(), value > 0.0));
@@ -150,12 +152,13 @@ pub fn append_float32(out: &mut impl Write, value: f32) -> fmt::Result {
     digits.append(out)
 }
 
-/// Java's `Double.parseDouble`, hexadecimal numbers left out: `1.5`, ` 1e3d`, `NaN`, `-Infinity`.
+/// Parses like Java's `Double.parseDouble`, for example `1.5`, ` 1e3d`, `NaN` or `-Infinity`. Hexadecimal notation is
+/// not supported.
 pub fn parse_float64(text: &str) -> Option<f64> {
     parse_float(text)
 }
 
-/// Java's `Float.parseFloat`; as [`parse_float64`].
+/// Parses like Java's `Float.parseFloat`. See [`parse_float64`].
 pub fn parse_float32(text: &str) -> Option<f32> {
     parse_float(text)
 }
@@ -179,8 +182,8 @@ fn non_finite(nan: bool, positive: bool) -> &'static str {
     }
 }
 
-/// A number between [`PLAIN_FROM`] and [`PLAIN_BELOW`] that four decimals tell exactly, such as a price. Its digits are
-/// found with a fraction of the work that others need.
+/// A fast path for formatting a number between [`PLAIN_FROM`] and [`PLAIN_BELOW`] that has at most four decimal places,
+/// such as a price.
 struct FewDecimals {
     negative: bool,
     /// The number times [`FewDecimals::SCALE`].
@@ -193,11 +196,11 @@ impl FewDecimals {
 
     fn of(value: f64) -> Option<Self> {
         const SCALE: f64 = 10_000.0;
-        // Numbers from here on have no fraction, and their lowest 52 bits count from 0.
+        // 2^52. Adding it rounds to an integer, which can then be read from the low 52 bits.
         const WHOLE: f64 = 4_503_599_627_370_496.0;
         let shifted = value.abs() * SCALE + WHOLE;
-        // Both sides of the quotient are exact, so it is the number that these digits mean. Fewer than 16 digits that mean
-        // the same number are the same digits, so there are no shorter ones.
+        // Both operands of the division are exact, so the quotient is the double that these digits parse to. Distinct
+        // decimals with fewer than 16 digits parse to distinct doubles, so no shorter form exists.
         ((shifted - WHOLE) / SCALE == value.abs()).then(|| Self {
             negative: value < 0.0,
             scaled: shifted.to_bits() & ((1 << 52) - 1),
@@ -215,7 +218,7 @@ impl FewDecimals {
             *digit += (rest % 10).to_le_bytes()[0];
             rest /= 10;
         }
-        // At least one stays.
+        // Strip trailing zeros, but keep at least one decimal place.
         let zeros = decimals
             .iter()
             .skip(2)
@@ -227,10 +230,10 @@ impl FewDecimals {
     }
 }
 
-/// A number as Rust writes it in scientific notation, `-1.2345e10`, kept off the heap.
+/// A stack buffer for a number in Rust's scientific notation, such as `-1.2345e10`.
 #[derive(Default)]
 struct Scientific {
-    /// 17 digits, a point, two signs, `e` and an exponent of three digits are 24.
+    /// 24 bytes hold 17 digits, a decimal point, two signs, `e` and a three-digit exponent.
     bytes: [u8; 24],
     length: usize,
 }
@@ -266,7 +269,7 @@ impl Scientific {
         if !(-3..7).contains(&exponent) {
             return write!(out, "{first}.{rest}E{exponent}");
         }
-        // One zero stands for no digits at all; it is not one to be moved before the point.
+        // A fraction of `0` is only a placeholder and must not be shifted before the decimal point.
         let rest = if rest == "0" { "" } else { rest };
         let Ok(moved) = usize::try_from(exponent) else {
             let zeros = usize::try_from(-exponent - 1).unwrap_or_default();
@@ -280,7 +283,7 @@ impl Scientific {
     }
 }
 
-/// Java's `Date.toString` in UTC: `Thu Jan 01 00:00:00 UTC 1970`.
+/// Formats like Java's `Date.toString` in UTC: `Thu Jan 01 00:00:00 UTC 1970`.
 fn date(millis: i64) -> String {
     const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
     const MONTHS: [&str; 12] = [
@@ -296,9 +299,9 @@ fn date(millis: i64) -> String {
     format!("{weekday} {month} {day:02} {hour:02}:{minute:02}:{second:02} UTC {year}")
 }
 
-/// Year, month and day of a number of days since 1970-01-01 in the proleptic Gregorian calendar.
+/// Converts days since 1970-01-01 to year, month and day in the proleptic Gregorian calendar.
 pub fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    // Counted from 0000-03-01, so that the leap day is the last of a year.
+    // Count from 0000-03-01, so that the leap day is the last day of a year.
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
     let day_of_era = days.rem_euclid(146_097);

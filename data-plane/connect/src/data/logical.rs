@@ -13,14 +13,14 @@ pub const DATE: &str = "org.apache.kafka.connect.data.Date";
 pub const TIME: &str = "org.apache.kafka.connect.data.Time";
 /// Name of the logical type Timestamp: INT64, milliseconds since the epoch.
 pub const TIMESTAMP: &str = "org.apache.kafka.connect.data.Timestamp";
-/// Parameter of a Decimal schema that holds its scale.
+/// The Decimal schema parameter that holds the scale.
 pub const SCALE: &str = "scale";
-/// The longest number that is read: 9,864 digits.
+/// The maximum size of an encoded Decimal, equivalent to 9,864 digits.
 const MAX_DECIMAL_BYTES: usize = 4096;
-/// Milliseconds of a day.
+/// The number of milliseconds in a day.
 pub const MILLIS_PER_DAY: i64 = 86_400_000;
 
-/// A builder for a Decimal of this scale.
+/// Returns a schema builder for a Decimal with this scale.
 pub fn decimal(scale: i32) -> SchemaBuilder {
     SchemaBuilder::new(Type::Bytes)
         .name(DECIMAL)
@@ -28,25 +28,25 @@ pub fn decimal(scale: i32) -> SchemaBuilder {
         .version(1)
 }
 
-/// A builder for a Date.
+/// Returns a schema builder for a Date.
 pub fn date() -> SchemaBuilder {
     SchemaBuilder::new(Type::Int32).name(DATE).version(1)
 }
 
-/// A builder for a Time.
+/// Returns a schema builder for a Time.
 pub fn time() -> SchemaBuilder {
     SchemaBuilder::new(Type::Int32).name(TIME).version(1)
 }
 
-/// A builder for a Timestamp.
+/// Returns a schema builder for a Timestamp.
 pub fn timestamp() -> SchemaBuilder {
     SchemaBuilder::new(Type::Int64).name(TIMESTAMP).version(1)
 }
 
-/// The scale of a Decimal schema.
+/// Returns the scale of a Decimal schema.
 ///
 /// # Errors
-/// `Data` when the parameter is missing or no integer.
+/// `Data` if the `scale` parameter is missing or is not an integer.
 pub fn decimal_scale(schema: &Schema) -> Result<i32> {
     let text = schema
         .parameter(SCALE)
@@ -56,10 +56,10 @@ pub fn decimal_scale(schema: &Schema) -> Result<i32> {
     })
 }
 
-/// The bytes of a Decimal: two's complement, big-endian, unscaled.
+/// Encodes a Decimal as the big-endian two's complement bytes of its unscaled value.
 ///
 /// # Errors
-/// `Data` when the value's scale is not the schema's.
+/// `Data` if the value's scale differs from the schema's.
 pub fn decimal_to_bytes(schema: &Schema, value: &Decimal) -> Result<SmallVec<[u8; 16]>> {
     let scale = decimal_scale(schema)?;
     if value.scale() != scale {
@@ -71,11 +71,11 @@ pub fn decimal_to_bytes(schema: &Schema, value: &Decimal) -> Result<SmallVec<[u8
     Ok(value.unscaled_bytes())
 }
 
-/// The Decimal of such bytes.
+/// Decodes a Decimal. The inverse of [`decimal_to_bytes`].
 ///
 /// # Errors
-/// `Data` when there are more than 4,096 of them: the time that it takes to write a number as text grows faster than its
-/// length.
+/// `Data` if there are more than 4,096 bytes. The limit exists because formatting a number takes superlinear time in
+/// its length.
 pub fn decimal_from_bytes(bytes: &[u8], scale: i32) -> Result<Decimal> {
     if bytes.len() > MAX_DECIMAL_BYTES {
         return Err(ConnectorError::data(format!(
@@ -86,10 +86,10 @@ pub fn decimal_from_bytes(bytes: &[u8], scale: i32) -> Result<Decimal> {
     Ok(Decimal::from_bytes(bytes, scale))
 }
 
-/// Days since the epoch.
+/// Encodes a Date: converts milliseconds since the epoch to days since the epoch.
 ///
 /// # Errors
-/// `Data` when the instant is not midnight in UTC.
+/// `Data` if the instant is not midnight UTC.
 pub fn date_to_days(millis: i64) -> Result<i32> {
     if millis.rem_euclid(MILLIS_PER_DAY) != 0 {
         return Err(ConnectorError::data(
@@ -100,10 +100,10 @@ pub fn date_to_days(millis: i64) -> Result<i32> {
         .map_err(|cause| ConnectorError::data("the date lies beyond what a Date can hold").with_source(cause))
 }
 
-/// Milliseconds since midnight.
+/// Encodes a Time: converts an instant to milliseconds since midnight.
 ///
 /// # Errors
-/// `Data` when the instant is not on 1970-01-01.
+/// `Data` if the instant is not on 1970-01-01.
 pub fn time_to_millis(millis: i64) -> Result<i32> {
     if !(0..=MILLIS_PER_DAY).contains(&millis) {
         return Err(ConnectorError::data(
@@ -114,15 +114,15 @@ pub fn time_to_millis(millis: i64) -> Result<i32> {
         .map_err(|cause| ConnectorError::data("the time lies beyond a day").with_source(cause))
 }
 
-/// The instant of a number of days since the epoch.
+/// Decodes a Date: converts days since the epoch to milliseconds since the epoch.
 pub fn days_to_date(days: i32) -> i64 {
     i64::from(days) * MILLIS_PER_DAY
 }
 
-/// The instant of a number of milliseconds since midnight.
+/// Decodes a Time: converts milliseconds since midnight to an instant on 1970-01-01.
 ///
 /// # Errors
-/// `Data` when it lies outside a day.
+/// `Data` if `millis` is negative or more than one day.
 pub fn millis_to_time(millis: i32) -> Result<i64> {
     let millis = i64::from(millis);
     if !(0..=MILLIS_PER_DAY).contains(&millis) {

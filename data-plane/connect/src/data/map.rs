@@ -1,4 +1,4 @@
-//! Maps: values by keys of any type, in the order of insertion.
+//! Insertion-ordered maps with keys of any type.
 
 mod key;
 
@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use crate::data::Value;
 use key::Key;
 
-/// A map in the order of insertion. Keys are unique; look-up is linear, maps of records are small.
+/// An insertion-ordered map with unique keys. Lookup is a linear scan, because maps in records are usually small.
 #[derive(Clone, Debug, Default)]
 pub struct Map {
     entries: Vec<(Value, Value)>,
@@ -19,7 +19,7 @@ impl Map {
         Self::default()
     }
 
-    /// A map of these entries. Of a key that is there several times the first place and the last value count.
+    /// Creates a map from entries. A duplicate key keeps its first position and takes its last value.
     pub fn from_entries(entries: Vec<(Value, Value)>) -> Self {
         if all_keys_differ(&entries) {
             return Self { entries };
@@ -42,13 +42,14 @@ impl Map {
         }
     }
 
-    /// [`Map::from_entries`] without a look at the keys: the fast way for who knows that no two are equal.
+    /// Like [`Map::from_entries`], but faster because it skips the duplicate check. The caller must ensure that all
+    /// keys are distinct.
     pub fn of_distinct(entries: Vec<(Value, Value)>) -> Self {
         debug_assert!(first_places(&entries).iter().copied().eq(0..entries.len()));
         Self { entries }
     }
 
-    /// The value of a text key.
+    /// Returns the value for a string key.
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.entries
             .iter()
@@ -56,7 +57,7 @@ impl Map {
             .map(|(_, value)| value)
     }
 
-    /// Sets the value of a key; a key that exists keeps its place. Returns the old value.
+    /// Sets the value for a key and returns the previous value. An existing key keeps its position.
     pub fn insert(&mut self, key: Value, value: Value) -> Option<Value> {
         match self.entries.iter_mut().find(|(k, _)| *k == key) {
             Some((_, old)) => Some(std::mem::replace(old, value)),
@@ -67,13 +68,13 @@ impl Map {
         }
     }
 
-    /// Removes a text key.
+    /// Removes a string key and returns its value.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let index = self.entries.iter().position(|(k, _)| k.as_str() == Some(key))?;
         Some(self.entries.remove(index).1)
     }
 
-    /// The entries in the order of insertion.
+    /// Iterates over the entries in insertion order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Value, &Value)> {
         self.entries.iter().map(|(key, value)| (key, value))
     }
@@ -83,7 +84,7 @@ impl Map {
         self.entries.len()
     }
 
-    /// Whether there is no entry.
+    /// Whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -104,7 +105,7 @@ impl IntoIterator for Map {
     }
 }
 
-/// Maps are equal when they hold the same entries, whatever the order. Nearly always the order is the same too.
+/// Maps are equal if they hold the same entries in any order. The common case of identical order is checked first.
 impl PartialEq for Map {
     fn eq(&self, other: &Self) -> bool {
         self.entries == other.entries
@@ -116,10 +117,10 @@ impl PartialEq for Map {
     }
 }
 
-/// Up to here keys are compared with each other.
+/// The largest map for which duplicate keys are detected without a hash table.
 const FEW: usize = 32;
 
-/// Whether no key is there twice, as far as that can be said quickly: false may be wrong.
+/// A fast check that all keys are distinct. May return false even if they are.
 fn all_keys_differ(entries: &[(Value, Value)]) -> bool {
     if entries.len() > FEW {
         return false;
@@ -129,7 +130,7 @@ fn all_keys_differ(entries: &[(Value, Value)]) -> bool {
         let Value::String(text) = key else {
             return false;
         };
-        // A mark that no other key has left means that the key is new, without comparing it.
+        // If no earlier key has set this bit, the key is new and needs no comparison.
         let mark = mark(text);
         let is_new = marks & mark == 0 || entries[..index].iter().all(|(other, _)| other != key);
         marks |= mark;
@@ -137,7 +138,7 @@ fn all_keys_differ(entries: &[(Value, Value)]) -> bool {
     })
 }
 
-/// One of 64 bits, from the length of a text and its last bytes.
+/// Hashes a string to one of 64 bits, using its length and last two bytes.
 fn mark(text: &str) -> u64 {
     let last = text
         .bytes()
@@ -148,7 +149,7 @@ fn mark(text: &str) -> u64 {
     1 << (last.wrapping_add(length.wrapping_mul(11)) % 64)
 }
 
-/// For each entry the index of the first with its key.
+/// Returns, for each entry, the index of the first entry with the same key.
 fn first_places(entries: &[(Value, Value)]) -> Vec<usize> {
     let mut by_key: HashMap<Key<'_>, usize> = HashMap::with_capacity(entries.len());
     let places = entries.iter().enumerate();

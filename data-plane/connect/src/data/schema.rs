@@ -1,4 +1,4 @@
-//! Schemas: what a value is, shared by every record that has it. Not the values themselves.
+//! Schemas, which describe the structure of values and are shared between records.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -12,10 +12,10 @@ mod builder;
 
 pub use builder::SchemaBuilder;
 
-/// A schema that is shared between records. Compare with [`Schema::same`], which looks at the pointer first.
+/// A schema shared between records. Compare with [`Schema::same`], which checks pointer equality first.
 pub type SchemaRef = Arc<Schema>;
 
-/// The kind of a value. Names as Kafka Connect's `Schema.Type`.
+/// The type of a value. The names match Kafka Connect's `Schema.Type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each is named after what it is")]
 pub enum Type {
@@ -52,7 +52,7 @@ impl Type {
         }
     }
 
-    /// Neither array, map nor struct.
+    /// Whether the type is anything other than an array, map or struct.
     pub fn is_primitive(self) -> bool {
         !matches!(self, Self::Array | Self::Map | Self::Struct)
     }
@@ -67,17 +67,17 @@ impl fmt::Display for Type {
 /// A field of a struct schema. Equality includes the index, as in Kafka Connect.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Field {
-    /// Unique in its struct.
+    /// The name, which is unique within the struct.
     pub name: Arc<str>,
-    /// Position of the value in [`Struct`](crate::Struct), from 0.
+    /// The zero-based position of the field's value in a [`Struct`](crate::Struct).
     pub index: usize,
-    /// What the field holds.
+    /// The schema of the field's value.
     pub schema: SchemaRef,
 }
 
-/// What a value is: its type, whether it may be null, its default, and for logical types its name.
+/// Describes a value: its type, whether it is optional, its default, and the name of its logical type, if any.
 ///
-/// Built once by [`SchemaBuilder`] and then immutable and shared.
+/// A schema is built with [`SchemaBuilder`] and is then immutable and shared.
 #[derive(Debug)]
 pub struct Schema {
     kind: Type,
@@ -104,7 +104,7 @@ impl Schema {
         self.optional
     }
 
-    /// The value that stands for null, if there is one.
+    /// The default value that replaces null, if any.
     pub fn default_value(&self) -> Option<&Value> {
         self.default.as_ref()
     }
@@ -114,22 +114,22 @@ impl Schema {
         self.name.as_deref()
     }
 
-    /// The version that the author of the schema gave it.
+    /// The version assigned by the schema's author.
     pub fn version(&self) -> Option<i32> {
         self.version
     }
 
-    /// Documentation.
+    /// The documentation text.
     pub fn doc(&self) -> Option<&str> {
         self.doc.as_deref()
     }
 
-    /// Further text attributes, in the order in which they were given.
+    /// The schema's string parameters, in insertion order.
     pub fn parameters(&self) -> &IndexMap<Arc<str>, Arc<str>> {
         &self.parameters
     }
 
-    /// One text attribute.
+    /// Looks up a parameter by key.
     pub fn parameter(&self, key: &str) -> Option<&str> {
         self.parameters.get(key).map(AsRef::as_ref)
     }
@@ -139,27 +139,27 @@ impl Schema {
         &self.fields
     }
 
-    /// One field of a struct schema.
+    /// Looks up a field of a struct schema by name.
     pub fn field(&self, name: &str) -> Option<&Field> {
         self.index_by_name.get(name).map(|&index| &self.fields[index])
     }
 
-    /// The schema of the keys of a map.
+    /// The key schema of a map.
     pub fn key_schema(&self) -> Option<&SchemaRef> {
         self.key_schema.as_ref()
     }
 
-    /// The schema of the values of a map or of the elements of an array.
+    /// The value schema of a map, or the element schema of an array.
     pub fn value_schema(&self) -> Option<&SchemaRef> {
         self.value_schema.as_ref()
     }
 
-    /// Whether two shared schemas are equal; the pointers are compared first, so the common case costs nothing.
+    /// Whether two shared schemas are equal. Pointers are compared first, so the common case is cheap.
     pub fn same(a: &SchemaRef, b: &SchemaRef) -> bool {
         Arc::ptr_eq(a, b) || a == b
     }
 
-    /// [`Schema::same`] where a record may have no schema.
+    /// Like [`Schema::same`], for schemas that may be absent.
     pub fn same_option(a: Option<&SchemaRef>, b: Option<&SchemaRef>) -> bool {
         match (a, b) {
             (Some(a), Some(b)) => Self::same(a, b),
@@ -168,18 +168,18 @@ impl Schema {
         }
     }
 
-    /// A shared required schema of a primitive type without attributes.
+    /// Returns the shared schema for a required primitive type with no other attributes.
     pub fn required(kind: Type) -> SchemaRef {
         plain(kind, false)
     }
 
-    /// A shared optional schema of a primitive type without attributes.
+    /// Returns the shared schema for an optional primitive type with no other attributes.
     pub fn optional(kind: Type) -> SchemaRef {
         plain(kind, true)
     }
 }
 
-/// The schemas without attributes exist once a process, so that comparing them is comparing pointers.
+/// Schemas without attributes are process-wide singletons, so comparing them is a pointer comparison.
 fn plain(kind: Type, optional: bool) -> SchemaRef {
     use std::sync::OnceLock;
     const KINDS: [Type; 9] = [

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::data::{Field, SchemaRef, Type, Value, validate};
 use crate::error::{ConnectorError, Result};
 
-/// A value of a struct schema. Fields are positional: `values[field.index]`.
+/// A value with a struct schema. Fields are stored by position: `values[field.index]`.
 #[derive(Clone, Debug)]
 pub struct Struct {
     schema: SchemaRef,
@@ -13,10 +13,10 @@ pub struct Struct {
 }
 
 impl Struct {
-    /// A struct with every field null.
+    /// Creates a struct with every field set to null.
     ///
     /// # Errors
-    /// `Data` when the schema is no struct schema.
+    /// `Data` if `schema` is not a struct schema.
     pub fn new(schema: SchemaRef) -> Result<Self> {
         if schema.kind() != Type::Struct {
             return Err(ConnectorError::data(format!("Not a struct schema: {schema}")));
@@ -25,11 +25,11 @@ impl Struct {
         Ok(Self { schema, values })
     }
 
-    /// A struct of these values, one for each field in order. The values are not validated: the fast way for a source
-    /// that built the schema itself.
+    /// Creates a struct from one value per field, in field order. The values are not validated, which makes this the
+    /// fast path for a source that built the schema itself.
     ///
     /// # Errors
-    /// `Bug` when the number of values differs from the number of fields.
+    /// `Bug` if the number of values differs from the number of fields.
     #[inline]
     pub fn of(schema: SchemaRef, values: Vec<Value>) -> Result<Self> {
         if values.len() != schema.fields().len() {
@@ -47,20 +47,20 @@ impl Struct {
         &self.schema
     }
 
-    /// The stored values in field order, defaults not applied.
+    /// The stored values in field order, without defaults applied.
     pub fn values(&self) -> &[Value] {
         &self.values
     }
 
-    /// The stored values in field order, without a copy.
+    /// Consumes the struct and returns the stored values in field order.
     pub fn into_values(self) -> Vec<Value> {
         self.values
     }
 
-    /// The value of the field with this index; the field's default when the stored value is null.
+    /// Returns the value of the field at `index`, or the field's default if the stored value is null.
     ///
     /// # Panics
-    /// When there is no such field; indexes come from the struct's own schema.
+    /// If `index` is out of range. Take indexes from the struct's own schema.
     pub fn get_at(&self, index: usize) -> &Value {
         let value = &self.values[index];
         match (value, self.schema.fields()[index].schema.default_value()) {
@@ -69,26 +69,26 @@ impl Struct {
         }
     }
 
-    /// The value of a field by name; the field's default when the stored value is null.
+    /// Returns the value of the named field, or the field's default if the stored value is null.
     ///
     /// # Errors
-    /// `Data` when there is no such field.
+    /// `Data` if there is no such field.
     pub fn get(&self, name: &str) -> Result<&Value> {
         Ok(self.get_at(self.lookup(name)?.index))
     }
 
-    /// The stored value of a field, null if it was not set.
+    /// Returns the stored value of the named field, which is null if it was not set.
     ///
     /// # Errors
-    /// `Data` when there is no such field.
+    /// `Data` if there is no such field.
     pub fn get_without_default(&self, name: &str) -> Result<&Value> {
         Ok(&self.values[self.lookup(name)?.index])
     }
 
-    /// [`Struct::get`] of a field that has to be of this type.
+    /// Like [`Struct::get`], but also checks the field's type.
     ///
     /// # Errors
-    /// `Data` when there is no such field or it is of another type.
+    /// `Data` if there is no such field or it has a different type.
     pub fn get_of_type(&self, name: &str, kind: Type) -> Result<&Value> {
         let field = self.lookup(name)?;
         if field.schema.kind() != kind {
@@ -99,10 +99,10 @@ impl Struct {
         Ok(self.get_at(field.index))
     }
 
-    /// Sets a field after checking the value against the field's schema.
+    /// Validates the value against the field's schema and sets the field.
     ///
     /// # Errors
-    /// `Data` when there is no such field or the value does not fit it.
+    /// `Data` if there is no such field or the value does not match its schema.
     pub fn put(&mut self, name: &str, value: Value) -> Result<&mut Self> {
         let (index, schema) = {
             let field = self.lookup(name)?;
@@ -113,10 +113,10 @@ impl Struct {
         Ok(self)
     }
 
-    /// Checks that every required field has a value that fits.
+    /// Validates every field against its schema.
     ///
     /// # Errors
-    /// `Data` naming the first field that does not fit.
+    /// `Data`, naming the first invalid field.
     pub fn validate(&self) -> Result<()> {
         for field in self.schema.fields() {
             validate::named(

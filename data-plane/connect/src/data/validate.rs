@@ -1,22 +1,22 @@
-//! Checks a value against a schema, with the messages of Kafka Connect's `ConnectSchema#validateValue`.
+//! Validates a value against a schema. Error messages match Kafka Connect's `ConnectSchema#validateValue`.
 
 use std::fmt;
 
 use crate::data::{Schema, Type, Value, logical};
 use crate::error::{ConnectorError, Result};
 
-/// Where in a record the value stands, for messages.
+/// The location of a value within a record, for error messages.
 #[derive(Clone, Copy, Debug)]
 pub enum Place<'a> {
-    /// The whole value.
+    /// The top-level value.
     Value,
     /// A field of a struct.
     Field(&'a str),
-    /// An element of an array, itself in the field (if it is in one).
+    /// An array element, with the name of the enclosing field, if any.
     Element(Option<&'a str>),
-    /// A key of a map.
+    /// A map key, with the name of the enclosing field, if any.
     MapKey(Option<&'a str>),
-    /// A value of a map.
+    /// A map value, with the name of the enclosing field, if any.
     MapValue(Option<&'a str>),
 }
 
@@ -46,21 +46,21 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// Checks a whole value.
+/// Validates a top-level value.
 ///
 /// # Errors
-/// `Data` saying what does not fit and where.
+/// `Data`, describing the mismatch and its location.
 pub fn value(schema: &Schema, value: &Value) -> Result<()> {
     named(&Place::Value, schema, value)
 }
 
-/// Checks a value that stands at `place`.
+/// Validates the value located at `place`.
 ///
 /// # Errors
-/// `Data` saying what does not fit and where.
+/// `Data`, describing the mismatch and its location.
 pub fn named(place: &Place<'_>, schema: &Schema, value: &Value) -> Result<()> {
     if value.is_null() {
-        // A default stands for null, so it is as good as optional.
+        // Null is also valid if the schema has a default to replace it.
         if schema.is_optional() || schema.default_value().is_some() {
             return Ok(());
         }

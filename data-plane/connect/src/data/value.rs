@@ -1,13 +1,13 @@
-//! Values: one enum for everything a record can hold. Cheap to clone where it can be: text and bytes are shared slices.
+//! The enum of all values that a record can hold. Strings and bytes are shared slices, so they are cheap to clone.
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
 use crate::data::{Decimal, Map, Struct, Type};
 
-/// A value of the Connect data model.
+/// A value in the Connect data model.
 ///
-/// `PartialEq` compares floats by their bits' meaning in Rust, so a NaN differs from itself.
+/// `PartialEq` compares floats as Rust does, so NaN is not equal to itself.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(missing_docs, reason = "variants named after the schema type need no more")]
 pub enum Value {
@@ -22,15 +22,15 @@ pub enum Value {
     Boolean(bool),
     /// UTF-8 text, often a slice of the buffer it was read from.
     String(ByteString),
-    /// Often a slice of the buffer it was read from.
+    /// Binary data, often a slice of the buffer it was read from.
     Bytes(Bytes),
     Array(Vec<Value>),
     Map(Map),
     Struct(Struct),
     /// The value of the logical type Decimal (`java.math.BigDecimal`).
     Decimal(Decimal),
-    /// A value of the logical types Date, Time or Timestamp: milliseconds since 1970-01-01T00:00:00Z
-    /// (`java.util.Date`, one class for the three). The schema says which of them it is.
+    /// A value of the logical type Date, Time or Timestamp, in milliseconds since 1970-01-01T00:00:00Z. As with
+    /// `java.util.Date`, one representation serves all three, and the schema tells them apart.
     #[doc(alias = "java.util.Date")]
     Instant(i64),
 }
@@ -41,12 +41,12 @@ impl Value {
         matches!(self, Self::Null)
     }
 
-    /// A text value.
+    /// Creates a string value.
     pub fn string(text: impl Into<ByteString>) -> Self {
         Self::String(text.into())
     }
 
-    /// How many values this is, with all that are within it.
+    /// Counts this value and all values nested in it.
     pub fn count(&self) -> usize {
         1 + match self {
             Self::Array(elements) => elements.iter().map(Self::count).sum(),
@@ -56,7 +56,7 @@ impl Value {
         }
     }
 
-    /// The text, if this is a string.
+    /// Returns the text if this value is a string.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::String(text) => Some(text),
@@ -64,7 +64,7 @@ impl Value {
         }
     }
 
-    /// The struct, if this is one.
+    /// Returns the struct if this value is a struct.
     pub fn as_struct(&self) -> Option<&Struct> {
         match self {
             Self::Struct(value) => Some(value),
@@ -72,7 +72,7 @@ impl Value {
         }
     }
 
-    /// The map, if this is one.
+    /// Returns the map if this value is a map.
     pub fn as_map(&self) -> Option<&Map> {
         match self {
             Self::Map(value) => Some(value),
@@ -80,7 +80,7 @@ impl Value {
         }
     }
 
-    /// The number, if this is one of the four integer types.
+    /// Returns the number if this value has one of the four integer types.
     pub fn as_integer(&self) -> Option<i64> {
         match self {
             Self::Int8(n) => Some(i64::from(*n)),
@@ -91,7 +91,7 @@ impl Value {
         }
     }
 
-    /// The schema type that this value has when it has no schema; `None` for null, Decimal and Instant.
+    /// The schema type inferred for a schemaless value, or `None` for null, Decimal and Instant.
     pub fn natural_type(&self) -> Option<Type> {
         Some(match self {
             Self::Null | Self::Decimal(_) | Self::Instant(_) => return None,
@@ -110,7 +110,7 @@ impl Value {
         })
     }
 
-    /// The Java class that Kafka Connect's messages name for this value, for example `java.lang.Long`.
+    /// The Java class name that Kafka Connect's error messages use for this value, for example `java.lang.Long`.
     pub fn java_class(&self) -> &'static str {
         match self {
             Self::Null => "null",

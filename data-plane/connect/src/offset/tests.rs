@@ -1,4 +1,4 @@
-//! Source partitions and offsets as JSON.
+//! Tests for the JSON form of source partitions and offsets.
 
 use proptest::prelude::*;
 

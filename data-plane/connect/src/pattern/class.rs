@@ -1,10 +1,10 @@
-//! Character classes. Java's have intersections, unions and ranges as the engine's do, but neither differences (`--`,
-//! `~~`) nor names in `[:…:]`.
+//! Translates character classes. Java and the regex engine both support intersections, unions and ranges, but Java has
+//! neither set differences (`--`, `~~`) nor `[:name:]` classes.
 
 use super::escape;
 use super::translate::{Problem, Source};
 
-/// A class whose `[` was taken.
+/// Translates a character class whose opening `[` has been consumed.
 pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Problem> {
     out.push('[');
     if source.eat('^') {
@@ -13,7 +13,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Pro
     if source.eat(']') {
         out.push_str("\\]");
     }
-    // The last character that stood for itself, and the one before if the last was a dash between two.
+    // `last` is the previous literal character. `range_start` is the character before a `-` that starts a range.
     let (mut last, mut range_start) = (None, None);
     let mut is_empty = true;
     while let Some(c) = source.next() {
@@ -26,15 +26,15 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Pro
             '[' => translate(source, out)?,
             '\\' if source.peek().is_none() => return Err(source.problem("Unclosed character class")),
             '\\' => escape::translate(source, out, escape::Where::InClass)?,
-            // Two of these would be an operator of the engine.
+            // The regex engine would read `--` or `~~` as an operator.
             '-' | '~' if last == Some(c) => {
                 out.push('\\');
                 out.push(c);
             }
-            // Before the first member it means nothing.
+            // `&&` has no effect before the first member of the class.
             '&' if source.eat('&') => out.push_str(if is_empty { "" } else { "&&" }),
             '&' => out.push_str("\\&"),
-            // `[:` would begin a name: a range of one character does not.
+            // The regex engine would read `[:` as the start of a named class, so write `:` as a one-character range.
             ':' if is_empty => out.push_str(":-:"),
             '-' => {
                 range_start = last;
@@ -49,7 +49,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Pro
             other => out.push(other),
         }
         is_empty = false;
-        // The end of a range begins no other.
+        // The end of one range cannot start another.
         last = Some(c).filter(|c| start.is_none() && !matches!(c, '[' | '\\' | '&'));
     }
     Err(Problem {

@@ -1,21 +1,21 @@
-//! What follows a backslash.
+//! Translates backslash escapes.
 
 use std::fmt::Write;
 
 use super::translate::{Problem, Source};
 
-/// Line ends of one character.
+/// The single-character line terminators.
 const LINE_ENDS: &str = r"\n\x0B\f\r\x{85}\x{2028}\x{2029}";
 const BLANKS: &str = r" \t\x{A0}\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}";
 
-/// Where the escape stands.
+/// Whether the escape is inside a character class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Where {
     Outside,
     InClass,
 }
 
-/// An escape whose backslash was taken.
+/// Translates an escape whose backslash has been consumed.
 pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> Result<(), Problem> {
     let Some(c) = source.next() else {
         return Err(source.problem("Unexpected internal error"));
@@ -47,7 +47,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> 
     Ok(())
 }
 
-/// What is possible outside of classes only.
+/// Translates the escapes that are valid only outside a character class.
 fn outside(source: &mut Source, out: &mut String, c: char) -> Result<(), Problem> {
     match c {
         'b' if source.peek() == Some('{') => return Err(unsupported(source)),
@@ -70,7 +70,7 @@ fn unsupported(source: &Source) -> Problem {
     }
 }
 
-/// All up to `\E`, or to the end, stands for itself.
+/// Copies the text up to `\E`, or to the end of the pattern, as literals.
 fn quoted(source: &mut Source, out: &mut String) {
     while !source.eat_all("\\E") {
         match source.next() {
@@ -95,7 +95,7 @@ fn coded_literal(out: &mut String, code: u32) {
     append(out, format_args!(r"\x{{{code:X}}}"));
 }
 
-/// A character by its number.
+/// Translates an octal, hexadecimal, Unicode or control-character escape.
 fn coded(source: &mut Source, out: &mut String, kind: char) -> Result<(), Problem> {
     let code = match kind {
         'c' => match source.next() {
@@ -115,7 +115,7 @@ fn coded(source: &mut Source, out: &mut String, kind: char) -> Result<(), Proble
     Ok(())
 }
 
-/// Three digits if the first is at most 3, else two.
+/// Reads up to three octal digits if the first is at most 3, otherwise up to two.
 fn octal(source: &mut Source) -> Option<u32> {
     let most = if matches!(source.peek(), Some('0'..='3')) {
         3
@@ -133,7 +133,7 @@ fn hexadecimal(source: &mut Source) -> Option<u32> {
     exactly(source, 2)
 }
 
-/// Two escapes of four digits may be one character.
+/// Reads a four-digit Unicode escape. Two consecutive escapes may form a surrogate pair.
 fn unicode(source: &mut Source) -> Option<u32> {
     let first = exactly(source, 4)?;
     let after_first = source.position();
@@ -157,7 +157,8 @@ fn exactly(source: &mut Source, count: usize) -> Option<u32> {
         .filter(|_| source.position() - start == count)
 }
 
-/// A property by its name: POSIX classes are ASCII only, other names are known to the engine or to nobody.
+/// Translates a `\p` or `\P` property. POSIX classes match ASCII only. Any other name is rejected unless the regex
+/// engine knows it.
 fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), Problem> {
     let name = if source.eat('{') {
         source

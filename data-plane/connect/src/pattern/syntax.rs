@@ -1,10 +1,11 @@
-//! Java's words for the commonest mistakes in a regular expression: people look for these messages, and clients have
-//! them in their answers. Not a check: it is asked only about a pattern that the engine has refused.
+//! Produces Java's messages for the most common regex syntax errors, because users search for these messages and
+//! clients receive them in responses. This is not a validator: it runs only on patterns that the regex engine has
+//! rejected.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// What is wrong, where it is one of the mistakes that are known here.
+/// Returns Java's error message if the pattern has one of the recognized syntax errors.
 pub(super) fn java_message(pattern: &str) -> Option<String> {
     let end = pattern.chars().count();
     let (problem, index) = match scan(pattern)? {
@@ -16,7 +17,7 @@ pub(super) fn java_message(pattern: &str) -> Option<String> {
     Some(located(&problem, pattern, index))
 }
 
-/// A problem at some character of the pattern, with the pattern and a mark under the character.
+/// Formats an error as Java does: the message, the pattern, and a caret under the character at `index`.
 pub(super) fn located(problem: &str, pattern: &str, index: usize) -> String {
     let caret = if index < pattern.chars().count() {
         format!("\n{}^", " ".repeat(index))
@@ -33,12 +34,12 @@ enum Mistake {
     Dangling(char, usize),
 }
 
-/// What a `*`, `+` or `?` would stand behind.
+/// The token that precedes a `*`, `+` or `?`.
 #[derive(Clone, Copy, PartialEq)]
 enum Before {
     Nothing,
     Atom,
-    /// A `?` or `+` makes it reluctant or possessive.
+    /// A following `?` or `+` makes the quantifier reluctant or possessive.
     Quantifier,
 }
 
@@ -91,7 +92,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// Skips what follows a backslash; all up to `\E` after `\Q`.
+    /// Skips the character after a backslash. After `\Q`, skips everything up to `\E`.
     fn skip_escaped(&mut self) -> Before {
         if self.next().is_some_and(|(_, c)| c == 'Q') {
             let mut last = ' ';
@@ -105,8 +106,8 @@ impl Scanner<'_> {
         Before::Atom
     }
 
-    /// Skips to the end of a character class, whose `[` was read; false if there is none. A `]` in the first place is
-    /// an ordinary character.
+    /// Skips to the end of a character class whose `[` has been consumed. Returns false if the class is not closed. A
+    /// leading `]` is a literal.
     fn skip_class(&mut self) -> bool {
         let mut depth = 1_usize;
         self.skip_if('^');

@@ -1,4 +1,4 @@
-//! Java's regular expressions, against what Java answered.
+//! Tests `Pattern` against results recorded from Java.
 
 use super::Pattern;
 
@@ -11,7 +11,7 @@ fn vectors(kind: &'static str) -> impl Iterator<Item = Vec<String>> {
         .map(|line| line.split('\t').map(unescaped).collect())
 }
 
-/// Control characters are escaped in the file.
+/// Decodes the control characters that are escaped in the vector file.
 fn unescaped(text: &str) -> String {
     let mut out = text
         .replace("\\n", "\n")

@@ -1,17 +1,17 @@
-//! Java's syntax of regular expressions in the words of the engine. Most of it is the same; what differs is the meaning
-//! of `\d`, `\w` and `\s` (ASCII only in Java), quoting by `\Q…\E`, names of properties, and details of classes. What
-//! the engine cannot do at all is refused.
+//! Translates Java regex syntax to `fancy-regex` syntax. The two differ in the meaning of `\d`, `\w` and `\s` (ASCII
+//! only in Java), `\Q…\E` quoting, property names, and details of character classes. Constructs that the regex engine
+//! does not support are rejected.
 
 use super::{class, escape};
 
-/// What is wrong, and at which character.
+/// A syntax error and the index of the character where it occurs.
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) text: String,
     pub(super) index: usize,
 }
 
-/// The pattern as the engine reads it.
+/// Returns the pattern in the regex engine's syntax.
 pub(super) fn translate(pattern: &str) -> Result<String, Problem> {
     let mut source = Source::new(pattern);
     let mut out = String::with_capacity(pattern.len());
@@ -25,19 +25,19 @@ pub(super) fn translate(pattern: &str) -> Result<String, Problem> {
         }
     }
     if source.comments {
-        // A comment at the end goes up to a line end, which is nothing in this mode.
+        // End a trailing `#` comment with a newline, which `x` mode ignores.
         out.push_str("(?x)\n");
     }
     Ok(out)
 }
 
-/// The characters of a pattern.
+/// A cursor over the characters of a pattern.
 pub(super) struct Source {
     chars: Vec<char>,
     at: usize,
-    /// The names of the groups so far.
+    /// The names of the capture groups seen so far.
     names: Vec<String>,
-    /// Blanks and comments are allowed in some part of the pattern.
+    /// Whether any part of the pattern uses the `x` flag, which allows whitespace and comments.
     comments: bool,
 }
 
@@ -67,7 +67,7 @@ impl Source {
         found
     }
 
-    /// Takes `wanted` if it comes next.
+    /// Consumes `wanted` if it comes next.
     pub(super) fn eat_all(&mut self, wanted: &str) -> bool {
         let found = self.chars[self.at..]
             .iter()
@@ -80,7 +80,8 @@ impl Source {
         found
     }
 
-    /// Takes characters up to `end`, which is taken too; `None` if there is none.
+    /// Consumes characters up to and including `end`, and returns those before it. Returns `None` if `end` is not
+    /// found.
     pub(super) fn take_until(&mut self, end: char) -> Option<String> {
         let length = self.chars[self.at..].iter().position(|&c| c == end)?;
         let text = self.chars[self.at..self.at + length].iter().collect();
@@ -88,7 +89,7 @@ impl Source {
         Some(text)
     }
 
-    /// Takes up to `most` digits of this base.
+    /// Consumes up to `most` digits in the given base.
     pub(super) fn take_digits(&mut self, base: u32, most: usize) -> Option<u32> {
         let digits: String = self.chars[self.at..]
             .iter()
@@ -107,7 +108,7 @@ impl Source {
         self.at = position;
     }
 
-    /// A problem at the next character.
+    /// Creates an error located at the next character.
     pub(super) fn problem(&self, text: impl Into<String>) -> Problem {
         Problem {
             text: text.into(),
@@ -116,7 +117,7 @@ impl Source {
     }
 }
 
-/// A group whose `(` was taken and that begins with `?`.
+/// Translates a group that starts with `(?`. The `(` has been consumed.
 fn group(source: &mut Source, out: &mut String) -> Result<(), Problem> {
     source.next();
     for kind in [":", "=", "!", ">", "<=", "<!"] {
@@ -146,7 +147,7 @@ fn group(source: &mut Source, out: &mut String) -> Result<(), Problem> {
     flags(source, out)
 }
 
-/// A reference to a group by name, `\k` taken.
+/// Translates a named backreference. The `\k` has been consumed.
 pub(super) fn named_reference(source: &mut Source, out: &mut String) -> Result<(), Problem> {
     if !source.eat('<') {
         return Err(source.problem("\\k is not followed by '<' for named capturing group"));
@@ -164,7 +165,7 @@ pub(super) fn named_reference(source: &mut Source, out: &mut String) -> Result<(
     Ok(())
 }
 
-/// The name of a group and the `>` after it.
+/// Consumes a group name and the closing `>`.
 fn group_name(source: &mut Source) -> Result<String, Problem> {
     let mut name = String::new();
     while let Some(c) = source.peek().filter(char::is_ascii_alphanumeric) {
@@ -177,7 +178,7 @@ fn group_name(source: &mut Source) -> Result<String, Problem> {
     Err(source.problem("named capturing group is missing trailing '>'"))
 }
 
-/// A number of repetitions whose `{` was taken. Java knows no other use of a brace.
+/// Translates a counted repetition whose `{` has been consumed. Java allows no other use of an unescaped `{`.
 fn counted(source: &mut Source, out: &mut String) -> Result<(), Problem> {
     let start = source.at - 1;
     if !source.peek().is_some_and(|c| c.is_ascii_digit()) {
@@ -206,8 +207,8 @@ fn count(source: &mut Source) -> Result<i32, Problem> {
     Ok(count)
 }
 
-/// Flags that the engine does not have are left out where they change nothing here: `u` (case folding beyond ASCII,
-/// which the engine always does) and `d` (only `\n` ends a line).
+/// Translates inline flags. Two flags that the regex engine lacks are dropped because they make no difference here: `u`
+/// (Unicode case folding, which is always on) and `d` (only the newline character ends a line).
 fn flags(source: &mut Source, out: &mut String) -> Result<(), Problem> {
     let mut kept = String::new();
     let end = loop {

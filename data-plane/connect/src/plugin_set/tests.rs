@@ -1,4 +1,4 @@
-//! Names of plugins: which ones lead where, and the messages when they do not.
+//! Tests for plugin name resolution and its error messages.
 
 use super::*;
 use crate::config::ConfigMap;
@@ -208,7 +208,7 @@ fn key_and_value_mean_too_many_classes_to_be_short_names() {
         class(set.find(PluginKind::Transformation, "Value")),
         Err("Class Value could not be found.".to_owned())
     );
-    // Only one class is nested as Key in this set, so that name is free.
+    // Only one class in this set has a `$Key` variant, so that name is unambiguous.
     assert_eq!(
         class(set.find(PluginKind::Transformation, "Key")),
         Ok(REPLACE_KEY)

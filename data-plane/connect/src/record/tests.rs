@@ -1,4 +1,4 @@
-//! Headers.
+//! Tests for headers and records.
 
 use super::*;
 use crate::data::{Schema, Type};

@@ -1,4 +1,4 @@
-//! Decimals against Java's `BigDecimal`.
+//! Tests `Decimal` against vectors from Java's `BigDecimal`.
 
 use proptest::prelude::*;
 

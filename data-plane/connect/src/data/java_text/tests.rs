@@ -1,4 +1,4 @@
-//! The text of values against Java's `toString`.
+//! Tests value formatting against Java's `toString`.
 
 use bytes::Bytes;
 
@@ -20,7 +20,7 @@ fn doubles_are_written_as_in_java() {
     }
 }
 
-/// Numbers of few decimals take a short way; the long one gives the same.
+/// The fast path for numbers with few decimal places must match the general algorithm.
 #[test]
 fn few_decimals_are_the_shortest_text() {
     let long = |number: f64| ryu::Buffer::new().format_finite(number).to_owned();

@@ -1,4 +1,4 @@
-//! The logical types' encodings and errors.
+//! Tests for the encodings and errors of the logical types.
 
 use super::*;
 use crate::data::SchemaRef;

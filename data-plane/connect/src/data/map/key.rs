@@ -1,11 +1,11 @@
-//! Keys of maps, to be looked up among many others.
+//! Hashing of map keys, for finding duplicates in large maps.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 
 use crate::data::{Schema, Value};
 
-/// Equal when the values are. A NaN is the same key as another NaN, as in Java.
+/// Makes a value hashable. Keys are equal if their values are, except that NaN equals NaN, as in Java.
 pub(super) struct Key<'v>(pub(super) &'v Value);
 
 impl PartialEq for Key<'_> {
@@ -44,7 +44,7 @@ impl Hash for Key<'_> {
             Value::Decimal(number) => number.hash(state),
             Value::Array(elements) => elements.iter().for_each(|element| Key(element).hash(state)),
             Value::Struct(inner) => inner.values().iter().for_each(|value| Key(value).hash(state)),
-            // The order of its entries does not matter.
+            // The hash must not depend on the order of the entries.
             Value::Map(map) => {
                 let entry = |(key, value): (&Value, &Value)| {
                     let mut state = DefaultHasher::new();
@@ -58,7 +58,7 @@ impl Hash for Key<'_> {
     }
 }
 
-/// The same for both zeros, and for every NaN.
+/// Returns the bits to hash: 0.0 and -0.0 give the same result, as do all NaNs.
 fn float(number: f64) -> u64 {
     if number.is_nan() {
         f64::NAN.to_bits()

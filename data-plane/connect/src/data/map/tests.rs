@@ -1,4 +1,4 @@
-//! Maps.
+//! Tests for `Map`.
 
 use proptest::prelude::*;
 
@@ -19,7 +19,7 @@ fn a_map_keeps_the_place_of_a_key_that_is_set_again() {
     assert_eq!((map.get("a"), map.len()), (None, 1));
 }
 
-/// Each kind of key used to be compared with all before it, unless it was text or a whole number.
+/// Regression test: deduplication used to take quadratic time for keys other than strings and integers.
 #[test]
 fn keys_of_every_kind_are_found_among_very_many() {
     let kinds: [fn(i32) -> Value; 7] = [

@@ -1,4 +1,4 @@
-//! Building schemas.
+//! The schema builder.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use super::{Field, Schema, SchemaRef, Type};
 use crate::data::{Value, validate};
 use crate::error::{ConnectorError, Result};
 
-/// Builds a [`Schema`]. Setters consume and return the builder; what can go wrong is said by [`SchemaBuilder::build`].
+/// Builds a [`Schema`]. Setters consume and return the builder. Errors are deferred until [`SchemaBuilder::build`].
 #[derive(Debug)]
 pub struct SchemaBuilder {
     schema: Schema,
-    /// What was set and may be set once only.
+    /// The set-once attributes that have already been set.
     set: Vec<&'static str>,
     error: Option<String>,
 }
 
 impl SchemaBuilder {
-    /// A required schema of this type without attributes.
+    /// Starts a required schema of this type with no other attributes.
     pub fn new(kind: Type) -> Self {
         let schema = Schema {
             kind,
@@ -41,19 +41,19 @@ impl SchemaBuilder {
         }
     }
 
-    /// A struct without fields yet.
+    /// Starts a struct schema with no fields.
     pub fn new_struct() -> Self {
         Self::new(Type::Struct)
     }
 
-    /// An array of these elements.
+    /// Starts an array schema with this element schema.
     pub fn array(elements: SchemaRef) -> Self {
         let mut builder = Self::new(Type::Array);
         builder.schema.value_schema = Some(elements);
         builder
     }
 
-    /// A map from these keys to these values.
+    /// Starts a map schema with these key and value schemas.
     pub fn map(keys: SchemaRef, values: SchemaRef) -> Self {
         let mut builder = Self::new(Type::Map);
         builder.schema.key_schema = Some(keys);
@@ -61,7 +61,7 @@ impl SchemaBuilder {
         builder
     }
 
-    /// An array or map whose element schemas are not known: only the header parser makes these.
+    /// Starts an array or map schema whose element schemas may be unknown. Only the header parser creates these.
     pub fn untyped(kind: Type, keys: Option<SchemaRef>, values: Option<SchemaRef>) -> Self {
         let mut builder = Self::new(kind);
         builder.schema.key_schema = keys;
@@ -69,8 +69,8 @@ impl SchemaBuilder {
         builder
     }
 
-    /// Everything of `schema` that is not about its fields or elements: name, version, doc, parameters; not optional
-    /// and not the default. What Kafka Connect calls `copySchemaBasics`.
+    /// Copies the name, version, doc and parameters of `schema` to `builder`, like Kafka Connect's `copySchemaBasics`.
+    /// Fields, element schemas, optionality and the default are not copied.
     #[doc(alias = "SchemaUtil#copySchemaBasics")]
     pub fn copy_basics(schema: &Schema, mut builder: Self) -> Self {
         builder.schema.name.clone_from(&schema.name);
@@ -80,7 +80,7 @@ impl SchemaBuilder {
         builder
     }
 
-    /// Everything of `schema`, to be changed.
+    /// Starts from a full copy of `schema`.
     pub fn like(schema: &Schema) -> Self {
         let mut builder = Self::copy_basics(schema, Self::new(schema.kind));
         builder.schema.optional = schema.optional;
@@ -92,52 +92,52 @@ impl SchemaBuilder {
         builder
     }
 
-    /// Null becomes a valid value.
+    /// Makes the schema optional, so that null is a valid value.
     pub fn optional(self) -> Self {
         self.with_optional(true)
     }
 
-    /// Whether null is a valid value.
+    /// Sets whether null is a valid value.
     pub fn with_optional(mut self, optional: bool) -> Self {
         self.schema.optional = optional;
         self
     }
 
-    /// The name of the logical type or struct.
+    /// Sets the name of the logical type or struct.
     pub fn name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.set_once("name");
         self.schema.name = Some(name.into());
         self
     }
 
-    /// The version.
+    /// Sets the version.
     pub fn version(mut self, version: i32) -> Self {
         self.set_once("version");
         self.schema.version = Some(version);
         self
     }
 
-    /// The documentation.
+    /// Sets the documentation text.
     pub fn doc(mut self, doc: impl Into<Arc<str>>) -> Self {
         self.set_once("doc");
         self.schema.doc = Some(doc.into());
         self
     }
 
-    /// Adds or replaces a text attribute.
+    /// Adds or replaces a parameter.
     pub fn parameter(mut self, key: impl Into<Arc<str>>, value: impl Into<Arc<str>>) -> Self {
         self.schema.parameters.insert(key.into(), value.into());
         self
     }
 
-    /// The value that stands for null.
+    /// Sets the default value that replaces null.
     pub fn default_value(mut self, value: Value) -> Self {
         self.set_once("default");
         self.schema.default = Some(value);
         self
     }
 
-    /// Adds a field at the end of a struct.
+    /// Appends a field to a struct schema.
     pub fn field(mut self, name: impl Into<Arc<str>>, schema: SchemaRef) -> Self {
         let name = name.into();
         let index = self.schema.fields.len();
@@ -169,17 +169,20 @@ impl SchemaBuilder {
         self.set.push(what);
     }
 
-    /// The finished schema.
+    /// Builds the schema.
     ///
     /// # Errors
-    /// `Data` when a field name is empty or there twice, fields were added to something that is no struct, a name,
-    /// version, documentation or default was given twice, or the default is no value of the schema. Messages as Kafka Connect's `SchemaBuilderException`.
+    /// `Data`, with the message of Kafka Connect's `SchemaBuilderException`, if:
+    /// - a field name is empty or duplicated,
+    /// - a field was added to a schema that is not a struct,
+    /// - the name, version, doc or default was set twice, or
+    /// - the default does not match the schema.
     pub fn build(mut self) -> Result<SchemaRef> {
         if let Some(error) = self.error {
             return Err(ConnectorError::data(error));
         }
         if self.schema.default.as_ref().is_some_and(Value::is_null) {
-            // No value stands for null then; where null is no value, it cannot be the default either.
+            // A null default means no default, and is only allowed for an optional schema.
             self.schema.default = None;
             if !self.schema.optional {
                 return Err(ConnectorError::data("Invalid default value"));
@@ -192,7 +195,7 @@ impl SchemaBuilder {
         Ok(Arc::new(self.schema))
     }
 
-    /// For schemas made of constants only, which cannot be wrong.
+    /// Builds the schema without validation. Only for hard-coded schemas.
     pub(super) fn into_schema(self) -> Schema {
         self.schema
     }

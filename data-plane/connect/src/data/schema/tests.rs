@@ -1,4 +1,4 @@
-//! Schemas and their builder.
+//! Tests for `Schema` and `SchemaBuilder`.
 
 use super::*;
 use crate::data::logical;

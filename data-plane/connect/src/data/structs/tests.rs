@@ -1,4 +1,4 @@
-//! Structs.
+//! Tests for `Struct`.
 
 use super::*;
 use crate::data::{Schema, SchemaBuilder, java_text};

@@ -1,4 +1,4 @@
-//! What fits a schema, and the messages for what does not.
+//! Tests for schema validation and its error messages.
 
 use bytes::Bytes;
 
