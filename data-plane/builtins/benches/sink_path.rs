@@ -1,4 +1,4 @@
-//! What a sink does with each record, again and again: reads JSON, applies transforms, makes text of the value. For counting
+//! Benchmarks the per-record work of a sink: parsing JSON, applying transforms and formatting the value as text. To count
 //! instructions:
 //!
 //! ```sh
@@ -22,7 +22,7 @@ const SCHEMA: &str = r#"{"type":"struct","fields":[{"type":"int64","optional":fa
     {"type":"int64","optional":false,"field":"created"}],"optional":false,"name":"shop.Order"}"#;
 const PAYLOAD: &str = r#"{"id":1000000042,"customer":"Customer 1000042","city":"Rotterdam","quantity":52,"price":142.25,
     "gift":false,"note":null,"created":1700000000042}"#;
-/// Class and configuration.
+/// The class and configuration of each transform.
 const TRANSFORMS: [(&str, &[(&str, &str)]); 5] = [
     (
         "ReplaceField$Value",

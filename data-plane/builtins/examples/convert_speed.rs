@@ -1,5 +1,5 @@
-//! How long the converters take for one record, in nanoseconds of one busy core: `cargo run --release --example
-//! convert_speed [part of a name]`.
+//! Measures the CPU time that each converter takes per record, in nanoseconds. Run it with `cargo run --release
+//! --example convert_speed [name filter]`.
 #![expect(clippy::print_stdout, reason = "a table on the terminal is all it is for")]
 
 use std::hint::black_box;
@@ -12,7 +12,7 @@ use towpath_connect::{
     ConfigMap, Converter, ConverterRole, Result, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value,
 };
 
-/// A round is so short that on a busy machine some round is not disturbed.
+/// Rounds are short, so that at least one runs undisturbed even on a busy machine.
 const RECORDS: u32 = 20_000;
 const ROUNDS: usize = 200;
 
@@ -43,7 +43,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// A row as a table of articles has it.
+/// Builds a typical row of an `articles` table.
 fn row() -> Result<(Option<SchemaRef>, Value)> {
     let schema = SchemaBuilder::new_struct()
         .name("articles")
@@ -74,7 +74,7 @@ fn row() -> Result<(Option<SchemaRef>, Value)> {
     Ok((Some(schema), Value::Struct(row)))
 }
 
-/// Prints the best of many rounds of writing and of reading what was written.
+/// Prints the best time over many rounds for serializing the value and for deserializing it again.
 fn measure(
     name: &str,
     mut converter: impl Converter,

@@ -1,5 +1,5 @@
-//! Config providers: they look up values that a configuration refers to as `${provider:path:key}`, in files or in the
-//! environment. Values may be secret, so they go into a [`ConfigMap`] and nowhere else.
+//! Config providers resolve `${provider:path:key}` placeholders from files or environment variables. The values may be
+//! secrets, so they are stored only in a [`ConfigMap`].
 
 mod allowed_paths;
 mod directory;
@@ -22,41 +22,41 @@ const PROVIDERS: &str = "config.providers";
 /// The largest file that a provider reads.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
-/// Looks values up. Called when a configuration is resolved; may run beside other calls.
+/// Looks up the values for placeholders. Called when a configuration is resolved, possibly concurrently.
 pub trait ConfigProvider: Send + Sync + fmt::Debug {
-    /// The values of `keys` at `path`; keys that are not there are left out.
+    /// Returns the values of `keys` at `path`. Missing keys are omitted.
     ///
     /// # Errors
-    /// `Config` when the path cannot be read.
+    /// `Config` if the path cannot be read.
     fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<HashMap<String, String>>;
 }
 
-/// The providers that a worker has, by the names that it gave them.
+/// A worker's config providers, by their configured names.
 #[derive(Debug, Default)]
 pub struct ConfigProviders {
     providers: IndexMap<String, Box<dyn ConfigProvider>>,
 }
 
 impl ConfigProviders {
-    /// No providers: nothing is resolved.
+    /// Creates an empty set, which resolves no placeholders.
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// The providers of a worker's configuration: `config.providers`, `config.providers.<name>.class` and
-    /// `config.providers.<name>.param.<key>`. A name without a class is passed over.
+    /// Creates the providers from the worker keys `config.providers`, `config.providers.<name>.class` and
+    /// `config.providers.<name>.param.<key>`. A name without a class is skipped.
     ///
     /// # Errors
-    /// `Config` when a class is not known or its parameters are wrong.
+    /// `Config` if a class is unknown or its parameters are invalid.
     pub fn from_worker(config: &ConfigMap, environment: &Environment) -> Result<Self> {
         Self::from_worker_with(config, environment, |_class, _params| Ok(None))
     }
 
-    /// As [`ConfigProviders::from_worker`], with `others` for classes that are not known here; it says `None` where it does
-    /// not know them either.
+    /// Like [`ConfigProviders::from_worker`], but calls `others` for classes that are not built in. `others` returns
+    /// `None` if it does not know the class either.
     ///
     /// # Errors
-    /// As [`ConfigProviders::from_worker`].
+    /// See [`ConfigProviders::from_worker`].
     pub fn from_worker_with(
         config: &ConfigMap,
         environment: &Environment,
@@ -88,16 +88,16 @@ impl ConfigProviders {
         Ok(Self { providers })
     }
 
-    /// Adds a provider, or replaces the one of this name.
+    /// Adds a provider, replacing any provider with the same name.
     pub fn add(&mut self, name: impl Into<String>, provider: Box<dyn ConfigProvider>) {
         self.providers.insert(name.into(), provider);
     }
 
-    /// Replaces each placeholder by its value. Unknown placeholders are left as they are, and inserted values are not
-    /// resolved again.
+    /// Replaces each placeholder with its value. Unknown placeholders are left unchanged, and substituted values are
+    /// not resolved again.
     ///
     /// # Errors
-    /// `Config` when a provider cannot read what it is asked for.
+    /// `Config` if a provider fails to read a path.
     pub fn resolve(&self, config: &ConfigMap) -> Result<ConfigMap> {
         let found = self.look_up(config)?;
         let mut resolved = ConfigMap::new();
@@ -110,7 +110,7 @@ impl ConfigProviders {
         Ok(resolved)
     }
 
-    /// Asks each provider once for all keys of a path.
+    /// Looks up all placeholders, with one call per provider and path.
     fn look_up<'c>(&self, config: &'c ConfigMap) -> Result<Found<'c>> {
         let mut wanted: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
         for piece in config.iter().filter_map(|(_, value)| value).flat_map(pieces) {

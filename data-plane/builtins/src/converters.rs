@@ -1,4 +1,4 @@
-//! The converters of Kafka Connect itself. Each is a header converter too.
+//! The converters that ship with Kafka Connect. Each can also be used as a header converter.
 
 mod boolean;
 mod byte_array;
@@ -26,8 +26,7 @@ use towpath_connect::{
 
 const CONVERTER_TYPE: &str = "converter.type";
 
-/// The plugins of this module: SimpleHeaderConverter, and each other class once as a converter and once as a header
-/// converter.
+/// Returns SimpleHeaderConverter, and every other converter twice: as a converter and as a header converter.
 pub fn plugins() -> Vec<Plugin> {
     let mut plugins = Vec::new();
     for class in classes() {
@@ -58,7 +57,7 @@ struct Class {
     header_converter: NewHeaderConverter,
 }
 
-/// Makes the two constructors of a converter from the one that takes configuration and role.
+/// Derives the converter and header converter factories from a constructor that takes a configuration and a role.
 macro_rules! class {
     ($name:literal, $config_def:expr, $new:expr) => {
         Class {
@@ -128,7 +127,7 @@ fn boxed_header(converter: impl Converter + 'static) -> Result<Box<dyn HeaderCon
     Ok(Box::new(AsHeaderConverter::new(converter)))
 }
 
-/// An integer too great for INT64, as JsonConverter reads one without a schema.
+/// Matches an integer too large for INT64, which JsonConverter reads as a Decimal when there is no schema.
 pub(crate) fn great_integer(value: &Value) -> Option<&Decimal> {
     match value {
         Value::Decimal(number) if number.scale() == 0 && number.to_i64().is_none() => Some(number),
@@ -136,7 +135,7 @@ pub(crate) fn great_integer(value: &Value) -> Option<&Decimal> {
     }
 }
 
-/// The key that says what a converter is used for. Nobody sets it: the worker knows.
+/// Defines `converter.type`. The worker sets this key; users do not.
 fn converter_type() -> ConfigKey {
     ConfigKey::string(CONVERTER_TYPE)
         .low()
@@ -144,12 +143,12 @@ fn converter_type() -> ConfigKey {
         .doc("What the converter is used for: keys, values or headers. Follows from where it is configured.")
 }
 
-/// The definition of converters that have no key of their own.
+/// The definition for converters that have no keys of their own.
 fn plain_config_def() -> ConfigDef {
     ConfigDef::new().define(converter_type())
 }
 
-/// Parses the configuration of a converter, to which the role is added.
+/// Parses a converter's configuration, with `converter.type` set from `role`.
 fn parse(def: &ConfigDef, config: &ConfigMap, role: ConverterRole) -> Result<ParsedConfig> {
     let mut config = config.clone();
     config.insert(CONVERTER_TYPE, role.name());

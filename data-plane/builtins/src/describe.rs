@@ -1,4 +1,4 @@
-//! Schemas and values as one line of text, for comparing them with what Kafka Connect answered.
+//! Formats schemas and values as single lines, for comparison with results recorded from Kafka Connect.
 
 use std::fmt::Write;
 

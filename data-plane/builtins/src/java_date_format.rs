@@ -1,5 +1,5 @@
-//! Dates as text by the patterns of Java's `SimpleDateFormat`: formatting in UTC and lenient parsing, in English, with
-//! weeks that begin on Sunday. Not a general date library: the point is to agree with Java, its odd corners included.
+//! Formats and parses dates with Java's `SimpleDateFormat` patterns: UTC output, lenient parsing, English names, and
+//! weeks that start on Sunday. This is not a general date library. Its goal is to match Java, including the quirks.
 
 mod calendar;
 mod fields;
@@ -14,14 +14,14 @@ use pattern::{Item, Part};
 #[derive(Clone, Debug)]
 pub struct DateFormat {
     items: Vec<Item>,
-    /// Of a text of today, in bytes; most others are as long.
+    /// The length in bytes of the current time in this format, used to preallocate the output.
     usual_length: usize,
-    /// The first instant that a year of two digits can mean: 80 years ago.
+    /// The earliest instant that a two-digit year can refer to: 80 years ago.
     century_start_ms: i64,
     unit_ms: i64,
 }
 
-/// Why a pattern is no good, in Java's words.
+/// The error for an invalid pattern, worded as in Java.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct PatternError(String);
@@ -30,15 +30,16 @@ impl DateFormat {
     /// Compiles a pattern.
     ///
     /// # Errors
-    /// When a letter is no pattern letter or a quote has no end.
+    /// If the pattern has an unknown letter or an unterminated quote.
     pub fn new(pattern: &str) -> Result<Self, PatternError> {
         Self::at(pattern, crate::clock::now_ms())
     }
 
-    /// [`DateFormat::new`] at another time: years of two digits lie between 80 years before and 20 years after it.
+    /// Like [`DateFormat::new`], with an explicit current time. Two-digit years fall between 80 years before and 20
+    /// years after `now_ms`.
     ///
     /// # Errors
-    /// As [`DateFormat::new`].
+    /// See [`DateFormat::new`].
     pub fn at(pattern: &str, now_ms: i64) -> Result<Self, PatternError> {
         let items = pattern::compile(pattern)?;
         let has_millis = items
@@ -52,23 +53,24 @@ impl DateFormat {
         })
     }
 
-    /// Instants that differ by less have the same text, as long as they are on the same side of a multiple of it.
+    /// The resolution of the format in milliseconds. Instants that round down to the same multiple of it have the same
+    /// text.
     pub fn unit_ms(&self) -> i64 {
         self.unit_ms
     }
 
-    /// The text of an instant in UTC.
+    /// Formats an instant in UTC.
     pub fn format(&self, millis: i64) -> String {
         format::format(&self.items, millis, self.usual_length)
     }
 
-    /// The instant that the beginning of `text` means; `None` if it does not fit the pattern. Text after that is
-    /// ignored, and numbers out of range carry over: month 13 is January of the next year.
+    /// Parses an instant from the start of `text`, or returns `None` if it does not match the pattern. Trailing text is
+    /// ignored. Out-of-range numbers carry over, so month 13 is January of the next year.
     pub fn parse(&self, text: &str) -> Option<i64> {
         parse::parse(&self.items, text, self.century_start_ms).map(|(instant, _)| instant)
     }
 
-    /// As [`DateFormat::parse`], but `None` if any text is left over.
+    /// Like [`DateFormat::parse`], but returns `None` if there is trailing text.
     pub fn parse_whole(&self, text: &str) -> Option<i64> {
         let (instant, rest) = parse::parse(&self.items, text, self.century_start_ms)?;
         rest.is_empty().then_some(instant)

@@ -1,5 +1,5 @@
-//! Plugins that every worker has: converters, header converters, transforms, predicates and config
-//! providers. Connectors are crates of their own.
+//! The plugins built into every worker: converters, header converters, transforms, predicates and config providers.
+//! Connectors are in separate crates.
 
 mod clock;
 pub mod config_providers;

@@ -1,4 +1,4 @@
-//! The list of plugins and their keys, against Kafka Connect.
+//! Checks the plugin list and each plugin's keys against Kafka Connect.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The single message transforms and predicates of Kafka Connect itself.
+//! The single message transforms (SMTs) and predicates that ship with Kafka Connect.
 
 mod cast;
 mod drop_headers;
@@ -48,7 +48,8 @@ use towpath_connect::{
 
 const REPLACE_NULL: &str = "replace.null.with.default";
 
-/// A transform: the parts of its class behind the package, its keys, its constructor and the side that it works on.
+/// Defines a transform plugin from its class name (without the package), its config definition, its constructor and,
+/// optionally, the side it operates on.
 macro_rules! transform {
     ($($class:literal)+, $config_def:expr, $new:expr $(, $side:expr)?) => {
         plugin(
@@ -59,7 +60,7 @@ macro_rules! transform {
     };
 }
 
-/// The two classes of a transform that works on either [`Side`] of a record.
+/// Defines the `$Key` and `$Value` plugins of a transform that operates on either [`Side`] of a record.
 macro_rules! sides {
     ($class:literal, $config_def:expr, $new:expr) => {
         [
@@ -118,14 +119,15 @@ fn plugin(class: &'static str, config_def: fn() -> ConfigDef, new: NewTransform)
     }
 }
 
-/// The key that several transforms have: what becomes of nulls in fields that have a default.
+/// Defines `replace.null.with.default`, a key that several transforms share.
 fn replace_null() -> ConfigKey {
     ConfigKey::boolean(REPLACE_NULL).default("true").doc(
         "Whether a null in a field becomes the default of the field, if that has one, when it is copied.",
     )
 }
 
-/// Checks a pattern. Kafka Connect's check stumbles over null, and answers with these words.
+/// Validates a regular expression. For null, returns the message of the `NullPointerException` that Kafka Connect's
+/// validator hits.
 fn regex(key: &str, value: &ConfigValue) -> Result<(), String> {
     if *value == ConfigValue::Null {
         let problem = "Invalid regex: Cannot invoke \"String.isEmpty()\" because \"this.pattern\" is null";
@@ -134,10 +136,10 @@ fn regex(key: &str, value: &ConfigValue) -> Result<(), String> {
     Validator::Regex.check(key, value)
 }
 
-/// Readies values for another struct with the same fields: each null becomes the default of its field, if `replace`.
+/// Prepares values for a new struct with the same fields. If `replace` is set, each null becomes its field's default.
 ///
 /// # Errors
-/// As [`refuse_nulls`].
+/// See [`refuse_nulls`].
 fn settle_nulls(fields: &[Field], values: &mut [Value], replace: bool) -> Result<()> {
     if !have_nulls(values) {
         return Ok(());
@@ -148,13 +150,13 @@ fn settle_nulls(fields: &[Field], values: &mut [Value], replace: bool) -> Result
     refuse_nulls(fields, values)
 }
 
-/// A look at the values alone: most records have no null, and need no look at their fields.
+/// A fast check that avoids reading the field schemas, because most records contain no nulls.
 #[inline]
 fn have_nulls(values: &[Value]) -> bool {
     values.iter().any(Value::is_null)
 }
 
-/// Puts the default of its field in place of each null.
+/// Replaces each null with its field's default, if it has one.
 fn replace_nulls(fields: &[Field], values: &mut [Value]) {
     if !have_nulls(values) {
         return;
@@ -168,10 +170,10 @@ fn replace_nulls(fields: &[Field], values: &mut [Value]) {
     }
 }
 
-/// Checks values that are put into a struct.
+/// Checks that no required field is null.
 ///
 /// # Errors
-/// `Data` when there is a null in a required field. That it has a default does not count.
+/// `Data` if a required field is null, even if the field has a default.
 fn refuse_nulls(fields: &[Field], values: &[Value]) -> Result<()> {
     if !have_nulls(values) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The parameter `allowed.paths`: which files a provider may read.
+//! The `allowed.paths` parameter, which restricts the files that a provider may read.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -9,7 +9,7 @@ const ALLOWED_PATHS: &str = "allowed.paths";
 /// The directories and files that may be read.
 #[derive(Debug)]
 pub(super) struct AllowedPaths {
-    /// `None`: all.
+    /// `None` allows every path.
     paths: Option<Vec<PathBuf>>,
 }
 
@@ -25,7 +25,7 @@ impl AllowedPaths {
         Ok(Self { paths: Some(paths) })
     }
 
-    /// The path without detours, or `None` if it must not be read.
+    /// Returns the path to read, normalized if there is an allowlist, or `None` if it is not allowed.
     pub(super) fn check(&self, path: &str) -> Option<PathBuf> {
         let path = Path::new(path);
         match &self.paths {
@@ -52,7 +52,7 @@ fn allowed(text: &str) -> Result<PathBuf> {
     Ok(normalized(path))
 }
 
-/// Without `.` and `..`, by the text alone.
+/// Resolves `.` and `..` lexically, without accessing the file system.
 fn normalized(path: &Path) -> PathBuf {
     let mut out = PathBuf::new();
     for component in path.components() {

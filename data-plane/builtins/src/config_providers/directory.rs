@@ -1,4 +1,4 @@
-//! DirectoryConfigProvider: values that are each a file of their own, as secrets are mounted in containers.
+//! DirectoryConfigProvider reads one value per file, which is how secrets are mounted in containers.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::Component;
@@ -8,17 +8,18 @@ use towpath_connect::{ConfigMap, ConnectorError, Result, properties};
 use super::allowed_paths::AllowedPaths;
 use super::{ConfigProvider, file};
 
-/// The path is that of a directory, the key the name of a file in it; the value is all of the file's text.
+/// Resolves a placeholder whose path is a directory and whose key is a file name. The value is the file's entire
+/// contents.
 #[derive(Debug)]
 pub struct DirectoryConfigProvider {
     allowed: AllowedPaths,
 }
 
 impl DirectoryConfigProvider {
-    /// A provider with these parameters: `allowed.paths`.
+    /// Creates a provider. The only parameter is `allowed.paths`.
     ///
     /// # Errors
-    /// `Config` when an allowed path is not absolute or does not exist.
+    /// `Config` if an allowed path is not absolute or does not exist.
     pub fn new(params: &ConfigMap) -> Result<Self> {
         Ok(Self {
             allowed: AllowedPaths::parse(params)?,
@@ -51,7 +52,7 @@ impl ConfigProvider for DirectoryConfigProvider {
     }
 }
 
-/// Whether the key is the name of a file and not a way out of the directory.
+/// Whether the key is a plain file name, which rules out path traversal.
 fn is_file_name(key: &str) -> bool {
     let mut components = std::path::Path::new(key).components();
     matches!((components.next(), components.next()), (Some(Component::Normal(name)), None) if name == key)

@@ -12,12 +12,12 @@ const ALLOWLIST: &str = "allowlist.pattern";
 
 type Lookup = dyn Fn(&str) -> Option<String> + Send + Sync;
 
-/// Looks environment variables up. Only the process reads its environment, so it passes this in.
+/// Looks up environment variables. Only the binary reads the process environment, and it passes the lookup function in.
 #[derive(Clone)]
 pub struct Environment(Arc<Lookup>);
 
 impl Environment {
-    /// An environment that asks this function.
+    /// Creates an environment backed by `lookup`.
     pub fn new(lookup: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Self {
         Self(Arc::new(lookup))
     }
@@ -29,19 +29,19 @@ impl fmt::Debug for Environment {
     }
 }
 
-/// The key is the name of a variable; there is no path.
+/// Resolves a placeholder whose key is the name of an environment variable. Paths are not supported.
 #[derive(Debug)]
 pub struct EnvVarConfigProvider {
     environment: Environment,
-    /// `None`: all variables.
+    /// `None` allows every variable.
     allowed: Option<Pattern>,
 }
 
 impl EnvVarConfigProvider {
-    /// A provider with these parameters: `allowlist.pattern`.
+    /// Creates a provider. The only parameter is `allowlist.pattern`.
     ///
     /// # Errors
-    /// `Config` when the pattern is none.
+    /// `Config` if the pattern is not a valid regular expression.
     pub fn new(params: &ConfigMap, environment: Environment) -> Result<Self> {
         let allowed = params.get(ALLOWLIST).map(Pattern::compile).transpose();
         Ok(Self {

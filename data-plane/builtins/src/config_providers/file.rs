@@ -8,17 +8,17 @@ use towpath_connect::{ConfigMap, ConnectorError, Result, properties};
 use super::allowed_paths::AllowedPaths;
 use super::{ConfigProvider, MAX_FILE_BYTES};
 
-/// The path is that of a properties file, the key one of its keys.
+/// Resolves a placeholder whose path is a properties file and whose key is a key in that file.
 #[derive(Debug)]
 pub struct FileConfigProvider {
     allowed: AllowedPaths,
 }
 
 impl FileConfigProvider {
-    /// A provider with these parameters: `allowed.paths`.
+    /// Creates a provider. The only parameter is `allowed.paths`.
     ///
     /// # Errors
-    /// `Config` when an allowed path is not absolute or does not exist.
+    /// `Config` if an allowed path is not absolute or does not exist.
     pub fn new(params: &ConfigMap) -> Result<Self> {
         Ok(Self {
             allowed: AllowedPaths::parse(params)?,
@@ -42,7 +42,7 @@ impl ConfigProvider for FileConfigProvider {
     }
 }
 
-/// The content of a file that is not unreasonably long.
+/// Reads a file of at most `MAX_FILE_BYTES`.
 pub(super) fn read(file: &Path) -> std::io::Result<Vec<u8>> {
     let length = std::fs::metadata(file)?.len();
     if length > MAX_FILE_BYTES {

@@ -1,19 +1,20 @@
 //! Placeholders in the text of a value: `${provider:key}` or `${provider:path:key}`.
 
-/// A part of a value.
+/// A segment of a configuration value: literal text or a placeholder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Piece<'a> {
     Text(&'a str),
     Placeholder {
         whole: &'a str,
         provider: &'a str,
-        /// Empty when there is none.
+        /// Empty if the placeholder has no path.
         path: &'a str,
         key: &'a str,
     },
 }
 
-/// Divides a value. There is no way to escape a placeholder; a path has no colon in it, a key may have.
+/// Splits a value into text and placeholders. Placeholders cannot be escaped. A key may contain colons, but a path may
+/// not.
 pub(super) fn pieces(value: &str) -> impl Iterator<Item = Piece<'_>> {
     let mut rest = value;
     let mut pending = None;
@@ -36,7 +37,7 @@ pub(super) fn pieces(value: &str) -> impl Iterator<Item = Piece<'_>> {
     })
 }
 
-/// The text before the next placeholder, the placeholder, and what follows.
+/// Returns the text before the next placeholder, the placeholder, and the text after it.
 fn next_placeholder(text: &str) -> Option<(&str, Piece<'_>, &str)> {
     let mut from = 0;
     loop {

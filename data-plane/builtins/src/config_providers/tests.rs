@@ -1,4 +1,4 @@
-//! Config providers, row by row of the contract.
+//! Tests for the config providers.
 
 use std::path::PathBuf;
 

@@ -13,10 +13,10 @@ pub struct BooleanConverter {
 }
 
 impl BooleanConverter {
-    /// A converter with this configuration.
+    /// Creates a converter from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         super::parse(&super::plain_config_def(), config, role)?;
         Ok(Self {

@@ -1,11 +1,11 @@
-//! The character sets that every Java runtime has.
+//! The character sets that every Java runtime supports.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// A character set by one of its Java names.
+/// A supported character set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Charset {
     Utf8,
@@ -18,7 +18,7 @@ pub(super) enum Charset {
 }
 
 impl Charset {
-    /// The character set of this name or alias, in any case.
+    /// Looks up a character set by its Java name or alias, ignoring case.
     pub(super) fn of(name: &str) -> Option<Self> {
         Some(match name.to_ascii_uppercase().as_str() {
             "UTF-8" | "UTF8" => Self::Utf8,
@@ -31,7 +31,7 @@ impl Charset {
         })
     }
 
-    /// Text to bytes. A character that the set does not have becomes `?`.
+    /// Encodes text. A character that the character set cannot represent becomes `?`.
     pub(super) fn encode(self, text: ByteString) -> Bytes {
         let limited = |limit: u32| {
             text.chars()
@@ -53,7 +53,7 @@ impl Charset {
         }
     }
 
-    /// Bytes to text, a slice of them where that is possible. What is malformed becomes U+FFFD.
+    /// Decodes bytes, without copying where possible. Malformed input becomes U+FFFD.
     pub(super) fn decode(self, bytes: &Bytes) -> ByteString {
         match self {
             Self::Utf8 => {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use towpath_connect::{Converter, HeaderConverter, Result, SchemaAndValue, SchemaRef, Value};
 
-/// A converter used for headers: a header is converted as a value would be.
+/// Adapts a [`Converter`] to headers: each header is converted like a record value.
 #[derive(Debug)]
 pub struct AsHeaderConverter<C> {
     converter: C,

@@ -1,4 +1,4 @@
-//! JsonConverter: values as JSON text, with their schema in an envelope or without.
+//! JsonConverter serializes values as JSON, with or without a schema envelope.
 
 mod directed;
 mod envelope;
@@ -23,7 +23,7 @@ use schema_text::SchemaTexts;
 use settings::Settings;
 use writer::Writer;
 
-/// What most people see who read a topic with the wrong converter.
+/// The hint for the most common converter mix-up: reading Schema Registry messages as JSON.
 const OF_REGISTRY: &str = "the message begins with a zero byte, as those of a schema registry's converters do; read it \
                            with the converter that has written it, such as io.confluent.connect.avro.AvroConverter";
 
@@ -38,10 +38,10 @@ pub struct JsonConverter {
 }
 
 impl JsonConverter {
-    /// A converter with this configuration.
+    /// Creates a converter from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong, `Data` when `schema.content` is no schema.
+    /// `Config` if the configuration is invalid, or `Data` if `schema.content` is not a valid schema.
     pub fn new(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         let settings = Settings::parse(config, role)?;
         Ok(Self {
@@ -106,8 +106,8 @@ impl Converter for JsonConverter {
     }
 }
 
-/// The bytes as text, up to the first byte that is no UTF-8. If the value ends before that, the rest does not matter;
-/// if it does not, its text ends in the middle, and that is what the error says.
+/// Returns the longest valid UTF-8 prefix of `bytes`. If the JSON value ends within the prefix, the rest is ignored.
+/// Otherwise the parser reports truncated input.
 fn readable(bytes: &Bytes) -> Result<ByteString> {
     if bytes.first() == Some(&0) {
         return Err(ConnectorError::data(envelope::NO_JSON).with_source(ConnectorError::data(OF_REGISTRY)));
@@ -118,7 +118,7 @@ fn readable(bytes: &Bytes) -> Result<ByteString> {
     let valid = bytes.utf8_chunks().next().map_or(0, |chunk| chunk.valid().len());
     let text = ByteString::try_from(bytes.slice(..valid)).unwrap_or_default();
     if text.trim().is_empty() {
-        // Blank text would be a null.
+        // Blank text would be read as null and hide the error.
         return Err(
             ConnectorError::data(envelope::NO_JSON).with_source(ConnectorError::data("the text is no UTF-8"))
         );

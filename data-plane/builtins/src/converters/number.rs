@@ -7,7 +7,7 @@ use towpath_connect::{
     Value,
 };
 
-/// Which of the number types.
+/// The number type that a [`NumberConverter`] handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as the Java converters")]
 pub enum NumberKind {
@@ -40,7 +40,7 @@ impl NumberKind {
     }
 }
 
-/// Converts numbers of one type. The type of the value must match exactly; a schema is not looked at.
+/// Converts numbers of one type. The value's type must match exactly, and its schema is ignored.
 #[derive(Debug)]
 pub struct NumberConverter {
     kind: NumberKind,
@@ -48,10 +48,10 @@ pub struct NumberConverter {
 }
 
 impl NumberConverter {
-    /// A converter with this configuration.
+    /// Creates a converter from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(kind: NumberKind, config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         super::parse(&super::plain_config_def(), config, role)?;
         Ok(Self {

@@ -1,4 +1,4 @@
-//! SimpleHeaderConverter: headers as text, read back by guessing what the text means. The default header converter.
+//! SimpleHeaderConverter, the default header converter. It writes headers as text and infers their type when reading.
 
 mod align;
 mod infer;
@@ -16,7 +16,7 @@ use towpath_connect::{
 
 use infer::Inference;
 
-/// Converts headers by their text.
+/// Converts header values to and from text.
 #[derive(Debug)]
 pub struct SimpleHeaderConverter {
     inference: Inference,
@@ -27,10 +27,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl SimpleHeaderConverter {
-    /// A converter. It has no keys.
+    /// Creates the converter, which has no configuration keys.
     ///
     /// # Errors
-    /// Never; converters are made alike.
+    /// Never fails. The `Result` matches the other converters' constructors.
     pub fn new(_config: &ConfigMap) -> Result<Self> {
         Ok(Self {
             inference: Inference::new(),
@@ -77,7 +77,7 @@ fn string(text: ByteString) -> SchemaAndValue {
     }
 }
 
-/// The bytes as text; what is no UTF-8 becomes U+FFFD.
+/// Decodes the bytes as UTF-8. Invalid sequences become U+FFFD.
 fn readable(bytes: &Bytes) -> ByteString {
     ByteString::try_from(bytes.clone()).unwrap_or_else(|_| match String::from_utf8_lossy(bytes) {
         Cow::Borrowed(text) => text.into(),

@@ -1,4 +1,4 @@
-//! StringConverter: the text of a value in some character set.
+//! StringConverter encodes a value as text in a configurable character set.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -12,11 +12,11 @@ use super::charset::Charset;
 
 const ENCODING: &str = "converter.encoding";
 
-/// Converts text; anything else is written as Java's `toString` has it.
+/// Converts strings. Any other value is written in the format of Java's `toString`.
 #[derive(Debug)]
 pub struct StringConverter {
     encoding: String,
-    /// `None`: not known; every record fails, as in Kafka Connect.
+    /// `None` if the encoding is unknown, in which case every record fails, as in Kafka Connect.
     charset: Option<Charset>,
     schema: SchemaRef,
 }
@@ -35,10 +35,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl StringConverter {
-    /// A converter with this configuration.
+    /// Creates a converter from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         let encoding = super::parse(&config_def(), config, role)?
             .string(ENCODING)

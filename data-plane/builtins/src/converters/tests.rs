@@ -1,4 +1,4 @@
-//! The small converters, row by row of the contract.
+//! Tests for the string, byte array, number and boolean converters.
 
 use bytes::Bytes;
 use towpath_connect::{Schema, SchemaAndValue, SchemaBuilder, SchemaRef, Struct, Type, Value};
@@ -192,7 +192,7 @@ fn number_converters_write_big_endian_and_read_it_back() {
         ),
     ] {
         let mut converter = new(|config, role| NumberConverter::new(kind, config, role), &[]);
-        // The schema is not looked at.
+        // The schema is ignored.
         let schema = Schema::required(Type::String);
         assert_eq!(
             write(&mut converter, Some(&schema), &value),

@@ -1,5 +1,5 @@
-//! Dates as `java.util.GregorianCalendar` counts them: Gregorian from 1582-10-15 on, Julian before. Days are numbered
-//! from 1970-01-01.
+//! Calendar arithmetic as in `java.util.GregorianCalendar`: Gregorian from 1582-10-15, Julian before that. Days are
+//! counted from 1970-01-01.
 
 use towpath_connect::data::java_text::civil_from_days;
 use towpath_connect::data::logical::MILLIS_PER_DAY;
@@ -12,13 +12,13 @@ const GREGORIAN_SHIFT: i64 = 719_468;
 const JULIAN_SHIFT: i64 = 719_470;
 const SUNDAY: i64 = 0;
 
-/// A day. `year` counts through: 0 is 1 BC.
+/// A calendar date. `year` uses astronomical numbering, so 0 is 1 BC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Date {
     pub(super) year: i64,
-    /// From 1.
+    /// Starts at 1.
     pub(super) month: i64,
-    /// From 1.
+    /// Starts at 1.
     pub(super) day: i64,
 }
 
@@ -33,7 +33,6 @@ impl Date {
     }
 }
 
-/// Which of the two calendars.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Calendar {
     Gregorian,
@@ -41,11 +40,11 @@ pub(super) enum Calendar {
 }
 
 impl Calendar {
-    /// The first day of a month; months out of range carry over.
+    /// Returns the first day of a month. An out-of-range month carries over into the year.
     pub(super) fn month_start(self, year: i64, month: i64) -> i64 {
         let year = year.saturating_add((month - 1).div_euclid(12));
         let month = (month - 1).rem_euclid(12) + 1;
-        // Counted from March, so that the leap day is the last of a year.
+        // Count from March, so that the leap day is the last day of a year.
         let shifted_year = year - i64::from(month <= 2);
         let day_of_year = (153 * ((month + 9) % 12) + 2) / 5;
         let leap_days = shifted_year.div_euclid(4);
@@ -71,7 +70,7 @@ fn julian_from_days(days: i64) -> (i64, i64, i64) {
     (cycle * 4 + year_of_cycle + i64::from(month <= 2), month, day)
 }
 
-/// The calendar in which a day is to be looked up again: the Gregorian where it holds.
+/// Computes a day in the Gregorian calendar, or in the Julian calendar if the result is before the cutover.
 pub(super) fn choose(day: impl Fn(Calendar) -> i64) -> i64 {
     let gregorian = day(Calendar::Gregorian);
     if gregorian >= CUTOVER {
@@ -81,27 +80,28 @@ pub(super) fn choose(day: impl Fn(Calendar) -> i64) -> i64 {
     }
 }
 
-/// The first day of a month, whichever calendar held then.
+/// Returns the first day of a month in the calendar that applied at the time.
 pub(super) fn month_start(year: i64, month: i64) -> i64 {
     choose(|calendar| calendar.month_start(year, month))
 }
 
-/// 0 for Sunday to 6.
+/// Returns the day of the week, from 0 (Sunday) to 6 (Saturday).
 pub(super) fn day_of_week(days: i64) -> i64 {
     (days + 4).rem_euclid(7)
 }
 
-/// The last day of this weekday up to `days`.
+/// Returns the last day on or before `days` that falls on `weekday`.
 pub(super) fn weekday_on_or_before(days: i64, weekday: i64) -> i64 {
     days - (day_of_week(days) - weekday).rem_euclid(7)
 }
 
-/// The Sunday with which the first week of a month or year begins: the week that its first day is in.
+/// Returns the Sunday on or before `start`, which begins the first week of that month or year.
 pub(super) fn first_week(start: i64) -> i64 {
     weekday_on_or_before(start, SUNDAY)
 }
 
-/// The week of a year and the year it counts for. The last days of December may be in the first week of the next.
+/// Returns the week number and the year that the week belongs to. The last days of December can be in week 1 of the
+/// next year.
 pub(super) fn week_of_year(days: i64) -> (i64, i64) {
     let year = Date::of(days).year;
     let next = first_week(month_start(year + 1, 1));
@@ -112,7 +112,7 @@ pub(super) fn week_of_year(days: i64) -> (i64, i64) {
     (week, year)
 }
 
-/// The instant a number of calendar years before.
+/// Subtracts a number of calendar years from an instant.
 pub(super) fn years_before(millis: i64, years: i64) -> i64 {
     let date = Date::of(millis.div_euclid(MILLIS_PER_DAY));
     let days = month_start(date.year - years, date.month) + date.day - 1;

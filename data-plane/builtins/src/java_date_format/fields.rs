@@ -1,5 +1,4 @@
-//! The parts of a date as they were read, and the instant that they mean together. As in `java.util.Calendar`, of parts
-//! that contradict each other those read last count.
+//! Resolves parsed date fields to an instant. As in `java.util.Calendar`, if fields conflict, those set last win.
 
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
@@ -8,7 +7,7 @@ use super::calendar::{self, Calendar};
 const EPOCH_YEAR: i64 = 1970;
 const SUNDAY: i64 = 0;
 
-/// A value and when it was set: 0 for never.
+/// A field value with a sequence number that records when it was set. A stamp of 0 means unset.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Stamped {
     value: i64,
@@ -21,7 +20,7 @@ impl Stamped {
     }
 }
 
-/// The parts that a text can set.
+/// The calendar fields that parsing can set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Field {
     Era,
@@ -60,7 +59,7 @@ impl Fields {
         };
     }
 
-    /// Adds to the year: for a year of two digits that turned out to be in the century before.
+    /// Adjusts the year, for a two-digit year that initially resolved to the previous century.
     pub(super) fn add_to_year(&mut self, years: i64) {
         self.values[Field::Year as usize].value += years;
     }
@@ -69,7 +68,7 @@ impl Fields {
     pub(super) fn instant(&self) -> i64 {
         let of_day = self.time_of_day();
         let days = self.day();
-        // Years beyond what fits wrap around, as in Java.
+        // Years that overflow wrap around, as in Java.
         days.wrapping_mul(MILLIS_PER_DAY)
             .wrapping_add(of_day)
             .wrapping_sub(self.get(Field::ZoneOffset).or(0))
@@ -83,7 +82,7 @@ impl Fields {
         self.get(field).stamp
     }
 
-    /// When both were set last; never if one was not.
+    /// Returns the later stamp of two fields, or 0 if either is unset.
     fn both(&self, a: Field, b: Field) -> u32 {
         let (a, b) = (self.stamp(a), self.stamp(b));
         if a == 0 || b == 0 { 0 } else { a.max(b) }
@@ -118,7 +117,7 @@ impl Fields {
         calendar::choose(|calendar| self.day_in(calendar, year, basis))
     }
 
-    /// Which parts tell the day.
+    /// Chooses the fields that determine the day.
     fn basis(&self) -> Basis {
         let day_of_week = Field::DayOfWeek;
         let mut found = [
@@ -132,7 +131,7 @@ impl Fields {
             (self.both(Field::WeekOfYear, day_of_week), Basis::WeekOfYear),
         ];
         if found.iter().all(|(stamp, _)| *stamp == 0) {
-            // No part is complete: a week without a day, or a weekday alone.
+            // No combination is complete, so fall back to a week without a weekday, or a weekday alone.
             found = [
                 (0, Basis::DayOfMonth),
                 (self.stamp(Field::WeekOfMonth), Basis::WeekOfMonth),
@@ -160,7 +159,7 @@ impl Fields {
         let month_start = calendar.month_start(year, self.get(Field::Month).or(1));
         let year_start = calendar.month_start(year, 1);
         let weekday = self.get(Field::DayOfWeek).or(SUNDAY);
-        // The weekday may be out of range: then it is taken modulo 7 within the week that begins at `first`.
+        // An out-of-range weekday is taken modulo 7 within the week that starts at `first`.
         let in_week = |first: i64, week: Field| {
             calendar::weekday_on_or_before(first + 6, weekday) + 7 * (self.get(week).or(1) - 1)
         };
@@ -190,7 +189,7 @@ impl Fields {
     }
 }
 
-/// The parts that tell the day within a year.
+/// The combination of fields that determines the day within a year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Basis {
     DayOfMonth,

@@ -1,4 +1,4 @@
-//! Instants as text.
+//! Formats instants as text.
 
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
@@ -29,7 +29,7 @@ pub(super) const DAYS: [&str; 7] = [
     "Saturday",
 ];
 
-/// `length` is what the text will probably have: it then fits its allocation.
+/// `length` is the expected length of the result, used to preallocate it.
 pub(super) fn format(items: &[Item], millis: i64, length: usize) -> String {
     let moment = Moment::of(millis);
     let mut out = String::with_capacity(length);
@@ -42,7 +42,7 @@ pub(super) fn format(items: &[Item], millis: i64, length: usize) -> String {
     out
 }
 
-/// An instant taken apart.
+/// An instant split into its date and time of day.
 struct Moment {
     days: i64,
     date: Date,
@@ -102,7 +102,7 @@ impl Moment {
 
     fn number(&self, part: Part) -> i64 {
         let Date { year, month, day } = self.date;
-        // Hours that run from 1: midnight and noon are the last of them.
+        // For hours numbered from 1, midnight and noon are the highest hour (24 or 12) instead of 0.
         let from_one = |hours: i64| (self.hour() + hours - 1) % hours + 1;
         match part {
             Part::Month => month,
@@ -126,7 +126,7 @@ impl Moment {
     }
 }
 
-/// Years count within their era; two letters mean two digits.
+/// Appends the year within its era. A two-letter pattern gives two digits.
 fn append_year(out: &mut String, year: i64, count: usize) {
     let of_era = if year > 0 { year } else { 1 - year };
     if count == 2 {
@@ -136,7 +136,7 @@ fn append_year(out: &mut String, year: i64, count: usize) {
     }
 }
 
-/// With zeros in front up to `count` characters, a sign among them.
+/// Appends a number zero-padded to `count` characters, including the sign.
 fn append_number(out: &mut String, number: i64, count: usize) {
     if count == 2
         && let Ok(number @ 0..=99) = u8::try_from(number)
@@ -163,7 +163,7 @@ fn append_name(out: &mut String, names: &[&str], index: i64, count: usize) {
     out.push_str(if count >= 4 { name } else { short(name) });
 }
 
-/// The first three letters.
+/// Abbreviates a name to its first three letters.
 pub(super) fn short(name: &str) -> &str {
     name.get(..3).unwrap_or(name)
 }

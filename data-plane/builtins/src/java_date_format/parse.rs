@@ -1,4 +1,4 @@
-//! Text as instants.
+//! Parses text into instants.
 
 use super::calendar;
 use super::fields::{Field, Fields};
@@ -7,7 +7,7 @@ use super::pattern::{Item, Part};
 use super::zone::{self, strip_ignoring_case};
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
-/// The instant, and the text after it.
+/// Returns the instant and the unparsed rest of the text.
 pub(super) fn parse<'a>(items: &[Item], text: &'a str, century_start_ms: i64) -> Option<(i64, &'a str)> {
     let mut parser = Parser {
         rest: text,
@@ -36,7 +36,8 @@ struct Parser<'a> {
     rest: &'a str,
     fields: Fields,
     century_start_ms: i64,
-    /// The year has two digits and is the one in which the window of 100 years begins.
+    /// Whether a two-digit year equals the first year of the 100-year window, so that the rest of the date decides its
+    /// century.
     ambiguous_year: bool,
 }
 
@@ -44,7 +45,8 @@ impl<'a> Parser<'a> {
     fn part(&mut self, part: Part, count: usize, touches_next: bool) -> Option<()> {
         let blanks = self.rest.len() - self.rest.trim_start_matches([' ', '\t']).len();
         self.rest = self.rest.get(blanks..).filter(|rest| !rest.is_empty())?;
-        // Digits of two parts that touch are divided by the numbers of letters; blanks count as digits.
+        // Adjacent numeric fields are split by their number of pattern letters. Leading whitespace counts towards that
+        // width.
         let max_digits = touches_next.then(|| count.saturating_sub(blanks));
         match part {
             Part::Era => self.name(Field::Era, &["BC", "AD"], 0),
@@ -67,7 +69,7 @@ impl<'a> Parser<'a> {
             Part::DayOfYear => self.numeric(Field::DayOfYear, max_digits, |n| n),
             Part::DayOfMonth => self.numeric(Field::DayOfMonth, max_digits, |n| n),
             Part::DayOfWeekInMonth => self.numeric(Field::DayOfWeekInMonth, max_digits, |n| n),
-            // Out of range it is read as if it began with Sunday.
+            // An out-of-range number is read as if day 1 were Sunday.
             Part::DayNumber => {
                 let day_of_week = |n| if (1..=7).contains(&n) { n % 7 } else { n - 1 };
                 self.numeric(Field::DayOfWeek, max_digits, day_of_week)
@@ -97,7 +99,8 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    /// Java takes the digits for a number of milliseconds, which is up to 16 minutes too late for microseconds.
+    /// Reads a fraction of a second. Java reads the digits as a count of milliseconds, which makes a time with
+    /// microseconds up to 16 minutes late.
     fn fraction(&mut self, max_digits: Option<usize>) -> Option<()> {
         let before = self.rest;
         let number = self.number(max_digits)?;
@@ -124,7 +127,7 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    /// A number, perhaps with a minus sign. When the digits are counted, the sign and blanks count too.
+    /// Reads a number with an optional minus sign. The sign and whitespace count towards `max_digits`.
     fn number(&mut self, max_digits: Option<usize>) -> Option<i64> {
         let (within, _) = match max_digits {
             Some(count) => self.rest.split_at_checked(count)?,
@@ -163,7 +166,8 @@ fn find<'a>(text: &'a str, names: &[&str], form: fn(&str) -> &str) -> Option<(i6
         .find_map(|(name, index)| Some((index, strip_ignoring_case(text, form(name))?)))
 }
 
-/// The number as Java's `Number#intValue` has it: beyond 64 bits it is the greatest, within them its low 32 bits.
+/// Converts like Java's `Number#intValue`: a number that fits in 64 bits keeps its low 32 bits, and a larger one
+/// saturates.
 #[expect(clippy::cast_possible_truncation, reason = "Java drops the high bits")]
 fn int(text: &str) -> i64 {
     match text.parse::<i64>() {

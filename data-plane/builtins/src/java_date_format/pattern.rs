@@ -1,15 +1,15 @@
-//! Patterns: letters that stand for a part of a date, and text.
+//! Compiles date patterns into fields and literal text.
 
 use super::PatternError;
 
-/// A piece of a pattern.
+/// A pattern element: literal text, or a field with its number of letters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Item {
     Text(String),
     Part(Part, usize),
 }
 
-/// What a pattern letter stands for.
+/// The date field that a pattern letter represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Era,
@@ -31,7 +31,7 @@ pub(super) enum Part {
     Minute,
     Second,
     Millisecond,
-    /// Milliseconds behind a point: decimals of a second.
+    /// An `S` field after a decimal point or comma, treated as a fraction of a second.
     Fraction,
     ZoneName,
     ZoneRfc822,
@@ -106,7 +106,7 @@ fn part(letter: char, count: usize) -> Result<Part, PatternError> {
     Ok(part)
 }
 
-/// The text up to the closing quote; two quotes in it are one.
+/// Reads literal text up to the closing quote. A doubled quote is a literal quote.
 fn quoted(
     items: &mut Vec<Item>,
     chars: &mut std::iter::Peekable<std::str::Chars<'_>>,

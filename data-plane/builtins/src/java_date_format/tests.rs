@@ -1,12 +1,12 @@
-//! Dates as text and back, against what Java answered.
+//! Tests date formatting and parsing against results recorded from Java.
 
 use super::DateFormat;
 
 const VECTORS: &str = include_str!("../../testdata/java_date_format.tsv");
-/// The clock for which the vectors hold.
+/// The current time that the vectors assume.
 const NOW_MS: i64 = 1_794_608_000_000;
 
-/// The answers of `answer` to the vectors of a kind that differ from Java's.
+/// Runs `answer` on each vector of the given kind and returns the results that differ from Java's.
 fn differences(kind: &str, answer: impl Fn(&str, &str) -> String) -> Vec<String> {
     let vectors = VECTORS
         .lines()
@@ -50,7 +50,7 @@ fn text_is_parsed_as_java_does() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Where Java is wrong, and the vectors have nothing.
+/// Towpath deliberately differs from Java here, so the vectors do not cover these cases.
 #[test]
 fn digits_behind_a_point_are_decimals_of_a_second() {
     for (pattern, text, millis, back) in [

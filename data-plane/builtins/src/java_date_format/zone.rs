@@ -1,8 +1,8 @@
-//! Time zones in text: offsets, and the names that are the same everywhere.
+//! Parses time zones: numeric offsets and a fixed list of names.
 
 const MILLIS_PER_MINUTE: i64 = 60_000;
 
-/// Abbreviations that Java knows in English, with their offsets in minutes.
+/// The English zone names that Java accepts, with their offsets in minutes.
 const NAMES: [(&str, i64); 21] = [
     ("Coordinated Universal Time", 0),
     ("Greenwich Mean Time", 0),
@@ -27,10 +27,10 @@ const NAMES: [(&str, i64); 21] = [
     ("PDT", -420),
 ];
 
-/// A zone at the beginning of `text`: its offset in milliseconds and the rest.
+/// A parsed zone's offset in milliseconds, and the remaining text.
 type Zone<'a> = (i64, &'a str);
 
-/// What the letters `z` and `Z` read: a name, `GMT+1:30` or `+0130`.
+/// Parses the zone for pattern letters `z` and `Z`: a name, `GMT+1:30` or `+0130`.
 pub(super) fn parse_general(text: &str) -> Option<Zone<'_>> {
     if let Some((sign, rest)) = signed(text) {
         return numeric(rest, sign, Digits::HoursMinutes);
@@ -46,7 +46,7 @@ pub(super) fn parse_general(text: &str) -> Option<Zone<'_>> {
         .find_map(|(name, minutes)| Some((minutes * MILLIS_PER_MINUTE, strip_ignoring_case(text, name)?)))
 }
 
-/// What the letter `X` reads: `Z`, or an offset with as many parts as letters.
+/// Parses the zone for pattern letter `X`: either `Z`, or an offset whose form depends on the number of letters.
 pub(super) fn parse_iso8601(text: &str, count: usize) -> Option<Zone<'_>> {
     if let Some(rest) = text.strip_prefix('Z') {
         return Some((0, rest));
@@ -65,7 +65,7 @@ enum Digits {
     Hours,
     HoursMinutes,
     HoursColonMinutes {
-        /// One digit of hours is enough.
+        /// Whether a single-digit hour is allowed.
         short: bool,
     },
 }
@@ -100,7 +100,7 @@ fn signed(text: &str) -> Option<(i64, &str)> {
         .or_else(|| text.strip_prefix('-').map(|rest| (-1, rest)))
 }
 
-/// `text` without `prefix`, whatever the case.
+/// Strips `prefix` from `text`, ignoring ASCII case.
 pub(super) fn strip_ignoring_case<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)

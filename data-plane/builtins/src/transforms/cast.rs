@@ -28,7 +28,7 @@ pub struct Cast {
     spec: Spec,
     replace_null_with_default: bool,
     plans: SchemaCache<Arc<Plan>>,
-    /// Room for texts while they are made.
+    /// A reusable buffer for formatting strings.
     text: String,
 }
 
@@ -36,7 +36,7 @@ pub struct Cast {
 #[derive(Debug)]
 struct Plan {
     schema: SchemaRef,
-    /// The new type of each field that gets one, by its index.
+    /// The index and target type of each field to cast.
     fields: Vec<(usize, Type)>,
 }
 
@@ -55,10 +55,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl Cast {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let spec = Spec::parse(SPEC, parsed.value(SPEC)).map_err(ConnectorError::config)?;
@@ -143,7 +143,8 @@ fn check(field: &Field, value: &Value) -> Result<()> {
     validate::named(&validate::Place::Field(&field.name), &field.schema, value)
 }
 
-/// A whole value keeps all attributes of its schema, a field only whether it is optional; both keep their default, cast.
+/// Computes the output schema. A whole-value cast keeps all schema attributes, but a field cast keeps only optionality.
+/// In both cases the default is cast too.
 fn plan(schema: &SchemaRef, spec: &Spec) -> Result<Arc<Plan>> {
     let fields = match spec {
         Spec::Whole(target) => {

@@ -22,10 +22,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl DropHeaders {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         Ok(Self {

@@ -1,4 +1,4 @@
-//! ExtractField: one field of a struct or map in place of the whole.
+//! ExtractField: replaces a struct or map with one of its fields.
 
 mod path;
 
@@ -19,9 +19,9 @@ const NESTED_PURPOSE: &str = "nested field access";
 #[derive(Debug)]
 pub struct ExtractField {
     side: Side,
-    /// As configured, for messages.
+    /// The `field` setting as written, for error messages.
     field: String,
-    /// The names to follow from the outermost struct or map; at least one.
+    /// The path of field names, outermost first. Never empty.
     steps: Vec<String>,
     replace_null_with_default: bool,
 }
@@ -43,10 +43,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl ExtractField {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let field = parsed
@@ -95,7 +95,7 @@ impl ExtractField {
             if let Value::Struct(parent) = value {
                 value = parent.into_values().swap_remove(field.index);
                 let is_last = index + 1 == self.steps.len();
-                // Nulls on the way to the field are always replaced by their defaults.
+                // A null in an intermediate step is always replaced by its default.
                 if value.is_null()
                     && (self.replace_null_with_default || !is_last)
                     && let Some(default) = field.schema.default_value()

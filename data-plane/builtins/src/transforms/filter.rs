@@ -1,4 +1,4 @@
-//! Filter: drops every record. A predicate says for which records it is applied.
+//! Filter: drops every record that it is applied to. Use a predicate to select the records.
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{ConfigDef, ConfigMap, ConnectRecord, Result};
@@ -12,10 +12,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl Filter {
-    /// A transform. It has no keys.
+    /// Creates the transform, which has no configuration keys.
     ///
     /// # Errors
-    /// Never; transforms are made alike.
+    /// Never fails. The `Result` matches the other transforms' constructors.
     pub fn new(_config: &ConfigMap) -> Result<Self> {
         Ok(Self)
     }

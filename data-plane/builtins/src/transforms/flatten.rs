@@ -1,4 +1,4 @@
-//! Flatten: puts the fields of nested structs or maps beside each other, named after their paths.
+//! Flatten: moves the fields of nested structs or maps to the top level and names them after their paths.
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
@@ -21,7 +21,7 @@ pub struct Flatten {
     schemas: SchemaCache<SchemaRef>,
 }
 
-/// Makes the names of fields.
+/// Builds the names of flattened fields.
 #[derive(Debug)]
 struct Names {
     delimiter: String,
@@ -36,10 +36,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl Flatten {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         Ok(Self {
@@ -101,7 +101,8 @@ impl Names {
         }
     }
 
-    /// A field in anything optional is optional, since it is null together with what is around it.
+    /// Adds the flattened fields of `schema`. A field inside an optional struct becomes optional, because it is null
+    /// whenever the struct is.
     fn add_fields(
         &self,
         mut builder: SchemaBuilder,
@@ -163,7 +164,7 @@ impl Names {
     }
 }
 
-/// Appends the values of a struct and of those in it. All of them are null where there is no struct.
+/// Appends the values of a struct and its nested structs. A missing struct yields null for every field.
 fn flatten_struct(schema: &Schema, value: Option<Struct>, flat: &mut Vec<Value>) -> Result<()> {
     let mut values = match value {
         Some(value) => {

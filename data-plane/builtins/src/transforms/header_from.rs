@@ -16,7 +16,7 @@ const FIELDS: &str = "fields";
 const HEADERS: &str = "headers";
 const OPERATION: &str = "operation";
 
-/// Makes headers of fields.
+/// Moves or copies fields into headers.
 #[derive(Debug)]
 pub struct HeaderFrom {
     side: Side,
@@ -26,12 +26,12 @@ pub struct HeaderFrom {
     plans: SchemaCache<Arc<Plan>>,
 }
 
-/// One new header.
+/// A field and the header that it is written to.
 #[derive(Debug)]
 struct Source {
     field: String,
     header: Arc<str>,
-    /// Whether a later header is made of the same field, which must not lose its value yet.
+    /// Whether a later header reads the same field, in which case the value must not be moved out yet.
     is_needed_again: bool,
 }
 
@@ -41,14 +41,14 @@ enum Operation {
     Copy,
 }
 
-/// How structs of one schema are changed.
+/// The precomputed changes for structs of one schema.
 #[derive(Debug)]
 struct Plan {
-    /// The index of the field of each header.
+    /// The index of the source field for each header.
     sources: Vec<usize>,
     /// The schema after a move.
     schema: SchemaRef,
-    /// The old index of each field that stays.
+    /// The original index of each remaining field.
     kept: Vec<usize>,
 }
 
@@ -76,10 +76,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl HeaderFrom {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let (fields, headers) = (parsed.list(FIELDS), parsed.list(HEADERS));

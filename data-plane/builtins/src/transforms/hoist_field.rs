@@ -10,14 +10,14 @@ use super::side::Side;
 
 const FIELD: &str = "field";
 
-/// Of the struct, in fields: mostly another transform adds some.
+/// The number of values to reserve in the new struct, because a later transform usually adds fields.
 const ROOM: usize = 4;
 
-/// Wraps values.
+/// Wraps a value in a struct or map.
 #[derive(Debug)]
 pub struct HoistField {
     side: Side,
-    /// A text.
+    /// The field name, as a string value.
     field: Value,
     schemas: SchemaCache<SchemaRef>,
 }
@@ -27,10 +27,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl HoistField {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         Ok(Self {

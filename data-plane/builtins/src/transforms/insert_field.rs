@@ -27,14 +27,14 @@ pub struct InsertField {
     insertions: Vec<Insertion>,
     replace_null_with_default: bool,
     schemas: SchemaCache<SchemaRef>,
-    /// The topic of the record before, as a value.
+    /// The previous record's topic, cached as a value.
     last_topic: Option<(Topic, Value)>,
 }
 
-/// One new field.
+/// A field to insert.
 #[derive(Debug)]
 struct Insertion {
-    /// A text.
+    /// The field name, as a string value.
     name: Value,
     optional: bool,
     content: Content,
@@ -74,10 +74,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl InsertField {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let mut contents = vec![
@@ -169,7 +169,7 @@ impl Transform for InsertField {
 }
 
 impl Insertion {
-    /// `name`, `name?` or `name!`.
+    /// Parses a field setting: `name` or `name?` for an optional field, `name!` for a required one.
     fn new(field: &str, content: Content) -> Self {
         let (name, optional) = match field.strip_suffix('!') {
             Some(name) => (name, false),
@@ -194,7 +194,7 @@ impl Insertion {
 }
 
 impl Content {
-    /// Null where the record has no partition or timestamp.
+    /// Returns the value to insert, which is null if the record has no partition or timestamp.
     fn of(
         &self,
         record: &ConnectRecord,

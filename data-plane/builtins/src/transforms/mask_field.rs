@@ -1,4 +1,4 @@
-//! MaskField: hides fields behind an empty value of their type, or behind a replacement.
+//! MaskField: replaces fields with the empty value of their type, or with a configured replacement.
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ const FIELDS: &str = "fields";
 const REPLACEMENT: &str = "replacement";
 const PURPOSE: &str = "mask fields";
 
-/// Hides fields.
+/// Masks fields.
 #[derive(Debug)]
 pub struct MaskField {
     side: Side,
-    /// Texts.
+    /// The field names, as string values.
     fields: Vec<Value>,
     mask: Mask,
     replace_null_with_default: bool,
-    /// The indexes of the fields in structs of a schema.
+    /// The indexes of the masked fields, cached per schema.
     indexes: SchemaCache<Arc<[usize]>>,
 }
 
@@ -36,18 +36,18 @@ enum Mask {
     Replacement(Replacement),
 }
 
-/// What stands in place of texts and numbers.
+/// The configured replacement for string and numeric fields.
 #[derive(Debug)]
 struct Replacement {
     text: ByteString,
-    /// `None`: the text is no number.
+    /// `None` if the replacement is not numeric.
     number: Option<Number>,
 }
 
 #[derive(Debug)]
 struct Number {
     decimal: Decimal,
-    /// The lowest 64 bits, without a fraction.
+    /// The low 64 bits of the integer part.
     integer: i64,
     float: f64,
 }
@@ -74,10 +74,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl MaskField {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         Ok(Self {
@@ -140,7 +140,7 @@ impl Transform for MaskField {
 }
 
 impl Mask {
-    /// What stands in place of this value; null stays null.
+    /// Returns the masked value. Null stays null.
     fn hide(&self, value: &Value) -> Result<Value> {
         match self {
             _ if value.is_null() => Ok(Value::Null),
@@ -186,7 +186,7 @@ impl Replacement {
         }
     }
 
-    /// The replacement in the type of this value.
+    /// Converts the replacement to the type of `value`.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "Java narrows by dropping the high bits"

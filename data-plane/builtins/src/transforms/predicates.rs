@@ -1,4 +1,4 @@
-//! The predicates: whether a record has a header, is a tombstone, or is of a topic.
+//! The predicates HasHeaderKey, RecordIsTombstone and TopicNameMatches.
 
 use towpath_connect::config_def::{ConfigValue, Validator};
 use towpath_connect::transform::{NewPredicate, Predicate};
@@ -61,17 +61,17 @@ fn non_empty_regex(key: &str, value: &ConfigValue) -> std::result::Result<(), St
     super::regex(key, value)
 }
 
-/// True for records with at least one header of a name.
+/// True for records that have at least one header with the configured name.
 #[derive(Debug)]
 pub struct HasHeaderKey {
     name: String,
 }
 
 impl HasHeaderKey {
-    /// A predicate with this configuration.
+    /// Creates the predicate from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = has_header_key_def().parse(config)?;
         Ok(Self {
@@ -103,15 +103,15 @@ impl Predicate for RecordIsTombstone {
 #[derive(Debug)]
 pub struct TopicNameMatches {
     pattern: Pattern,
-    /// Nearly every record has the topic of the one before.
+    /// The result for the previous topic. Consecutive records almost always share a topic.
     last: Option<(Topic, bool)>,
 }
 
 impl TopicNameMatches {
-    /// A predicate with this configuration.
+    /// Creates the predicate from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = topic_name_matches_def().parse(config)?;
         let pattern = Pattern::compile(parsed.string(PATTERN))

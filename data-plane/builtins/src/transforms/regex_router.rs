@@ -11,7 +11,7 @@ use towpath_connect::{
 
 const REGEX: &str = "regex";
 const REPLACEMENT: &str = "replacement";
-/// How many renamed topics are cached.
+/// The maximum number of cached topic mappings.
 const LIMIT: usize = 1000;
 
 /// Renames topics.
@@ -19,7 +19,7 @@ const LIMIT: usize = 1000;
 pub struct RegexRouter {
     pattern: Pattern,
     replacement: String,
-    /// Nearly every record has the topic of the one before.
+    /// The previous topic and its new name. Consecutive records almost always share a topic.
     last: Option<(Topic, Topic)>,
     known: HashMap<Topic, Topic>,
 }
@@ -40,10 +40,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl RegexRouter {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let pattern = Pattern::compile(parsed.string(REGEX))

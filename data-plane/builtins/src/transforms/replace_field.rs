@@ -14,7 +14,8 @@ use super::side::{Side, require_map, require_name, require_struct};
 
 const EXCLUDE: &str = "exclude";
 const INCLUDE: &str = "include";
-/// What these keys were called once. Kafka Connect 3 still takes the old names, 4 ignores them.
+/// Deprecated key names and their replacements. Kafka Connect 3 still accepts the old names, and Kafka Connect 4
+/// ignores them.
 const OLD_NAMES: [(&str, &str); 2] = [("blacklist", EXCLUDE), ("whitelist", INCLUDE)];
 const RENAMES: &str = "renames";
 const PURPOSE: &str = "field replacement";
@@ -28,7 +29,7 @@ pub struct ReplaceField {
     plans: SchemaCache<Arc<Plan>>,
 }
 
-/// Which fields are kept, by their old names, and their new names.
+/// The include, exclude and rename rules, all keyed by the original field names.
 #[derive(Debug)]
 struct Fields {
     exclude: HashSet<String>,
@@ -36,11 +37,11 @@ struct Fields {
     renames: HashMap<String, Arc<str>>,
 }
 
-/// How structs of one schema are changed.
+/// The precomputed changes for structs of one schema.
 #[derive(Debug)]
 struct Plan {
     schema: SchemaRef,
-    /// The old index of each field.
+    /// The original index of each remaining field.
     kept: Vec<usize>,
 }
 
@@ -68,10 +69,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl ReplaceField {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(&with_new_names(config))?;
         let set = |key| parsed.list(key).iter().cloned().collect();
@@ -97,7 +98,7 @@ impl ReplaceField {
         let fields = &self.fields;
         let plan = self.plans.get_or_make(schema, |schema| fields.plan(schema))?;
         let mut values = value.into_values();
-        // Fields keep their order, so none moves behind one that is still to come.
+        // Kept fields stay in order, so a swap never displaces a value that is still needed.
         for (index, &old) in plan.kept.iter().enumerate() {
             if index != old {
                 values.swap(index, old);
@@ -171,7 +172,7 @@ impl Fields {
     }
 }
 
-/// The configuration with old keys under their new names. A field that was to be left out must not come through.
+/// Maps deprecated keys to their current names. Ignoring them would leak fields that the user meant to exclude.
 fn with_new_names(config: &ConfigMap) -> ConfigMap {
     let mut renamed = config.clone();
     for (old, new) in OLD_NAMES {
@@ -188,7 +189,7 @@ fn with_new_names(config: &ConfigMap) -> ConfigMap {
     renamed
 }
 
-/// `old` and `new` of `old:new`. Colons at the end do not count.
+/// Splits `old:new` into its two names. Trailing colons are ignored.
 fn rename(mapping: &str) -> Option<(&str, &str)> {
     let parts: Vec<&str> = mapping.trim_end_matches(':').split(':').collect();
     match parts[..] {

@@ -7,7 +7,7 @@ use towpath_connect::{Result, SchemaRef};
 /// The cache size of Kafka Connect's transforms.
 const LIMIT: usize = 16;
 
-/// Results by schema, the latest used first; few enough to look through.
+/// A least-recently-used cache of results by schema. It is small enough for a linear scan.
 #[derive(Debug)]
 pub struct SchemaCache<T> {
     entries: Vec<(SchemaRef, T)>,
@@ -21,11 +21,11 @@ impl<T: Clone> SchemaCache<T> {
         }
     }
 
-    /// The result for `schema`, computed by `make` if it is not cached. Equal schemas at different addresses share one
-    /// result, so that later steps see a single schema.
+    /// Returns the result for `schema`, calling `make` if it is not cached. Equal schemas at different addresses share
+    /// one result, so that later steps see a single schema.
     ///
     /// # Errors
-    /// Those of `make`.
+    /// Any error from `make`.
     pub fn get_or_make(
         &mut self,
         schema: &SchemaRef,
@@ -33,7 +33,7 @@ impl<T: Clone> SchemaCache<T> {
     ) -> Result<&T> {
         let known = self.entries.iter().position(|(key, _)| Arc::ptr_eq(key, schema));
         match known {
-            // Nearly every record has the schema of the one before.
+            // Consecutive records almost always share a schema.
             Some(0) => {}
             Some(index) => self.entries[..=index].rotate_right(1),
             None => {

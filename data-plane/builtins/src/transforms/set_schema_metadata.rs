@@ -1,4 +1,4 @@
-//! SetSchemaMetadata: gives the schema of structs another name or version.
+//! SetSchemaMetadata: sets the name or version of a struct schema.
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
@@ -12,7 +12,7 @@ use super::side::Side;
 const NAME: &str = "schema.name";
 const VERSION: &str = "schema.version";
 
-/// Renames schemas.
+/// Sets a schema's name or version.
 #[derive(Debug)]
 pub struct SetSchemaMetadata {
     side: Side,
@@ -21,7 +21,7 @@ pub struct SetSchemaMetadata {
     schemas: SchemaCache<SchemaRef>,
 }
 
-/// What a schema gets; `None`: it keeps its own.
+/// The new name and version. `None` keeps the schema's existing value.
 #[derive(Debug)]
 struct Metadata {
     name: Option<String>,
@@ -46,10 +46,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl SetSchemaMetadata {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let metadata = Metadata {

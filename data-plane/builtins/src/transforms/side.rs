@@ -1,8 +1,8 @@
-//! The part of a record that a transform works on, and how it is taken out of the record and put back.
+//! Selects the key or the value of a record for a transform to operate on.
 
 use towpath_connect::{ConnectRecord, ConnectorError, Map, Result, SchemaRef, Struct, Value};
 
-/// Key or value.
+/// Whether a transform operates on the record's key or its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as the variants of the Java classes")]
 pub enum Side {
@@ -11,7 +11,7 @@ pub enum Side {
 }
 
 impl Side {
-    /// Takes the part out of a record; it is null until it is put back.
+    /// Moves the key or value out of the record, leaving null until `put` is called.
     pub(super) fn take(self, record: &mut ConnectRecord) -> (Option<SchemaRef>, Value) {
         match self {
             Self::Key => (record.key_schema.take(), std::mem::take(&mut record.key)),
@@ -40,7 +40,7 @@ impl Side {
     }
 }
 
-/// The map that a value without a schema has to be.
+/// Returns the value as a map, which a schemaless value must be.
 pub(super) fn require_map(value: Value, purpose: &str) -> Result<Map> {
     match value {
         Value::Map(map) => Ok(map),
@@ -51,7 +51,7 @@ pub(super) fn require_map(value: Value, purpose: &str) -> Result<Map> {
     }
 }
 
-/// The struct that a value with a schema has to be.
+/// Returns the value as a struct, which a value with a schema must be.
 pub(super) fn require_struct(value: Value, purpose: &str) -> Result<Struct> {
     match value {
         Value::Struct(value) => Ok(value),
@@ -62,7 +62,7 @@ pub(super) fn require_struct(value: Value, purpose: &str) -> Result<Struct> {
     }
 }
 
-/// The name that a key of a map without a schema has to be.
+/// Returns a schemaless map's key as a field name. The key must be a string.
 pub(super) fn require_name<'k>(key: &'k Value, purpose: &str) -> Result<&'k str> {
     key.as_str().ok_or_else(|| {
         ConnectorError::data(format!(

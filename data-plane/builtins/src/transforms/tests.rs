@@ -1,4 +1,4 @@
-//! Every transform, against what the running Kafka Connect answered.
+//! Tests every transform against results recorded from a running Kafka Connect.
 
 use std::collections::HashMap;
 
@@ -13,11 +13,13 @@ use super::*;
 use crate::converters::JsonConverter;
 use crate::describe;
 
-/// Lines of `R`, a record: name, flags, and its value as JSON with a schema; `T`, a transform: class, configuration, name
-/// of a record, and what came out; `V`, a validation: class, configuration, the errors, and what `configure` threw.
+/// The recorded results. Each line starts with its type:
+/// - `R`, a record: name, flags, and the value as JSON with a schema
+/// - `T`, a transform: class, configuration, record name and result
+/// - `V`, a validation: class, configuration, errors, and the exception from `configure`
 const ANSWERS: &str = include_str!("../../testdata/transforms.tsv");
 const PACKAGE: &str = "org.apache.kafka.connect.transforms.";
-/// What Java answers where it stumbles over its own code. Here such a record or configuration is refused, too.
+/// Marks a case where Java crashes on a bug of its own. Towpath must also reject that record or configuration.
 const CRASH: &str = "CRASH";
 
 fn lines(kind: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
@@ -44,7 +46,7 @@ fn escaped(text: &str) -> String {
         .replace('\t', "\\t")
 }
 
-/// The value of a record in the table.
+/// Parses the value of an `R` line.
 fn read(json: &str) -> (Option<SchemaRef>, Value) {
     if json == "-" {
         return (None, Value::Null);
@@ -61,7 +63,7 @@ fn read(json: &str) -> (Option<SchemaRef>, Value) {
     }
 }
 
-/// What equals its default was not set.
+/// Replaces each value that equals its default with null, which represents an unset field.
 fn unset(schema: &SchemaRef, value: Value) -> Value {
     match value {
         value if schema.default_value() == Some(&value) => Value::Null,
@@ -74,7 +76,7 @@ fn unset(schema: &SchemaRef, value: Value) -> Value {
     }
 }
 
-/// Without a schema, texts such as `#i8:5` stand for values that JSON does not have.
+/// Decodes markers such as `#i8:5`, which represent schemaless values that JSON cannot express.
 fn typed(value: Value) -> Value {
     let text = match value {
         Value::Array(elements) => return Value::Array(elements.into_iter().map(typed).collect()),
@@ -101,7 +103,7 @@ fn typed(value: Value) -> Value {
     }
 }
 
-/// The record of a line `R`, with its value on the side that the class works on.
+/// Builds the record for an `R` line, with the test value in the key or the value, depending on the class.
 fn record(line: &[&str], class: &str) -> (ConnectRecord, RecordOrigin) {
     let (flags, json) = (line[1], line[2]);
     let (schema, value) = read(json);
@@ -155,7 +157,7 @@ fn parts(record: &ConnectRecord) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// What a transform changes.
+/// Applies a transform and describes what it changed.
 fn applied(transform: &mut dyn Transform, record: ConnectRecord, origin: RecordOrigin) -> String {
     let before = parts(&record);
     match transform.apply(record, origin) {
@@ -190,7 +192,7 @@ fn made(class: &str, text: &str) -> Result<Box<dyn Transform>> {
     }
 }
 
-/// What `configure` says.
+/// Creates the plugin and describes the outcome, for comparison with Java's `configure`.
 fn configured(class: &str, text: &str) -> String {
     let made = match found(class).factory {
         PluginFactory::Predicate(new) => new(&config(text)).map(|_| ()),
@@ -214,7 +216,7 @@ fn records_are_changed_as_kafka_connect_does() {
         let (class, config, name, expected) = (line[0], line[1], line[2], line[3]);
         let got = match made(class, config) {
             Err(error) => vec![format!("CONFIG ERROR {}", error.message())],
-            // Twice, since the second time what was worked out for the schema is known.
+            // Apply the transform twice, so that the second run uses the schema cache.
             Ok(mut transform) => (0..2)
                 .map(|_| {
                     let (record, origin) = record(&records[name], class);
@@ -246,7 +248,7 @@ fn configurations_are_checked_as_kafka_connect_does() {
         let mut of_java: Vec<&str> = expected.split(" ; ").filter(|&error| error != "ok").collect();
         of_java.sort_unstable();
         let got = configured(class, text);
-        // Java throws the first problem only.
+        // Java throws only the first error.
         let is_same = got.starts_with(thrown) || agree(thrown, &got);
         if errors != of_java || !is_same {
             wrong.push(format!(

@@ -1,4 +1,4 @@
-//! TimestampConverter: between text, numbers and the logical types Date, Time and Timestamp.
+//! TimestampConverter: converts between strings, Unix times and the logical types Date, Time and Timestamp.
 
 mod instant;
 
@@ -27,14 +27,14 @@ const PURPOSE: &str = "converting timestamp formats";
 #[derive(Debug)]
 pub struct TimestampConverter {
     side: Side,
-    /// `None`: the whole value.
+    /// The field to convert, or `None` to convert the whole value.
     field: Option<String>,
     conversion: Conversion,
     replace_null_with_default: bool,
     plans: SchemaCache<Arc<Plan>>,
 }
 
-/// How structs of one schema are changed.
+/// The precomputed changes for structs of one schema.
 #[derive(Debug)]
 struct Plan {
     schema: SchemaRef,
@@ -77,10 +77,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl TimestampConverter {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let field = parsed.string(FIELD);
@@ -189,7 +189,7 @@ fn conversion(parsed: &ParsedConfig) -> Result<Conversion> {
     })
 }
 
-/// The struct keeps everything but the type of the field.
+/// Computes the output schema. Only the converted field's schema changes.
 fn plan(schema: &SchemaRef, name: &str, conversion: &Conversion) -> Result<Arc<Plan>> {
     if schema.kind() != Type::Struct {
         return Err(ConnectorError::data("Cannot list fields on non-struct type"));

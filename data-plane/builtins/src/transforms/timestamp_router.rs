@@ -1,4 +1,4 @@
-//! TimestampRouter: makes the topic of a record from its topic and timestamp.
+//! TimestampRouter: derives a record's new topic from its original topic and its timestamp.
 
 use std::sync::Arc;
 
@@ -15,11 +15,12 @@ const TIMESTAMP_FORMAT: &str = "timestamp.format";
 pub struct TimestampRouter {
     parts: Vec<Part>,
     timestamp_format: DateFormat,
-    /// Nearly every record goes where the one before went; the records then share the name.
+    /// The previous output topic. Consecutive records almost always go to the same topic, and then share this
+    /// allocation.
     last: Option<Topic>,
 }
 
-/// A part of the new name.
+/// A segment of `topic.format`.
 #[derive(Debug, PartialEq, Eq)]
 enum Part {
     Text(String),
@@ -44,10 +45,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl TimestampRouter {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let format = |key| {
@@ -95,7 +96,7 @@ impl Transform for TimestampRouter {
     }
 }
 
-/// Divides a format at its placeholders; others are text.
+/// Splits a format at `${topic}` and `${timestamp}`. Any other placeholder is literal text.
 fn parts(format: &str) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut rest = format;
@@ -108,7 +109,7 @@ fn parts(format: &str) -> Vec<Part> {
     parts
 }
 
-/// The text before the next placeholder, the placeholder and what is behind it.
+/// Returns the text before the next placeholder, the placeholder, and the text after it.
 fn next_placeholder(format: &str) -> Option<(&str, Part, &str)> {
     let topic = format.split_once("${topic}");
     let timestamp = format.split_once("${timestamp}");

@@ -1,4 +1,4 @@
-//! ValueToKey: a key made of fields of the value.
+//! ValueToKey: builds the record key from fields of the value.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::schema_cache::SchemaCache;
 const FIELDS: &str = "fields";
 const PURPOSE: &str = "copying fields from value to key";
 
-/// Makes keys.
+/// Builds record keys from value fields.
 #[derive(Debug)]
 pub struct ValueToKey {
     fields: Vec<String>,
@@ -22,11 +22,11 @@ pub struct ValueToKey {
     plans: SchemaCache<Arc<Plan>>,
 }
 
-/// How the keys of values of one schema are made.
+/// The precomputed key layout for values of one schema.
 #[derive(Debug)]
 struct Plan {
     schema: SchemaRef,
-    /// The index in the value of each field.
+    /// The index of each key field in the value.
     fields: Vec<usize>,
 }
 
@@ -42,10 +42,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl ValueToKey {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         Ok(Self {

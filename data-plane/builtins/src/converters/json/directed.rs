@@ -1,6 +1,6 @@
-//! JSON text as values of a schema, as leniently as Kafka Connect reads it: text where a number should be is 0, a
-//! member that no field asks for is ignored. Only a number too great for its type is refused, where Kafka Connect keeps
-//! its low bits.
+//! Schema-directed JSON parsing. It is as lenient as Kafka Connect: a string in place of a number reads as 0, and
+//! members without a matching field are ignored. The one difference is that a number too large for its type is
+//! rejected, where Kafka Connect keeps its low bits.
 
 use towpath_connect::data::validate;
 use towpath_connect::{ConnectorError, Map, Schema, SchemaRef, Struct, Type, Value};
@@ -8,11 +8,12 @@ use towpath_json::{Cursor, Kind, ReadError, read_scalar, schemaless};
 
 type Read<T> = Result<T, ReadError>;
 
-/// Reads values at a place of a text.
+/// Reads values from a cursor according to their schemas.
 pub(super) struct Directed<'c, 'a> {
     cursor: &'c mut Cursor<'a>,
     replace_null_with_default: bool,
-    /// The number of non-null JSON values that became null. The field may not be optional.
+    /// Counts non-null JSON values that were converted to null. These need validation, because the field may be
+    /// required.
     unexpected_nulls: usize,
 }
 
@@ -34,7 +35,7 @@ impl<'c, 'a> Directed<'c, 'a> {
         self.value_of_kind(schema, kind)
     }
 
-    /// Reads the next value, which is of this kind.
+    /// Reads the next value, whose JSON kind is already known.
     pub(super) fn value_of_kind(&mut self, schema: &SchemaRef, kind: Kind) -> Read<Value> {
         if kind == Kind::Null {
             self.cursor.null()?;
@@ -51,7 +52,7 @@ impl<'c, 'a> Directed<'c, 'a> {
         }
     }
 
-    /// The value of a null or missing field.
+    /// Returns the value to use for a null or missing field.
     fn null(&mut self, schema: &Schema) -> Read<Value> {
         match schema.default_value() {
             Some(default) if self.replace_null_with_default => Ok(self.cursor.copy(default)?),
@@ -76,7 +77,7 @@ impl<'c, 'a> Directed<'c, 'a> {
         };
         match kind {
             Kind::Array => self.cursor.array::<ReadError>(element)?,
-            // Kafka Connect takes an object's values for an array's elements.
+            // Kafka Connect accepts an object's values as the elements of an array.
             Kind::Object => self.cursor.object::<ReadError>(|cursor, _| element(cursor))?,
             Kind::String | Kind::Number | Kind::Boolean | Kind::Null | Kind::Missing => {
                 if kind != Kind::Missing {
@@ -194,7 +195,7 @@ impl<'c, 'a> Directed<'c, 'a> {
         )?))
     }
 
-    /// The value of a field if it is plainly there and has no logical type.
+    /// The fast path for a field that has no logical type and whose value needs no conversion.
     #[inline]
     fn plain_field(&mut self, schema: &Schema) -> Option<Value> {
         match schema.name() {
@@ -203,7 +204,7 @@ impl<'c, 'a> Directed<'c, 'a> {
         }
     }
 
-    /// The value of a field that has one in the text.
+    /// Reads a field that is present in the JSON, applying its default if the value is null.
     pub(super) fn field_or_null(&mut self, schema: &Schema, index: usize) -> Read<Value> {
         match self.field(schema, index)? {
             None => self.null(&schema.fields()[index].schema),
@@ -211,7 +212,7 @@ impl<'c, 'a> Directed<'c, 'a> {
         }
     }
 
-    /// The value of a field; `None` for null, which counts as missing.
+    /// Reads a field's value. Returns `None` for a JSON null, which is treated as a missing field.
     fn field(&mut self, schema: &Schema, index: usize) -> Read<Option<Value>> {
         let field = &schema.fields()[index];
         let kind = self.cursor.kind()?;
@@ -228,14 +229,14 @@ impl<'c, 'a> Directed<'c, 'a> {
     }
 }
 
-/// The values of the fields of a struct that were found so far.
+/// The field values of a struct that have been read so far.
 struct FieldsFound<'s> {
     schema: &'s Schema,
-    /// Null where nothing was found. As long as the fields go that were found.
+    /// Values by field index, up to the highest index read so far. Unread fields are null.
     values: Vec<Value>,
-    /// Fields whose JSON value was not null but became null; rare.
+    /// The fields whose non-null JSON value was converted to null, which is rare.
     null: Vec<usize>,
-    /// Members mostly come in the order of the fields.
+    /// The index of the field expected next. Members usually appear in field order.
     next: usize,
 }
 
@@ -249,7 +250,7 @@ impl<'s> FieldsFound<'s> {
         }
     }
 
-    /// The field that the next member is for. The name of the member is passed.
+    /// Consumes the next member name and returns the index of its field, if there is one.
     fn of_next_member(&mut self, cursor: &mut Cursor<'_>) -> Read<Option<usize>> {
         let expected = self.schema.fields().get(self.next);
         let index = match expected {
@@ -263,7 +264,7 @@ impl<'s> FieldsFound<'s> {
         Ok(Some(index))
     }
 
-    /// [`FieldsFound::set`] of a value that is not null.
+    /// A faster [`FieldsFound::set`] for non-null values.
     #[inline]
     fn set_plain(&mut self, index: usize, value: Value) {
         if index == self.values.len() {
@@ -288,7 +289,7 @@ impl<'s> FieldsFound<'s> {
         }
     }
 
-    /// Makes nulls of fields that were passed over.
+    /// Pads `values` with nulls for the fields that were skipped.
     fn fill(&mut self, length: usize) {
         while self.values.len() < length {
             self.values.push(Value::Null);

@@ -1,5 +1,5 @@
-//! JSON text as a value and its schema: bare, in an envelope of `schema` and `payload`, or with a schema that the
-//! configuration fixes.
+//! Parses a JSON message into a value and its schema. The message is schemaless, has a `schema`/`payload` envelope, or
+//! uses the fixed schema from `schema.content`.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -14,23 +14,23 @@ use super::settings::Settings;
 
 const SCHEMA: &str = "schema";
 const PAYLOAD: &str = "payload";
-/// The message for a text that is no JSON; what is wrong with it is the cause.
+/// The error message for invalid JSON. The syntax error is attached as the cause.
 pub(super) const NO_JSON: &str =
     "Converting byte[] to Kafka Connect data failed due to serialization error: ";
 
-/// Reads records.
+/// Parses JSON messages and caches their schemas and layouts.
 #[derive(Debug)]
 pub(super) struct Reader {
     form: Form,
     replace_null_with_default: bool,
     schemas: SchemaCache,
-    /// Nearly every record begins like the one before.
+    /// A cached envelope prefix. Almost every message starts with the same bytes as the previous one.
     beginning: Option<Beginning>,
     patience: Patience,
     role: ConverterRole,
 }
 
-/// What stands before the payload of an envelope, and what it means.
+/// The bytes before an envelope's payload, and the schema parsed from them.
 #[derive(Debug)]
 struct Beginning {
     text: Box<[u8]>,
@@ -38,12 +38,12 @@ struct Beginning {
     layout: Option<StructLayout>,
 }
 
-/// What the text of a record consists of.
+/// The expected format of a message.
 #[derive(Debug)]
 enum Form {
     Schemaless(MapLayout),
     Envelope,
-    /// A payload of this schema.
+    /// A bare payload with this schema.
     Fixed(SchemaRef),
 }
 
@@ -70,14 +70,15 @@ impl Reader {
         })
     }
 
-    /// Reads an envelope that begins like one before; `None` if there is anything else about it, or wrong.
+    /// The fast path for an envelope that starts with the cached prefix. Returns `None` if the message differs or is
+    /// invalid.
     pub(super) fn read_like_before(&self, bytes: &Bytes) -> Option<SchemaAndValue> {
         let beginning = self.beginning.as_ref()?;
         if !bytes.starts_with(&beginning.text) {
             return None;
         }
         let text = ByteString::try_from(bytes.slice(beginning.text.len()..)).ok()?;
-        // The text goes on here, so a byte order mark is none.
+        // This is the middle of the message, so a byte order mark must not be skipped.
         let payload = Cursor::new(&text).at(0);
         let schema = beginning.schema.as_ref();
         let read = |layout: &StructLayout| {
@@ -111,7 +112,8 @@ impl Reader {
         })
     }
 
-    /// Reads an envelope of one schema and then one payload in one pass; `None` if it is anything else, or wrong.
+    /// Reads an envelope with exactly `schema` followed by `payload` in one pass. Returns `None` for any other shape,
+    /// or on an error.
     fn canonical_envelope(&mut self, cursor: &mut Cursor<'_>) -> Option<SchemaAndValue> {
         if !cursor.eat(b'{') || cursor.member_name().ok()? != SCHEMA {
             return None;
@@ -141,7 +143,7 @@ impl Reader {
         cursor.eat(b'}').then_some(value)
     }
 
-    /// Reads an envelope whose members come in any order and number: the last of a name counts.
+    /// Reads an envelope whose members may be in any order or repeated. The last occurrence of a name wins.
     fn any_envelope(&mut self, cursor: &mut Cursor<'_>) -> Read<SchemaAndValue> {
         let kind = if cursor.is_blank() {
             Kind::Missing
@@ -175,7 +177,7 @@ impl Reader {
         Ok(SchemaAndValue { schema, value })
     }
 
-    /// Reads the schema that begins here.
+    /// Reads the schema at the cursor, using the cache if possible.
     fn schema(&mut self, cursor: &mut Cursor<'_>) -> Read<Option<SchemaRef>> {
         if let Some((length, schema)) = self.schemas.last_in(cursor.rest()) {
             cursor.advance(length);
@@ -195,7 +197,8 @@ impl Reader {
     }
 }
 
-/// Kafka Connect's words, and where the setting works: many have it in the connector, where it is ignored.
+/// Kafka Connect's message, plus a hint on where to set `schemas.enable`. Many users set it on the connector in a way
+/// that has no effect.
 fn no_envelope(role: ConverterRole) -> ConnectorError {
     let role = role.name();
     ConnectorError::data(format!(

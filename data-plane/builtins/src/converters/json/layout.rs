@@ -1,6 +1,6 @@
-//! Objects as a program writes them again and again: the same members in the same order, without a blank. What stands
-//! before each value is then known, and only the values are left to be read. Anything else is for the readers that take
-//! every JSON text.
+//! A fast path for machine-generated objects that repeat the same members in the same order, without whitespace. The
+//! bytes before each value are then known, so only the values need parsing. Any other input falls back to the general
+//! parsers.
 
 use bytestring::ByteString;
 use towpath_connect::{Map, SchemaRef, Struct, Type, Value};
@@ -8,17 +8,17 @@ use towpath_json::{Cursor, Text, schemaless};
 
 use super::directed::Directed;
 
-/// How many records are read another way before the next layout is learned, which costs more than to read a record.
+/// The number of layout misses between attempts to learn a new layout. Learning costs more than parsing a record.
 const PATIENCE: u32 = 50;
 
-/// Says when to learn.
+/// Limits how often a new layout is learned.
 #[derive(Debug, Default)]
 pub(super) struct Patience {
     left: u32,
 }
 
 impl Patience {
-    /// To be asked for each record that has another layout.
+    /// Counts a record that missed the cached layout, and returns whether to learn its layout.
     pub(super) fn is_over(&mut self) -> bool {
         let is_over = self.left == 0;
         self.left = if is_over { PATIENCE } else { self.left - 1 };
@@ -26,7 +26,7 @@ impl Patience {
     }
 }
 
-/// The struct of a schema with all its fields in order.
+/// The layout of a struct whose fields all appear in schema order.
 #[derive(Debug)]
 pub(super) struct StructLayout {
     schema: SchemaRef,
@@ -41,7 +41,7 @@ struct Field {
 }
 
 impl StructLayout {
-    /// `None` if values of the schema are no structs.
+    /// Returns `None` unless the schema is a struct with at least one field.
     pub(super) fn of(schema: &SchemaRef) -> Option<Self> {
         if schema.kind() != Type::Struct || schema.fields().is_empty() {
             return None;
@@ -56,7 +56,7 @@ impl StructLayout {
         })
     }
 
-    /// `None` if the next value has another layout, or cannot be read.
+    /// Returns `None` if the next value has a different layout or is invalid.
     pub(super) fn read(&self, cursor: &mut Cursor<'_>, replace_null_with_default: bool) -> Option<Value> {
         let mut values = Vec::with_capacity(self.fields.len());
         for (index, field) in self.fields.iter().enumerate() {
@@ -80,7 +80,7 @@ impl StructLayout {
     }
 }
 
-/// The members of objects without a schema, as one of the last had them.
+/// The layout of schemaless objects, learned from a recent record.
 #[derive(Debug, Default)]
 pub(super) struct MapLayout {
     members: Vec<(Box<[u8]>, ByteString)>,
@@ -88,7 +88,7 @@ pub(super) struct MapLayout {
 }
 
 impl MapLayout {
-    /// `None` if the next value has another layout, or cannot be read.
+    /// Returns `None` if the next value has a different layout or is invalid.
     pub(super) fn read(&self, cursor: &mut Cursor<'_>) -> Option<Value> {
         if self.members.is_empty() {
             return None;
@@ -108,7 +108,7 @@ impl MapLayout {
             .then(|| Value::Map(Map::of_distinct(entries)))
     }
 
-    /// Takes over the layout of a value that had another one.
+    /// Learns the layout of a value that missed the cached layout, subject to throttling.
     pub(super) fn learn(&mut self, value: &Value) {
         if !self.patience.is_over() {
             return;
@@ -126,7 +126,7 @@ impl MapLayout {
     }
 }
 
-/// What stands before the value of a member.
+/// Returns the bytes that precede a member's value, such as `,"name":`.
 fn before(index: usize, name: &str) -> Box<[u8]> {
     let mut text = Text::default();
     text.push(if index == 0 { b"{" } else { b"," });

@@ -1,14 +1,13 @@
-//! Schemas that were read, remembered by their text.
+//! A cache of parsed schemas, keyed by their JSON text.
 
 use std::collections::HashMap;
 
 use towpath_connect::SchemaRef;
 
-/// Schemas by their text.
 #[derive(Debug)]
 pub(super) struct SchemaCache {
     limit: usize,
-    /// Nearly every record has the schema of the one before.
+    /// The most recently used entry. Consecutive records almost always share a schema.
     last: Option<(Box<str>, SchemaRef)>,
     by_text: HashMap<Box<str>, SchemaRef>,
 }
@@ -22,14 +21,14 @@ impl SchemaCache {
         }
     }
 
-    /// The schema of the record before, if its text stands at the beginning of `rest`; and the length of the text.
+    /// If `rest` starts with the text of the previous record's schema, returns the length of that text and the schema.
     pub(super) fn last_in(&self, rest: &str) -> Option<(usize, SchemaRef)> {
         let (text, schema) = self.last.as_ref()?;
         rest.starts_with(text.as_ref())
             .then(|| (text.len(), SchemaRef::clone(schema)))
     }
 
-    /// The schema of this text.
+    /// Looks up a schema by its JSON text.
     pub(super) fn get(&mut self, text: &str) -> Option<SchemaRef> {
         let schema = self.by_text.get(text)?;
         let schema = SchemaRef::clone(schema);
@@ -37,8 +36,8 @@ impl SchemaCache {
         Some(schema)
     }
 
-    /// Remembers the schema of a text, which is that of an object: no longer text begins with it and means another
-    /// schema.
+    /// Caches a schema. `text` must be a complete JSON object, so that it cannot be a prefix of a different schema's
+    /// text.
     pub(super) fn put(&mut self, text: &str, schema: &SchemaRef) {
         if self.by_text.len() >= self.limit {
             self.by_text.clear();

@@ -1,4 +1,4 @@
-//! Schemas in JSON text.
+//! Parses schemas from JSON.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use towpath_json::{Cursor, Kind, ReadError};
 
 use super::directed::Directed;
 
-/// How deep schemas may be nested: reading values goes as deep on the stack.
+/// The maximum nesting depth of a schema. Parsing a value recurses to the same depth.
 const MAX_DEPTH: usize = 200;
 
-/// How many fields the structs within one default may have.
+/// The maximum total number of struct fields in one default value.
 const MAX_DEFAULT_FIELDS: usize = 10_000;
 
 const TYPE: &str = "type";
@@ -32,7 +32,7 @@ const MEMBERS: [&str; 12] = [
 
 type Read<T> = Result<T, ReadError>;
 
-/// Reads a schema; `None` for null.
+/// Reads a schema. Returns `None` for a JSON null.
 pub(super) fn read(cursor: &mut Cursor<'_>, replace_null_with_default: bool) -> Read<Option<SchemaRef>> {
     read_nested(cursor, replace_null_with_default, 0)
 }
@@ -51,7 +51,7 @@ fn read_nested(cursor: &mut Cursor<'_>, replace: bool, depth: usize) -> Read<Opt
     }
 }
 
-/// A JSON object of a schema: where in the text its members are.
+/// A schema's JSON object, with a cursor at each known member.
 struct Object<'a> {
     members: HashMap<&'static str, Cursor<'a>>,
 }
@@ -68,7 +68,7 @@ impl<'a> Object<'a> {
         Ok(Self { members })
     }
 
-    /// The kind of a member and where it is.
+    /// Returns a member's JSON kind and a cursor at its value.
     fn get(&self, name: &str) -> Read<Option<(Kind, Cursor<'a>)>> {
         let Some(mut cursor) = self.members.get(name).cloned() else {
             return Ok(None);
@@ -76,7 +76,7 @@ impl<'a> Object<'a> {
         Ok(Some((cursor.kind()?, cursor)))
     }
 
-    /// A member that is text; a member of another kind counts as missing.
+    /// Returns a string member. A member of any other kind is treated as missing.
     fn text(&self, name: &str) -> Read<Option<Arc<str>>> {
         match self.get(name)? {
             Some((Kind::String, mut cursor)) => Ok(Some(cursor.text()?.into())),
@@ -160,7 +160,7 @@ impl<'a> Object<'a> {
         ))
     }
 
-    /// A schema within this one: missing, null or there.
+    /// Reads a nested schema. Returns `None` if the member is missing and `Some(None)` if it is null.
     fn part(&self, name: &str, replace: bool, depth: usize) -> Read<Option<Option<SchemaRef>>> {
         match self.get(name)? {
             None => Ok(None),
@@ -209,7 +209,8 @@ impl<'a> Object<'a> {
         Ok(builder)
     }
 
-    /// The default is read by the schema without a default, then added to it.
+    /// Parses the default value using `schema`, which has no default yet, and returns a copy of the schema with that
+    /// default.
     fn default(&self, schema: SchemaRef, replace: bool) -> Read<SchemaRef> {
         let Some((_, cursor)) = self.get(DEFAULT)? else {
             return Ok(schema);

@@ -1,4 +1,4 @@
-//! Schemas as JSON text, remembered by schema.
+//! Serializes schemas as JSON and caches the result.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use towpath_json::Text;
 use super::settings::Settings;
 use super::writer::Writer;
 
-/// The texts of the schemas that were written.
+/// A cache of serialized schemas.
 #[derive(Debug)]
 pub(super) struct SchemaTexts {
     limit: usize,
-    /// Nearly every record has the schema of the one before.
+    /// The most recently used entry. Consecutive records almost always share a schema.
     last: Option<(SchemaRef, Bytes)>,
-    /// By address. An entry keeps its schema alive, so that no other can get the address.
+    /// Keyed by schema address. Each entry keeps its schema alive, so the address cannot be reused.
     by_address: HashMap<usize, (SchemaRef, Bytes)>,
 }
 
@@ -49,7 +49,7 @@ impl SchemaTexts {
             return Ok(text.clone());
         }
         let text = match &self.last {
-            // A source that builds its schema anew for each record.
+            // Some sources build a new but equal schema for every record.
             Some((last, text)) if last == schema => text.clone(),
             _ => render(schema, settings)?,
         };
@@ -68,7 +68,7 @@ fn render(schema: &SchemaRef, settings: &Settings) -> Result<Bytes> {
     Ok(Bytes::copy_from_slice(out.as_bytes()))
 }
 
-/// The members come in the order in which Kafka Connect writes them.
+/// Writes the members in the same order as Kafka Connect.
 fn append_schema(out: &mut Text, schema: &SchemaRef, field: Option<&str>, settings: &Settings) -> Result<()> {
     out.push(b"{\"type\":");
     out.string(type_name(schema.kind()));
@@ -100,7 +100,7 @@ fn append_schema(out: &mut Text, schema: &SchemaRef, field: Option<&str>, settin
     Ok(())
 }
 
-/// The schemas within a schema.
+/// Writes the nested schemas of an array, map or struct.
 fn append_parts(out: &mut Text, schema: &Schema, settings: &Settings) -> Result<()> {
     match schema.kind() {
         Type::Array => append_part(out, b",\"items\":", schema.value_schema(), settings),

@@ -1,4 +1,4 @@
-//! JsonConverter, row by row of the contract and against what Kafka Connect answered.
+//! Tests JsonConverter against Kafka Connect's documented behaviour and recorded results.
 
 mod read;
 mod write;

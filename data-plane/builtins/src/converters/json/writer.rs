@@ -1,4 +1,4 @@
-//! Values as JSON text, straight into the buffer of the record.
+//! Serializes values as JSON directly into the record's buffer.
 
 use towpath_connect::{ConnectorError, Map, Result, Schema, SchemaRef, Struct, Type, Value};
 use towpath_json::Text;

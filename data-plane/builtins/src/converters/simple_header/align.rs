@@ -1,4 +1,4 @@
-//! The schema that the elements of an array have in common, and the elements in it.
+//! Finds the common schema of an array's elements and converts the elements to it.
 
 use towpath_connect::data::logical;
 use towpath_connect::{SchemaRef, Type, Value};
@@ -10,7 +10,7 @@ pub(super) enum Common {
     #[default]
     Unknown,
     Schema(SchemaRef),
-    /// There is none.
+    /// The values have no common schema.
     Nothing,
 }
 
@@ -22,7 +22,7 @@ impl Common {
         }
     }
 
-    /// Takes in the schema of one more value.
+    /// Merges in the schema of one more value.
     pub(super) fn merge(&mut self, latest: Option<SchemaRef>) {
         let Some(latest) = latest else {
             return;
@@ -39,7 +39,7 @@ impl Common {
     }
 }
 
-/// The place of a number type in the order of widening.
+/// The rank of a numeric type in the widening order.
 fn width(kind: Type) -> Option<u8> {
     match kind {
         Type::Int8 => Some(1),
@@ -52,7 +52,7 @@ fn width(kind: Type) -> Option<u8> {
     }
 }
 
-/// Converts a value to the common schema; `None` if that is impossible.
+/// Converts a value to the common schema, or returns `None` if it cannot be converted.
 pub(super) fn align(schema: &SchemaRef, value: Value) -> Option<Value> {
     if let Value::Instant(_) = value {
         return schema.name().is_some().then_some(value);

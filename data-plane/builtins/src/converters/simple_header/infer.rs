@@ -1,4 +1,4 @@
-//! Infers the type of a text: a boolean, number, date or time, an array or map of these, or plain text.
+//! Infers the type of a header's text: a boolean, number, date or time, an array or map of these, or a plain string.
 
 use bytestring::ByteString;
 use towpath_connect::{Map, Schema, SchemaAndValue, SchemaBuilder, SchemaRef, Type, Value};
@@ -7,10 +7,10 @@ use super::align::{Common, align};
 use super::scalar::{self, Temporals};
 use super::tokens::{Tokens, is_blank, trim};
 
-/// How deep arrays and maps may be nested; deeper is text.
+/// The maximum nesting depth of arrays and maps. Deeper input is treated as a plain string.
 const MAX_DEPTH: usize = 200;
 
-/// A value and its schema; the schema of null is none.
+/// A value and its schema. Null has no schema.
 #[derive(Clone, Debug)]
 pub(super) struct Typed {
     pub(super) schema: Option<SchemaRef>,
@@ -37,7 +37,7 @@ impl Typed {
     }
 }
 
-/// The rules, with the formats of dates.
+/// Infers types from text. Holds the compiled date formats.
 #[derive(Debug)]
 pub(super) struct Inference {
     temporals: Temporals,
@@ -50,14 +50,14 @@ impl Inference {
         }
     }
 
-    /// What `text` means; `None` if it is just text.
+    /// Returns the inferred value, or `None` if `text` is a plain string.
     pub(super) fn infer(&self, text: &ByteString) -> Option<SchemaAndValue> {
         let typed = word(trim(text)).or_else(|| {
             let mut parser = Parser {
                 tokens: Tokens::new(text),
                 temporals: &self.temporals,
             };
-            // Looking for a bracket among tokens would read plain text twice.
+            // Check the first character directly, because tokenizing to find a bracket would scan plain text twice.
             if trim(text).starts_with(['[', '{']) {
                 parser.whole()
             } else {
@@ -95,7 +95,7 @@ impl Parser<'_> {
         self.number_or_temporal()
     }
 
-    /// An element of an array, a key or a value of a map. `None`: the text around it is just text.
+    /// Parses an array element, map key or map value. `None` means that the enclosing text is a plain string.
     fn embedded(&mut self, depth: usize) -> Option<Typed> {
         if self.tokens.take("\"") {
             return Some(self.quoted());
@@ -141,7 +141,7 @@ impl Parser<'_> {
         self.temporal(token).or_else(|| scalar::number(token))
     }
 
-    /// Times have colons in them, which divide them into five tokens.
+    /// Parses a date or time. The two colons in a time split it into five tokens.
     fn temporal(&mut self, token: &str) -> Option<Typed> {
         let after_token = self.tokens.mark();
         if let Some(rest) = self.tokens.next_many(4)
@@ -153,7 +153,8 @@ impl Parser<'_> {
         self.temporals.parse(token)
     }
 
-    /// Text in quotes, whose opening one was taken. Escapes stay in it. It may be a date or time.
+    /// Parses a quoted string whose opening quote has been consumed. Escapes are kept as written. The string may be a
+    /// date or time.
     fn quoted(&mut self) -> Typed {
         let mut content = String::new();
         while self.tokens.has_next() && !self.tokens.take_exactly("\"") {
@@ -219,7 +220,8 @@ impl Parser<'_> {
     }
 }
 
-/// A map whose keys and values have the common schemas, if they have any. Without one of keys there is none of values.
+/// Builds a map with its keys and values converted to their common schemas, if any. If the keys have no common schema,
+/// the values get none either.
 fn typed_map(entries: Map, keys: Option<SchemaRef>, values: Option<SchemaRef>) -> Option<Typed> {
     let values = values.filter(|_| keys.is_some());
     let fit = |schema: &Option<SchemaRef>, value| match schema {

@@ -1,4 +1,4 @@
-//! Texts that mean a number, a date or a time.
+//! Parses header text as a number, date or time.
 
 use num_bigint::BigInt;
 use num_traits::{ToPrimitive, Zero};
@@ -8,10 +8,10 @@ use towpath_connect::{Decimal, Result, Schema, SchemaRef, Type, Value};
 use super::infer::Typed;
 use crate::java_date_format::{DateFormat, PatternError};
 
-/// Digits of the greatest INT64.
+/// The number of digits in the largest INT64.
 const LONG_DIGITS: usize = 19;
 
-/// The three forms of dates and times, each with its length.
+/// The date, time and timestamp formats, each identified by its length.
 #[derive(Debug)]
 pub(super) struct Temporals {
     formats: Vec<Temporal>,
@@ -44,7 +44,7 @@ impl Temporals {
         }
     }
 
-    /// What a text of the right length means, as leniently as Java reads it. Colons in it may be escaped.
+    /// Parses text with the format of the same length, as leniently as Java does. Colons may be escaped.
     pub(super) fn parse(&self, text: &str) -> Option<Typed> {
         let text = text.replace("\\:", ":");
         let temporal = self.formats.iter().find(|t| t.length == text.len())?;
@@ -56,8 +56,9 @@ impl Temporals {
     }
 }
 
-/// A number in the smallest type that holds it: integers first, then FLOAT32 even if that loses digits. Without a
-/// fraction or exponent it keeps its digits.
+/// Parses a number into the smallest type that holds it: an integer type if possible, otherwise FLOAT32, even if that
+/// loses precision. An integer beyond INT64 that is written without a fraction or exponent becomes a Decimal and keeps
+/// all digits.
 pub(super) fn number(text: &str) -> Option<Typed> {
     let decimal: Decimal = text.parse().ok()?;
     if let Some(n) = integral(&decimal) {
@@ -82,12 +83,12 @@ fn as_decimal(decimal: Decimal) -> Option<Typed> {
     Some(Typed::of(schema, Value::Decimal(decimal)))
 }
 
-/// The number, if it is a whole one of 64 bits.
+/// Returns the number if it is an integer that fits in 64 bits.
 fn integral(decimal: &Decimal) -> Option<i64> {
     if decimal.unscaled().is_zero() {
         return Some(0);
     }
-    // Powers of ten are made only when they are small: the exponent is whatever somebody wrote.
+    // The exponent is untrusted input, so compute a power of ten only if it is small.
     let digits = decimal.unscaled().magnitude().to_string().len();
     let scale = usize::try_from(decimal.scale().unsigned_abs()).unwrap_or(usize::MAX);
     let is_whole = if decimal.scale() <= 0 {

@@ -1,4 +1,4 @@
-//! Headers as text and back, against what Kafka Connect answered.
+//! Tests SimpleHeaderConverter against results recorded from Kafka Connect.
 
 use bytes::Bytes;
 use towpath_connect::{

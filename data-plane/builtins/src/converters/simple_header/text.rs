@@ -1,4 +1,4 @@
-//! Values as text.
+//! Formats header values as text.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +12,7 @@ pub(super) const DATE: &str = "yyyy-MM-dd";
 pub(super) const TIME: &str = "HH:mm:ss.SSS'Z'";
 pub(super) const TIMESTAMP: &str = "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'";
 
-/// The text of a value that is neither null nor text.
+/// Formats a value that is neither null nor a string.
 pub(super) fn of(schema: Option<&SchemaRef>, value: &Value) -> String {
     let mut out = String::new();
     if let Value::Bytes(bytes) = value {
@@ -23,7 +23,7 @@ pub(super) fn of(schema: Option<&SchemaRef>, value: &Value) -> String {
     out
 }
 
-/// Appends a value as it stands in an array or map: text and bytes are quoted.
+/// Appends a value as it appears inside an array or map, with strings and bytes quoted.
 fn append(out: &mut String, schema: Option<&SchemaRef>, value: &Value) {
     match value {
         Value::String(text) => append_quoted(out, text),
@@ -78,8 +78,9 @@ fn append_quoted(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// The text of a date, a time of day or both. Kafka Connect looks at the number alone and takes every date up to
-/// 1970-01-01 for a time of day; here the schema counts, and without one no time of day is negative.
+/// Formats a date, time or timestamp. Kafka Connect chooses the format from the number alone, and so formats every date
+/// up to 1970-01-01 as a time of day. This function uses the schema instead. Without a schema, it never treats a
+/// negative number as a time of day.
 pub(crate) fn instant(schema: Option<&Schema>, millis: i64) -> String {
     let pattern = match schema.and_then(Schema::name) {
         Some(logical::DATE) => DATE,
@@ -88,6 +89,6 @@ pub(crate) fn instant(schema: Option<&Schema>, millis: i64) -> String {
         _ if millis % MILLIS_PER_DAY == 0 => DATE,
         _ => TIMESTAMP,
     };
-    // The patterns are constants, so there is always a format.
+    // The patterns are constants, so compiling them cannot fail.
     DateFormat::new(pattern).map_or_else(|_| String::new(), |format| format.format(millis))
 }

@@ -1,6 +1,6 @@
-//! Divides a text at its brackets, commas, colons and quotes.
+//! Splits header text into tokens at brackets, commas, colons and quotes.
 
-/// A text and how far it was read. One token may have been looked at without being taken.
+/// A tokenizer with one token of lookahead.
 #[derive(Debug)]
 pub(super) struct Tokens<'a> {
     text: &'a str,
@@ -21,7 +21,7 @@ impl<'a> Tokens<'a> {
         self.next.is_some() || self.at < self.text.len()
     }
 
-    /// A place to come back to.
+    /// Returns the current position, for use with `rewind`.
     pub(super) fn mark(&self) -> usize {
         self.at - self.next.map_or(0, str::len)
     }
@@ -31,12 +31,12 @@ impl<'a> Tokens<'a> {
         self.next = None;
     }
 
-    /// The next token: a delimiter or the text before one. Empty at the end.
+    /// Consumes the next token: a delimiter, or the text before one. Returns an empty string at the end.
     pub(super) fn next(&mut self) -> &'a str {
         self.next.take().unwrap_or_else(|| self.read())
     }
 
-    /// The text of the next `count` tokens, if there are that many; otherwise nothing is taken.
+    /// Consumes `count` tokens and returns their text. Consumes nothing if fewer remain.
     pub(super) fn next_many(&mut self, count: usize) -> Option<&'a str> {
         let start = self.mark();
         for _ in 0..count {
@@ -49,7 +49,7 @@ impl<'a> Tokens<'a> {
         self.text.get(start..self.at)
     }
 
-    /// Takes the next token if it is `expected`, blanks around it not counted.
+    /// Consumes the next token if it is `expected`, ignoring surrounding whitespace.
     pub(super) fn take(&mut self, expected: &str) -> bool {
         if !self.has_next() {
             return false;
@@ -65,7 +65,7 @@ impl<'a> Tokens<'a> {
         found
     }
 
-    /// Takes the next token if it is exactly `expected`.
+    /// Consumes the next token if it is exactly `expected`.
     pub(super) fn take_exactly(&mut self, expected: &str) -> bool {
         if !self.has_next() {
             return false;

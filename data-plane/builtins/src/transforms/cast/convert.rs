@@ -10,15 +10,15 @@ use towpath_connect::{ConnectorError, Decimal, Result, Schema, Type, Value};
 use crate::converters::great_integer;
 use crate::converters::simple_header::text;
 
-/// Room for texts beyond this is given back with the next one.
+/// The maximum capacity that the string buffer keeps between values.
 const KEPT_BYTES: usize = 4096;
 
-/// Casts a value to the target type; null stays null. `text` is room for making texts.
+/// Casts a value to the target type. Null stays null. `text` is a scratch buffer.
 pub(super) fn cast(schema: Option<&Schema>, value: Value, target: Type, text: &mut String) -> Result<Value> {
     if value.is_null() {
         return Ok(value);
     }
-    // As its text: that is refused where it does not fit, and loses no digits.
+    // Cast a very large integer via its text, so that it is rejected if out of range instead of losing digits.
     let value = match great_integer(&value) {
         Some(number) if schema.is_none() && target != Type::Boolean => {
             Value::String(number.to_string().into())
@@ -57,7 +57,7 @@ fn append_text(out: &mut String, schema: Option<&Schema>, value: &Value) {
     }
 }
 
-/// A Date, Time or Timestamp as the number that stands for it.
+/// Converts a Date, Time or Timestamp to its underlying integer encoding.
 fn encoded(schema: Option<&Schema>, value: Value) -> Result<Value> {
     let name = schema.and_then(|schema| schema.name());
     Ok(match (name, value) {
@@ -95,8 +95,8 @@ fn of_text(text: &str, target: Type) -> Option<Value> {
     })
 }
 
-/// A number as Java narrows it: whole numbers lose their high bits, floating-point ones become the nearest integer that
-/// there is.
+/// A number that narrows as in Java: integers lose their high bits, and floats are truncated and saturate at the
+/// integer type's limits.
 enum Number {
     Integer(i64),
     Float32(f32),

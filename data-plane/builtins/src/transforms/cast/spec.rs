@@ -15,7 +15,7 @@ const TARGETS: [Type; 8] = [
     Type::String,
 ];
 
-/// The casts.
+/// Either one target type for the whole value, or a target type per field.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Spec {
     Whole(Type),
@@ -23,21 +23,21 @@ pub(super) enum Spec {
 }
 
 impl Spec {
-    /// Reads the list of casts; an error has Kafka Connect's words.
+    /// Parses the list of casts. Errors are worded as in Kafka Connect.
     pub(super) fn parse(key: &str, value: &ConfigValue) -> Result<Self, String> {
         let ConfigValue::List(mappings) = value else {
             return Err(nothing());
         };
         let (mut whole, mut fields) = (None, IndexMap::new());
         for mapping in mappings {
-            // Colons at the end do not count.
+            // Trailing colons are ignored.
             let parts: Vec<&str> = mapping.trim_end_matches(':').split(':').collect();
             match parts[..] {
                 [kind] => whole = Some(target(kind.trim())?),
                 [field, kind] => {
                     fields.insert(field.trim().to_owned(), target(kind.trim())?);
                 }
-                // Kafka Connect names the key of another transform here.
+                // Kafka Connect's message names `renames`, a key of ReplaceField, so this one does too.
                 _ => {
                     let problem = format!("Invalid rename mapping: {mapping}");
                     return Err(invalid("renames", value, &problem));
@@ -56,7 +56,7 @@ impl Spec {
     }
 }
 
-/// The validator of the key.
+/// Validates the `spec` key.
 pub(super) fn check(key: &str, value: &ConfigValue) -> Result<(), String> {
     Spec::parse(key, value).map(|_| ())
 }
@@ -77,7 +77,7 @@ fn target(name: &str) -> Result<Type, String> {
             targets.join(", ")
         ));
     }
-    // The odd text is Kafka Connect's, and people search for it.
+    // This odd message is copied from Kafka Connect, because users search for it.
     Err(format!(
         "Invalid value java.lang.IllegalArgumentException: No enum constant \
          org.apache.kafka.connect.data.Schema.Type.{upper} for configuration Invalid type found in casting spec: {name}"

@@ -1,4 +1,4 @@
-//! Cast, against what Kafka Connect answered.
+//! Tests Cast against results recorded from Kafka Connect.
 
 use bytes::Bytes;
 use towpath_connect::data::logical;
@@ -32,7 +32,7 @@ fn run(config: &[(&str, &str)], schema: Option<&SchemaRef>, value: &Value) -> St
     }
 }
 
-/// A value of its description.
+/// Parses a value from its notation in the vector file, such as `i8:5`.
 fn scalar(text: &str) -> Value {
     let float = |text| towpath_connect::data::java_text::parse_float64(text).unwrap();
     match text.split_once(':') {

@@ -1,9 +1,9 @@
-//! Paths to nested fields: names with dots between them. A name that has dots itself stands in backticks; a backslash
-//! before a backtick makes it an ordinary character where it would open or close a name.
+//! Parses dot-separated paths to nested fields. A name that contains dots is quoted in backticks. A backslash escapes a
+//! backtick that would otherwise open or close a name.
 
 use towpath_connect::{ConnectorError, Result};
 
-/// The names of a path.
+/// Splits a path into field names.
 pub(super) fn parse(path: &str) -> Result<Vec<String>> {
     let mut steps = Vec::new();
     let mut rest = path;
@@ -29,7 +29,8 @@ pub(super) fn parse(path: &str) -> Result<Vec<String>> {
     }
 }
 
-/// The name up to a backtick that a dot or the end follows, and what comes after the dot.
+/// Splits at the closing backtick, which must be followed by a dot or the end of the text. Returns the name and the
+/// text after the dot.
 fn split_quoted(text: &str) -> Option<(String, Option<&str>)> {
     let mut name = String::new();
     let mut chars = text.chars();

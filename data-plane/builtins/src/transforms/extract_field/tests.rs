@@ -1,4 +1,4 @@
-//! ExtractField, against what Kafka Connect answered.
+//! Tests ExtractField against results recorded from Kafka Connect.
 
 use towpath_connect::{Schema, SchemaBuilder, Struct, Topic};
 

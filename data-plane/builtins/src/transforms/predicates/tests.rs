@@ -1,4 +1,4 @@
-//! The predicates, row by row of the contract.
+//! Tests for the predicates.
 
 use towpath_connect::{Schema, Type, Value};
 

@@ -1,4 +1,4 @@
-//! RegexRouter, row by row of the contract.
+//! Tests for RegexRouter.
 
 use towpath_connect::{Schema, Type, Value};
 

@@ -1,4 +1,4 @@
-//! ReplaceField, row by row of the contract.
+//! Tests for ReplaceField.
 
 use towpath_connect::data::logical;
 use towpath_connect::{Schema, Topic, Type};
@@ -86,7 +86,7 @@ const CASES: [(Config, Kept); 10] = [
         &[("exclude", "b"), ("renames", "a:b"), ("include", "a,c,x")],
         &[("b", 1), ("c", 3)],
     ),
-    // The old names count, unless the new one is there too.
+    // The deprecated key names apply unless the current name is also set.
     (&[("blacklist", "b")], &[("a", 1), ("c", 3)]),
     (&[("whitelist", "c, a")], &[("a", 1), ("c", 3)]),
     (&[("blacklist", "b"), ("exclude", "a")], &[("b", 2), ("c", 3)]),

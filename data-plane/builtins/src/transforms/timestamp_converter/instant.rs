@@ -1,4 +1,4 @@
-//! The forms of an instant, and conversions between them.
+//! The representations of a timestamp, and conversions between them.
 
 use bytestring::ByteString;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
@@ -6,7 +6,7 @@ use towpath_connect::{ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, 
 
 use crate::java_date_format::DateFormat;
 
-/// The form of an instant.
+/// A representation of a timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     String,
@@ -17,7 +17,7 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// The form of a valid `target.type`.
+    /// Parses a `target.type` that has already been validated.
     pub(super) fn of_name(name: &str) -> Self {
         match name {
             "string" => Self::String,
@@ -54,7 +54,7 @@ impl Form {
     }
 }
 
-/// The unit of numbers.
+/// The unit of Unix timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Precision {
     Nanoseconds,
@@ -64,7 +64,7 @@ pub(super) enum Precision {
 }
 
 impl Precision {
-    /// The unit of a valid `unix.precision`.
+    /// Parses a `unix.precision` that has already been validated.
     pub(super) fn of_name(name: &str) -> Self {
         match name {
             "nanoseconds" => Self::Nanoseconds,
@@ -94,7 +94,7 @@ impl Precision {
     }
 }
 
-/// Converts instants from any form to one form.
+/// Converts timestamps from any representation to the target one.
 #[derive(Debug)]
 pub(super) struct Conversion {
     pub(super) target: Form,
@@ -105,15 +105,15 @@ pub(super) struct Conversion {
     pub(super) last_text: Option<TextOfMoment>,
 }
 
-/// What an instant became in text. Records that come together are often of one second.
+/// The most recently formatted timestamp. Consecutive records often fall within the same second.
 #[derive(Debug)]
 pub(super) struct TextOfMoment {
-    /// In the unit of the format.
+    /// The timestamp divided by the format's resolution.
     moment: i64,
     text: ByteString,
 }
 
-/// The schema of what comes out, made once so that all records share it.
+/// The output schemas, built once so that all records share them.
 #[derive(Debug)]
 pub(super) struct TargetSchemas {
     required: SchemaRef,
@@ -149,7 +149,7 @@ impl Conversion {
         self.convert(Form::of_value(&value)?, value)
     }
 
-    /// Converts a value of this form. Null stays null.
+    /// Converts a value that has the representation `from`. Null stays null.
     pub(super) fn convert(&mut self, from: Form, value: Value) -> Result<Value> {
         if value.is_null() {
             return Ok(value);
@@ -158,7 +158,7 @@ impl Conversion {
         Ok(match self.target {
             Form::String => Value::String(self.text(millis)?),
             Form::Unix => Value::Int64(self.precision.of_millis(millis)),
-            // The first day that a number can tell has no midnight; Java's calendar wraps there, too.
+            // Midnight of the earliest representable day underflows an `i64`. Java's calendar also wraps around there.
             Form::Date => Value::Instant(millis.wrapping_sub(millis.rem_euclid(MILLIS_PER_DAY))),
             Form::Time => Value::Instant(millis.rem_euclid(MILLIS_PER_DAY)),
             Form::Timestamp => Value::Instant(millis),

@@ -1,4 +1,4 @@
-//! TimestampConverter, row by row of the contract.
+//! Tests for TimestampConverter.
 
 use towpath_connect::data::logical;
 use towpath_connect::{Map, Schema, Topic, Type};

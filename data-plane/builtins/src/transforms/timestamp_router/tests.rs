@@ -1,4 +1,5 @@
-//! TimestampRouter, where it differs from Kafka Connect on purpose; the rest is in the table of answers.
+//! Tests the cases where TimestampRouter deliberately differs from Kafka Connect. The recorded results in
+//! `transforms.tsv` cover the rest.
 
 use towpath_connect::{ErrorKind, Value};
 

@@ -1,4 +1,4 @@
-//! ValueToKey, row by row of the contract.
+//! Tests for ValueToKey.
 
 use towpath_connect::{Schema, Topic, Type};
 

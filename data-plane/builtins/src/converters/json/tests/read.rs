@@ -1,4 +1,4 @@
-//! JSON text as values.
+//! Tests for deserializing JSON.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -9,7 +9,7 @@ use crate::describe;
 
 const VECTORS: &str = include_str!("../../../../testdata/json_read.tsv");
 
-/// Numbers of which Kafka Connect keeps the low bits. They keep their value here, or are refused.
+/// Inputs where Kafka Connect truncates a number to its low bits. Towpath keeps the full value or rejects it.
 const LOW_BITS: [&str; 14] = [
     "9223372036854775808",
     "18446744073709551617",
@@ -54,7 +54,7 @@ fn text_is_read_as_kafka_connect_does() {
     let mut wrong = Vec::new();
     let mut seen = 0;
     for vector in VECTORS.lines().filter(|line| !line.starts_with('#')) {
-        // The text may hold a tab itself, which is an error in JSON.
+        // The input may itself contain a tab, which is invalid in JSON.
         let (config, rest) = vector.split_once('\t').unwrap();
         let Some((text, expected)) = split_vector(rest) else {
             panic!("a vector without an answer: {vector}");
@@ -62,7 +62,7 @@ fn text_is_read_as_kafka_connect_does() {
         seen += 1;
         let got = answer(config, text);
         let is_fine = match expected.strip_prefix("ERROR ") {
-            // There may be advice after Kafka Connect's words.
+            // Towpath may append a hint to Kafka Connect's message.
             Some(_) => got.starts_with(expected),
             None => (got == expected) != LOW_BITS.contains(&text),
         };
@@ -83,7 +83,7 @@ fn split_vector(rest: &str) -> Option<(&str, &str)> {
     Some((text, rest.get(text.len() + 1..)?))
 }
 
-/// Members that come as the fields do take a short way.
+/// Members in field order use a fast path, which must not change the result.
 #[test]
 fn members_are_told_by_their_names_in_any_order() {
     let fields = r#"[{"field":"a","type":"int32"},{"field":"b\":1,\"c","type":"int32","default":7},
@@ -91,7 +91,7 @@ fn members_are_told_by_their_names_in_any_order() {
     let mut converter = JsonConverter::new(&ConfigMap::new(), ConverterRole::Value).unwrap();
     for (payload, expected) in [
         (r#"{"a":1,"b\":1,\"c":2,"c":3}"#, [1, 2, 3]),
-        // The second field's name stands here as it is, but these are two members.
+        // This text contains the second field's name verbatim, but it is two separate members.
         (r#"{"a":1,"b":1,"c":3}"#, [1, 7, 3]),
         (r#"{"c":3,"x":[4],"a":1}"#, [1, 7, 3]),
         (r#"{ "a" :1 , "c":4,"a":2,"c":3}"#, [2, 7, 3]),
@@ -342,7 +342,7 @@ fn json() -> impl Strategy<Value = towpath_connect::Value> {
     })
 }
 
-/// A kilobyte of `{}` beside a schema of many fields, or of one long default, would fill the memory.
+/// Without a limit, a kilobyte of `{}` would exhaust memory if the schema has many fields or one long default.
 #[test]
 fn a_short_text_cannot_mean_any_number_of_values() {
     let field = |n: usize| format!(r#"{{"field":"f{n}","type":"int8","optional":true}}"#);
@@ -376,7 +376,7 @@ proptest! {
         let bytes = Bytes::from(text);
         let schemaless = converter(&[("schemas.enable", "false")]).to_connect("t", Some(&bytes));
         let by_serde = serde_json::from_slice::<serde_json::Value>(&bytes);
-        // What a strict parser takes, this one takes too.
+        // This parser must accept everything that a strict parser accepts.
         prop_assert!(by_serde.is_err() || schemaless.is_ok());
     }
 

@@ -1,4 +1,4 @@
-//! Values as JSON text.
+//! Tests for serializing values as JSON.
 
 use bytes::Bytes;
 use towpath_connect::data::logical;
@@ -475,7 +475,7 @@ fn the_text_of_a_schema_is_remembered_without_mixing_schemas_up() {
         .collect();
     for round in 0..3 {
         for (version, schema) in schemas.iter().enumerate() {
-            // An equal schema at another address, too.
+            // Also test an equal schema at a different address.
             let copy = SchemaBuilder::like(schema).build().unwrap();
             for schema in [schema, &copy] {
                 let written = converter
