@@ -1,10 +1,10 @@
-//! Base64 as Jackson reads it: padded, with blanks between the units of four characters.
+//! Decodes Base64 as Jackson does: padding is required, and whitespace is allowed between four-character groups.
 
 use base64::alphabet::STANDARD;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use base64::{DecodeError, Engine};
 
-/// Bits beyond the last byte are not looked at.
+/// Ignores trailing bits after the last byte.
 const ENGINE: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
@@ -14,7 +14,7 @@ pub(crate) fn decode(text: &str) -> Result<Vec<u8>, DecodeError> {
     ENGINE.decode(text).or_else(|error| decode_units(text, error))
 }
 
-/// Texts with blanks, and several padded texts in a row.
+/// The slow path for input that contains whitespace or several concatenated padded values.
 fn decode_units(text: &str, error: DecodeError) -> Result<Vec<u8>, DecodeError> {
     let mut bytes = Vec::new();
     let mut rest = text.trim_matches(is_blank);

@@ -1,5 +1,5 @@
-//! Reads JSON text piece by piece, as leniently and as strictly as the parser that Kafka Connect uses: numbers may have
-//! leading zeros; everything else is as the standard says.
+//! A streaming JSON parser that accepts the same input as Kafka Connect's parser: standard JSON, plus numbers with
+//! leading zeros.
 
 mod plain;
 
@@ -12,15 +12,15 @@ use crate::unescape::unescape;
 use bytestring::ByteString;
 use towpath_connect::Value;
 
-/// How deep arrays and objects may be nested.
+/// The maximum nesting depth of arrays and objects.
 const MAX_DEPTH: usize = 1000;
-/// How many values a text may stand for that are not in it: those of missing fields, and defaults. They take 160 MB; a few
-/// hostile bytes could mean any number of them.
+/// The maximum number of values that a document may imply without containing them, through missing fields and defaults.
+/// This many take 160 MB. Without a limit, a few malicious bytes could expand to any size.
 const MAX_ADDED_VALUES: usize = 4_000_000;
-/// How long the text of a number may be.
+/// The maximum length of a number literal.
 const MAX_NUMBER_BYTES: usize = 1000;
 
-/// A place in a JSON text.
+/// A position in a JSON document.
 #[derive(Clone, Debug)]
 pub struct Cursor<'a> {
     text: &'a ByteString,
@@ -28,12 +28,12 @@ pub struct Cursor<'a> {
     at: usize,
     /// Whether `NaN` and `Infinity` are numbers.
     non_finite: bool,
-    /// How many values may still be made.
+    /// The number of values that may still be allocated. See [`MAX_ADDED_VALUES`].
     room: usize,
 }
 
 impl<'a> Cursor<'a> {
-    /// At the beginning, after a byte order mark.
+    /// Creates a cursor at the start of `text`, skipping any byte order mark.
     pub fn new(text: &'a ByteString) -> Self {
         let bytes = text.as_bytes();
         let at = if text.starts_with('\u{feff}') { 3 } else { 0 };
@@ -46,7 +46,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// [`Cursor::new`] for texts in which the words `NaN`, `Infinity` and `-Infinity` are numbers.
+    /// Like [`Cursor::new`], but also accepts `NaN`, `Infinity` and `-Infinity` as numbers.
     pub fn with_non_finite_numbers(text: &'a ByteString) -> Self {
         Self {
             non_finite: true,
@@ -54,17 +54,19 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// At another place of the same text.
+    /// Returns a cursor at byte offset `at` in the same text.
     pub fn at(&self, at: usize) -> Self {
         Self { at, ..*self }
     }
 
-    /// Allows the structs that are read from here on only so many fields, for texts with many parts that are read alone.
+    /// Limits the total number of struct fields that may be read from here on. For documents with many parts that are
+    /// parsed separately.
     pub fn with_room(self, room: usize) -> Self {
         Self { room, ..self }
     }
 
-    /// To be called before the values of a struct are made, with the number of its fields.
+    /// Charges `values` against the allocation limit. Call this with a struct's field count before allocating its
+    /// values.
     pub fn make_room(&mut self, values: usize) -> Result<(), SyntaxError> {
         match self.room.checked_sub(values) {
             Some(room) => self.room = room,
@@ -73,38 +75,38 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// The value of something that is not there.
+    /// Clones a default value and charges it against the allocation limit.
     pub fn copy(&mut self, default: &Value) -> Result<Value, SyntaxError> {
         self.make_room(default.count())?;
         Ok(default.clone())
     }
 
-    /// The number of bytes before this place.
+    /// The current byte offset.
     pub fn position(&self) -> usize {
         self.at
     }
 
-    /// An error about this place.
+    /// Creates a syntax error at the current position.
     pub fn error(&self, problem: &'static str) -> SyntaxError {
         SyntaxError { at: self.at, problem }
     }
 
-    /// Whether nothing but blanks is left.
+    /// Whether only whitespace remains.
     pub fn is_blank(&self) -> bool {
         self.bytes[self.at..].iter().all(|&byte| is_blank(byte))
     }
 
-    /// The text from here on.
+    /// The remaining text.
     pub fn rest(&self) -> &'a str {
         self.text.get(self.at..).unwrap_or_default()
     }
 
-    /// The text from `start` to here.
+    /// The text from `start` to the current position.
     pub fn since(&self, start: usize) -> &'a str {
         self.text.get(start..self.at).unwrap_or_default()
     }
 
-    /// Goes on by a number of bytes that [`Cursor::rest`] is known to have.
+    /// Advances by `bytes`, which must not exceed the length of [`Cursor::rest`].
     pub fn advance(&mut self, bytes: usize) {
         self.at += bytes;
     }
@@ -113,14 +115,14 @@ impl<'a> Cursor<'a> {
         self.bytes.get(self.at).copied()
     }
 
-    /// Goes on to the next byte that is no blank.
+    /// Skips whitespace.
     pub fn skip_blanks(&mut self) {
         while self.peek().is_some_and(is_blank) {
             self.at += 1;
         }
     }
 
-    /// Passes `byte` if it is the next after blanks.
+    /// Skips whitespace, then consumes `byte` if it comes next.
     pub fn eat(&mut self, byte: u8) -> bool {
         self.skip_blanks();
         let found = self.peek() == Some(byte);
@@ -128,7 +130,7 @@ impl<'a> Cursor<'a> {
         found
     }
 
-    /// What comes next, after blanks.
+    /// Skips whitespace and returns the kind of the next value without consuming it.
     pub fn kind(&mut self) -> Result<Kind, SyntaxError> {
         self.skip_blanks();
         match self.peek() {
@@ -144,12 +146,12 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Passes `null`.
+    /// Consumes `null`.
     pub fn null(&mut self) -> Result<(), SyntaxError> {
         self.word("null")
     }
 
-    /// `true` or `false`.
+    /// Reads `true` or `false`.
     pub fn boolean(&mut self) -> Result<bool, SyntaxError> {
         let value = self.peek() == Some(b't');
         self.word(if value { "true" } else { "false" })?;
@@ -169,7 +171,7 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// A number, not longer than any sensible one.
+    /// Reads a number of at most `MAX_NUMBER_BYTES` bytes.
     pub fn number(&mut self) -> Result<Number<'a>, SyntaxError> {
         let start = self.at;
         self.at += usize::from(self.peek() == Some(b'-'));
@@ -212,7 +214,7 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// A string, as a slice of the text when it has no escapes.
+    /// Reads a string as a [`ByteString`], without copying unless it contains escapes.
     pub fn string(&mut self) -> Result<ByteString, SyntaxError> {
         Ok(match self.text()? {
             Cow::Borrowed(text) => self.text.slice_ref(text),
@@ -220,7 +222,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// A string.
+    /// Reads a string, borrowing it unless it contains escapes.
     pub fn text(&mut self) -> Result<Cow<'a, str>, SyntaxError> {
         let start = self.at + 1;
         if self.skip_string()? {
@@ -233,7 +235,7 @@ impl<'a> Cursor<'a> {
         ))
     }
 
-    /// Passes a string; true if it has escapes.
+    /// Consumes a string and returns whether it contains escapes.
     fn skip_string(&mut self) -> Result<bool, SyntaxError> {
         let mut escaped = false;
         self.at += 1;
@@ -257,7 +259,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Calls `member` for each member of an object with its name; `member` has to pass the value.
+    /// Reads an object, calling `member` with each member name. The callback must consume the value.
     pub fn object<E: From<SyntaxError>>(
         &mut self,
         mut member: impl FnMut(&mut Self, Cow<'a, str>) -> Result<(), E>,
@@ -275,7 +277,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Calls `element` for each element of an array; `element` has to pass it.
+    /// Reads an array, calling `element` for each element. The callback must consume the element.
     pub fn array<E: From<SyntaxError>>(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<(), E>,
@@ -292,13 +294,13 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The name of a member; the colon is passed too.
+    /// Reads a member name and the colon after it.
     pub fn member_name(&mut self) -> Result<Cow<'a, str>, SyntaxError> {
         self.name(Self::text)
     }
 
-    /// Passes the name of a member and the colon if they stand here just like this. Quicker than [`Cursor::member_name`],
-    /// which knows every way to write a name.
+    /// Consumes `"name":` if it appears next verbatim. Faster than [`Cursor::member_name`], which also handles escapes
+    /// and whitespace.
     #[inline]
     pub fn eat_member_name(&mut self, name: &str) -> bool {
         self.skip_blanks();
@@ -306,7 +308,7 @@ impl<'a> Cursor<'a> {
         let found = self.peek() == Some(b'"')
             && self.bytes.get(start..end) == Some(name.as_bytes())
             && self.bytes.get(end..end + 2) == Some(b"\":")
-            // A name that needs escapes cannot stand in the text as it is.
+            // A name that needs escaping cannot appear verbatim.
             && run_length(name.as_bytes(), Ends::InJson) == name.len();
         if found {
             self.at = end + 2;
@@ -314,7 +316,7 @@ impl<'a> Cursor<'a> {
         found
     }
 
-    /// [`Cursor::member_name`] as a slice of the text.
+    /// Like [`Cursor::member_name`], but returns a shared slice of the text.
     pub fn member_name_slice(&mut self) -> Result<ByteString, SyntaxError> {
         self.name(Self::string)
     }
@@ -331,7 +333,7 @@ impl<'a> Cursor<'a> {
         Ok(name)
     }
 
-    /// After an element or member: whether the array or object ends here; if not, another has to follow.
+    /// Consumes the comma or closing bracket after an element or member. Returns true if it was the closing bracket.
     pub fn closed(&mut self, bracket: u8) -> Result<bool, SyntaxError> {
         if self.eat(b',') {
             Ok(false)
@@ -342,7 +344,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Passes `[` or `{`; true if the array or object is empty and was passed altogether.
+    /// Consumes `[` or `{`. If the closing `bracket` follows directly, consumes it too and returns true.
     pub fn open(&mut self, bracket: u8, depth: usize) -> Result<bool, SyntaxError> {
         if depth >= MAX_DEPTH {
             return Err(self.error("arrays and objects are nested too deep"));
@@ -351,7 +353,7 @@ impl<'a> Cursor<'a> {
         Ok(self.eat(bracket))
     }
 
-    /// Passes any value, checking that it is JSON.
+    /// Skips the next value, checking that it is valid JSON.
     pub fn skip(&mut self) -> Result<(), SyntaxError> {
         let mut open: Vec<u8> = Vec::new();
         loop {
@@ -402,7 +404,8 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// After the value of the whole text. What follows does not matter, but a number has to end.
+    /// Checks the end of the top-level value. Trailing content is ignored, but a number must be followed by whitespace
+    /// or the end of the input.
     pub fn check_root_ended(&self, kind: Kind) -> Result<(), SyntaxError> {
         match self.peek() {
             Some(byte) if kind == Kind::Number && !is_blank(byte) => {

@@ -1,10 +1,10 @@
-//! Text as a JSON string, as Jackson writes it: control characters and characters beyond the Basic Multilingual Plane
-//! are escaped, everything else is plain UTF-8.
+//! Escapes JSON strings as Jackson does: control characters and characters outside the Basic Multilingual Plane are
+//! escaped, and other text is written as UTF-8.
 
 use crate::scan::{Ends, run_length};
 use crate::text::Text;
 
-/// Appends `text` in quotes.
+/// Appends `text` as a quoted JSON string.
 pub(crate) fn append_string(out: &mut Text, text: &str) {
     out.push_byte(b'"');
     append_escaped(out, text);

@@ -1,22 +1,22 @@
-//! The kinds of JSON values, and the errors of reading them.
+//! The kinds of JSON values, and the errors from parsing them.
 
 use towpath_connect::ConnectorError;
 
-/// The text is not valid JSON. The message reveals nothing of the content.
+/// The error for invalid JSON. The message never quotes the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the text is no JSON from byte {at} on: {problem}")]
 pub struct SyntaxError {
-    /// The byte, counted from 0.
+    /// The zero-based byte offset of the error.
     pub at: usize,
     pub problem: &'static str,
 }
 
-/// Why a value cannot be read.
+/// The error from reading a value with a schema.
 #[derive(Debug)]
 pub enum ReadError {
-    /// It is not valid JSON.
+    /// The input is not valid JSON.
     Syntax(SyntaxError),
-    /// It is JSON, but does not fit the schema.
+    /// The input is valid JSON but does not match the schema.
     Data(ConnectorError),
 }
 
@@ -41,12 +41,12 @@ pub enum Kind {
     Number,
     Boolean,
     Null,
-    /// The text is blank.
+    /// The input is empty or only whitespace.
     Missing,
 }
 
 impl Kind {
-    /// The name in Kafka Connect's messages.
+    /// The name used in Kafka Connect's error messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Object => "OBJECT",

@@ -1,5 +1,5 @@
-//! JSON text for converters: read piece by piece and written straight into a buffer, as Jackson does it, without a tree
-//! of values in between. What a converter makes of arrays, maps and structs is its own.
+//! Streaming JSON parsing and writing for converters, compatible with Jackson and without an intermediate value tree.
+//! Each converter handles arrays, maps and structs itself.
 
 mod base64_text;
 mod cursor;

@@ -1,13 +1,13 @@
-//! Numbers in JSON text, narrowed as Java narrows them.
+//! JSON numbers, with Java's narrowing conversions.
 
 use std::str::FromStr;
 
 use towpath_connect::Decimal;
 
-/// Every integer of so many characters fits 64 bits.
+/// Any integer with this many characters fits in an `i64`.
 const SAFE_DIGITS: usize = 18;
 
-/// The text of a number, known to be well-formed.
+/// A well-formed number literal.
 #[derive(Clone, Copy, Debug)]
 pub struct Number<'a> {
     text: &'a str,
@@ -19,12 +19,12 @@ impl<'a> Number<'a> {
         Self { text, integral }
     }
 
-    /// Whether it has neither fraction nor exponent.
+    /// Whether the literal has neither a fraction nor an exponent.
     pub fn is_integral(self) -> bool {
         self.integral
     }
 
-    /// The number without its fraction, if that has 64 bits.
+    /// Returns the integer part, if it fits in an `i64`.
     #[inline]
     pub fn long(self) -> Option<i64> {
         if !self.integral {
@@ -36,12 +36,12 @@ impl<'a> Number<'a> {
         self.text.parse().ok()
     }
 
-    /// As written, for messages.
+    /// The literal as written, for error messages.
     pub fn text(self) -> &'a str {
         self.text
     }
 
-    /// The lowest 64 bits of the number without its fraction.
+    /// Returns the low 64 bits of the integer part.
     fn low_bits(self) -> i64 {
         if !self.integral {
             return self.decimal().map_or(0, |number| number.low_bits());
@@ -60,7 +60,7 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// The lowest 32 bits of the number without its fraction.
+    /// Returns the low 32 bits of the integer part.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "Java narrows by dropping the high bits"
@@ -69,7 +69,7 @@ impl<'a> Number<'a> {
         self.low_bits() as i32
     }
 
-    /// The number, if it is an integer of 32 bits.
+    /// Returns the number if it is an integer that fits in an `i32`.
     pub fn int(self) -> Option<i32> {
         self.text.parse().ok().filter(|_| self.integral)
     }
@@ -86,8 +86,8 @@ impl<'a> Number<'a> {
         if float == 0.0 { self.zero(float) } else { float }
     }
 
-    /// A zero that was written as one has no sign, since it is read as a decimal first; a number that is too small for
-    /// its type keeps the sign.
+    /// Chooses the sign of a zero result. A literal zero is positive, because Kafka Connect parses it as a decimal
+    /// first. A number that underflows to zero keeps its sign.
     fn zero<F: Default>(self, number: F) -> F {
         let mantissa = self.text.split(['e', 'E']).next().unwrap_or_default();
         if mantissa.bytes().any(|byte| (b'1'..=b'9').contains(&byte)) {
@@ -97,7 +97,7 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// The number as written; `None` if its exponent is beyond all reason.
+    /// Returns the exact decimal value, or `None` if the exponent is out of range.
     pub fn decimal(self) -> Option<Decimal> {
         Decimal::from_str(self.text).ok()
     }

@@ -1,5 +1,5 @@
-//! Values that have no parts, read as leniently as Kafka Connect reads them: text where a number should be is 0. Only a
-//! number too great for its type is refused, where Kafka Connect keeps its low bits.
+//! Parses scalar values as leniently as Kafka Connect does: a string in place of a number reads as 0. The one
+//! difference is that a number too large for its type is rejected, where Kafka Connect keeps its low bits.
 
 use bytes::Bytes;
 use towpath_connect::data::logical;
@@ -12,12 +12,13 @@ use crate::number::Number;
 
 type Read<T> = Result<T, ReadError>;
 
-/// Reads the next value, which is of this kind and not null, as one of a logical or primitive type. `None`, and nothing
-/// is passed, when the schema is that of an array, map or struct. Null when text or bytes were wanted and something else
-/// is there.
+/// Reads the next value as a logical or primitive type. `kind` is its JSON kind, which must not be null.
+///
+/// Returns `None` and consumes nothing if the schema is an array, map or struct. Returns null if the schema is a string
+/// or bytes but the JSON value is not a string.
 ///
 /// # Errors
-/// `Syntax` when the text is no JSON; `Data` when the value does not fit the schema.
+/// `Syntax` if the input is not valid JSON, or `Data` if the value does not match the schema.
 pub fn read_scalar(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read<Option<Value>> {
     if let Some(value) = logical(cursor, schema, kind)? {
         return Ok(Some(value));
@@ -43,7 +44,7 @@ pub fn read_scalar(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read
     }))
 }
 
-/// Passes a value of the wrong kind.
+/// Skips a JSON value of the wrong kind and returns `value` in its place.
 fn instead<T>(cursor: &mut Cursor<'_>, kind: Kind, value: T) -> Read<T> {
     if kind != Kind::Missing {
         cursor.skip()?;
@@ -73,7 +74,7 @@ fn bytes(cursor: &mut Cursor<'_>) -> Read<Value> {
     }
 }
 
-/// A value of a logical type; `None` if the schema has none.
+/// Reads a value of a logical type. Returns `None` if the schema has no logical type.
 fn logical(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read<Option<Value>> {
     let Some(name) = schema.name() else {
         return Ok(None);
@@ -146,7 +147,7 @@ fn data(message: String) -> ReadError {
     ReadError::Data(ConnectorError::data(message))
 }
 
-/// `None` if the number does not fit.
+/// Converts to the given integer type, or returns `None` if the number is out of range.
 fn narrow(kind: Type, long: i64) -> Option<Value> {
     Some(match kind {
         Type::Int8 => Value::Int8(long.try_into().ok()?),

@@ -1,4 +1,4 @@
-//! Finds where a run of ordinary bytes ends, many bytes at a time.
+//! Finds the next byte that needs escaping, scanning many bytes at a time.
 
 const ONES: u64 = u64::from_ne_bytes([0x01; 8]);
 const HIGHS: u64 = u64::from_ne_bytes([0x80; 8]);
@@ -6,12 +6,13 @@ const WORD: usize = size_of::<u64>();
 /// The width of a vector register.
 const BLOCK: usize = 16;
 
-/// Which bytes end a run.
+/// The set of bytes that end a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ends {
-    /// What cannot stand in a JSON string as it is: control characters, the quote and the backslash.
+    /// The bytes that JSON requires to be escaped: control characters, the quote and the backslash.
     InJson,
-    /// These, and the first byte of a character of four bytes: one beyond the Basic Multilingual Plane.
+    /// The same bytes, plus the lead byte of a four-byte UTF-8 sequence (a character outside the Basic Multilingual
+    /// Plane).
     ForJackson,
 }
 
@@ -20,8 +21,8 @@ impl Ends {
         (byte < b' ') | (byte == b'"') | (byte == b'\\') | ((self == Self::ForJackson) & (byte >= 0xf0))
     }
 
-    /// A word whose lowest set bit is in the first of eight bytes that ends a run; 0 if none does. Bits above the
-    /// lowest mean nothing.
+    /// Tests eight bytes at once. The lowest set bit of the result lies in the first byte that ends a run, and higher
+    /// bits are meaningless. Returns 0 if no byte ends the run.
     fn first_of(self, word: u64) -> u64 {
         let zero = |word: u64| word.wrapping_sub(ONES) & !word & HIGHS;
         let control = word.wrapping_sub(ONES * 0x20) & !word & HIGHS;
@@ -34,10 +35,10 @@ impl Ends {
     }
 }
 
-/// The number of bytes before the first that ends the run.
+/// Returns the number of bytes before the first byte that ends the run.
 #[inline]
 pub(crate) fn run_length(bytes: &[u8], ends: Ends) -> usize {
-    // Whole blocks first: the compiler compares all their bytes at once.
+    // Scan whole blocks first, because the compiler vectorizes this loop.
     let (blocks, tail) = bytes.as_chunks::<BLOCK>();
     for (index, block) in blocks.iter().enumerate() {
         if block

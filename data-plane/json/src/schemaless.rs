@@ -1,5 +1,5 @@
-//! JSON text without a schema as values: whole numbers become INT64, or decimals if they are too great for it, and other
-//! numbers FLOAT64.
+//! Parses schemaless JSON. Integers become INT64, or decimals if they are too large for it. Other numbers become
+//! FLOAT64.
 
 use towpath_connect::{Map, Value};
 
@@ -7,13 +7,13 @@ use crate::cursor::Cursor;
 use crate::kind::{Kind, SyntaxError};
 use crate::number::Number;
 
-/// The outermost object has room for so many members at first.
+/// The initial capacity for the members of the top-level object.
 const USUAL_MEMBERS: usize = 8;
 
-/// An array or object whose end was not reached yet.
+/// An array or object that is still being parsed.
 enum Open {
     Array(Vec<Value>),
-    /// The members so far and the name of the next.
+    /// The members read so far, and the name of the next member.
     Object(Vec<(Value, Value)>, Value),
 }
 
@@ -22,7 +22,7 @@ pub fn read(cursor: &mut Cursor<'_>) -> Result<Value, SyntaxError> {
     read_within(cursor, 0)
 }
 
-/// Reads a value that is within so many arrays and objects.
+/// Reads a value that is nested inside `depth` arrays and objects.
 #[inline]
 pub fn read_within(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError> {
     match cursor.plain_scalar() {
@@ -31,7 +31,7 @@ pub fn read_within(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, Synta
     }
 }
 
-/// Nested values are kept on a list rather than the stack, so that depth costs memory only.
+/// Reads any value. Uses an explicit stack instead of recursion, so deep nesting cannot overflow the call stack.
 fn read_any(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError> {
     let mut open: Vec<Open> = Vec::new();
     loop {
@@ -48,7 +48,7 @@ fn read_any(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError>
     }
 }
 
-/// Reads a value, or the beginning of one that has parts.
+/// Reads a scalar or an empty container. For a non-empty array or object, pushes it onto `open` and returns `None`.
 fn begin(cursor: &mut Cursor<'_>, open: &mut Vec<Open>, depth: usize) -> Result<Option<Value>, SyntaxError> {
     let depth = depth + open.len();
     Ok(Some(match cursor.kind()? {
@@ -82,7 +82,7 @@ fn member_name(cursor: &mut Cursor<'_>) -> Result<Value, SyntaxError> {
     Ok(Value::String(name))
 }
 
-/// Kafka Connect keeps the low 64 bits of an integer, so that unsigned ones become negative.
+/// Keeps large integers exact. Kafka Connect keeps only the low 64 bits, which turns large unsigned integers negative.
 fn number(number: Number<'_>) -> Value {
     if !number.is_integral() {
         return Value::Float64(number.double());
@@ -95,7 +95,8 @@ fn number(number: Number<'_>) -> Value {
     }
 }
 
-/// Adds a value to what is open, and closes what ends there; the whole value when nothing is open any more.
+/// Adds `value` to the innermost open container and closes every container that ends here. Returns the top-level value
+/// once none remain open.
 fn close(cursor: &mut Cursor<'_>, open: &mut Vec<Open>, value: Value) -> Result<Option<Value>, SyntaxError> {
     let mut value = value;
     loop {

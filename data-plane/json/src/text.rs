@@ -1,52 +1,52 @@
-//! The text of a record while it is written. It is kept from record to record, so that writing allocates nothing.
+//! The output buffer for a record's JSON. It is reused between records, so that writing does not allocate.
 
 use std::fmt;
 
-/// Room beyond this is given back after a record that needed it.
+/// The maximum capacity that the buffer keeps between records.
 const KEPT_BYTES: usize = 64 * 1024;
 
-/// Bytes of JSON text.
+/// A buffer of JSON text.
 #[derive(Debug, Default)]
 pub struct Text {
     bytes: Vec<u8>,
 }
 
 impl Text {
-    /// Makes room for the next record.
+    /// Clears the buffer for the next record.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.shrink_to(KEPT_BYTES);
     }
 
-    /// Gives the text away, without a copy.
+    /// Takes the contents of the buffer without copying.
     pub fn take(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.bytes)
     }
 
-    /// Appends bytes as they are.
+    /// Appends bytes without escaping.
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Appends a byte as it is.
+    /// Appends a byte without escaping.
     pub fn push_byte(&mut self, byte: u8) {
         self.bytes.push(byte);
     }
 
-    /// Makes room for `length` bytes and gives them to be filled.
+    /// Appends `length` zero bytes and returns them for the caller to fill.
     pub(crate) fn grow(&mut self, length: usize) -> &mut [u8] {
         let start = self.bytes.len();
         self.bytes.resize(start + length, 0);
         &mut self.bytes[start..]
     }
 
-    /// What was written so far.
+    /// The bytes written so far.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-/// Text that goes on after `bytes`.
+/// Creates a buffer that appends to `bytes`.
 impl From<Vec<u8>> for Text {
     fn from(bytes: Vec<u8>) -> Self {
         Self { bytes }

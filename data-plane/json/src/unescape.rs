@@ -1,7 +1,7 @@
-//! The escapes of JSON strings.
+//! Decodes the escape sequences in JSON strings.
 
-/// The text that an escaped text stands for, without quotes around it; `None` if an escape does not exist. Half of a
-/// surrogate pair is no character: U+FFFD stands for it.
+/// Unescapes the contents of a string, given without its quotes. Returns `None` for an invalid escape. A lone surrogate
+/// becomes U+FFFD.
 pub(crate) fn unescape(text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -29,7 +29,7 @@ pub(crate) fn unescape(text: &str) -> Option<String> {
     Some(out)
 }
 
-/// The character of the digits after `\u`, and what follows it.
+/// Decodes the digits after `\u`. Returns the character and the remaining text.
 fn unicode(text: &str) -> Option<(char, &str)> {
     let (first, rest) = unit(text)?;
     if let Some((second, after)) = rest.strip_prefix("\\u").and_then(unit)

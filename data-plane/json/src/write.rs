@@ -1,4 +1,4 @@
-//! Values that have no parts as JSON text.
+//! Writes scalar values as JSON.
 
 use std::fmt::{self, Write};
 
@@ -20,12 +20,12 @@ pub enum DecimalFormat {
 }
 
 impl Text {
-    /// Appends text in quotes.
+    /// Appends a quoted and escaped string.
     pub fn string(&mut self, text: &str) {
         append_string(self, text);
     }
 
-    /// Appends a whole number.
+    /// Appends an integer.
     pub fn integer(&mut self, number: i64) {
         self.push(itoa::Buffer::new().format(number).as_bytes());
     }
@@ -36,10 +36,10 @@ impl Text {
         debug_assert!(written.is_ok(), "the buffer grows");
     }
 
-    /// Appends a value that has neither parts nor a logical type.
+    /// Appends a primitive value.
     ///
     /// # Errors
-    /// `Bug` when it has.
+    /// `Bug` if the value is null, an array, a map, a struct or of a logical type.
     pub fn primitive(&mut self, value: &Value) -> Result<()> {
         match value {
             Value::Int8(n) => self.integer(i64::from(*n)),
@@ -62,10 +62,10 @@ impl Text {
         Ok(())
     }
 
-    /// Appends a value of a schema of this name if that is a logical type; false if it is none.
+    /// Appends the value if the schema name `name` is a logical type. Otherwise writes nothing and returns false.
     ///
     /// # Errors
-    /// `Data` when the value is none of that type.
+    /// `Data` if the value does not match the logical type.
     pub fn logical(
         &mut self,
         name: &str,
@@ -100,7 +100,7 @@ impl Text {
         Ok(true)
     }
 
-    /// NaN and the infinities are no JSON numbers: they are written as text.
+    /// Appends a float. NaN and the infinities are not JSON numbers, so they are written as strings.
     fn float(&mut self, finite: bool, append: impl FnOnce(&mut Self) -> fmt::Result) {
         let quote: &[u8] = if finite { b"" } else { b"\"" };
         self.push(quote);

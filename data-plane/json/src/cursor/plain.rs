@@ -1,6 +1,6 @@
-//! Names and values that stand in the text just as they mostly do. Quicker than the methods that know every way to write
-//! them, and with the same outcome: for anything out of the ordinary, such as blanks and escapes, nothing is passed and
-//! the others have to look.
+//! Fast paths for names and values in their most common form. They give the same results as the general methods. On
+//! anything unusual, such as whitespace or escapes, they consume nothing and the caller falls back to the general
+//! methods.
 
 use bytestring::ByteString;
 use towpath_connect::{Type, Value};
@@ -8,17 +8,17 @@ use towpath_connect::{Type, Value};
 use super::Cursor;
 use crate::scan::{Ends, run_length};
 
-/// Every integer of so many digits fits 64 bits.
+/// Any integer with this many digits fits in an `i64`.
 const INTEGER_DIGITS: usize = 18;
-/// Every integer of so many digits is a FLOAT64, and so is the power of ten that its decimals stand for: their quotient is
-/// the nearest one to the number that is written.
+/// Up to this many digits, both the digits and the power of ten are exact in an `f64`, so their quotient is correctly
+/// rounded.
 const FLOAT_DIGITS: usize = 15;
 const POWERS: [f64; FLOAT_DIGITS + 1] = [
     1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15,
 ];
 
 impl Cursor<'_> {
-    /// Passes this text if it is what comes next.
+    /// Consumes `text` if it comes next.
     #[inline]
     pub fn eat_text(&mut self, text: &[u8]) -> bool {
         let found = self
@@ -31,7 +31,7 @@ impl Cursor<'_> {
         found
     }
 
-    /// The next value if it is plainly one of this type.
+    /// Reads the next value if it is a simple literal of the wanted type.
     #[inline]
     pub fn plain(&mut self, wanted: Type) -> Option<Value> {
         let rest = self.bytes.get(self.at..)?;
@@ -56,7 +56,7 @@ impl Cursor<'_> {
         self.pass_scalar(rest, length).then_some(value)
     }
 
-    /// The next value if it is plainly one that has no parts.
+    /// Reads the next value if it is a simple scalar literal of any type.
     #[inline]
     pub(crate) fn plain_scalar(&mut self) -> Option<Value> {
         let rest = self.bytes.get(self.at..)?;
@@ -78,13 +78,13 @@ impl Cursor<'_> {
         self.pass_scalar(rest, length).then_some(value)
     }
 
-    /// The name of the next member, with the colon behind it.
+    /// Reads a member name that has no escapes, and the colon after it.
     #[inline]
     pub(crate) fn plain_member_name(&mut self) -> Option<ByteString> {
         self.plain_string(b"\":")
     }
 
-    /// Numbers and words go on until something else begins.
+    /// Consumes a scalar of `length` bytes, but only if a delimiter follows it.
     fn pass_scalar(&mut self, rest: &[u8], length: usize) -> bool {
         let is_over = matches!(rest.get(length), Some(b',' | b'}' | b']'));
         if is_over {
@@ -93,7 +93,7 @@ impl Cursor<'_> {
         is_over
     }
 
-    /// A string with this behind its text.
+    /// Reads a string that has no escapes and is terminated by `end`.
     #[inline]
     fn plain_string(&mut self, end: &[u8]) -> Option<ByteString> {
         let text = self.bytes.get(self.at..)?.strip_prefix(b"\"")?;
@@ -107,16 +107,16 @@ impl Cursor<'_> {
     }
 }
 
-/// The beginning of a text as a number without an exponent.
+/// A number without an exponent, parsed from the start of some text.
 struct Digits {
     is_negative: bool,
-    /// All digits, as if there was no point.
+    /// All digits as an integer, ignoring the decimal point.
     number: i64,
-    /// How many were read, [`INTEGER_DIGITS`] at most.
+    /// The number of digits read, at most [`INTEGER_DIGITS`].
     count: usize,
-    /// How many are behind the point; `None` if there is no point.
+    /// The number of digits after the decimal point, or `None` if there is no point.
     decimals: Option<usize>,
-    /// Of the text.
+    /// The number of bytes consumed.
     length: usize,
 }
 
@@ -170,7 +170,7 @@ impl Digits {
         #[expect(clippy::cast_precision_loss, reason = "numbers of so few digits lose none")]
         let digits = self.number as f64;
         let magnitude = digits / POWERS.get(self.decimals.unwrap_or(0))?;
-        // A zero has no sign, however it is written.
+        // `-0` and `-0.0` are read as positive zero.
         Some(if self.is_negative && self.number != 0 {
             -magnitude
         } else {
@@ -196,7 +196,7 @@ mod tests {
         Type::String,
     ];
 
-    /// Whatever is read plainly has to be what the careful way gives, up to the same place.
+    /// Checks that the fast path returns the same value and position as the general path.
     fn check(value: &str) -> Result<(), TestCaseError> {
         for end in [",", "}", "]", " ", "", "x", "\"", "."] {
             let text = ByteString::from(format!("{value}{end}"));
@@ -224,7 +224,7 @@ mod tests {
         Ok(())
     }
 
-    /// So that zeros of different signs differ.
+    /// Pairs a value with its float bits, so that 0.0 and -0.0 compare as different.
     fn bits(value: Option<Value>) -> (Option<Value>, u64) {
         let bits = match value {
             Some(Value::Float64(number)) => number.to_bits(),
