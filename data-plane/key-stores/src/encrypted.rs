@@ -1,5 +1,5 @@
-//! Keys that are encrypted with a password, PKCS#8: in the way of today's OpenSSL and keytool, and in those that the manuals
-//! of PostgreSQL's and Kafka's Java clients recommend.
+//! Decrypts password-protected PKCS#8 keys. Supports the scheme that current OpenSSL and keytool use, and the older
+//! schemes that the manuals of the PostgreSQL and Kafka Java clients recommend.
 
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt as _, KeyInit, KeyIvInit as _};
@@ -22,7 +22,7 @@ const SHA1_TRIPLE_DES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.
 const DES_BYTES: usize = 8;
 const TRIPLE_DES_BYTES: usize = 24;
 
-/// How a password becomes a key in all ways but the newest.
+/// The key derivation parameters of every scheme except PBES2.
 #[derive(Sequence)]
 struct Salted {
     salt: OctetString,
@@ -49,13 +49,13 @@ pub(crate) fn decrypt(der: &[u8], password: Option<&str>) -> Result<PrivateKeyDe
             other => return Err(KeyStoreError::Encryption(other.to_string())),
         }
     };
-    // What a wrong password leaves may look well padded.
+    // Decrypting with a wrong password can produce valid padding by chance, so also check that the key parses.
     let key = key.filter(|key| p12_keystore::PrivateKey::from_der(key).is_ok());
     key.map(|key| PrivateKeyDer::Pkcs8(key.into()))
         .ok_or(KeyStoreError::Password)
 }
 
-/// PBKDF1: the password and the salt, hashed again and again.
+/// Decrypts with PBES1, which derives a DES key by repeatedly hashing the password and salt (PBKDF1).
 fn first_way<D: Digest>(password: &str, salted: &Salted, data: &[u8]) -> Option<Vec<u8>> {
     let mut hash = D::new()
         .chain_update(password)

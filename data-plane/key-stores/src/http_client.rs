@@ -1,12 +1,13 @@
-//! Gives an HTTP client what the `ssl.*` keys ask for.
+//! Applies the `ssl.*` settings to an HTTP client.
 
 use reqwest::{Certificate, ClientBuilder, Identity};
 
-/// Has a client trust `authorities` (DER) instead of the usual ones, and show `identity`, a private key with its certificates
-/// (PEM); `None` leaves things as they are. They come from [`crate::trusted_authorities`] and [`crate::client_identity`].
+/// Configures TLS on an HTTP client. `authorities` (DER) replaces the default trusted CAs, and `identity` (PEM) is the
+/// client's private key and certificate chain. `None` keeps the default. Get both from [`crate::trusted_authorities`]
+/// and [`crate::client_identity`].
 ///
 /// # Errors
-/// What cannot be used, and why.
+/// A description of the unusable certificate or key, and the cause.
 pub fn with_tls(
     mut builder: ClientBuilder,
     authorities: Option<&[Vec<u8>]>,
@@ -14,7 +15,7 @@ pub fn with_tls(
 ) -> Result<ClientBuilder, (&'static str, reqwest::Error)> {
     builder = builder.use_rustls_tls();
     if let Some(authorities) = authorities {
-        // As in Java: what the user trusts replaces what everybody trusts.
+        // As in Java, a custom truststore replaces the built-in root certificates.
         builder = builder.tls_built_in_root_certs(false);
         for der in authorities {
             let certificate = Certificate::from_der(der)

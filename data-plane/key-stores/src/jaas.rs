@@ -1,13 +1,13 @@
-//! A JAAS login entry, the value of `sasl.jaas.config`:
+//! Parses a JAAS login entry, the value of `sasl.jaas.config`, such as
 //! `org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="…";`
 //!
-//! Errors never repeat what they could not read: it may be part of a password.
+//! Errors never quote the input, because it may contain a password.
 
 use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// One login module with its options. They hold passwords: `Debug` shows their names only.
+/// A login module and its options. The options contain passwords, so `Debug` shows only their names.
 pub struct Login {
     pub module: String,
     options: Vec<(String, String)>,
@@ -47,7 +47,7 @@ impl Login {
         }
     }
 
-    /// The class without its package.
+    /// The module's class name without its package.
     pub fn module_name(&self) -> &str {
         self.module.rsplit('.').next().unwrap_or(&self.module)
     }
@@ -59,7 +59,7 @@ impl Login {
             .map(|(_, value)| value.as_str())
     }
 
-    /// The options that begin with `prefix`, without it.
+    /// Returns the options whose names start with `prefix`, with the prefix stripped.
     pub fn options_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         let named =
             move |(name, value): &'a (String, String)| Some((name.strip_prefix(prefix)?, value.as_str()));

@@ -1,7 +1,8 @@
-//! Java's own store, the default of keytool up to Java 8. Its format is not written down anywhere but in the JDK: numbers are
-//! big-endian, names have two bytes of length, and certificates and keys four.
+//! Reads Java KeyStore (JKS) files, keytool's default format up to Java 8. The format is documented only by the JDK
+//! source: integers are big-endian, names have a two-byte length prefix, and certificates and keys have a four-byte
+//! one.
 //!
-//! Its relative JCEKS differs in how keys are encrypted, so that only its certificates can be read.
+//! The related JCEKS format encrypts keys differently, so only its certificates can be read.
 
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use sha1::{Digest as _, Sha1};
@@ -12,12 +13,12 @@ const JKS: &[u8] = &[0xfe, 0xed, 0xfe, 0xed];
 const JCEKS: &[u8] = &[0xce, 0xce, 0xce, 0xce];
 const KEY: u32 = 1;
 const CERTIFICATE: u32 = 2;
-/// Is hashed with the password and the store: the JDK's authors liked Woody Allen.
+/// A fixed string that the JDK includes in the store's integrity hash, between the password and the contents.
 const SEAL: &[u8] = b"Mighty Aphrodite";
 const HASH_BYTES: usize = 20;
 
 struct Entry<'a> {
-    /// Encrypted; none is a certificate that is trusted.
+    /// The encrypted private key, or `None` for a trusted certificate entry.
     key: Option<&'a [u8]>,
     chain: Vec<CertificateDer<'static>>,
 }
@@ -26,7 +27,8 @@ pub(crate) fn is_one(store: &[u8]) -> bool {
     store.starts_with(JKS) || store.starts_with(JCEKS)
 }
 
-/// Java trusts the certificates of keys too, but not those above them.
+/// Returns the trusted certificates. Like Java, this includes the leaf certificate of each key entry but not the rest
+/// of its chain.
 pub(crate) fn trusted(
     store: &[u8],
     password: Option<&str>,
@@ -50,7 +52,7 @@ pub(crate) fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identit
     Ok(Identity { key, chain })
 }
 
-/// Without a password nothing is checked, as in Java.
+/// Parses the store's entries. As in Java, the integrity check is skipped if there is no password.
 fn entries<'a>(store: &'a [u8], password: Option<&str>) -> Result<Vec<Entry<'a>>, KeyStoreError> {
     let short = || KeyStoreError::Damaged("it ends too early".to_owned());
     let (content, seal) = store.split_last_chunk::<HASH_BYTES>().ok_or_else(short)?;
@@ -117,7 +119,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The key is there with a stream of hashes over it, between what began the stream and a hash of the password and the key.
+/// Decrypts a JKS private key. The data is a salt, then the key XORed with a SHA-1 keystream, then a hash of the
+/// password and the plaintext key.
 fn decrypted(key: &[u8], password: &str) -> Result<Vec<u8>, KeyStoreError> {
     use der::Decode as _;
     use pkcs12::pbe_params::EncryptedPrivateKeyInfo;

@@ -1,7 +1,8 @@
-//! Certificates and private keys in the forms that Java programs are configured with: JKS and PKCS#12 stores, PEM text
-//! however it is indented, DER, and keys that are encrypted. What comes out is plain DER, for any TLS library.
+//! Reads certificates and private keys in the formats that Java programs use: JKS and PKCS#12 stores, PEM with any
+//! indentation, DER, and encrypted keys. The output is plain DER, which any TLS library accepts.
 //!
-//! Also what the `ssl.*` keys of Kafka clients ask for, for HTTP clients too, and JAAS login entries.
+//! This crate also interprets the `ssl.*` settings of Kafka clients, applies them to HTTP clients, and parses JAAS
+//! login entries.
 
 mod encrypted;
 mod http_client;
@@ -20,7 +21,8 @@ pub use jaas::Login;
 pub use pem::{certificates_to_pem, key_to_pem};
 pub use settings::{Problem, client_identity, trusted_authorities};
 
-/// What is wrong with a store. Reads on after the name of the setting or file: "`ssl.truststore.location` " and this.
+/// The error from reading a keystore or truststore. The message is meant to be prefixed with the name of the setting or
+/// file, such as `ssl.truststore.location`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyStoreError {
     #[error("cannot be opened: the password is wrong, or the file is damaged")]
@@ -43,25 +45,26 @@ pub enum KeyStoreError {
     Encryption(String),
 }
 
-/// Of a store and of the key in it; Java takes the first for both if there is no second.
+/// The passwords for a store and for the key inside it. As in Java, the store password is used if there is no key
+/// password.
 #[derive(Clone, Copy, Default)]
 pub struct Passwords<'a> {
     pub store: Option<&'a str>,
     pub key: Option<&'a str>,
 }
 
-/// Who a client is.
+/// A client's private key and certificate chain.
 #[derive(Debug)]
 pub struct Identity {
     pub key: PrivateKeyDer<'static>,
-    /// The key's own certificate first.
+    /// The certificate chain, leaf first.
     pub chain: Vec<CertificateDer<'static>>,
 }
 
-/// The certificates that a truststore vouches for; at least one. A single certificate in DER will do too.
+/// Returns the trusted certificates in a truststore. A single DER certificate is also accepted.
 ///
 /// # Errors
-/// When the store cannot be read or has none.
+/// If the store cannot be read or contains no certificate.
 pub fn trusted(store: &[u8], password: Option<&str>) -> Result<Vec<CertificateDer<'static>>, KeyStoreError> {
     let certificates = match Kind::of(store) {
         Kind::Pem => pem::certificates(store)?,
@@ -76,10 +79,10 @@ pub fn trusted(store: &[u8], password: Option<&str>) -> Result<Vec<CertificateDe
     Ok(certificates)
 }
 
-/// The first private key of a keystore with its certificates.
+/// Returns the first private key in a keystore, with its certificate chain.
 ///
 /// # Errors
-/// When the store cannot be read or has none.
+/// If the store cannot be read, or contains no key or no certificate for it.
 pub fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identity, KeyStoreError> {
     let identity = match Kind::of(store) {
         Kind::Pem => Identity {
@@ -96,21 +99,23 @@ pub fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identity, KeyS
     Ok(identity)
 }
 
-/// A private key alone: PEM, or PKCS#8 in DER, encrypted or not.
+/// Reads a standalone private key in PEM or PKCS#8 DER format, decrypting it if necessary.
 ///
 /// # Errors
-/// When there is none, or it cannot be decrypted.
+/// If the input contains no key, or the key cannot be decrypted.
 pub fn private_key(key: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, KeyStoreError> {
     match Kind::of(key) {
         Kind::Pem => pem::private_key(key, password),
-        // As a sequence in a sequence, or a number in one, it looks like a certificate or a PKCS#12 store.
+        // By its first ASN.1 tags, an encrypted DER key is detected as a certificate, and an unencrypted one as a
+        // PKCS#12 store.
         Kind::Der => encrypted::decrypt(key, password),
         Kind::Pkcs12 => Ok(PrivateKeyDer::Pkcs8(key.to_vec().into())),
         Kind::Jks | Kind::Unknown => Err(KeyStoreError::UnknownKind),
     }
 }
 
-/// By the content: people leave `ssl.*.type` at Java's default of JKS, with which Java reads PKCS#12 too.
+/// A store's format, detected from its contents. `ssl.*.type` is unreliable, because users leave it at the default of
+/// JKS, with which Java also reads PKCS#12.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Pem,
@@ -128,7 +133,7 @@ impl Kind {
             return Self::Jks;
         }
         if store.first() == Some(&SEQUENCE) {
-            // The first byte of the length says how many follow, if it is not the length itself.
+            // In the long form of a DER length, the first byte gives the number of length bytes that follow.
             let more = store.get(1).map_or(0, |length| length.saturating_sub(0x80));
             return match store.get(2 + usize::from(more)) {
                 Some(&SEQUENCE) => Self::Der,

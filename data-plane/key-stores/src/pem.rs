@@ -1,4 +1,5 @@
-//! PEM text. Settings and Kubernetes manifests indent it, or put blanks where its lines ended; Java does not mind.
+//! Reads and writes PEM. Like Java, accepts PEM that is indented or has spaces in place of line breaks, as is common in
+//! settings and Kubernetes manifests.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,14 +25,14 @@ pub(crate) fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
         .collect()
 }
 
-/// OpenSSL's trusted certificates have what they are trusted for behind them.
+/// Strips the trust settings that OpenSSL appends to a `TRUSTED CERTIFICATE`.
 fn first_element(mut der: Vec<u8>) -> Vec<u8> {
     let rest = der::asn1::AnyRef::from_der_partial(&der).map_or(0, |(_, rest)| rest.len());
     der.truncate(der.len() - rest);
     der
 }
 
-/// The first one.
+/// Returns the first private key in `text`.
 pub(crate) fn private_key(
     text: &[u8],
     password: Option<&str>,
@@ -39,7 +40,7 @@ pub(crate) fn private_key(
     let text = String::from_utf8_lossy(text);
     let key = sections(&text).find(|(label, _)| label.ends_with("PRIVATE KEY"));
     let (label, body) = key.ok_or(KeyStoreError::NoKey)?;
-    // The header of a key that OpenSSL has encrypted in its old way, which Java does not know either.
+    // This header marks OpenSSL's legacy key encryption, which Java does not support either.
     if body.contains("ENCRYPTED") {
         return Err(KeyStoreError::Encryption("`Proc-Type: 4,ENCRYPTED`".to_owned()));
     }
@@ -53,7 +54,7 @@ pub(crate) fn private_key(
     }
 }
 
-/// Labels and what is between their two lines.
+/// Iterates over the label and body of each `BEGIN`/`END` section.
 fn sections(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let mut rest = text;
     std::iter::from_fn(move || {
@@ -71,7 +72,7 @@ fn decoded(body: &str) -> Result<Vec<u8>, KeyStoreError> {
     STANDARD.decode(letters).map_err(not_base64)
 }
 
-/// As every TLS library reads them.
+/// Encodes certificates as standard PEM.
 pub fn certificates_to_pem(certificates: &[CertificateDer<'_>]) -> String {
     certificates
         .iter()
@@ -79,7 +80,7 @@ pub fn certificates_to_pem(certificates: &[CertificateDer<'_>]) -> String {
         .collect()
 }
 
-/// As every TLS library reads it. Not encrypted.
+/// Encodes a private key as standard, unencrypted PEM.
 pub fn key_to_pem(key: &PrivateKeyDer<'_>) -> String {
     let label = match key {
         PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",

@@ -6,8 +6,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::{Identity, KeyStoreError, Passwords};
 
-/// Java trusts what keytool has marked as trusted, and the certificates of keys. OpenSSL marks nothing: a store of its making
-/// would be an empty truststore for Java, and here all that is in it counts.
+/// Returns the certificates that keytool marked as trusted and those of key entries, as Java does. OpenSSL marks none,
+/// so Java would trust nothing in such a store. If no certificate is marked, this function returns all of them.
 pub(crate) fn trusted(
     store: &[u8],
     password: Option<&str>,
@@ -21,7 +21,7 @@ pub(crate) fn trusted(
     Ok(trusted.map(|bag| certificate(&bag.cert)).collect())
 }
 
-/// The key has the store's password, as for keytool.
+/// Returns the first private key and its chain. As with keytool, the key must use the store's password.
 pub(crate) fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identity, KeyStoreError> {
     let password = passwords.store.or(passwords.key);
     let read_error = |error| read_error(&error, password);
@@ -33,7 +33,7 @@ pub(crate) fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identit
             chain: found.certs().iter().map(certificate).collect(),
         });
     }
-    // Nothing in it says which certificate is the key's, so there is one, or it comes first.
+    // The store does not link the key to a certificate, so assume that the key's certificate comes first.
     let archive = Pkcs12Archive::from_pkcs12(store, text).map_err(read_error)?;
     let key = archive.keys.first().ok_or(KeyStoreError::NoKey)?;
     Ok(Identity {

@@ -1,17 +1,17 @@
-//! The `ssl.*` keys of Kafka clients: reads the stores or PEM texts that they name.
+//! Loads the stores or PEM text that a Kafka client's `ssl.*` settings refer to.
 
 use rustls::server::ParsedCertificate;
 
 use crate::{Passwords, certificates_to_pem, identity, key_to_pem, private_key, trusted};
 
-/// A key, and what is wrong with it: reads on after the key's name.
+/// The name of an invalid setting, and a message that is meant to follow that name.
 pub type Problem = (&'static str, String);
 
-/// The authorities to trust instead of the usual ones, in DER; `None` when the keys name none. `get` gives the values of
-/// keys such as `ssl.truststore.location`, `None` for empty ones.
+/// Returns the CA certificates (DER) to trust instead of the defaults, or `None` if none are configured. `get` looks up
+/// settings such as `ssl.truststore.location` and must return `None` for empty values.
 ///
 /// # Errors
-/// When a store cannot be read.
+/// If the store cannot be read.
 pub fn trusted_authorities<'a>(
     get: impl Fn(&str) -> Option<&'a str>,
 ) -> Result<Option<Vec<Vec<u8>>>, Problem> {
@@ -32,10 +32,11 @@ pub fn trusted_authorities<'a>(
     ))
 }
 
-/// The client's private key and certificates in PEM, which is a secret; `None` when the keys name none. `get` as above.
+/// Returns the client's private key and certificate chain as PEM, or `None` if none is configured. The result is a
+/// secret. `get` is as for [`trusted_authorities`].
 ///
 /// # Errors
-/// When a store cannot be read, or has a certificate that TLS libraries refuse.
+/// If the store cannot be read, or contains a certificate that TLS libraries reject.
 pub fn client_identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Option<String>, Problem> {
     const KEY: &str = "ssl.keystore.key";
     const CHAIN: &str = "ssl.keystore.certificate.chain";

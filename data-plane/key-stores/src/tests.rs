@@ -1,4 +1,4 @@
-//! Stores that OpenSSL and keytool have made; `make` beside them says how.
+//! Tests with stores created by OpenSSL and keytool. `stores/make` has the commands that created them.
 
 use std::path::Path;
 
