@@ -1,4 +1,4 @@
-//! Confluent's transforms, as far as its documentation says what they do.
+//! Confluent's transforms, implemented from their documentation.
 
 mod drop;
 mod extract_topic;

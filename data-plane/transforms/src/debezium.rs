@@ -1,4 +1,4 @@
-//! Debezium's transforms: what becomes of change events on their way.
+//! Debezium's transforms for change data capture (CDC) events.
 
 mod by_logical_table_router;
 mod choice;

@@ -1,5 +1,5 @@
-//! JSONPath over Connect values, as the Java library of Jayway reads it: names, indexes, `[*]`, `..` and conditions. What
-//! it has beyond that (slices, several names at once, functions) is refused by name.
+//! JSONPath over Connect values, compatible with the Jayway Java library. Supports names, indexes, `[*]`, `..` and
+//! filter conditions. Slices, multiple names and functions are rejected with an error that names the feature.
 
 mod condition;
 mod parse;
@@ -8,7 +8,7 @@ use towpath_connect::{ConnectorError, Result, Value};
 
 use self::condition::Condition;
 
-/// A path that was read.
+/// A parsed path.
 #[derive(Debug)]
 pub(crate) struct JsonPath {
     steps: Vec<Step>,
@@ -17,49 +17,49 @@ pub(crate) struct JsonPath {
 #[derive(Debug)]
 enum Step {
     Name(String),
-    /// From the end if negative.
+    /// An array index. A negative index counts from the end.
     Index(i64),
     /// Every member or element.
     Every,
-    /// The value and everything in it.
+    /// The value and all of its descendants.
     Descend,
-    /// The elements of an array, or an object itself, if the condition holds.
+    /// The array elements, or the object itself, that satisfy the condition.
     Filter(Condition),
 }
 
-/// What a path leads to.
+/// The result of evaluating a path.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Found<'v> {
-    /// Nothing: a field or element on the way is not there, or null where a condition is put to it.
+    /// A field or element along the path does not exist, or a filter was applied to null.
     Missing,
-    /// One value, perhaps null.
+    /// A single value, which may be null.
     One(&'v Value),
-    /// As many values as there are, perhaps none: the path may lead to several.
+    /// Zero or more matches of an indefinite path.
     Several(Vec<&'v Value>),
 }
 
 impl JsonPath {
-    /// Reads a path; `$` at the beginning may be left out.
+    /// Parses a path. The leading `$` is optional.
     pub(crate) fn parse(text: &str) -> std::result::Result<Self, String> {
         parse::path(text)
     }
 
-    /// Whether it leads to one place at most.
+    /// Whether the path can match at most one value.
     pub(crate) fn is_definite(&self) -> bool {
         let leads_to_one = |step: &Step| matches!(step, Step::Name(_) | Step::Index(_));
         self.steps.iter().all(leads_to_one)
     }
 
-    /// What it leads to in a value.
+    /// Evaluates the path against `root`.
     ///
     /// # Errors
-    /// `Data` when a condition is put to a value that is neither an object nor an array.
+    /// `Data` if a filter is applied to a value that is neither an object nor an array.
     pub(crate) fn find<'v>(&self, root: &'v Value) -> Result<Found<'v>> {
         self.walk(root, |_, _| false)
     }
 
-    /// As [`JsonPath::find`], but [`Found::Missing`] also if a condition can be decided for none of the values that it is
-    /// applied to, because their fields are missing or null.
+    /// Like [`JsonPath::find`], but also returns [`Found::Missing`] if a filter cannot be decided for any of its
+    /// candidates, because their fields are missing or null.
     pub(crate) fn find_requiring_fields<'v>(&self, root: &'v Value) -> Result<Found<'v>> {
         self.walk(root, |condition, values| {
             let candidates = values.iter().flat_map(|value| match value {
@@ -102,7 +102,7 @@ impl JsonPath {
         }
     }
 
-    /// The value at a path that leads to one place.
+    /// Returns the value at a definite path.
     fn value<'v>(&self, root: &'v Value) -> Option<&'v Value> {
         self.steps.iter().try_fold(root, |value, step| match step {
             Step::Name(name) => member(value, name),

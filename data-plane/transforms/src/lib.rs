@@ -1,4 +1,4 @@
-//! Transforms that people use beyond those of Kafka Connect: Debezium's and Confluent's.
+//! Widely used transforms from Debezium and Confluent that do not ship with Kafka Connect.
 
 pub mod confluent;
 pub mod debezium;

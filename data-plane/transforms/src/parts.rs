@@ -1,9 +1,9 @@
-//! Looking at the key or the value of a record.
+//! Read access to the key or the value of a record.
 
 use towpath_builtins::transforms::Side;
 use towpath_connect::{ConnectRecord, SchemaRef, Value};
 
-/// The schema and value of one side of a record.
+/// Returns the schema and contents of the record's key or value.
 pub(crate) fn of(record: &ConnectRecord, side: Side) -> (Option<&SchemaRef>, &Value) {
     match side {
         Side::Key => (record.key_schema.as_ref(), &record.key),

@@ -1,6 +1,6 @@
-//! The transforms against Debezium's own: `testdata/debezium.json` has made-up records and what Debezium 3.6.1 made of
-//! them (2.7.4 where the configuration has keys that only older releases know). An empty error stands for a Java error that
-//! says nothing to a user.
+//! Tests the transforms against Debezium's own. `testdata/debezium.json` holds synthetic records and the output of
+//! Debezium 3.6.1 (2.7.4 for configurations with legacy keys). An empty expected error stands for a Java error with no
+//! useful message.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl Text {
         Self { converter, schemas }
     }
 
-    /// Of `[name of a schema or null, payload]`, or null.
+    /// Parses `[schema name or null, payload]`, or a bare null.
     pub(crate) fn read(&mut self, pair: &Json) -> SchemaAndValue {
         if pair.is_null() {
             return SchemaAndValue::default();
@@ -60,7 +60,7 @@ impl Text {
         }
     }
 
-    /// An expected value with its schema written out.
+    /// Replaces the schema name in an expected value with the full schema.
     fn resolved(&self, pair: &Json) -> Json {
         match pair[0].as_str() {
             Some(name) => json!([self.schemas[name], pair[1]]),
@@ -85,7 +85,7 @@ impl Text {
     }
 }
 
-/// A record as the file has it, but with schemas written out.
+/// Formats a record as in the test data file, but with full schemas.
 fn written(text: &mut Text, made: &ConnectRecord) -> Json {
     let headers = made.headers.iter();
     let headers: Vec<Json> = headers
@@ -180,7 +180,7 @@ fn keys_are_those_of_debezium() {
                 default == "null" || name == "delete.tombstone.handling.mode",
                 "{name}"
             ),
-            // Debezium's definition does not say so, but it refuses a configuration without them.
+            // Debezium does not declare these keys as required, but it rejects a configuration without them.
             Default::Required => assert!(["topic.regex", "topic.replacement"].contains(&name), "{name}"),
         }
     }

@@ -11,21 +11,21 @@ use towpath_connect::{
 
 const SCHEMA_BEHAVIOR: &str = "schema.behavior";
 
-/// Makes one side of a record null.
+/// Sets a record's key or value to null.
 #[derive(Debug)]
 pub struct Drop {
     side: Side,
     behavior: SchemaBehavior,
 }
 
-/// What becomes of the schema.
+/// How the schema of the dropped key or value is handled.
 #[derive(Debug)]
 enum SchemaBehavior {
     Nullify,
     Retain,
-    /// It has to be optional.
+    /// The schema must already be optional.
     Validate,
-    /// It becomes optional; by the old schema.
+    /// The schema is made optional. Results are cached by the original schema.
     ForceOptional(SchemaCache<SchemaRef>),
 }
 
@@ -42,10 +42,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl Drop {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let behavior = match parsed.string(SCHEMA_BEHAVIOR) {

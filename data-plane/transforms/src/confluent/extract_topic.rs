@@ -15,7 +15,7 @@ const FIELD: &str = "field";
 const FORMAT: &str = "field.format";
 const SKIP: &str = "skip.missing.or.null";
 
-/// Sends records where they say.
+/// Routes each record to the topic that its key, value or header names.
 #[derive(Debug)]
 pub struct ExtractTopic {
     place: Place,
@@ -31,7 +31,7 @@ pub enum Origin {
     Header,
 }
 
-/// Where exactly.
+/// The exact location of the topic name in a record.
 #[derive(Debug)]
 enum Place {
     Header(String),
@@ -61,10 +61,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl ExtractTopic {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(origin: Origin, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let field = parsed.string(FIELD);
@@ -102,10 +102,10 @@ impl ExtractTopic {
 }
 
 impl Place {
-    /// The value that names the topic, null if it is not there.
+    /// Returns the value that names the topic, or null if it is missing.
     fn value(&self, record: &ConnectRecord) -> Result<Value> {
         Ok(match self {
-            // Header converters make numbers of texts that look like them.
+            // Convert back to text, because header converters parse numeric-looking strings as numbers.
             Self::Header(name) => match record.headers.last_with_name(name).map(|header| &header.value) {
                 None | Some(Value::Null) => Value::Null,
                 Some(value) => Value::string(java_text::to_string(value)),

@@ -12,14 +12,14 @@ const CONDITION: &str = "filter.condition";
 const TYPE: &str = "filter.type";
 const MISSING: &str = "missing.or.null.behavior";
 
-/// Lets through only some records.
+/// Keeps or drops records based on a JSONPath condition.
 #[derive(Debug)]
 pub struct Filter {
     side: Side,
     condition: JsonPath,
     /// Whether records that match are kept and the others dropped, or the reverse.
     keeps_matches: bool,
-    /// Whether records without the field are kept; `None`: they fail.
+    /// Whether records that lack the field are kept. `None` means that they cause an error.
     keeps_without_field: Option<bool>,
 }
 
@@ -59,10 +59,10 @@ fn check_condition(key: &str, value: &ConfigValue) -> std::result::Result<(), St
 }
 
 impl Filter {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         Ok(Self {

@@ -10,7 +10,7 @@ use towpath_connect::{ConnectRecord, ConnectorError, Result, Value};
 /// Gzip expands up to a thousandfold, and one record must not exhaust the worker's memory.
 const MAX_MB: usize = 64;
 
-/// Decompresses one side of a record.
+/// Decompresses a record's key or value.
 #[derive(Debug)]
 pub(super) struct GzipDecompress(pub(super) Side);
 

@@ -1,4 +1,4 @@
-//! MessageTimestampRouter: makes the topic of a record from its topic and a time that stands in its value.
+//! MessageTimestampRouter: derives a record's new topic from its original topic and a timestamp in its value.
 
 use towpath_builtins::transforms::TimestampRouter;
 use towpath_connect::config_def::{ConfigWarning, Validator};
@@ -12,7 +12,7 @@ const TOPIC_TIMESTAMP: &str = "topic.timestamp.format";
 const MESSAGE_TIMESTAMP: &str = "message.timestamp.format";
 const KEYS: &str = "message.timestamp.keys";
 
-/// Renames topics by a time in the message.
+/// Routes records by a timestamp in their value.
 #[derive(Debug)]
 pub struct MessageTimestampRouter {
     keys: Vec<String>,
@@ -55,10 +55,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl MessageTimestampRouter {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
         let pattern = parsed.string(MESSAGE_TIMESTAMP);
@@ -83,7 +83,7 @@ impl MessageTimestampRouter {
         })
     }
 
-    /// Milliseconds since the epoch.
+    /// Extracts the timestamp from a record value, in milliseconds since the epoch.
     fn time(&self, value: &Value) -> Result<i64> {
         let Value::Map(map) = value else {
             return Err(ConnectorError::data(format!(

@@ -1,4 +1,4 @@
-//! Confluent's transforms, by what its documentation says and by its examples.
+//! Tests Confluent's transforms against their documentation and its examples.
 
 use serde_json::{Value as Json, json};
 use towpath_connect::transform::RecordOrigin;
@@ -8,7 +8,7 @@ use crate::tests::{Text, transform};
 
 const PACKAGE: &str = "io.confluent.connect.transforms";
 
-/// A record with a key and a value, both without a schema.
+/// Builds a record with a schemaless key and value.
 fn record(key: &Json, value: &Json) -> ConnectRecord {
     Text::new(Json::Null).record(&json!({ "topic": "bar", "key": [null, key], "value": [null, value] }))
 }
@@ -196,7 +196,7 @@ fn a_dropped_key_leaves_the_schema_that_is_wanted() {
 
 #[test]
 fn a_condition_that_depends_on_a_missing_field_follows_the_missing_behavior() {
-    // `None`: the behavior decides.
+    // `None` means that `missing.or.null.behavior` decides.
     for (condition, value, matches) in [
         ("$[?(@.a == 1)]", json!({}), None),
         ("$[?(@.a != 1)]", json!({ "a": null }), None),

@@ -1,5 +1,5 @@
-//! Date patterns of `java.time`, translated to those of `SimpleDateFormat`. A pattern with optional sections becomes one
-//! format for each combination of its sections.
+//! Translates `java.time` date patterns to `SimpleDateFormat` patterns. A pattern with optional sections expands to one
+//! format per combination of sections.
 
 use std::str::Chars;
 
@@ -16,7 +16,7 @@ pub(super) struct TimePattern {
 }
 
 impl TimePattern {
-    /// An empty pattern reads ISO 8601.
+    /// Compiles a pattern. An empty pattern means ISO 8601.
     pub(super) fn new(pattern: &str) -> Result<Self, String> {
         let variants = match pattern {
             "" => section(&mut ISO_8601.chars()),
@@ -28,7 +28,7 @@ impl TimePattern {
         })
     }
 
-    /// Milliseconds since the epoch.
+    /// Parses `text` into milliseconds since the epoch.
     pub(super) fn parse(&self, text: &str) -> Option<i64> {
         if let [only] = &self.formats[..] {
             return only.parse(text);
@@ -37,12 +37,12 @@ impl TimePattern {
     }
 }
 
-/// The pattern for writing a time, which has all optional sections.
+/// Returns the pattern to use for formatting, which includes all optional sections.
 pub(super) fn for_writing(pattern: &str) -> Result<String, String> {
     Ok(variants(pattern)?.swap_remove(0))
 }
 
-/// The first variant has every section.
+/// Expands the optional sections into all variants. The first variant includes every section.
 fn variants(pattern: &str) -> Result<Vec<String>, String> {
     if pattern.matches('[').count() > MAX_SECTIONS {
         return Err(format!(

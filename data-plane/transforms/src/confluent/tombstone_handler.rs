@@ -1,4 +1,4 @@
-//! TombstoneHandler: drops records without a value, or fails at them.
+//! TombstoneHandler: drops tombstones (records with a null value), or fails on them.
 
 use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
@@ -6,7 +6,7 @@ use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorE
 
 const BEHAVIOR: &str = "behavior";
 
-/// Keeps tombstones from what cannot take them.
+/// Keeps tombstones away from downstream systems that cannot handle them.
 #[derive(Debug)]
 pub struct TombstoneHandler {
     behavior: Behavior,
@@ -29,10 +29,10 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 impl TombstoneHandler {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let behavior = match config_def().parse(config)?.string(BEHAVIOR) {
             "ignore" => Behavior::Ignore,

@@ -1,5 +1,5 @@
-//! ByLogicalTableRouter: sends the change events of several tables, shards of one as a rule, to one topic, and adds to
-//! their keys what tells the tables apart.
+//! ByLogicalTableRouter: routes the change events of several tables, typically shards of one logical table, to a single
+//! topic. It adds a key field that identifies the source table.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,39 +27,39 @@ const CACHE_SIZE: &str = "logical.table.cache.size";
 const NEW_CACHE_SIZE: &str = "logical.destination.cache.size";
 const PURPOSE: &str = "Updating schema";
 
-/// Joins tables in one topic.
+/// Routes events from several tables to one topic.
 #[derive(Debug)]
 pub struct ByLogicalTableRouter {
     topics: Replacement,
-    /// `None`: keys stay as they are, but for the name of their schema.
+    /// The key field to add. If `None`, only the name of the key schema changes.
     table_field: Option<TableField>,
     adjustment: Adjustment,
-    /// How many topics are remembered.
+    /// The maximum number of cached routes.
     limit: usize,
     routes: HashMap<Topic, Route>,
 }
 
-/// A pattern and what is put in place of names that match it.
+/// A regex and the replacement for names that match it.
 #[derive(Debug)]
 struct Replacement {
     pattern: Pattern,
     replacement: String,
 }
 
-/// The field of the key that names the table.
+/// The key field that identifies the source table.
 #[derive(Debug)]
 struct TableField {
     name: Arc<str>,
-    /// Makes the name of the table of that of its topic. `None`: it is the topic.
+    /// Derives the table identifier from the original topic. If `None`, the topic name is used as is.
     tables: Option<Replacement>,
 }
 
-/// Where records of one topic go.
+/// The cached routing for one original topic.
 #[derive(Debug)]
 struct Route {
-    /// `None`: they stay in their topic, unchanged.
+    /// The new topic, or `None` if records pass through unchanged.
     topic: Option<Topic>,
-    /// What the field of the key holds.
+    /// The value of the added key field.
     table: Value,
     keys: SchemaCache<SchemaRef>,
     envelopes: SchemaCache<SchemaRef>,
@@ -69,7 +69,7 @@ pub(super) fn config_def() -> ConfigDef {
     keys("__dbz__physicalTableIdentifier").define(cache_size(CACHE_SIZE))
 }
 
-/// The keys of ToLogicalTopicRouter, the newer name of the transform.
+/// The config definition of ToLogicalTopicRouter, the newer name of this transform.
 pub(super) fn topic_router_config_def() -> ConfigDef {
     keys("__dbz__sourceIdentifier")
 }
@@ -141,7 +141,7 @@ impl Replacement {
         })
     }
 
-    /// `None` when the name does not match.
+    /// Returns the replaced name, or `None` if `name` does not match.
     fn apply(&self, name: &str) -> Result<Option<String>> {
         self.pattern
             .replace_full_match(name, &self.replacement)
@@ -153,10 +153,10 @@ impl Replacement {
 }
 
 impl ByLogicalTableRouter {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let cache_key = if config.contains_key(CACHE_SIZE) {
             CACHE_SIZE
@@ -227,7 +227,7 @@ impl Transform for ByLogicalTableRouter {
             return Ok(Some(record));
         };
         let name = |suffix: &str| self.adjustment.adjust(&format!("{topic}{suffix}"));
-        // A table without a primary key has no keys.
+        // Events from a table without a primary key have a null key.
         if record.key.is_null() {
             record.key_schema = None;
         } else {
@@ -252,7 +252,7 @@ impl Transform for ByLogicalTableRouter {
     }
 }
 
-/// Everything of a struct schema but its name, its default and its fields.
+/// Starts a copy of a struct schema with a new name, and without its default and fields.
 fn renamed(old: &Schema, name: String) -> SchemaBuilder {
     let mut builder = SchemaBuilder::new_struct()
         .name(name)
@@ -280,7 +280,7 @@ fn key_schema(old: &Schema, name: String, table_field: Option<&Arc<str>>) -> Res
     builder.build()
 }
 
-/// Both rows get the schema that the row before the change had, under its new name.
+/// Builds the renamed envelope schema. `before` and `after` both use a renamed copy of the `before` schema.
 fn envelope_schema(old: &Schema, row_name: String, name: String) -> Result<SchemaRef> {
     let before = old
         .field(BEFORE)
@@ -298,7 +298,7 @@ fn is_row(field: &str) -> bool {
     field == BEFORE || field == AFTER
 }
 
-/// The same event on its new schema.
+/// Rebuilds a change event with its renamed schema.
 fn rebuilt(event: Struct, schema: &SchemaRef) -> Result<Struct> {
     let values = event.into_values().into_iter().zip(schema.fields());
     let values = values.map(|(value, field)| match value {

@@ -1,15 +1,15 @@
-//! Settings that are one of several words. Debezium takes them in any case and with blanks around them.
+//! Parses enum-like settings. As in Debezium, case and surrounding whitespace are ignored.
 
 use towpath_connect::config_def::{ConfigValue, invalid};
 
-/// The meaning of a word; `None` when it is not one of them.
+/// Returns the choice that matches `word`, if any.
 pub(super) fn of<T: Copy>(choices: &[(&str, T)], word: &str) -> Option<T> {
     let word = word.trim();
     let known = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
     known.map(|(_, meaning)| *meaning)
 }
 
-/// A validator's answer for a word. Null is accepted: the key is not set.
+/// Validates a setting against `choices`. Null is accepted and means that the key is not set.
 pub(super) fn check<T: Copy>(choices: &[(&str, T)], key: &str, value: &ConfigValue) -> Result<(), String> {
     match value {
         ConfigValue::String(word) if of(choices, word).is_none() => {

@@ -1,5 +1,5 @@
-//! The envelope that Debezium puts around each change of a row: the row before and after, where it comes from and what
-//! was done.
+//! Debezium's change event envelope, which holds the row before and after the change, the source metadata and the
+//! operation.
 
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Struct, Type, Value};
 
@@ -13,27 +13,28 @@ pub(super) const TIMESTAMP: &str = "ts_ms";
 pub(super) const DELETE: &str = "d";
 /// The value of `op` for a row that was changed.
 pub(super) const UPDATE: &str = "u";
-/// How the names of envelope schemas end, and of no others.
+/// The suffix that identifies the name of an envelope schema.
 pub(super) const SUFFIX: &str = ".Envelope";
 
-/// Whether the value of a record is a change event. Heartbeats, changes of schemas and records without a schema are none.
+/// Whether the record's value is a change event. Heartbeats, schema change events and schemaless records are not.
 pub(super) fn is_change_event(record: &ConnectRecord) -> bool {
     let name = record.value_schema.as_ref().and_then(|schema| schema.name());
     name.is_some_and(|name| name.ends_with(SUFFIX))
 }
 
-/// Whether the value is a change event that came without its schema, so that nothing can be done with it.
+/// Whether the value looks like a change event but has no schema, and so cannot be transformed.
 pub(super) fn lacks_its_schema(record: &ConnectRecord) -> bool {
     let Some(value) = record.value.as_map().filter(|_| record.value_schema.is_none()) else {
         return false;
     };
-    // A converter that expects no schema leaves the payload beside it.
+    // With `schemas.enable=false`, a message that has a schema envelope is read as a map with the event under
+    // `payload`.
     let payload = value.get("payload").and_then(Value::as_map);
     let event = payload.unwrap_or(value);
     event.get(OPERATION).is_some() && (event.get(AFTER).is_some() || event.get(BEFORE).is_some())
 }
 
-/// The struct that a value has to be.
+/// Returns the value as a struct, or an error if it is anything else.
 pub(super) fn require_struct(value: Value, purpose: &str) -> Result<Struct> {
     match value {
         Value::Struct(value) => Ok(value),
@@ -48,7 +49,7 @@ pub(super) fn no_struct(value: &Value, purpose: &str) -> ConnectorError {
     ))
 }
 
-/// The stored text of a field that has to hold text; `None` when it is null.
+/// Returns the stored value of a field that must be a STRING, or `None` if it is null.
 pub(super) fn text<'v>(row: &'v Struct, field: &str) -> Result<Option<&'v str>> {
     row.get_of_type(field, Type::String)?;
     Ok(row.get_without_default(field)?.as_str())

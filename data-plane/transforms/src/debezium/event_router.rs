@@ -1,5 +1,5 @@
-//! EventRouter: makes events of the rows that a service writes into its outbox table, and sends each to the topic of its
-//! kind.
+//! EventRouter: implements the outbox pattern. It turns the rows that a service inserts into its outbox table into
+//! events, and routes each event to the topic for its type.
 
 mod config;
 mod json_payload;
@@ -25,19 +25,19 @@ pub(super) use self::config::config_def;
 pub struct EventRouter {
     settings: Settings,
     topics: RegexRouter,
-    /// `None`: the value of a record is the payload alone.
+    /// Wraps the payload with additional columns. If `None`, the record value is just the payload.
     wrapping: Option<Wrapping>,
-    /// Schemas of payloads that were JSON, so that equal ones are one.
+    /// Deduplicates the schemas inferred from JSON payloads, so that equal schemas share one allocation.
     payload_schemas: SchemaCache<SchemaRef>,
-    /// Whether it was said that a payload is no JSON.
+    /// Whether the warning about a non-JSON payload has been logged.
     has_warned: bool,
 }
 
 impl EventRouter {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let settings = Settings::parse(config)?;
         Ok(Self {
@@ -68,7 +68,7 @@ impl EventRouter {
         Ok(())
     }
 
-    /// The payload and its schema, read as JSON if that is wanted and possible.
+    /// Returns the payload and its schema. The payload is expanded from JSON if that is enabled and possible.
     fn payload(&mut self, row: &Struct) -> Result<(SchemaRef, Value)> {
         let column = &self.settings.columns.payload;
         let field = row
@@ -96,7 +96,8 @@ impl EventRouter {
         Ok((Arc::clone(&field.schema), value.clone()))
     }
 
-    /// When the event happened: what the column for it holds, else when Debezium saw the change.
+    /// Returns the event time: the timestamp column if it is set, otherwise the time at which Debezium captured the
+    /// change.
     fn timestamp(&self, event: &Struct, row: &Struct) -> Result<Option<i64>> {
         if let Some(column) = &self.settings.columns.timestamp {
             let field = row.schema().field(column).ok_or_else(|| {
@@ -111,7 +112,7 @@ impl EventRouter {
         Ok(event.get_without_default(TIMESTAMP)?.as_integer())
     }
 
-    /// Puts further columns into headers, and the number of the partition into the record.
+    /// Copies additional columns into headers, and returns the partition if a column specifies one.
     fn place_columns(&self, row: &Struct, headers: &mut Headers) -> Result<Option<i32>> {
         let mut partition = None;
         for field in &self.settings.additional_fields {
@@ -132,7 +133,7 @@ impl EventRouter {
         Ok(partition)
     }
 
-    /// The record of an event that was written into the outbox table.
+    /// Builds the output record for a row that was inserted into the outbox table.
     fn route(&mut self, event: &Struct, mut record: ConnectRecord) -> Result<ConnectRecord> {
         let after = event.get(AFTER)?;
         let row = after
@@ -195,7 +196,7 @@ fn add_header(headers: &mut Headers, name: &str, row: &Struct, column: &str) -> 
     Ok(())
 }
 
-/// How many units of a time make a millisecond, which its logical type says.
+/// Returns the number of time units per millisecond for the field's logical type.
 fn units_per_milli(field: &Field) -> Result<i64> {
     match field.schema.name() {
         Some("io.debezium.time.Timestamp") => Ok(1),

@@ -1,4 +1,4 @@
-//! ExtractNewRecordState: makes of a change event a record of the row as it is now.
+//! ExtractNewRecordState: replaces a change event with the new state of its row.
 
 mod config;
 mod deletes;
@@ -20,13 +20,13 @@ use super::envelope;
 
 pub(super) use self::config::config_def;
 
-/// Takes the row out of its envelope.
+/// Unwraps the row from a change event's envelope.
 #[derive(Debug)]
 pub struct ExtractNewRecordState {
     deletes: Deletes,
-    /// Whether nulls become the defaults of their fields when `__deleted` is added.
+    /// Whether nulls are replaced with their fields' defaults when `__deleted` is added.
     replace_null_with_default: bool,
-    /// The field whose text becomes the topic.
+    /// The field whose value becomes the topic.
     route_by_field: Option<String>,
     additions: Additions,
     dropped_fields: Option<DroppedFields>,
@@ -34,7 +34,7 @@ pub struct ExtractNewRecordState {
     has_warned: bool,
 }
 
-/// What is taken over from the envelope.
+/// The envelope fields to copy into the output record, as fields or as headers.
 #[derive(Debug)]
 struct Additions {
     fields: Vec<Reference>,
@@ -42,15 +42,15 @@ struct Additions {
 }
 
 impl ExtractNewRecordState {
-    /// A transform with this configuration.
+    /// Creates the transform from its configuration.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         config::parse(config)
     }
 
-    /// A record without a value, which Debezium sends behind each delete event for Kafka to forget the key.
+    /// Handles the tombstone that Debezium sends after each delete event so that log compaction removes the key.
     fn tombstone(&self, mut record: ConnectRecord) -> Option<ConnectRecord> {
         if !self.deletes.keeps_tombstones {
             return None;
@@ -63,7 +63,7 @@ impl ExtractNewRecordState {
         Some(record)
     }
 
-    /// The record of a row that is there.
+    /// Builds the output record from a row.
     fn row(
         &self,
         row: &Row,
@@ -94,7 +94,7 @@ impl ExtractNewRecordState {
         Ok(record)
     }
 
-    /// The record of a row that is gone.
+    /// Builds the output record for a delete event, according to the configured mode.
     fn deleted(
         &self,
         plan: &Plan,
@@ -115,9 +115,9 @@ impl ExtractNewRecordState {
     }
 }
 
-/// What is added to a row.
+/// The values to append to a row.
 struct Event<'a> {
-    /// The text of the field `__deleted`, if there is one.
+    /// The value of the `__deleted` field, if it is added.
     deleted: Option<&'static str>,
     added: &'a [Value],
 }
@@ -148,7 +148,7 @@ impl Transform for ExtractNewRecordState {
         let before = std::mem::take(&mut values[plan.before.index]);
         let is_deleted = after.is_null();
         if is_deleted && before.is_null() {
-            // A table was emptied: that says nothing about a single row.
+            // A truncate event has no row.
             return Ok(None);
         }
         let event = Event {
@@ -162,7 +162,7 @@ impl Transform for ExtractNewRecordState {
         };
         match (record, &mut self.dropped_fields) {
             (Some(record), Some(dropped)) => {
-                // Fields taken over from the envelope are added to a deleted row only after others were dropped.
+                // For a deleted row, envelope fields count as added after dropping, so they are never dropped.
                 let kept: &[Reference] = if is_deleted { &self.additions.fields } else { &[] };
                 dropped.drop_from(record, kept, origin).map(Some)
             }
@@ -171,7 +171,7 @@ impl Transform for ExtractNewRecordState {
     }
 }
 
-/// The text of a field becomes the topic, unless there is none.
+/// Sets the topic to the value of `field`, unless that is null or blank.
 fn route(record: &mut ConnectRecord, row: &Struct, field: &str) -> Result<()> {
     if let Some(topic) = envelope::text(row, field)?
         && !topic.trim().is_empty()

@@ -1,15 +1,16 @@
-//! Names of schemas made of names of topics, adjusted to what Avro accepts.
+//! Adjusts schema names derived from topic names so that they are valid in Avro.
 
 use std::fmt::Write;
 
-/// How names are adjusted.
+/// The value of `schema.name.adjustment.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Adjustment {
-    /// Not at all.
+    /// Leaves names unchanged.
     None,
-    /// An underscore in place of each character that Avro does not know.
+    /// Replaces each character that Avro does not allow with an underscore.
     Avro,
-    /// Its number in place of each, `_u002d`; of the underscore too, so that no two names become one.
+    /// Replaces each such character with its code, such as `_u002d`. Underscores are escaped too, so that names cannot
+    /// collide.
     AvroUnicode,
 }
 
@@ -25,13 +26,13 @@ impl Adjustment {
             return name.to_owned();
         }
         let mut out = String::with_capacity(name.len());
-        // Java's characters: one beyond the first plane counts twice.
+        // Iterate over UTF-16 code units like Java, so a character above U+FFFF counts twice.
         for (index, unit) in name.encode_utf16().enumerate() {
             let character = char::from_u32(u32::from(unit)).unwrap_or(char::REPLACEMENT_CHARACTER);
             if self.keeps(character, index == 0) {
                 out.push(character);
             } else if self == Self::AvroUnicode {
-                // As Debezium writes it: two zeros before a number of up to two digits, none before a longer one.
+                // Match Debezium, which prefixes `00` to codes of up to two digits and does not pad longer ones.
                 let zeros = if unit <= 0xff { "00" } else { "" };
                 let written = write!(out, "_u{zeros}{unit:x}");
                 debug_assert!(written.is_ok(), "writing to a string cannot go wrong");

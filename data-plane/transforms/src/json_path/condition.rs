@@ -1,4 +1,4 @@
-//! Conditions of a path, `[?(@.a == 'x' && @.b > 1)]`, with the library's notion of what equals what.
+//! Evaluates JSONPath filter conditions such as `[?(@.a == 'x' && @.b > 1)]`, with Jayway's equality rules.
 
 use std::cmp::Ordering;
 
@@ -9,12 +9,12 @@ use super::JsonPath;
 
 #[derive(Debug)]
 pub(super) enum Condition {
-    /// At least one holds.
+    /// At least one condition is true.
     Or(Vec<Condition>),
-    /// All hold.
+    /// All conditions are true.
     And(Vec<Condition>),
     Not(Box<Condition>),
-    /// There is something, even if it is null.
+    /// The path exists, even if its value is null.
     Exists(Operand),
     Compare(Operand, Operator, Operand),
     Matches(Operand, Pattern),
@@ -41,9 +41,9 @@ pub(super) enum Operator {
 /// One side of a comparison.
 #[derive(Debug)]
 pub(super) enum Operand {
-    /// From the value that the condition is put to, `@`.
+    /// A path relative to the value being filtered (`@`).
     Here(JsonPath),
-    /// From the whole value, `$`.
+    /// A path relative to the root value (`$`).
     Root(JsonPath),
     Literal(Value),
 }
@@ -65,8 +65,8 @@ impl Condition {
         }
     }
 
-    /// As [`Condition::holds`], in the three-valued logic of SQL: `None` if the result depends on a missing or null field.
-    /// A test for existence and a comparison with `null` always have a result.
+    /// Like [`Condition::holds`], with SQL's three-valued logic: returns `None` if the result depends on a missing or
+    /// null field. Existence tests and comparisons with `null` always have a result.
     pub(super) fn verdict(&self, here: &Value, root: &Value) -> Option<bool> {
         let is_absent = |operand: &Operand| operand.value(here, root).is_none_or(Value::is_null);
         let join = |conditions: &[Self], decisive: bool| {
@@ -120,7 +120,7 @@ impl Operator {
         if self == Self::NotIn {
             return !Self::In.compare(left, right);
         }
-        // What is not there equals nothing and is in no order.
+        // A missing value is neither equal to nor ordered with anything.
         let (Some(left), Some(right)) = (left, right) else {
             return false;
         };
@@ -148,7 +148,7 @@ impl Operator {
     }
 }
 
-/// For each element of one array, whether the other has it. `None` unless both are arrays.
+/// Returns, for each element of `left`, whether `right` contains it. `None` unless both are arrays.
 fn memberships(left: &Value, right: &Value) -> Option<impl Iterator<Item = bool>> {
     let (Value::Array(left), Value::Array(right)) = (left, right) else {
         return None;
@@ -159,7 +159,7 @@ fn memberships(left: &Value, right: &Value) -> Option<impl Iterator<Item = bool>
     )
 }
 
-/// Numbers equal texts that are written like them.
+/// Compares two values. A number equals a string that spells the same number.
 fn are_equal(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Null, Value::Null) => true,
@@ -198,7 +198,7 @@ fn number(value: &Value) -> Option<f64> {
     }
 }
 
-/// What a pattern is matched with.
+/// Returns the text of a scalar value, for regex matching.
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::Null | Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => None,

@@ -1,4 +1,4 @@
-//! Reads paths and their conditions.
+//! Parses JSONPath expressions and their filter conditions.
 
 use towpath_connect::{Pattern, Value};
 
@@ -7,10 +7,10 @@ use super::{JsonPath, Step};
 
 type Result<T> = std::result::Result<T, String>;
 
-/// How deep conditions may stand in parentheses.
+/// The maximum nesting depth of conditions and lists.
 const MAX_DEPTH: usize = 32;
 
-/// Beside `=~`, which has a pattern on its right.
+/// All operators except `=~`, whose right operand is a regex.
 const OPERATORS: [(&str, Operator); 14] = [
     ("==", Operator::Equal),
     ("!=", Operator::NotEqual),
@@ -41,7 +41,7 @@ pub(super) fn path(text: &str) -> Result<JsonPath> {
     reader.end(path)
 }
 
-/// What is left of the text.
+/// A parser that holds the unparsed rest of the input.
 struct Reader<'t> {
     rest: &'t str,
 }
@@ -77,7 +77,7 @@ impl<'t> Reader<'t> {
         self.rest = self.rest.trim_start();
     }
 
-    /// The text up to the first character of which `ends` says so.
+    /// Consumes text up to the first character for which `ends` returns true.
     fn until(&mut self, ends: impl Fn(char) -> bool) -> &'t str {
         let after = self.rest.trim_start_matches(|c| !ends(c));
         let taken = self.rest.strip_suffix(after).unwrap_or(self.rest);
@@ -114,7 +114,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// A name without quotes, or `*`.
+    /// Parses an unquoted name or `*`.
     fn name(&mut self) -> Result<Step> {
         if self.eat("*") {
             return Ok(Step::Every);
@@ -126,7 +126,7 @@ impl<'t> Reader<'t> {
         Ok(Step::Name(name.to_owned()))
     }
 
-    /// After `[`.
+    /// Parses the step that follows a `[`.
     fn bracket(&mut self) -> Result<Step> {
         if self.eat("*") {
             return Ok(Step::Every);
@@ -148,7 +148,7 @@ impl<'t> Reader<'t> {
             .map_err(|_| format!("`{index}` in brackets is no index; names in brackets stand in quotes"))
     }
 
-    /// Text in quotes of either kind; a backslash takes the next character as it is.
+    /// Parses a single- or double-quoted string. A backslash escapes the next character.
     fn quoted(&mut self) -> Result<String> {
         let mut rest = self.rest.chars();
         let quote = rest.next();
@@ -182,7 +182,7 @@ impl<'t> Reader<'t> {
         Ok(one_or(all, Condition::And))
     }
 
-    /// One comparison, or conditions in parentheses; blanks around it are read too.
+    /// Parses a comparison, a negation or a parenthesized condition, including surrounding whitespace.
     fn single(&mut self, depth: usize) -> Result<Condition> {
         if depth > MAX_DEPTH {
             return Err(format!("conditions may be nested {MAX_DEPTH} times"));
@@ -277,7 +277,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// After `[`.
+    /// Parses the list literal that follows a `[`.
     fn list(&mut self, depth: usize) -> Result<Value> {
         if depth > MAX_DEPTH {
             return Err(format!("lists may be nested {MAX_DEPTH} times"));
@@ -295,7 +295,7 @@ impl<'t> Reader<'t> {
         Ok(Value::Array(elements))
     }
 
-    /// `/text/flags`, with a backslash before a slash in the text.
+    /// Parses a regex literal, `/text/flags`. A slash in the text is escaped with a backslash.
     fn pattern(&mut self) -> Result<Pattern> {
         self.expect("/")?;
         let mut rest = self.rest.chars();

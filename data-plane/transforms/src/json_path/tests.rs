@@ -1,4 +1,4 @@
-//! Paths against the Java library that reads them in Confluent's transform, and against any text.
+//! Tests paths against results from Jayway, the library that Confluent's transform uses, and fuzzes the parser.
 
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};

@@ -1,4 +1,4 @@
-//! The keys of EventRouter.
+//! The configuration of EventRouter.
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectorError, ParsedConfig, Result};
@@ -21,7 +21,7 @@ const ROUTE_REGEX: &str = "route.topic.regex";
 const ROUTE_REPLACEMENT: &str = "route.topic.replacement";
 const TOMBSTONES: &str = "route.tombstone.on.empty.payload";
 
-/// What happens when a row of the outbox table was changed.
+/// How to handle an UPDATE of a row in the outbox table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnUpdate {
     Warn,
@@ -29,7 +29,7 @@ pub(super) enum OnUpdate {
     Fail,
 }
 
-/// Where the value of a further column goes.
+/// Where an additional column is placed in the output record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Placement {
     Header,
@@ -37,7 +37,7 @@ pub(super) enum Placement {
     Partition,
 }
 
-/// A further column of the outbox table that is taken over.
+/// An additional outbox column that is copied to the output record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AdditionalField {
     pub(super) column: String,
@@ -45,7 +45,7 @@ pub(super) struct AdditionalField {
     pub(super) new_name: String,
 }
 
-/// The columns of the outbox table, by what they hold.
+/// The configured column names of the outbox table.
 #[derive(Clone, Debug)]
 pub(super) struct Columns {
     pub(super) id: String,
@@ -59,11 +59,11 @@ pub(super) struct Columns {
 /// How the payload becomes the value of the record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Payload {
-    /// Whether text is read as JSON.
+    /// Whether a string payload is parsed as JSON.
     pub(super) is_expanded: bool,
-    /// Whether fields that are null in JSON are kept, as bytes that are null.
+    /// Whether null JSON fields are kept, as optional BYTES fields.
     pub(super) keeps_nulls: bool,
-    /// Whether an empty one makes a tombstone.
+    /// Whether an empty payload produces a tombstone.
     pub(super) makes_tombstones: bool,
 }
 
@@ -77,9 +77,9 @@ const PLACEMENTS: [(&str, Placement); 3] = [
     ("envelope", Placement::Envelope),
     ("partition", Placement::Partition),
 ];
-/// Whether a column that is not there is an error.
+/// Values of `table.field.additional.missing`, and whether each makes a missing column an error.
 const MISSING: [(&str, bool); 2] = [("error", true), ("ignore", false)];
-/// Whether nulls are kept.
+/// Values of `table.json.payload.null.behavior`, and whether each keeps nulls.
 const NULLS: [(&str, bool); 2] = [("ignore", false), ("optional_bytes", true)];
 
 pub(in crate::debezium) fn config_def() -> ConfigDef {
@@ -187,7 +187,8 @@ fn routing_keys(def: ConfigDef) -> ConfigDef {
     ))
 }
 
-/// Debezium itself ignores these unless OpenTelemetry's Java agent is there.
+/// Marks a tracing key as having no effect. Debezium also ignores these keys unless the OpenTelemetry Java agent is
+/// present.
 fn without_effect(key: ConfigKey) -> ConfigKey {
     key.high()
         .doc("Accepted, but without effect: spans are not written.")
@@ -223,7 +224,7 @@ fn additional_field(item: &str) -> Option<AdditionalField> {
     })
 }
 
-/// The configuration, read.
+/// The parsed configuration.
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) columns: Columns,
@@ -231,7 +232,7 @@ pub(super) struct Settings {
     pub(super) ignores_missing: bool,
     pub(super) on_update: OnUpdate,
     pub(super) payload: Payload,
-    /// For the RegexRouter that makes the topic.
+    /// The configuration of the RegexRouter that computes the topic.
     pub(super) routing: ConfigMap,
 }
 

@@ -1,5 +1,5 @@
-//! JSON in the text of a payload as a value with a schema. The schema is worked out from the document: everything is
-//! optional, and what is at one place of all elements of an array has to be of one type.
+//! Expands a JSON string payload into a value with an inferred schema. Every inferred schema is optional, and all
+//! elements of an array must agree on the type of each field.
 
 use std::sync::Arc;
 
@@ -7,25 +7,26 @@ use indexmap::IndexMap;
 use serde_json::{Number, Value as Json};
 use towpath_connect::{Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
 
-/// Why a text was not taken apart.
+/// The reason that a payload could not be expanded.
 type Problem = String;
 
-/// The document in a text.
+/// Parses a payload as a JSON object.
 pub(super) fn read(text: &str) -> Result<Json, Problem> {
-    // Debezium leaves an array as text too.
+    // Debezium does not expand top-level arrays either.
     if !text.starts_with('{') {
         return Err("it is not a JSON object".to_owned());
     }
-    // The reader refuses documents that are nested deeper than 128 times.
+    // serde_json rejects documents nested more than 128 levels deep.
     serde_json::from_str(text).map_err(|_| "it is no valid JSON".to_owned())
 }
 
-/// The schema of a document. `name` becomes the name of the outermost struct, and the beginning of those in it.
+/// Infers the schema of a document. `name` is the name of the outermost struct and the prefix for the names of nested
+/// structs.
 pub(super) fn schema(name: &str, document: &Json, keeps_nulls: bool) -> Result<SchemaRef, Problem> {
     schema_of(Some(name), &[document], keeps_nulls)?.ok_or_else(|| "it has no schema".to_owned())
 }
 
-/// The value of a document that has this schema.
+/// Converts a document to a value of the inferred schema.
 pub(super) fn value(json: &Json, schema: &SchemaRef) -> Value {
     match json {
         Json::Null => Value::Null,
@@ -51,7 +52,7 @@ pub(super) fn value(json: &Json, schema: &SchemaRef) -> Value {
     }
 }
 
-/// The schema of what stands at one place; `None` if that is null or an empty array everywhere.
+/// Infers one schema for all values at the same position. Returns `None` if they are all null or empty arrays.
 fn schema_of(name: Option<&str>, samples: &[&Json], keeps_nulls: bool) -> Result<Option<SchemaRef>, Problem> {
     let samples: Vec<&Json> = samples
         .iter()
@@ -85,7 +86,7 @@ fn schema_of(name: Option<&str>, samples: &[&Json], keeps_nulls: bool) -> Result
             if elements.is_empty() {
                 return Ok(None);
             }
-            // Only objects keep the name of the place that they are at.
+            // Only object elements inherit the name of their enclosing field.
             let name = name.filter(|_| elements.iter().any(|element| element.is_object()));
             let element = schema_of(name, &elements, keeps_nulls)?
                 .ok_or_else(|| "an array has no element that says of which type it is".to_owned())?;
@@ -135,7 +136,7 @@ fn kind(json: &Json) -> Result<Type, Problem> {
     })
 }
 
-/// The type for the values of both.
+/// Returns a type that can hold values of both types.
 fn common(one: Type, other: Type) -> Option<Type> {
     match (one, other) {
         _ if one == other => Some(one),
@@ -148,7 +149,7 @@ fn common(one: Type, other: Type) -> Option<Type> {
 }
 
 fn integer(number: &Number) -> Option<i64> {
-    // Of `-0` too, which serde_json takes for a fraction.
+    // Parse the text, so that `-0` counts as an integer. serde_json treats it as a float.
     number.as_str().parse().ok()
 }
 

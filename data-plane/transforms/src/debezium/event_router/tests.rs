@@ -1,4 +1,4 @@
-//! JSON payloads that Debezium itself leaves broken; the others are in `testdata/debezium.json`.
+//! Tests JSON payloads that Debezium itself handles incorrectly. `testdata/debezium.json` covers the rest.
 
 use serde_json::{Value as Json, json};
 use towpath_connect::transform::RecordOrigin;
@@ -6,7 +6,7 @@ use towpath_connect::transform::RecordOrigin;
 use super::json_payload;
 use crate::tests::{Text, transform};
 
-/// The field names of the elements, and the value, of `text` as a member of a payload.
+/// Expands the array `text` as a member of a payload. Returns the field names of its elements and the resulting value.
 fn expanded(text: &str) -> Result<(String, String), String> {
     let document = json_payload::read(&format!(r#"{{"member":{text}}}"#))?;
     let schema = json_payload::schema("payload", &document, false)?;

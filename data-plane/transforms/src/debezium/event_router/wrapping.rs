@@ -1,4 +1,4 @@
-//! Payloads with further columns of the outbox table beside them, as one struct.
+//! Wraps a payload and additional outbox columns in one struct.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use towpath_connect::{ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, 
 use super::config::{AdditionalField, Placement, Settings};
 
 const PAYLOAD: &str = "payload";
-/// How many topics are remembered with the schemas of their values.
+/// The maximum number of topics whose value schemas are cached.
 const LIMIT: usize = 1000;
 
 #[derive(Debug)]
@@ -17,21 +17,21 @@ pub(super) struct Wrapping {
     columns: Vec<AdditionalField>,
     ignores_missing: bool,
     version: Option<String>,
-    /// By the text that the topic is made of, and the version.
+    /// Cached schemas, keyed by the value of the routing column and the schema version.
     schemas: HashMap<(String, Option<i32>), OfTopic>,
 }
 
-/// The schemas of the values in one topic.
+/// The cached value schemas for one topic.
 #[derive(Debug)]
 struct OfTopic {
-    /// The schema of the table that they were made for.
+    /// The table schema that the cached schemas were built for.
     row: SchemaRef,
-    /// By the schema of the payload.
+    /// The output schemas, keyed by payload schema.
     values: SchemaCache<SchemaRef>,
 }
 
 impl Wrapping {
-    /// `None` when no column goes into the value.
+    /// Returns `None` if no column is placed in the envelope.
     pub(super) fn of(settings: &Settings) -> Option<Self> {
         let fields = settings.additional_fields.iter();
         let columns: Vec<_> = fields
@@ -103,7 +103,7 @@ fn value_schema(
     row: &Schema,
     (topic, version): (&str, Option<i32>),
 ) -> Result<SchemaRef> {
-    // The topic comes before the last part of the name of the table's schema.
+    // Insert the topic before the last segment of the table's schema name.
     let name = match row.name().map(|name| name.rsplit_once('.').ok_or(name)) {
         Some(Ok((start, last))) => format!("{start}.{topic}.{last}"),
         Some(Err(name)) => format!("{topic}.{name}"),

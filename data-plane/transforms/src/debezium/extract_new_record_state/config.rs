@@ -1,4 +1,4 @@
-//! The keys of ExtractNewRecordState, with those that only older releases of Debezium have.
+//! The configuration of ExtractNewRecordState, including keys from older Debezium releases.
 
 use towpath_builtins::transforms::SchemaCache;
 use towpath_connect::config_def::{ConfigWarning, Validator};
@@ -20,10 +20,10 @@ const ADD_FIELDS_PREFIX: &str = "add.fields.prefix";
 const ADD_HEADERS: &str = "add.headers";
 const ADD_HEADERS_PREFIX: &str = "add.headers.prefix";
 const REPLACE_NULL: &str = "replace.null.with.default";
-/// Until Debezium 2.
+/// Legacy keys, supported up to Debezium 2.
 pub(super) const DELETE_HANDLING: &str = "delete.handling.mode";
 pub(super) const DROP_TOMBSTONES: &str = "drop.tombstones";
-/// Until Debezium 1.
+/// Legacy keys, supported up to Debezium 1.
 pub(super) const DROP_DELETES: &str = "drop.deletes";
 const ADD_SOURCE_FIELDS: &str = "add.source.fields";
 const OPERATION_HEADER: &str = "operation.header";
@@ -53,7 +53,7 @@ fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
 fn today() -> ConfigDef {
     ConfigDef::new()
         .define(
-            // Without a default, so that the keys of older releases count where only they are set.
+            // This key has no default, so that the legacy keys apply when only they are set.
             ConfigKey::string(DELETE_TOMBSTONE_HANDLING)
                 .default_null()
                 .valid(Validator::Custom(|key, value| choice::check(&MODES, key, value)))

@@ -1,4 +1,4 @@
-//! What becomes of rows that were deleted, and of the tombstones behind them; in today's key and in those of Debezium 2.
+//! Handling of delete events and the tombstones that follow them, for both the current key and the Debezium 2 keys.
 
 use towpath_connect::ParsedConfig;
 use towpath_connect::config_def::ConfigValue;
@@ -9,19 +9,19 @@ use crate::debezium::choice;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Deletes {
     pub(super) delete: Delete,
-    /// Whether records without a value, behind the events of deleted rows, are passed on.
+    /// Whether the tombstones that follow delete events are passed on.
     pub(super) keeps_tombstones: bool,
 }
 
-/// What becomes of the event of a deleted row.
+/// How a delete event is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Delete {
     Drop,
-    /// A record without a value, but with the schema of the rows.
+    /// Emits a null value that keeps the row schema.
     Null,
-    /// A record with neither value nor schema.
+    /// Emits a null value without a schema.
     Tombstone,
-    /// The row as it was, with `__deleted` in every record.
+    /// Emits the row's previous state, and adds `__deleted` to every record.
     Rewrite,
 }
 
@@ -41,7 +41,7 @@ pub(super) const MODES: [(&str, Deletes); 5] = [
     ("delete-to-tombstone", deletes(Delete::Tombstone, false)),
 ];
 
-/// Values of `delete.handling.mode`, which Debezium 2 has beside `drop.tombstones`.
+/// Values of `delete.handling.mode`, which Debezium 2 uses together with `drop.tombstones`.
 pub(super) const OLD_MODES: [(&str, Delete); 3] = [
     ("drop", Delete::Drop),
     ("rewrite", Delete::Rewrite),
@@ -49,7 +49,7 @@ pub(super) const OLD_MODES: [(&str, Delete); 3] = [
 ];
 
 impl Deletes {
-    /// Today's key counts if it is set, then the older ones with their own defaults.
+    /// Uses `delete.tombstone.handling.mode` if it is set. Otherwise uses the legacy keys, with their own defaults.
     pub(super) fn of(config: &ParsedConfig) -> Self {
         let today = config.string(DELETE_TOMBSTONE_HANDLING);
         if let Some(deletes) = choice::of(&MODES, today) {

@@ -1,4 +1,4 @@
-//! Fields that a header of the record lists, and that are left out of it.
+//! Drops the fields that are listed in one of the record's headers.
 
 use towpath_builtins::transforms::{ReplaceField, Side};
 use towpath_connect::transform::{RecordOrigin, Transform};
@@ -8,16 +8,16 @@ use super::config::{DROP_FIELDS_FROM_KEY, DROP_FIELDS_HEADER, DROP_FIELDS_KEEP_S
 use super::reference::Reference;
 use crate::parts;
 
-/// How many lists of fields are remembered with what leaves them out.
+/// The maximum number of cached `ReplaceField` transforms, one per list of fields.
 const LIMIT: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct DroppedFields {
     header: String,
     from_key: bool,
-    /// Whether only optional fields are dropped, which readers of the old schema do without.
+    /// Whether only optional fields are dropped, so that consumers of the old schema can still read the record.
     keeps_schema_compatible: bool,
-    /// What leaves out a list of fields, the latest last.
+    /// The cached transforms by side and field list, oldest first.
     made: Vec<(Side, String, ReplaceField)>,
 }
 
@@ -32,7 +32,7 @@ impl DroppedFields {
         })
     }
 
-    /// The record without the fields that its header lists, but with those of `kept`.
+    /// Drops the fields that the record's header lists, except those in `kept`.
     pub(super) fn drop_from(
         &mut self,
         record: ConnectRecord,

@@ -1,4 +1,4 @@
-//! How change events of one schema become rows; worked out once a schema.
+//! Describes how change events are unwrapped. Computed once per envelope schema.
 
 use std::sync::Arc;
 
@@ -15,24 +15,24 @@ const DELETED: &str = "__deleted";
 pub(super) struct Plan {
     pub(super) before: Row,
     pub(super) after: Row,
-    /// Where the fields that are added to a row come from, in order.
+    /// The source of each field that is added to the row, in order.
     pub(super) fields: Vec<Place>,
     /// Name, schema and origin of each header.
     pub(super) headers: Vec<(Arc<str>, SchemaRef, Place)>,
 }
 
-/// One of the two rows of an envelope.
+/// The `before` or `after` row of an envelope.
 #[derive(Debug)]
 pub(super) struct Row {
-    /// The index of its field.
+    /// The index of the row's field in the envelope.
     pub(super) index: usize,
-    /// The schema that it has in the envelope.
+    /// The row's schema in the envelope.
     pub(super) stored: SchemaRef,
-    /// The schema that it has in the new record.
+    /// The row's schema in the output record.
     pub(super) schema: SchemaRef,
 }
 
-/// Indexes of a field of the envelope, or of a field of a struct in it.
+/// The position of a field in the envelope, or in a struct within it.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Place {
     Envelope(usize),
@@ -40,7 +40,7 @@ pub(super) enum Place {
 }
 
 impl Place {
-    /// The stored value; null when the struct around it is.
+    /// Returns the stored value, or null if the enclosing struct is null.
     pub(super) fn value(self, event: &Struct) -> Value {
         match self {
             Self::Envelope(index) => event.values()[index].clone(),
@@ -100,8 +100,8 @@ fn required_field<'s>(envelope: &'s Schema, name: &str) -> Result<&'s Field> {
         .ok_or_else(|| ConnectorError::data(format!("Unknown field: {name}")))
 }
 
-/// Where a field is, and its schema made optional. `None` if no struct has it: it is left out, as events of other sources
-/// may have it.
+/// Locates a field and returns its position and an optional copy of its schema. Returns `None` if the field does not
+/// exist. It is then skipped, because events from other sources may have it.
 fn find(envelope: &Schema, reference: &Reference) -> Result<Option<(Place, SchemaRef)>> {
     let of_envelope = |name: &str| {
         envelope
@@ -133,7 +133,7 @@ fn find(envelope: &Schema, reference: &Reference) -> Result<Option<(Place, Schem
         .transpose()
 }
 
-/// The same schema, but null is a value of it and nothing stands for null.
+/// Returns a copy of the schema that is optional and has no default.
 fn optional(schema: &Schema) -> Result<SchemaRef> {
     SchemaBuilder::like(schema)
         .optional()

@@ -1,4 +1,4 @@
-//! References to fields of the envelope, `op` or `source.ts_ms:time`, for `add.fields` and `add.headers`.
+//! Parses the references to envelope fields in `add.fields` and `add.headers`, such as `op` or `source.ts_ms:time`.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use towpath_connect::{ConnectorError, Result};
 
 use crate::debezium::envelope::{OPERATION, SOURCE, TIMESTAMP, TRANSACTION};
 
-/// A field, and what it is called in the new record.
+/// An envelope field and its name in the output record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reference {
-    /// The struct in the envelope that has the field; `None`: the envelope itself.
+    /// The struct that contains the field, or `None` for the envelope itself.
     pub(super) parent: Option<String>,
     pub(super) field: String,
     pub(super) new_name: Arc<str>,
@@ -39,7 +39,7 @@ impl Reference {
             return None;
         }
         let (parent, field) = match path.split_once('.') {
-            // As in Debezium, further parts of a path mean nothing.
+            // As in Debezium, further path segments are ignored.
             Some((parent, rest)) => (Some(parent), rest.split('.').next().unwrap_or(rest)),
             None => (parent_of(path), path),
         };
@@ -55,13 +55,13 @@ impl Reference {
         })
     }
 
-    /// Whether it means `op`, the only field that a tombstone has a value for.
+    /// Whether this refers to `op`, the only field for which a tombstone has a value.
     pub(super) fn is_operation(&self) -> bool {
         self.field == OPERATION
     }
 }
 
-/// The struct of a field that is named without one.
+/// Returns the struct that an unqualified field name belongs to.
 fn parent_of(field: &str) -> Option<&'static str> {
     match field {
         "id" | "total_order" | "data_collection_order" => Some(TRANSACTION),
