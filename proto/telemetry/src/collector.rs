@@ -1,4 +1,4 @@
-//! The connection to a collector, by gRPC or HTTP, for traces and metrics alike.
+//! The gRPC or HTTP connection to an OpenTelemetry collector, used for both traces and metrics.
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -21,13 +21,13 @@ use tonic_prost::ProstCodec;
 
 use crate::settings::{Protocol, Target};
 
-/// Between the attempts at one request.
+/// The backoff between retries of one request.
 const PAUSES: [Duration; 3] = [
     Duration::from_millis(100),
     Duration::from_millis(200),
     Duration::from_millis(400),
 ];
-/// The answers that OTLP calls retryable. Collectors that are short of memory give `ResourceExhausted`.
+/// The status codes that OTLP defines as retryable. Collectors that are low on memory return `ResourceExhausted`.
 const RETRYABLE_CODES: [Code; 7] = [
     Code::Cancelled,
     Code::DeadlineExceeded,
@@ -41,7 +41,7 @@ const RETRYABLE_STATUSES: [u16; 4] = [429, 502, 503, 504];
 
 const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 
-/// Why there is no exporter.
+/// The error from creating an exporter.
 #[derive(Debug, thiserror::Error)]
 pub enum ExporterError {
     #[error("the variable `{variable}` names `{file}`, which cannot be read as a certificate in PEM")]
@@ -62,7 +62,7 @@ pub enum ExporterError {
 #[derive(Debug)]
 pub(crate) struct Collector {
     target: Target,
-    /// The method of gRPC that takes the signal.
+    /// The gRPC method that receives this signal.
     method: &'static str,
     client: Client,
 }
@@ -73,15 +73,15 @@ enum Client {
     Http(reqwest::Client),
 }
 
-/// What one attempt came to.
+/// The error from one attempt to send a request.
 struct Failure {
     cause: String,
-    /// The least time until another attempt; `None` if it would fare no better.
+    /// The minimum delay before a retry, or `None` if the error is not retryable.
     retry_after: Option<Duration>,
 }
 
 impl Collector {
-    /// Opens no connection yet. To be called inside a runtime.
+    /// Creates the client without connecting. Must be called inside a Tokio runtime.
     pub(crate) fn new(target: &Target, method: &'static str) -> Result<Self, ExporterError> {
         let certificate = certificate(target)?;
         let client = match target.protocol {
@@ -100,12 +100,12 @@ impl Collector {
         })
     }
 
-    /// Without a login, so it can be shown.
+    /// The collector's URL. It contains no credentials, so it is safe to log.
     pub(crate) fn url(&self) -> &url::Url {
         &self.target.url
     }
 
-    /// Tries again for a moment if that may help. The error is the cause of the last failure.
+    /// Sends a request, retrying briefly on retryable errors. On failure, returns the last error message.
     pub(crate) async fn send(&self, request: impl Message + Clone + 'static) -> Result<(), String> {
         let began = Instant::now();
         for pause in PAUSES {
@@ -154,7 +154,7 @@ impl Collector {
         let status = answer.status();
         let asked = answer.headers().get(RETRY_AFTER);
         let seconds = asked.and_then(|seconds| seconds.to_str().ok()?.parse().ok());
-        // The connection is kept only if the answer is read.
+        // Read the body, so that the connection can be reused.
         let _body: Option<Bytes> = answer.bytes().await.ok();
         if status.is_success() {
             return Ok(());
@@ -182,7 +182,7 @@ impl Failure {
     }
 }
 
-/// What a process is called, as OTLP has it.
+/// Converts the SDK resource that describes this process to its OTLP message.
 pub(crate) fn described(resource: &opentelemetry_sdk::Resource) -> Resource {
     Resource {
         attributes: ResourceAttributesWithSchema::from(resource).attributes.0,
@@ -196,7 +196,7 @@ fn gzip(plain: &[u8]) -> std::io::Result<Vec<u8>> {
     gzip.finish()
 }
 
-/// The authority to trust beside the public ones, if there is one.
+/// Reads the CA certificate to trust in addition to the public roots, if one is configured.
 fn certificate(target: &Target) -> Result<Option<Vec<u8>>, ExporterError> {
     let Some((variable, file)) = &target.certificate else {
         return Ok(None);
@@ -232,7 +232,7 @@ fn grpc_client(
     }
     let client = Grpc::new(endpoint.connect_lazy());
     Ok(if target.is_compressed {
-        // Collectors compress an answer as the request was.
+        // Collectors compress the response if the request was compressed.
         client
             .send_compressed(CompressionEncoding::Gzip)
             .accept_compressed(CompressionEncoding::Gzip)

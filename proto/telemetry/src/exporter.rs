@@ -1,5 +1,5 @@
-//! Sends the spans of the queue to a collector. One that is away is told of once: nobody waits for it, and what it missed is
-//! gone.
+//! Sends queued spans to a collector. If the collector is unavailable, the outage is logged once and the spans are
+//! dropped, so that nothing blocks.
 
 use bytes::Bytes;
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
@@ -16,7 +16,7 @@ use crate::traces::SCOPE;
 
 const METHOD: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
-/// OTLP's `ExportTraceServiceRequest`, for spans that are encoded already.
+/// OTLP's `ExportTraceServiceRequest`, for spans that are already encoded.
 #[derive(Clone, Message)]
 struct Request {
     #[prost(message, optional, tag = "1")]
@@ -37,13 +37,13 @@ struct ResourceSpans {
 pub(crate) struct Exporter {
     collector: Collector,
     resource: Bytes,
-    /// The fields of `ScopeSpans` beside the spans.
+    /// The encoded fields of `ScopeSpans` other than the spans.
     scope: Vec<u8>,
     is_away: bool,
 }
 
 impl Exporter {
-    /// Opens no connection yet. To be called inside a runtime.
+    /// Creates the exporter without connecting. Must be called inside a Tokio runtime.
     pub(crate) fn new(target: &Target, resource: &Resource) -> Result<Self, ExporterError> {
         let scope = ScopeSpans {
             scope: Some(InstrumentationScope {
@@ -60,14 +60,14 @@ impl Exporter {
         })
     }
 
-    /// Until `ended`, and then what is left. Says whether the last batch has arrived.
+    /// Exports spans until `ended` fires, then flushes the queue. Returns whether the last batch was delivered.
     pub(crate) async fn run(mut self, queue: Queue, mut ended: oneshot::Receiver<()>) -> bool {
         loop {
             let is_last = tokio::select! {
                 () = queue.is_due() => false,
                 _ = &mut ended => true,
             };
-            // Spans that come meanwhile wait until they fill a batch.
+            // Send only the batches queued so far. Spans that arrive in the meantime wait for the next round.
             for spans in std::iter::from_fn(|| queue.take()).take(queue.batches()) {
                 self.send(spans).await;
             }
@@ -79,7 +79,7 @@ impl Exporter {
 
     pub(crate) async fn send(&mut self, spans: Spans) {
         let (spans, mut scope_spans) = (spans.count(), spans.into_bytes());
-        // Fields may come in any order, and this way the spans are not copied.
+        // Protobuf fields may be in any order, and appending the scope avoids copying the spans.
         scope_spans.extend_from_slice(&self.scope);
         let resource_spans = Some(ResourceSpans {
             resource: self.resource.clone(),

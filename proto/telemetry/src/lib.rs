@@ -1,5 +1,5 @@
-//! What a process tells of itself, in the same way in both planes and in `kcctl`: traces and metrics by OTLP, metrics for
-//! Prometheus, and the form of its log.
+//! Telemetry shared by the control plane, the data plane and `kcctl`: OTLP traces and metrics, Prometheus metrics, and
+//! log formatting.
 
 mod collector;
 mod exporter;

@@ -1,4 +1,4 @@
-//! The form of the log on standard error: text for people, or JSON for programs. What is logged is not decided here.
+//! Formats the log on standard error as human-readable text or as JSON. Filtering is configured elsewhere.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,16 +22,16 @@ use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::registry::{LookupSpan, Scope};
 
-/// How a line of the log looks.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LogFormat {
     #[default]
     Text,
-    /// One object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// A word that names no form of the log.
+/// The error for an unknown log format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the form `{0}` of the log is not known: write `text` or `json`")]
 pub struct LogFormatError(String);
@@ -48,7 +48,7 @@ impl FromStr for LogFormat {
     }
 }
 
-/// Writes the log to standard error. It filters nothing: see `log_filter` of the worker for the reason.
+/// Returns a layer that writes the log to standard error. It does no filtering; the worker's `log_filter` explains why.
 pub fn log_layer<S>(format: LogFormat) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'span> LookupSpan<'span>,
@@ -58,7 +58,7 @@ where
             .fmt_fields(HarmlessFields)
             .with_ansi(stderr().is_terminal())
             .with_writer(|| MaskedStderr)
-            // If the disk is full, an error about the log could not be written either, and whoever logs would panic.
+            // If the disk is full, reporting the logging error would fail too, and the thread that logs would panic.
             .log_internal_errors(false)
             .boxed(),
         LogFormat::Json => JsonLines(stderr).boxed(),
@@ -69,7 +69,7 @@ type Mask = fn(&str) -> Cow<'_, str>;
 
 static MASK: OnceLock<Mask> = OnceLock::new();
 
-/// From now on, all text passes through `mask` on its way to standard error. The first call counts.
+/// Passes all later log output through `mask`, to hide secrets. Only the first call has an effect.
 pub fn mask_log_with(mask: Mask) {
     MASK.get_or_init(|| mask);
 }
@@ -78,14 +78,15 @@ fn masked(text: &str) -> Cow<'_, str> {
     MASK.get().map_or(Cow::Borrowed(text), |mask| mask(text))
 }
 
-/// Fields hold what records and other systems say. It must not steer a terminal, or look like another line of the log.
+/// Escapes log fields. They can hold data from records and external systems, which must not inject terminal escapes or
+/// forge log lines.
 struct HarmlessFields;
 
 impl<'writer> FormatFields<'writer> for HarmlessFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        // Masked first: a secret of several lines would not be found afterwards.
+        // Mask before escaping, because a multi-line secret would no longer match afterwards.
         for c in masked(&text).chars() {
             match c {
                 '\n' => writer.write_str("\n    ")?,
@@ -97,7 +98,7 @@ impl<'writer> FormatFields<'writer> for HarmlessFields {
     }
 }
 
-/// Is given one whole line at a time.
+/// Writes masked text to standard error. Each write is one complete log line.
 struct MaskedStderr;
 
 impl Write for MaskedStderr {
@@ -111,10 +112,10 @@ impl Write for MaskedStderr {
     }
 }
 
-/// Members that each line has. A field of the same name is called `field.NAME`.
+/// The reserved JSON keys of a log line. A field with one of these names is written as `field.NAME`.
 const OWN: [&str; 5] = ["time", "level", "target", "message", "trace_id"];
 
-/// Writes events as JSON, with the fields of the spans around them as members beside their own.
+/// Writes each event as one JSON object that also includes the fields of its enclosing spans.
 struct JsonLines<W>(W);
 
 /// The fields of a span or an event, by name.
@@ -145,7 +146,7 @@ where
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let mut line = line(event, &context);
         line.push(b'\n');
-        // A log that cannot be written cannot be complained of, either.
+        // There is nowhere to report a failure to write the log.
         let _lost = self.0.make_writer().write_all(&line);
     }
 }
@@ -154,7 +155,7 @@ fn line<S>(event: &Event<'_>, context: &Context<'_, S>) -> Vec<u8>
 where
     S: Subscriber + for<'span> LookupSpan<'span>,
 {
-    // What a library says through `log` has its place in fields.
+    // Events from the `log` crate carry their target and source location in fields.
     let normalized = event.normalized_metadata();
     let metadata = normalized.as_ref().unwrap_or_else(|| event.metadata());
     let mut own = Fields::default();
@@ -187,7 +188,7 @@ where
     serde_json::to_vec(&members).unwrap_or_default()
 }
 
-/// Of the trace that the line belongs to.
+/// Returns the ID of the current trace, if any.
 fn trace_id() -> Option<String> {
     TraceContext::map_current(|context| {
         let span = context.span();
@@ -196,10 +197,10 @@ fn trace_id() -> Option<String> {
     })
 }
 
-/// In UTC, as the text has it.
+/// Returns the current UTC time, formatted as in the text log.
 fn now() -> String {
     let mut text = String::new();
-    // Writing into a string does not fail.
+    // Writing to a string cannot fail.
     let _written = SystemTime.format_time(&mut Writer::new(&mut text));
     text
 }
@@ -217,7 +218,7 @@ impl Visit for Fields {
         self.add(field, value.into());
     }
 
-    /// `Duration::as_millis` gives these.
+    /// Records a `u128`, such as `Duration::as_millis`, as a number if it fits.
     fn record_u128(&mut self, field: &Field, value: u128) {
         match u64::try_from(value) {
             Ok(number) => self.record_u64(field, number),
@@ -240,7 +241,7 @@ impl Visit for Fields {
 
 impl Fields {
     fn add(&mut self, field: &Field, value: Value) {
-        // The place of a line of `log`, which the metadata have.
+        // Skip the `log.*` fields of `log` crate events, because the metadata already covers them.
         if !field.name().starts_with("log.") {
             self.0.insert(field.name(), value);
         }

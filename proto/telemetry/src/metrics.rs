@@ -1,5 +1,5 @@
-//! What a process measures, as families of samples. Whoever has numbers gives them to [`Samples`], whichever form they go
-//! out in: the text that [`crate::prometheus`] writes for who asks, or OTLP.
+//! Metrics, as families of samples. Code reports its values to a [`Samples`] sink, which encodes them either as
+//! Prometheus text ([`crate::prometheus`]) or as OTLP.
 
 mod export;
 mod histogram;
@@ -12,41 +12,42 @@ pub(crate) use export::MetricExport;
 pub use export::export;
 pub use histogram::{DURATION_BOUNDS, Histogram, HistogramCounts};
 
-/// What the numbers of a family are.
+/// The type of a metric family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows, but for a restart.
+    /// A value that only increases, except on restart.
     Counter,
-    /// Grows and shrinks.
+    /// A value that can increase and decrease.
     Gauge,
-    /// Durations by their length.
+    /// A distribution of durations.
     Histogram,
-    /// Nobody has said.
+    /// A value of unknown type.
     Untyped,
 }
 
 /// Name and value of a label.
 pub type Label<'a> = (&'static str, Cow<'a, str>);
 
-/// Takes families of samples, one after the other.
+/// Receives metric families, one at a time.
 pub trait Samples {
-    /// Begins a family: the samples that follow are of it. One that gets none leaves nothing behind. Each name comes once.
+    /// Starts a family, to which the following samples belong. A family without samples is omitted. Use each name only
+    /// once.
     fn family(&mut self, name: &str, kind: Kind, help: &str);
 
-    /// A number of the family. Not a number is a value too: an average of nothing.
+    /// Adds a sample to the current family. NaN is valid, for example as the average of no values.
     fn sample(&mut self, labels: &[Label<'_>], value: f64);
 
-    /// Durations of the family, which is of that kind.
+    /// Adds a histogram to the current family, which must be of kind [`Kind::Histogram`].
     fn histogram(&mut self, labels: &[Label<'_>], counts: &HistogramCounts);
 }
 
-/// A number of things. Beyond 2^53 it is not exact.
+/// Converts a count to a sample value. Counts above 2^53 lose precision.
 #[expect(clippy::cast_precision_loss, reason = "says so")]
 pub fn number(count: u64) -> f64 {
     count as f64
 }
 
-/// As [`number`], for lengths.
+/// Like [`number`], for a `usize`.
 pub fn length(count: usize) -> f64 {
     number(u64::try_from(count).unwrap_or(u64::MAX))
 }

@@ -1,6 +1,6 @@
-//! Spans of commands, by OpenTelemetry's conventions for HTTP and RPC, and the way of their context from process to process.
-//! They do not depend on the levels of the log. Without an exporter there is no span, but the context of a caller still
-//! goes on to those that are called.
+//! Spans for commands, following OpenTelemetry's HTTP and RPC conventions, and propagation of their context between
+//! processes. These spans do not depend on the log level. Without an exporter no span is recorded, but an incoming
+//! trace context is still propagated to outgoing calls.
 
 use std::future::Future;
 
@@ -14,7 +14,7 @@ use opentelemetry_http::{HeaderExtractor, HeaderInjector};
 use crate::traces::SCOPE;
 
 const GRPC_STATUS: &str = "grpc-status";
-/// By their numbers.
+/// The gRPC status names, indexed by code.
 const GRPC_CODES: [&str; 17] = [
     "OK",
     "CANCELLED",
@@ -34,7 +34,7 @@ const GRPC_CODES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
-/// Those that are the server's fault. To a client, all but `OK` are errors.
+/// The codes that mark a server span as failed. For a client span, every code except `OK` is an error.
 const GRPC_FAULTS: [&str; 6] = [
     "UNKNOWN",
     "DEADLINE_EXCEEDED",
@@ -44,7 +44,7 @@ const GRPC_FAULTS: [&str; 6] = [
     "DATA_LOSS",
 ];
 
-/// A part of the work for a command, from its begin until this is dropped.
+/// A span for part of a command's work. It ends when this value is dropped.
 #[derive(Debug, Default)]
 pub struct Operation {
     context: Context,
@@ -52,7 +52,7 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Within the operation that is under way where this is called, if there is one.
+    /// Starts an internal span as a child of the current operation, if there is one.
     pub fn begin(name: impl Into<std::borrow::Cow<'static, str>>, attributes: Vec<KeyValue>) -> Self {
         Self::within(&Context::current(), (name.into(), SpanKind::Internal), attributes)
     }
@@ -74,7 +74,7 @@ impl Operation {
         }
     }
 
-    /// The whole work of a program that ends with it, within the trace that `traceparent` and `tracestate` name.
+    /// Starts the span for a program's whole run, within the trace that `traceparent` and `tracestate` identify.
     pub fn of_program(name: String, (traceparent, tracestate): (Option<String>, Option<String>)) -> Self {
         let carried = Carried {
             traceparent: traceparent.unwrap_or_default(),
@@ -86,7 +86,7 @@ impl Operation {
         Self::within(&parent, (name.into(), SpanKind::Internal), Vec::new())
     }
 
-    /// A request that this process sends, to a `url.full` without a login, or to a `url.path`.
+    /// Starts a span for an outgoing HTTP request. `key` is `url.full`, for a URL without credentials, or `url.path`.
     pub fn http_client(method: &Method, (key, url): (&'static str, String)) -> Self {
         let attributes = vec![
             KeyValue::new("http.request.method", method.to_string()),
@@ -96,9 +96,9 @@ impl Operation {
         Self::within(&Context::current(), (name, SpanKind::Client), attributes)
     }
 
-    /// A request that this process answers; `route` is the pattern that its path fits.
+    /// Starts a span for an incoming HTTP request. `route` is the route pattern that the path matched.
     pub fn http_server(headers: &HeaderMap, method: &Method, (path, route): (&str, Option<String>)) -> Self {
-        // Others come from a caller's mistake, and could be any word.
+        // Any other method is a client mistake and could be an arbitrary string.
         let is_known =
             ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"].contains(&method.as_str());
         let (method, named) = if is_known {
@@ -122,12 +122,12 @@ impl Operation {
         Self::within(&caller(headers), (name.into(), SpanKind::Server), attributes)
     }
 
-    /// A call by gRPC that this process makes; `path` is `/package.Service/Method`.
+    /// Starts a span for an outgoing gRPC call. `path` is `/package.Service/Method`.
     pub fn rpc_client(path: &str) -> Self {
         Self::rpc(&Context::current(), SpanKind::Client, path)
     }
 
-    /// A call by gRPC that this process answers.
+    /// Starts a span for an incoming gRPC call.
     pub fn rpc_server(headers: &HeaderMap, path: &str) -> Self {
         Self::rpc(&caller(headers), SpanKind::Server, path)
     }
@@ -141,13 +141,13 @@ impl Operation {
         Self::within(parent, (method.into(), kind), attributes)
     }
 
-    /// What others have to know to go on with this trace. `None` if it is not traced.
+    /// Returns the context needed to continue this trace elsewhere, or `None` if the operation is not traced.
     pub fn span_context(&self) -> Option<SpanContext> {
         let context = self.context.span().span_context().clone();
         context.is_valid().then_some(context)
     }
 
-    /// Lets the one who gets these headers go on with the trace.
+    /// Injects the trace context into `headers`, so that the recipient can continue the trace.
     pub fn write_to(&self, headers: &mut HeaderMap) {
         if self.context.span().span_context().is_valid() {
             global::get_text_map_propagator(|propagator| {
@@ -156,7 +156,7 @@ impl Operation {
         }
     }
 
-    /// Runs a part of the operation. What begins within it belongs to it, and so do its log lines.
+    /// Runs a future within this operation. Spans started and lines logged by the future belong to the operation.
     pub async fn run<F: Future>(&self, part: F) -> F::Output {
         if self.context.has_active_span() {
             part.with_context(self.context.clone()).await
@@ -169,13 +169,13 @@ impl Operation {
         self.context.span().set_attribute(KeyValue::new(key, value));
     }
 
-    /// It did not succeed; `kind` is one of few words.
+    /// Marks the operation as failed. `kind` should be a low-cardinality value.
     pub fn failed(&self, kind: String, message: String) {
         self.set("error.type", kind);
         self.context.span().set_status(Status::error(message));
     }
 
-    /// The status of an answer over HTTP.
+    /// Records the status of the HTTP response.
     pub fn answered(&self, status: StatusCode) {
         self.set("http.response.status_code", i64::from(status.as_u16()));
         if status.is_server_error() || (self.is_client && status.is_client_error()) {
@@ -183,7 +183,8 @@ impl Operation {
         }
     }
 
-    /// The headers of an answer over gRPC: an error is in them, success comes behind the answer.
+    /// Records the gRPC status from the response headers. Errors are sent in the headers and success in the trailers,
+    /// so a missing status means `OK`.
     pub fn rpc_answered(&self, headers: &HeaderMap) {
         let status = headers
             .get(GRPC_STATUS)
@@ -211,7 +212,7 @@ fn caller(headers: &HeaderMap) -> Context {
     })
 }
 
-/// The context of a trace in the words of W3C, for messages that have no headers.
+/// A trace context as W3C header values, for messages that have no headers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Carried {
     pub traceparent: String,
@@ -219,7 +220,7 @@ pub struct Carried {
 }
 
 impl Carried {
-    /// `None` if contexts do not go out.
+    /// Serializes a span context. Returns `None` if propagation is disabled.
     pub fn of(context: &SpanContext) -> Option<Self> {
         let mut headers = HeaderMap::new();
         let context = Context::new().with_remote_span_context(context.clone());
@@ -233,7 +234,7 @@ impl Carried {
         })
     }
 
-    /// `None` if it cannot be understood, or contexts are not taken.
+    /// Parses the span context. Returns `None` if it is invalid or propagation is disabled.
     pub fn context(&self) -> Option<SpanContext> {
         let mut headers = HeaderMap::new();
         for (name, value) in [

@@ -1,4 +1,4 @@
-//! Metrics as the text that Prometheus reads (version 0.0.4 of its format).
+//! Encodes metrics in the Prometheus text exposition format, version 0.0.4.
 
 #[cfg(test)]
 mod tests;
@@ -7,27 +7,27 @@ use std::fmt::Write as _;
 
 use crate::metrics::{DURATION_BOUNDS, HistogramCounts, Kind, Label, Samples};
 
-/// What `Content-Type` has to say.
+/// The `Content-Type` of the exposition format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The text is handed out in pieces of about this size, since that of a thousand tasks has megabytes.
+/// The output is emitted in chunks of about this size, because it runs to megabytes for a thousand tasks.
 const PIECE_BYTES: usize = 64 * 1024;
-/// What is behind a piece that is full.
+/// Extra capacity for the line that fills a chunk.
 const PIECE_ROOM: usize = 4 * 1024;
 
 /// Writes samples as text.
 #[derive(Debug)]
 pub struct Text<F> {
     text: String,
-    /// Of the family.
+    /// The name of the current family.
     name: String,
-    /// The lines before the first sample of a family, until there is one.
+    /// The current family's `HELP` and `TYPE` lines, held back until its first sample.
     header: String,
     out: F,
 }
 
 impl<F: FnMut(String)> Text<F> {
-    /// `out` gets the text, piece by piece.
+    /// `out` is called with each chunk of text.
     pub fn new(out: F) -> Self {
         Self {
             text: String::with_capacity(PIECE_BYTES + PIECE_ROOM),
@@ -37,7 +37,7 @@ impl<F: FnMut(String)> Text<F> {
         }
     }
 
-    /// Hands out the last piece.
+    /// Emits the last chunk.
     pub fn finish(mut self) {
         (self.out)(self.text);
     }
@@ -118,7 +118,7 @@ impl<F: FnMut(String)> Samples for Text<F> {
     }
 }
 
-/// Labels stand between quotation marks, help does not.
+/// Escapes a label value or help text. Only label values are quoted, so only they need `"` escaped.
 fn escape(out: &mut String, text: &str, is_label: bool) {
     let mut rest = text;
     while let Some(at) = rest.find(['\\', '\n', '"']) {

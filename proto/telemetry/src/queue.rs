@@ -1,5 +1,5 @@
-//! Spans that wait until they are sent. Nothing waits for them: what finds no room is dropped, and the log says so, since a
-//! trace that lacks spans looks like a record that got lost.
+//! The queue of spans waiting for export. Adding never blocks. If the queue is full, spans are dropped and a warning is
+//! logged, because a trace with missing spans looks like a lost record.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
@@ -13,10 +13,10 @@ use tokio::sync::Notify;
 use crate::settings::Batching;
 use crate::spans::Spans;
 
-/// A batch of this size is full, however few spans it has. Collectors refuse more than 4 MiB by gRPC.
+/// A batch is full at this size regardless of its span count. Collectors reject gRPC messages over 4 MiB.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The one queue of the process, for the spans of commands and of records.
+/// The process-wide queue for both command spans and record spans.
 #[derive(Debug, Clone)]
 pub(crate) struct Queue(Arc<Shared>);
 
@@ -32,7 +32,7 @@ struct Shared {
 struct Waiting {
     full: VecDeque<Spans>,
     filling: Spans,
-    /// In all of these batches.
+    /// The total number of spans in `full` and `filling`.
     spans: usize,
 }
 
@@ -46,7 +46,7 @@ impl Queue {
         }))
     }
 
-    /// Takes all of the spans or none.
+    /// Enqueues all of the spans, or drops all of them if the queue is full.
     pub(crate) fn add(&self, spans: &Spans) {
         let Batching { room, batch, .. } = self.0.limits;
         let mut waiting = self.waiting();
@@ -71,18 +71,18 @@ impl Queue {
         }
     }
 
-    /// Waits until a batch is full, or its time is over.
+    /// Waits until a batch is full or the export delay has elapsed.
     pub(crate) async fn is_due(&self) {
         let _either = tokio::time::timeout(self.0.limits.delay, self.0.batch_is_full.notified()).await;
     }
 
-    /// How many wait, full or not.
+    /// The number of queued batches, including a partial one.
     pub(crate) fn batches(&self) -> usize {
         let waiting = self.waiting();
         waiting.full.len() + usize::from(waiting.filling.count() > 0)
     }
 
-    /// The oldest batch, full or not.
+    /// Removes the oldest batch, which may be partial.
     pub(crate) fn take(&self) -> Option<Spans> {
         let mut waiting = self.waiting();
         let full = waiting.full.pop_front();
@@ -96,7 +96,8 @@ impl Queue {
     }
 }
 
-/// For the spans of commands. The queue ends with the process, not with their tracer.
+/// Receives command spans from the SDK. Flush and shutdown do nothing, because the queue lives as long as the process,
+/// not the tracer.
 impl SpanProcessor for Queue {
     fn on_start(&self, _span: &mut Span, _context: &Context) {}
 

@@ -1,6 +1,7 @@
-//! What the standard variables `OTEL_*` say about traces and metrics. As their specification wants it, a choice or a number
-//! that cannot be used counts as not set, with a warning: programs in other languages often share the variables, and know more
-//! values. An address or a login that cannot be used is an error, since nothing could take its place.
+//! Reads the standard `OTEL_*` environment variables for traces and metrics. As the specification requires, an invalid
+//! choice or number is ignored with a warning, because the variables are often shared with programs in other languages
+//! that support more values. An invalid endpoint or invalid credentials are an error, because there is no sensible
+//! fallback.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -17,7 +18,7 @@ const SAMPLER_ARGUMENT: &str = "OTEL_TRACES_SAMPLER_ARG";
 const SERVICE_NAME: &str = "OTEL_SERVICE_NAME";
 const RESOURCE_ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
 
-/// The variable for traces counts before the one for all signals.
+/// The trace-specific variable takes precedence over the general one.
 const TRACES_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 const PROTOCOL: [&str; 2] = [
@@ -35,18 +36,19 @@ const CERTIFICATE: [&str; 2] = [
     "OTEL_EXPORTER_OTLP_CERTIFICATE",
 ];
 
-/// The specification has them. A collector that wants a certificate refuses the connection, and does not say why.
+/// These standard variables are not supported and cause a warning. Otherwise a collector that requires a client
+/// certificate would reject the connection without explanation.
 const CLIENT_CERTIFICATES: [&str; 3] = [
     "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE",
     "OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE",
     "OTEL_EXPORTER_OTLP_METRICS_CLIENT_CERTIFICATE",
 ];
 
-/// The variables of a signal. Where there are two, the first is for this signal alone and counts before the second.
+/// The variables for one signal (traces or metrics). In each pair, the first is signal-specific and takes precedence.
 struct Signal {
     exporter: &'static str,
     endpoint: &'static str,
-    /// Behind the address for all signals, over HTTP.
+    /// The path that is appended to the general endpoint for HTTP.
     path: &'static str,
     protocol: [&'static str; 2],
     headers: [&'static str; 2],
@@ -76,24 +78,25 @@ const METRICS: Signal = Signal {
     certificate: ["OTEL_EXPORTER_OTLP_METRICS_CERTIFICATE", CERTIFICATE[1]],
 };
 const METRICS_INTERVAL: &str = "OTEL_METRIC_EXPORT_INTERVAL";
-/// What the specification names.
+/// The specification's default.
 const DEFAULT_METRICS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What the specification names.
+/// The specification's default.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Of records, while no sampler is chosen. A traced record has six spans or more for the collector to keep.
+/// The share of records that are traced if no sampler is configured. Each traced record produces at least six spans.
 const DEFAULT_RECORD_RATIO: f64 = 0.001;
 
 const QUEUE: &str = "OTEL_BSP_MAX_QUEUE_SIZE";
-/// Spans of some thousand records. The specification has 2,048, which is less than one batch of records can have.
+/// Enough for the spans of a few thousand records. The specification's default of 2,048 is less than one batch of
+/// records can produce.
 const DEFAULT_QUEUE: usize = 16_384;
 const BATCH: &str = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE";
 const DELAY: &str = "OTEL_BSP_SCHEDULE_DELAY";
-/// What the specification names.
+/// The specification's defaults.
 const DEFAULT_BATCH: usize = 512;
 const DEFAULT_DELAY: Duration = Duration::from_secs(5);
 
-/// A variable of the environment that cannot be used. Its value is left out where it may hold a secret.
+/// The error for an invalid environment variable. The value is omitted if it may contain a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the variable `{variable}` {wrong}")]
 pub struct VariableError {
@@ -103,17 +106,17 @@ pub struct VariableError {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Settings {
-    /// `None`: nothing is exported.
+    /// Where traces are sent, or `None` if they are not exported.
     pub(crate) target: Option<Target>,
     /// Where metrics are sent, and how often.
     pub(crate) metrics: Option<(Target, Duration)>,
     pub(crate) batching: Batching,
     pub(crate) sampling: Sampling,
-    /// Whether the context of a trace goes out with requests, and is taken from them.
+    /// Whether trace context is injected into outgoing requests and extracted from incoming ones.
     pub(crate) propagates: bool,
-    /// Of the process, as its user describes it.
+    /// The user-defined resource attributes of the process.
     pub(crate) attributes: Vec<(String, String)>,
-    /// Variables that count as not set.
+    /// The variables that were ignored because their values are invalid.
     pub(crate) ignored: Vec<VariableError>,
 }
 
@@ -127,35 +130,35 @@ pub(crate) enum Protocol {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) protocol: Protocol,
-    /// Without a login, so it can be shown.
+    /// The collector's URL. It contains no credentials, so it is safe to log.
     pub(crate) url: Url,
-    /// Marked as secret, so that they are not shown.
+    /// The header values are marked as sensitive, so they are not logged.
     pub(crate) headers: HeaderMap,
     pub(crate) timeout: Duration,
     pub(crate) is_compressed: bool,
-    /// The PEM file of an authority to trust beside the public ones, behind the variable that names it.
+    /// The variable name and path of a PEM file with a CA to trust in addition to the public roots.
     pub(crate) certificate: Option<(&'static str, String)>,
 }
 
-/// How spans wait to be sent.
+/// The limits for queueing and batching spans.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Batching {
-    /// While so many wait, others are dropped.
+    /// The maximum number of queued spans. Further spans are dropped.
     pub(crate) room: usize,
-    /// So many are sent at once.
+    /// The number of spans per export request.
     pub(crate) batch: usize,
-    /// Fewer are sent after this time.
+    /// The longest wait before a partial batch is sent.
     pub(crate) delay: Duration,
 }
 
-/// Which traces are kept.
+/// The trace sampling settings.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Sampling {
-    /// Of the traces that begin here, from 0 to 1.
+    /// The share of root traces that are sampled, from 0 to 1.
     pub(crate) ratio: f64,
-    /// Whether a trace that began elsewhere is kept if it is kept there.
+    /// Whether an incoming trace keeps its parent's sampling decision.
     pub(crate) follows_parent: bool,
-    /// Of the records that no trace has come with.
+    /// The share of records without an incoming trace context that are sampled.
     pub(crate) record_ratio: f64,
 }
 
@@ -174,7 +177,7 @@ impl Settings {
     pub(crate) fn of_environment() -> Result<Self, VariableError> {
         Self::of(|name| {
             let value = std::env::var_os(name)?;
-            // Text that is not UTF-8 is none of the values that are known, and is refused as such.
+            // A non-UTF-8 value matches no valid value, and is reported as invalid.
             Some(value.to_string_lossy().into_owned())
         })
     }
@@ -206,19 +209,19 @@ struct Variables<F> {
 }
 
 impl<F: Fn(&str) -> Option<String>> Variables<F> {
-    /// An empty variable counts as not set.
+    /// Reads a variable. An empty value counts as unset.
     fn get(&self, name: &str) -> Option<String> {
         let value = (self.value)(name)?;
         let value = value.trim();
         (!value.is_empty()).then(|| value.to_owned())
     }
 
-    /// One of several words, which the specification wants in any case.
+    /// Reads an enum variable in lower case. The specification makes these case-insensitive.
     fn word(&self, name: &str) -> Option<String> {
         self.get(name).map(|value| value.to_ascii_lowercase())
     }
 
-    /// Both signals ask for some variables, and each is told of once.
+    /// Records an ignored variable. Both signals read some variables, so duplicates are skipped.
     fn ignore(&self, error: VariableError) {
         let mut ignored = self.ignored.borrow_mut();
         if !ignored.contains(&error) {
@@ -259,7 +262,7 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
         }))
     }
 
-    /// The variable may name several exporters.
+    /// Whether the signal is exported over OTLP. The exporter variable may list several exporters.
     fn is_wanted(&self, signal: &Signal) -> bool {
         let names = self.word(signal.exporter).unwrap_or_default();
         let mut is_none = false;
@@ -267,7 +270,7 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
             match name {
                 "otlp" => return true,
                 "none" => is_none = true,
-                // They can always be read at `/metrics`.
+                // Prometheus metrics are always available at `/metrics`.
                 "prometheus" if signal.exporter == METRICS.exporter => is_none = true,
                 other => self.ignore(unknown(signal.exporter, other, "`otlp` or `none`")),
             }
@@ -295,7 +298,8 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
         Protocol::Http
     }
 
-    /// The address for one signal is taken as it is. The one for all signals is the root of a path for each over HTTP.
+    /// Returns the signal's URL. A signal-specific endpoint is used as is. For HTTP, the signal's path is appended to
+    /// the general endpoint.
     fn url(&self, signal: &Signal, protocol: Protocol) -> Result<Url, VariableError> {
         if let Some(url) = self.get(signal.endpoint) {
             return parse_url(signal.endpoint, &url);
@@ -368,7 +372,7 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
 
     fn sampling(&self) -> Sampling {
         let chosen = self.word(SAMPLER).map(|name| self.chosen_sampling(&name));
-        // Without a ratio that can be used, no more records than usual: all of them could be too many.
+        // If the ratio is invalid, use the default sampling, because tracing every record could be too expensive.
         chosen.unwrap_or(Ok(Sampling::default())).unwrap_or_else(|error| {
             self.ignore(error);
             Sampling::default()
@@ -419,7 +423,7 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             match name {
                 "tracecontext" => propagates = true,
-                // There is never any baggage.
+                // Towpath never sends baggage.
                 "baggage" | "none" => is_known = true,
                 other => self.ignore(unknown(PROPAGATORS, other, "`tracecontext`, `baggage` or `none`")),
             }
@@ -448,7 +452,7 @@ fn unknown(variable: &'static str, value: &str, known: &str) -> VariableError {
     }
 }
 
-/// A login in it would be shown wherever the address is.
+/// Parses an endpoint URL. Credentials are rejected, because they would appear wherever the URL is logged.
 fn parse_url(variable: &'static str, text: &str) -> Result<Url, VariableError> {
     let wrong = |wrong: &str| VariableError {
         variable,
@@ -467,7 +471,7 @@ fn parse_url(variable: &'static str, text: &str) -> Result<Url, VariableError> {
     Ok(url)
 }
 
-/// Reads `key=value,key=value`, values percent-encoded.
+/// Parses `key=value,key=value` with percent-encoded values.
 fn pairs(variable: &'static str, text: &str) -> Result<Vec<(String, String)>, VariableError> {
     let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     let read = entries.enumerate().map(|(index, entry)| {

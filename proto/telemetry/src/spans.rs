@@ -1,7 +1,7 @@
-//! Spans in the encoding of OTLP (`opentelemetry/proto/trace/v1/trace.proto`).
+//! Encodes spans as OTLP protobuf (`opentelemetry/proto/trace/v1/trace.proto`).
 //!
-//! Those of records are written here directly, without an allocation. Through OpenTelemetry's SDK, the spans of one record
-//! take as long as moving seven records, before they are even encoded.
+//! Record spans are encoded directly, without allocating. With the OpenTelemetry SDK, creating the spans for one record
+//! takes as long as processing seven records, even before encoding.
 
 mod context;
 #[cfg(test)]
@@ -23,13 +23,13 @@ const FIXED_64: u8 = 1;
 const DELIMITED: u8 = 2;
 const FIXED_32: u8 = 5;
 
-/// What a field begins with, for numbers below 16.
+/// Returns the one-byte protobuf tag for a field number below 16.
 const fn key(number: u8, wire_type: u8) -> u8 {
     number << 3 | wire_type
 }
 
 const SCOPE_SPAN: u8 = key(2, DELIMITED);
-/// These two are the same in a span and in a link.
+/// The trace ID and span ID have the same field numbers in a span and in a link.
 const TRACE_ID: u8 = key(1, DELIMITED);
 const SPAN_ID: u8 = key(2, DELIMITED);
 const TRACE_STATE: u8 = key(3, DELIMITED);
@@ -57,14 +57,14 @@ pub enum Attribute<'a> {
     Number(i64),
 }
 
-/// Attributes that many spans have, encoded once.
+/// Attributes that many spans share, encoded once.
 #[derive(Clone, Debug, Default)]
 pub struct CommonAttributes(Vec<u8>);
 
 impl CommonAttributes {
     pub const NONE: &'static Self = &Self(Vec::new());
 
-    /// These and some more.
+    /// Returns a copy with `more` appended.
     #[must_use]
     pub fn with(&self, more: &[(&str, Attribute<'_>)]) -> Self {
         let mut encoded = self.0.clone();
@@ -73,26 +73,26 @@ impl CommonAttributes {
     }
 }
 
-/// A span that is over.
+/// A finished span.
 #[derive(Clone, Copy, Debug)]
 pub struct Span<'a> {
     pub context: &'a TraceContext,
-    /// Its parts, which are joined as they are.
+    /// The parts of the name, concatenated without a separator.
     pub name: &'a [&'a str],
     pub kind: SpanKind,
     pub from: SystemTime,
     pub to: SystemTime,
     pub common: &'a CommonAttributes,
     pub attributes: &'a [(&'a str, Attribute<'a>)],
-    /// Spans that it has to do with, beside its parent.
+    /// Related spans other than the parent.
     pub links: &'a [TraceContext],
     pub failure: Option<Failure<'a>>,
 }
 
-/// What went wrong in a span.
+/// The error that a span ended with.
 #[derive(Clone, Copy, Debug)]
 pub struct Failure<'a> {
-    /// One of few words, for the attribute `error.type`.
+    /// A low-cardinality value for the `error.type` attribute.
     pub kind: &'a str,
     pub message: &'a str,
 }
@@ -105,7 +105,7 @@ pub struct Spans {
 }
 
 impl Spans {
-    /// A span that OpenTelemetry's SDK has made.
+    /// Encodes a span created by the OpenTelemetry SDK.
     pub(crate) fn of(span: SpanData) -> Self {
         let spans = ScopeSpans {
             spans: vec![span.into()],
@@ -117,7 +117,7 @@ impl Spans {
         }
     }
 
-    /// Without spans, but with memory for a little more than these take.
+    /// Creates an empty buffer with slightly more capacity than `others` uses.
     pub(crate) fn with_room_of(others: &Self) -> Self {
         Self {
             encoded: Vec::with_capacity(others.encoded.len() / 4 * 5),
@@ -135,7 +135,7 @@ impl Spans {
         self.encoded.extend_from_slice(&others.encoded);
     }
 
-    /// Keeps the memory for the next ones.
+    /// Removes all spans but keeps the allocation.
     pub fn clear(&mut self) {
         self.count = 0;
         self.encoded.clear();
@@ -145,7 +145,7 @@ impl Spans {
         self.count
     }
 
-    /// OTLP's message `ScopeSpans`, with nothing in it but the spans.
+    /// Returns an encoded OTLP `ScopeSpans` message that contains only the spans.
     pub fn as_bytes(&self) -> &[u8] {
         &self.encoded
     }
@@ -208,7 +208,7 @@ fn put_ids(out: &mut Vec<u8>, context: &TraceContext) {
     ]));
 }
 
-/// Fields of a fixed size, `N` bytes in all: appending them together needs only one capacity check.
+/// Concatenates fixed-size fields that total `N` bytes, so that appending them needs only one capacity check.
 #[inline]
 fn joined<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
     let (mut all, mut length) = ([0; N], 0);
@@ -247,7 +247,8 @@ fn put_bytes(out: &mut Vec<u8>, key: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A field whose length is known only after `put` has written it. Most lengths fit into the byte that is left for them.
+/// Writes a length-delimited field whose length is known only after `put` has run. One byte is reserved for the length,
+/// which is usually enough.
 #[inline]
 fn put_nested(out: &mut Vec<u8>, key: u8, put: impl FnOnce(&mut Vec<u8>)) {
     out.extend_from_slice(&[key, 0]);
@@ -271,7 +272,7 @@ fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     }
 }
 
-/// Takes the lowest seven bits; the eighth says whether more follow.
+/// Returns the next varint byte: the low seven bits of `rest`, with the high bit set if more follow.
 #[inline]
 fn next_of_varint(rest: &mut u64) -> u8 {
     let low = (*rest & 0x7f) as u8;

@@ -1,5 +1,4 @@
-//! The traces of a process, from its start to its end. The spans of commands and of records share one queue to one
-//! collector.
+//! Starts and shuts down tracing for a process. Command spans and record spans share one queue and one collector.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -21,10 +20,10 @@ use crate::queue::Queue;
 use crate::settings::{Sampling, Settings, VariableError};
 use crate::spans::Spans;
 
-/// What made the spans, as OpenTelemetry calls it: the instrumentation scope.
+/// The name of the OpenTelemetry instrumentation scope.
 pub(crate) const SCOPE: &str = "towpath";
 
-/// Why the traces of a process cannot be set up.
+/// The error from setting up tracing.
 #[derive(Debug, thiserror::Error)]
 pub enum TracesError {
     #[error("traces cannot be set up")]
@@ -35,16 +34,17 @@ pub enum TracesError {
     Thread(#[source] std::io::Error),
 }
 
-/// What a process is called in its traces, unless the environment says otherwise.
+/// Identifies the process in its traces, unless the environment overrides it.
 #[derive(Debug, Clone)]
 pub struct Program {
     pub name: &'static str,
     pub version: &'static str,
-    /// Tells it from others of the same name.
+    /// Distinguishes this process from others with the same name.
     pub instance: Option<String>,
 }
 
-/// The traces of this process. Nothing is exported, and no connection opened, unless the environment names a collector.
+/// The tracing state of this process. Nothing is exported and no connection is opened unless the environment configures
+/// a collector.
 #[derive(Debug)]
 pub struct Traces {
     exporting: Option<Exporting>,
@@ -54,21 +54,21 @@ pub struct Traces {
 #[derive(Debug)]
 struct Exporting {
     end: oneshot::Sender<()>,
-    /// Says whether the last spans have arrived.
+    /// The exporter task, which returns whether the last spans were delivered.
     exporter: JoinHandle<bool>,
     runtime: Runtime,
 }
 
-/// A process has one exporter, as it has one log: this is where its parts find it.
+/// The process-wide destination for record spans.
 static RECORDS: OnceLock<Arc<RecordTraces>> = OnceLock::new();
 
 impl Traces {
-    /// Reads the variables `OTEL_*`, those about metrics too, which [`export`](crate::metrics::export) goes by. To be
-    /// called once, at the start.
+    /// Starts tracing from the `OTEL_*` variables, which also configure the metrics [`export`](crate::metrics::export).
+    /// Call this once at startup.
     ///
     /// # Errors
-    /// When an address, a login or a certificate cannot be used; the error names the variable. Others count as not set, and
-    /// the log says so.
+    /// If an endpoint, credentials or a certificate are invalid. The error names the variable. Other invalid variables
+    /// are ignored with a warning.
     pub fn start(program: &Program) -> Result<Self, TracesError> {
         Self::start_with(program, Settings::of_environment()?)
     }
@@ -127,8 +127,8 @@ impl Traces {
         })
     }
 
-    /// Variables that count as not set because of what is in them, for a program without a log. None if nothing is
-    /// exported: it makes no difference then.
+    /// Returns the variables that were ignored as invalid, for programs that have no log. Empty if traces are not
+    /// exported, because the variables then make no difference.
     pub fn ignored(&self) -> &[VariableError] {
         if self.exporting.is_some() {
             &self.ignored
@@ -137,9 +137,10 @@ impl Traces {
         }
     }
 
-    /// Sends what is left, within this time. Spans that end later are dropped. To be called outside of a runtime.
+    /// Flushes the remaining spans, waiting at most `deadline`. Spans that end later are dropped. Must be called
+    /// outside a Tokio runtime.
     ///
-    /// Says whether everything has arrived, as far as is known.
+    /// Returns whether the spans were delivered, as far as is known.
     pub fn end(self, deadline: Duration) -> bool {
         let Some(Exporting {
             end,
@@ -156,11 +157,11 @@ impl Traces {
     }
 }
 
-/// Where the spans of records go.
+/// The destination and sampling ratio for record spans.
 pub struct RecordTraces {
-    /// Takes every span, without waiting: which records have a trace is decided by the caller.
+    /// Exports spans without blocking. It does not sample: the caller decides which records are traced.
     pub export: Box<dyn Fn(&Spans) + Send + Sync>,
-    /// The share of the records of sources that a trace begins with, from 0 to 1, unless a connector says otherwise.
+    /// The share of source records that start a trace, from 0 to 1, unless a connector overrides it.
     pub ratio: f64,
 }
 
@@ -172,7 +173,8 @@ impl fmt::Debug for RecordTraces {
     }
 }
 
-/// `None` if no traces are exported, if none may go on in other processes, or if the sampler takes none at all.
+/// Returns the destination for record spans. `None` if traces are not exported, propagation is disabled, or the sampler
+/// is always off.
 pub fn record_traces() -> Option<Arc<RecordTraces>> {
     RECORDS.get().cloned()
 }

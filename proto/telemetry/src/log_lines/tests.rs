@@ -1,4 +1,4 @@
-//! Lines as programs read them.
+//! Tests for the JSON and text log formats.
 
 use std::io;
 use std::sync::{Arc, Mutex};

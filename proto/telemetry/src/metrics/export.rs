@@ -1,5 +1,5 @@
-//! Sends what a process measures to a collector, every minute unless the environment says otherwise. A collector that is away
-//! is told of once: counters go on, so nothing but points on a curve is missing afterwards.
+//! Pushes metrics to a collector, every minute unless `OTEL_METRIC_EXPORT_INTERVAL` says otherwise. An outage of the
+//! collector is logged once. Counters are cumulative, so only the data points during the outage are lost.
 
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,7 @@ use crate::settings::Target;
 
 const METHOD: &str = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
 
-/// A process has one collector for metrics: this is where its parts find it.
+/// The process-wide export settings for metrics.
 static EXPORT: OnceLock<MetricExport> = OnceLock::new();
 
 /// Where metrics are sent, and how often.
@@ -29,8 +29,9 @@ pub(crate) struct MetricExport {
     resource: Resource,
 }
 
-/// Sends what `collect` gives to the collector that the environment names, again and again until `stopped`. If it names none,
-/// nothing is collected. `collect` runs on a thread that may take its time.
+/// Periodically sends the samples from `collect` to the collector configured in the environment, until `stopped`
+/// completes. If no collector is configured, `collect` is never called. `collect` runs on a blocking thread, so it may
+/// be slow.
 pub async fn export(
     collect: impl Fn(&mut dyn Samples) + Send + Sync + 'static,
     stopped: impl Future<Output = ()>,
@@ -55,7 +56,7 @@ impl MetricExport {
         }
     }
 
-    /// Lets [`export`] find it.
+    /// Installs these settings for [`export`] to use.
     pub(crate) fn publish(self) {
         EXPORT.get_or_init(|| self);
     }
@@ -86,12 +87,12 @@ impl MetricExport {
         }
     }
 
-    /// One request after the other, so that not all of them are in memory at once.
+    /// Sends the requests one at a time, so that they are not all in memory at once.
     async fn send_all(&self, collector: &Collector, collect: Collect) -> Result<(), String> {
         let (full, mut requests) = mpsc::channel(1);
         let (resource, times) = (self.resource.clone(), times());
         let _ends_by_itself = tokio::task::spawn_blocking(move || {
-            // After a failure nobody takes the rest.
+            // After a failed send, the receiver is gone and the remaining requests are dropped.
             let mut out = Requests::new(resource, times, |request| drop(full.blocking_send(request)));
             collect(&mut out);
             out.finish();
@@ -103,7 +104,7 @@ impl MetricExport {
     }
 }
 
-/// Counters begin with the process.
+/// Returns the timestamps for data points. Counters start at the process start time.
 #[expect(clippy::disallowed_methods, reason = "what is sent has to say when it was so")]
 fn times() -> Times {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

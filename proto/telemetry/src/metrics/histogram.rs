@@ -1,32 +1,32 @@
-//! Durations, counted by their length.
+//! A histogram of durations.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// In seconds: from what a look into memory takes to the longest that a request may.
+/// The upper bucket bounds in seconds. They range from an in-memory lookup to the longest request timeout.
 pub const DURATION_BOUNDS: [f64; 12] = [
     0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0, 10.0, 60.0,
 ];
 
-/// Counts durations.
+/// Counts durations in buckets.
 #[derive(Debug, Default)]
 pub struct Histogram {
-    /// One for each bound, and one for what is longer.
+    /// One bucket per bound, plus an overflow bucket.
     counts: [AtomicU64; DURATION_BOUNDS.len() + 1],
     micros: AtomicU64,
 }
 
-/// What a histogram held at some moment.
+/// A snapshot of a histogram.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HistogramCounts {
-    /// Durations up to each of [`DURATION_BOUNDS`] and above the one before, then the longer ones.
+    /// The non-cumulative count for each bucket of [`DURATION_BOUNDS`], followed by the overflow bucket.
     pub counts: [u64; DURATION_BOUNDS.len() + 1],
-    /// Seconds.
+    /// The sum of all durations, in seconds.
     pub sum: f64,
 }
 
 impl Histogram {
-    /// Something took so long.
+    /// Records a duration.
     pub fn add(&self, took: Duration) {
         let seconds = took.as_secs_f64();
         let place = DURATION_BOUNDS.partition_point(|&bound| bound < seconds);
@@ -37,7 +37,7 @@ impl Histogram {
         self.micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// What it holds now.
+    /// Takes a snapshot.
     pub fn counts(&self) -> HistogramCounts {
         HistogramCounts {
             counts: std::array::from_fn(|place| self.counts[place].load(Ordering::Relaxed)),
@@ -47,7 +47,7 @@ impl Histogram {
 }
 
 impl HistogramCounts {
-    /// How many durations there were.
+    /// The total number of recorded durations.
     pub fn total(&self) -> u64 {
         self.counts.iter().sum()
     }

@@ -1,4 +1,4 @@
-//! Metrics as OTLP has them. Names and labels are those of the text for Prometheus.
+//! Encodes metrics as OTLP, with the same names and labels as the Prometheus output.
 
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
@@ -13,31 +13,32 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use super::{DURATION_BOUNDS, HistogramCounts, Kind, Label, Samples};
 use crate::traces::SCOPE;
 
-/// Numbers in a request. Collectors take messages of 4 MiB, and a number with its labels has some hundred bytes.
+/// The maximum number of data points per request. Collectors accept messages of up to 4 MiB, and a point with its
+/// labels takes a few hundred bytes.
 const POINTS: usize = 5_000;
 
-/// Nanoseconds since the epoch.
+/// The timestamps of data points, in nanoseconds since the epoch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Times {
-    /// When counters were 0.
+    /// The time at which the counters were zero.
     pub(super) began: u64,
     pub(super) now: u64,
 }
 
-/// Makes requests of samples.
+/// Batches samples into OTLP export requests.
 pub(super) struct Requests<F> {
     resource: Resource,
     times: Times,
     metrics: Vec<Metric>,
-    /// Of all metrics.
+    /// The number of data points in the current request.
     points: usize,
-    /// The family that samples are of, until there is one.
+    /// The family that was started but has no sample yet.
     next: Option<(String, Kind, String)>,
     out: F,
 }
 
 impl<F: FnMut(ExportMetricsServiceRequest)> Requests<F> {
-    /// `out` gets each request as soon as it is full.
+    /// `out` is called with each request as soon as it is full.
     pub(super) fn new(resource: Resource, times: Times, out: F) -> Self {
         Self {
             resource,
@@ -49,7 +50,7 @@ impl<F: FnMut(ExportMetricsServiceRequest)> Requests<F> {
         }
     }
 
-    /// Hands out the last request.
+    /// Emits the last request.
     pub(super) fn finish(mut self) {
         self.flush();
     }
@@ -76,7 +77,7 @@ impl<F: FnMut(ExportMetricsServiceRequest)> Requests<F> {
         });
     }
 
-    /// The family's metric in the request that is being made.
+    /// Returns the current family's metric in the current request, starting a new request if this one is full.
     fn metric(&mut self) -> Option<&mut Data> {
         if self.points >= POINTS {
             let last = self.metrics.last();
@@ -103,7 +104,8 @@ impl<F: FnMut(ExportMetricsServiceRequest)> Samples for Requests<F> {
     }
 
     fn sample(&mut self, labels: &[Label<'_>], value: f64) {
-        // An average of nothing is for the text, where a series that ends looks like a process that did.
+        // Skip NaN (an average of no values). Only Prometheus needs it, because there a series that disappears looks
+        // like a dead process.
         if value.is_nan() {
             return;
         }

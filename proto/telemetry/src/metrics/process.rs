@@ -1,29 +1,29 @@
-//! The process as the system sees it, by the names that Prometheus' own clients have. Read from `/proc`: elsewhere there is
-//! nothing to tell.
+//! Process metrics, under the names that the official Prometheus clients use. They are read from `/proc`, and are
+//! absent on systems without it.
 
 use std::fs;
 
 use super::{Kind, Samples, length};
 
-/// The unit of times in `/proc`, on every architecture that matters.
+/// The clock tick rate of times in `/proc`, which is the same on all common architectures.
 const TICKS_PER_SECOND: f64 = 100.0;
 const BYTES_IN_KIB: f64 = 1_024.0;
 
-/// What the system says of this process.
+/// A snapshot of this process's resource usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Process {
-    /// What it has taken of a core, in seconds.
+    /// The total user and system CPU time, in seconds.
     pub cpu_seconds: Option<f64>,
     pub resident_bytes: Option<f64>,
     pub virtual_bytes: Option<f64>,
     pub threads: Option<f64>,
     pub open_files: Option<f64>,
-    /// Since the epoch.
+    /// The process start time, in seconds since the epoch.
     pub began_seconds: Option<f64>,
 }
 
 impl Process {
-    /// Reads it.
+    /// Reads the current values from `/proc`.
     pub fn now() -> Self {
         let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
         let mut process = Self::of(
@@ -31,7 +31,7 @@ impl Process {
             &read("/proc/self/status"),
             &read("/proc/stat"),
         );
-        // Without the one that lists them.
+        // Exclude the descriptor that is used to list the directory.
         process.open_files = fs::read_dir("/proc/self/fd")
             .ok()
             .map(|files| length(files.count().saturating_sub(1)));
@@ -39,10 +39,10 @@ impl Process {
     }
 
     fn of(stat: &str, status: &str, system: &str) -> Self {
-        // The name of the program may hold anything, and ends with the last parenthesis.
+        // The program name may contain any character, so split at the last closing parenthesis.
         let (_, numbers) = stat.rsplit_once(')').unwrap_or_default();
         let numbers: Vec<&str> = numbers.split_whitespace().collect();
-        // Places as in the manual, which counts from 1 and has two before these.
+        // Field numbers follow proc(5), which counts from 1. The PID and name come before `numbers`.
         let ticks = |place: usize| numbers.get(place - 3)?.parse::<f64>().ok();
         let seconds = |place| Some(ticks(place)? / TICKS_PER_SECOND);
         let bytes = |name| Some(field(status, name)? * BYTES_IN_KIB);
@@ -58,7 +58,7 @@ impl Process {
         }
     }
 
-    /// Gives it to `samples`.
+    /// Writes the process metrics to `samples`.
     pub fn write(&self, samples: &mut dyn Samples) {
         let families = [
             (
@@ -98,7 +98,7 @@ impl Process {
     }
 }
 
-/// The number behind a name at the begin of a line.
+/// Returns the number that follows `name` at the start of a line.
 fn field(text: &str, name: &str) -> Option<f64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
     rest.split_whitespace().next()?.parse().ok()

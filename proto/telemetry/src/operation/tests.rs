@@ -1,11 +1,11 @@
-//! How the context of a trace goes from process to process. What collectors get is tested in `traces`.
+//! Tests trace context propagation between processes. The tests in `traces` cover what collectors receive.
 
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 
 use super::*;
 
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-/// The version and the trace: the span differs, if there is an exporter.
+/// The length of the version and trace ID in `traceparent`. The span ID after them changes if there is an exporter.
 const TRACE_BYTES: usize = 35;
 
 fn headers_of_caller() -> HeaderMap {

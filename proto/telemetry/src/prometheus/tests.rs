@@ -1,4 +1,4 @@
-//! The text is read back by another reading of the format, whatever stands in labels.
+//! Tests the exposition format, including a round trip of arbitrary label values through an independent parser.
 
 use std::borrow::Cow;
 
@@ -66,7 +66,7 @@ fn a_histogram_counts_up() {
     }
 }
 
-/// The value of the only label of a line.
+/// Parses the value of a line's only label.
 fn read_label(line: &str) -> String {
     let mut value = String::new();
     let mut characters = line.strip_prefix("m{l=\"").unwrap().chars();

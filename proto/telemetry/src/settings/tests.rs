@@ -1,4 +1,4 @@
-//! What each variable does, by the words of OpenTelemetry's specification.
+//! Tests each variable against the OpenTelemetry specification.
 
 use super::*;
 

@@ -1,20 +1,20 @@
-//! Where a span is in its trace, and how that is said in the headers of <https://www.w3.org/TR/trace-context/>.
+//! A span's identity within its trace, and its encoding in the headers of <https://www.w3.org/TR/trace-context/>.
 //!
-//! OpenTelemetry's propagator takes half as long to read a header as it takes to move a record, and in some topics every
-//! record has one.
+//! The headers are parsed here because OpenTelemetry's propagator would add half the cost of processing a record, and
+//! in some topics every record has them.
 
 use std::num::{NonZeroU64, NonZeroU128};
 use std::sync::Arc;
 
 use rand::Rng as _;
 
-/// `00-TRACE-SPAN-FLAGS`, with 32, 16 and 2 digits.
+/// The length of `00-TRACE-SPAN-FLAGS`, where the parts have 32, 16 and 2 hexadecimal digits.
 const TRACEPARENT_LENGTH: usize = 55;
-/// W3C asks that this much is passed on.
+/// The W3C specification asks that at least this many characters be propagated.
 const MAX_TRACESTATE_LENGTH: usize = 512;
 const SAMPLED: u8 = 1;
 
-/// What identifies a span, its parent and its trace.
+/// Identifies a span, its parent and its trace.
 #[derive(Clone, Debug)]
 pub struct TraceContext {
     pub(super) trace_id: NonZeroU128,
@@ -27,12 +27,12 @@ pub struct TraceContext {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SpanId {
     pub(super) id: NonZeroU64,
-    /// Whether it was read from a header.
+    /// Whether the ID was read from a header.
     pub(super) is_remote: bool,
 }
 
 impl TraceContext {
-    /// Of the first span of a new trace.
+    /// Creates the context for the root span of a new trace.
     pub fn root() -> Self {
         Self {
             trace_id: rand::rng().random(),
@@ -43,7 +43,7 @@ impl TraceContext {
         }
     }
 
-    /// Of a new span below this one.
+    /// Creates the context for a new child span.
     #[must_use]
     pub fn child(&self) -> Self {
         Self {
@@ -53,7 +53,7 @@ impl TraceContext {
         }
     }
 
-    /// Reads the value of the header `traceparent`. `None` if W3C does not allow it.
+    /// Parses a `traceparent` header. Returns `None` if it is invalid under the W3C specification.
     pub fn of_traceparent(text: &[u8]) -> Option<Self> {
         let (known, rest) = text.trim_ascii().split_first_chunk::<TRACEPARENT_LENGTH>()?;
         let [version] = from_hex(&known[..2])?;
@@ -75,8 +75,8 @@ impl TraceContext {
         })
     }
 
-    /// With the value of the header `tracestate`, which belongs to others and is passed on as it is. One that is too long, or
-    /// not printable ASCII, is left out.
+    /// Attaches a `tracestate` header, which is opaque and propagated unchanged. A value that is too long or not
+    /// printable ASCII is dropped.
     #[must_use]
     pub fn with_tracestate(self, text: &[u8]) -> Self {
         let is_allowed = (1..=MAX_TRACESTATE_LENGTH).contains(&text.len())
@@ -90,12 +90,12 @@ impl TraceContext {
         }
     }
 
-    /// Whether the spans of the trace are kept.
+    /// Whether the trace is sampled.
     pub fn is_sampled(&self) -> bool {
         self.is_sampled
     }
 
-    /// The value of the header `traceparent`, which is ASCII.
+    /// Formats the `traceparent` header, which is ASCII.
     pub fn traceparent(&self) -> [u8; TRACEPARENT_LENGTH] {
         let mut text = [b'-'; TRACEPARENT_LENGTH];
         to_hex(&[0], &mut text[..2]);
@@ -120,7 +120,7 @@ impl SpanId {
     }
 }
 
-/// Takes twice as many digits as it gives bytes, and only lower case.
+/// Decodes `2 * N` lower-case hexadecimal digits.
 #[inline]
 fn from_hex<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
     let value = |digit: u8| match digit {

@@ -1,4 +1,4 @@
-//! What is written by hand here is read by OpenTelemetry's own libraries.
+//! Checks the custom span encoding and header parsing against OpenTelemetry's own libraries.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn plain<'a>(context: &'a TraceContext, name: &'a [&'a str]) -> Span<'a> {
     }
 }
 
-/// One span with this name.
+/// Encodes one span with this name.
 pub(crate) fn named(name: &str) -> Spans {
     let mut spans = Spans::default();
     spans.push(&plain(&TraceContext::root(), &[name]));
@@ -43,7 +43,7 @@ fn decoded(span: &Span<'_>) -> opentelemetry_proto::tonic::trace::v1::Span {
     spans.swap_remove(1)
 }
 
-/// The header as the library understands it, if it does.
+/// Round-trips a header through OpenTelemetry's propagator. Returns `None` if it is rejected.
 fn by_the_library(traceparent: &str) -> Option<String> {
     let propagator = TraceContextPropagator::new();
     let mut headers = HashMap::from([("traceparent".to_owned(), traceparent.to_owned())]);
@@ -113,7 +113,7 @@ proptest! {
         }
     }
 
-    /// Texts are long enough for lengths of one, two and three bytes.
+    /// The strings are long enough to need length prefixes of one, two and three bytes.
     #[test]
     fn a_span_is_read_back(
         text in prop_oneof![".{0,150}", "a{16300,16400}"],

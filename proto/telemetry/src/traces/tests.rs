@@ -1,4 +1,4 @@
-//! Spans on their way to a collector, which here is a socket of the test.
+//! Tests span export against a fake collector on a local socket.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -29,7 +29,7 @@ fn settings(port: u16) -> Settings {
     .unwrap()
 }
 
-/// The head and the body of the next request, which is answered with this status.
+/// Accepts the next request, responds with `status`, and returns the request's head and body.
 fn receive(listener: &TcpListener, status: &str) -> (String, Vec<u8>) {
     let (stream, _) = listener.accept().unwrap();
     let mut reader = BufReader::new(&stream);
@@ -109,7 +109,7 @@ impl Write for Log {
     }
 }
 
-/// What is logged meanwhile, on this thread.
+/// Returns what `run` logs on the current thread.
 fn logged(run: impl FnOnce()) -> String {
     let log = Log::default();
     let writer = log.clone();
@@ -123,7 +123,7 @@ fn logged(run: impl FnOnce()) -> String {
 
 #[test]
 fn a_collector_that_is_away_is_told_once_without_secrets() {
-    // Nobody listens there any more.
+    // The listener is dropped immediately, which leaves a closed port.
     let port = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()

@@ -1,4 +1,4 @@
-//! What a collector gets.
+//! Tests the metrics requests that a collector receives.
 
 use std::io::Read as _;
 
@@ -16,7 +16,7 @@ use crate::collector::described;
 use crate::metrics::Kind;
 use crate::settings::Protocol;
 
-/// The head and the body of the next request, which is answered with this status.
+/// Accepts the next request, responds with `status`, and returns the request's head and body.
 async fn request(listener: &TcpListener, status: &str) -> (String, Vec<u8>) {
     let (stream, _) = listener.accept().await.unwrap();
     let mut stream = BufReader::new(stream);
