@@ -1,4 +1,4 @@
-//! Requests to the search engine: which address is asked, how it is logged in, and what sort of thing went wrong.
+//! The HTTP client for the search engine: URL selection, authentication and error classification.
 
 mod build;
 mod failure;
@@ -22,14 +22,13 @@ use url::Url;
 use crate::config::{Connection, Credentials};
 use crate::reason::EngineError;
 
-/// One request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) method: &'a Method,
-    /// Beginning with `/`.
+    /// Must start with `/`.
     pub(crate) path: &'a str,
     pub(crate) body: Body<'a>,
-    /// The whole exchange takes at most this long.
+    /// The timeout for the whole request, including reading the response.
     pub(crate) timeout: Duration,
 }
 
@@ -37,33 +36,33 @@ pub(crate) struct Request<'a> {
 pub(crate) enum Body<'a> {
     None,
     Json(&'a [u8]),
-    /// JSON texts, one a line.
+    /// Newline-delimited JSON.
     Lines(&'a [u8]),
 }
 
-/// An answer of the search engine, whatever it says.
+/// An HTTP response from the search engine, with any status.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) body: Vec<u8>,
 }
 
-/// A client for all requests of a task. Connections are shared and kept open.
+/// The client for all requests of a task. Connections are pooled and kept alive.
 #[derive(Debug)]
 pub(crate) struct Client {
     http: reqwest::Client,
     urls: Vec<Url>,
     credentials: Option<Credentials>,
     compression: bool,
-    /// Which URL is asked next: they take turns.
+    /// The round-robin counter that selects the next URL.
     next_url: AtomicUsize,
-    /// Since when it cannot be reached. A std mutex: never held across an await.
+    /// When the search engine became unreachable. This is a std mutex because it is never held across an await.
     lost_since: Mutex<Option<Instant>>,
 }
 
 impl Client {
     /// # Errors
-    /// `Config` when the TLS or proxy settings cannot be used.
+    /// `Config` if the TLS or proxy settings are invalid.
     pub(crate) fn new(connection: &Connection) -> Result<Self> {
         Ok(Self {
             http: build::http(connection)?,
@@ -75,10 +74,10 @@ impl Client {
         })
     }
 
-    /// Asks one address after the other until one answers.
+    /// Sends the request to each URL in turn until one responds.
     ///
     /// # Errors
-    /// [`Failure`] of the last address when none could be reached.
+    /// The last URL's error if none is reachable.
     pub(crate) async fn send(&self, request: Request<'_>) -> Result<Answer, Failure> {
         let first = self.next_url.fetch_add(1, Ordering::Relaxed);
         let mut outcome = Err(Failure::no_address());
@@ -94,7 +93,7 @@ impl Client {
         outcome
     }
 
-    /// Asks this address.
+    /// Sends the request to one specific URL.
     pub(crate) async fn send_to(&self, url: &Url, request: Request<'_>) -> Result<Answer, Failure> {
         let address = format!("{}{}", url.as_str().trim_end_matches('/'), request.path);
         let mut builder = self
@@ -124,12 +123,11 @@ impl Client {
         Ok(Answer { status, body })
     }
 
-    /// All addresses.
     pub(crate) fn urls(&self) -> &[Url] {
         &self.urls
     }
 
-    /// One line when it is lost, and one when it is back.
+    /// Logs once when the search engine becomes unreachable and once when it recovers.
     fn note(&self, outcome: &Result<Answer, Failure>) {
         let mut lost_since = self.lost_since.lock().unwrap_or_else(PoisonError::into_inner);
         match outcome {
@@ -148,10 +146,10 @@ impl Client {
     }
 }
 
-/// An address as it may be shown: a user and password in it are left out.
+/// Formats a URL for display, without its user name and password.
 pub(crate) fn shown(url: &Url) -> String {
     let mut url = url.clone();
-    // Both only refuse URLs that have no host, which have no password either.
+    // Both calls fail only for URLs without a host, which cannot contain a password.
     url.set_username("").ok();
     url.set_password(None).ok();
     url.as_str().trim_end_matches('/').to_owned()
@@ -165,7 +163,7 @@ fn gzip(body: &[u8]) -> Vec<u8> {
         .expect("writing into memory does not go wrong")
 }
 
-/// The error of an answer that refuses something for good, with the search engine's reason.
+/// Builds the error for a response that permanently rejects a request, including the search engine's reason.
 pub(crate) fn refusal(what: &str, answer: &Answer) -> ConnectorError {
     let why = match EngineError::of(&answer.body).to_string() {
         why if why.is_empty() => why,

@@ -1,4 +1,4 @@
-//! What a configuration says, read once into types that cannot be wrong.
+//! The connector configuration, parsed once into validated types.
 
 pub(crate) mod check;
 mod groups;
@@ -18,21 +18,20 @@ use self::tls::Tls;
 use crate::flavour::Flavour;
 use crate::naming::Naming;
 
-/// A user and the password.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     pub(crate) user: String,
     pub(crate) password: Password,
 }
 
-/// A proxy and how to log in there.
+/// An HTTP proxy and its credentials.
 #[derive(Clone, Debug)]
 pub(crate) struct Proxy {
     pub(crate) url: String,
     pub(crate) credentials: Option<Credentials>,
 }
 
-/// How the search engine is reached.
+/// Settings for connecting to the search engine.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     pub(crate) urls: Vec<Url>,
@@ -42,15 +41,15 @@ pub(crate) struct Connection {
     pub(crate) compression: bool,
     pub(crate) connect_timeout: Duration,
     pub(crate) read_timeout: Duration,
-    /// The read timeout of a bulk grows up to this.
+    /// The limit up to which a bulk's read timeout grows on retries.
     pub(crate) longest_read_timeout: Duration,
-    /// `None`: idle connections are kept.
+    /// `None` keeps idle connections open indefinitely.
     pub(crate) idle_timeout: Option<Duration>,
     pub(crate) max_retries: u32,
     pub(crate) retry_backoff: Duration,
 }
 
-/// How records are gathered into bulks.
+/// Settings for batching records into bulk requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Batching {
     pub(crate) records: usize,
@@ -63,7 +62,7 @@ pub(crate) struct Batching {
     pub(crate) synchronous: bool,
 }
 
-/// For which topics a thing is ignored.
+/// The topics for which the key or the schema is ignored.
 #[derive(Clone, Debug)]
 pub(crate) enum Ignored {
     Everywhere,
@@ -71,7 +70,7 @@ pub(crate) enum Ignored {
 }
 
 impl Ignored {
-    /// Whether it is ignored for a record of this topic, before or after transforms.
+    /// Whether the setting applies to a record, matching its topic either before or after transforms.
     pub(crate) fn applies(&self, topic: &str, original: &str) -> bool {
         match self {
             Self::Everywhere => true,
@@ -80,12 +79,12 @@ impl Ignored {
     }
 }
 
-/// The id of a document whose record's key is ignored.
+/// How the document ID is chosen when the record's key is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IdWithoutKey {
-    /// The search engine makes one.
+    /// The search engine generates the ID.
     Generated,
-    /// The key after all.
+    /// The record's key is still used.
     RecordKey,
     TopicPartitionOffset,
 }
@@ -103,26 +102,27 @@ pub(crate) enum NullValues {
     Fail,
 }
 
-/// Where the routing of a document comes from.
+/// The source of a document's routing value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Routing {
     None,
     Key,
-    /// The steps of a JSON pointer into the value.
+    /// The segments of a JSON pointer into the record's value.
     Value(Vec<String>),
 }
 
-/// What happens to a record that is not written though others are.
+/// How to handle an individual record that cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
     Ignore,
     Warn,
     Fail,
-    /// The user says nothing, and failing is the default: the `errors.*` keys decide if there is a dead letter topic.
+    /// The key is not set and its default is to fail. If there is a dead letter topic, the `errors.*` settings decide
+    /// instead.
     Unsaid,
 }
 
-/// How a record becomes an entry of a bulk.
+/// Settings for converting a record into a bulk entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Documents {
     pub(crate) key_ignored: Ignored,
@@ -133,37 +133,37 @@ pub(crate) struct Documents {
     pub(crate) null_values: NullValues,
     pub(crate) version_header: Option<String>,
     pub(crate) routing: Routing,
-    /// Fields of which the first that is there is the timestamp in a data stream.
+    /// Candidate fields for a data stream's timestamp. The first one present is used.
     pub(crate) timestamp_fields: Vec<String>,
-    /// A document that has `@timestamp` keeps it.
+    /// Whether a document's existing `@timestamp` field is kept.
     pub(crate) keeps_timestamp: bool,
-    /// An update that meets another is tried again by the search engine this often.
+    /// How many times the search engine retries an update that conflicts with a concurrent one.
     pub(crate) retry_on_conflict: usize,
 }
 
-/// Everything.
+/// All settings of the connector.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) connection: Connection,
     pub(crate) batching: Batching,
     pub(crate) naming: Naming,
     pub(crate) documents: Documents,
-    /// It makes no document.
+    /// The behavior for a record that cannot be converted to a document.
     pub(crate) invalid: Refused,
     pub(crate) malformed: Refused,
-    /// Another record's document is where ours should be.
+    /// The behavior when another record's document already has this record's ID.
     pub(crate) conflict: Refused,
-    /// They come by a pattern, not by name.
+    /// Whether topics are subscribed by `topics.regex` instead of by name.
     pub(crate) topics_by_pattern: bool,
-    /// Records without a value that are ignored become dead letters, as Confluent's connector has it.
+    /// Whether ignored tombstones go to the dead letter queue, as in Confluent's connector.
     pub(crate) reports_null_values: bool,
 }
 
 impl Settings {
-    /// Reads and checks a configuration.
+    /// Parses and validates a configuration.
     ///
     /// # Errors
-    /// `Config` with everything that is wrong, one problem a line.
+    /// `Config` listing every problem, one per line.
     pub(crate) fn read(flavour: Flavour, config: &ConfigMap) -> Result<Self> {
         let config = &flavour.with_class_defaults(config);
         let def = definition(flavour);
@@ -201,14 +201,14 @@ pub(crate) fn definition(flavour: Flavour) -> ConfigDef {
     }
 }
 
-/// What is wrong with each key, by itself and beside the others.
+/// Validates each key, both individually and against the other keys.
 pub(crate) fn validate(flavour: Flavour, def: &ConfigDef, config: &ConfigMap) -> Vec<KeyResult> {
     let mut results = def.validate(config);
     check::add_problems(flavour, &topics(config), &mut results);
     results
 }
 
-/// The topics named in `topics`; none when they are given by a pattern.
+/// Returns the topics listed in `topics`. The list is empty if topics are subscribed by pattern.
 pub(crate) fn topics(config: &ConfigMap) -> Vec<String> {
     let topics = config.get("topics").unwrap_or_default().split(',');
     topics

@@ -1,4 +1,5 @@
-//! The connector instance: equal tasks, and checking a configuration against the live search engine.
+//! The sink connector. It gives every task the same configuration and validates configurations against the live search
+//! engine.
 
 use async_trait::async_trait;
 use towpath_connect::config_def::KeyResult;
@@ -9,7 +10,7 @@ use crate::flavour::Flavour;
 use crate::live::{self, Problem};
 use crate::task::ElasticsearchSinkTask;
 
-/// A sink connector of one of the flavours.
+/// A sink connector that accepts either Confluent's or Aiven's configuration keys.
 #[derive(Debug)]
 pub struct ElasticsearchSinkConnector {
     flavour: Flavour,
@@ -39,7 +40,7 @@ impl SinkConnector for ElasticsearchSinkConnector {
 
     async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
         check::add_problems(self.flavour, &config::topics(config), results);
-        // A half-understood configuration would only give errors that follow from the first.
+        // Skip the live check for an invalid configuration, where it would only add follow-on errors.
         let Ok(settings) = Settings::read(self.flavour, config) else {
             return;
         };

@@ -1,5 +1,4 @@
-//! Brings one bulk to the search engine: sends it, looks at what became of each entry, and sends again what is to be
-//! sent again, until every entry is decided.
+//! Delivers one bulk: sends it, checks each entry's outcome, and retries until every entry is resolved.
 
 mod judgement;
 
@@ -20,17 +19,18 @@ use crate::refusals::Refusals;
 use crate::repeats::{self, Candidate};
 use crate::retry::{Retries, Trouble};
 
-/// Only what is looked at, so that the answer is short.
+/// `filter_path` keeps the response small by selecting only the fields that the connector reads.
 const BULK_PATH: &str = "/_bulk?filter_path=errors,items.*.status,items.*.error.type,items.*.error.reason,items.*.error.caused_by.reason";
-/// With the index behind a data stream, where a document of the same id can be looked at.
+/// Also requests each item's backing index, which is needed to fetch a data stream's existing document with the same
+/// ID.
 const STREAM_BULK_PATH: &str = "/_bulk?filter_path=errors,items.*.status,items.*._index,items.*.error.type,items.*.error.reason,items.*.error.caused_by.reason";
 
-/// How often an update that met others is tried again before it is given up.
+/// How many times an update is retried after conflicts with concurrent writers before it is skipped.
 const CONTENDED_TRIES: u32 = 10;
-/// The longest wait before such a try.
+/// The maximum delay before retrying such a conflicting update.
 const CONTENDED_WAIT: Duration = Duration::from_millis(200);
 
-/// How long is tried, and what is done with what the search engine does not take.
+/// Retry limits, timeouts and the handling of rejected records.
 #[derive(Clone, Debug)]
 pub(crate) struct Policy {
     pub(crate) refusals: Refusals,
@@ -53,7 +53,7 @@ impl Policy {
     }
 }
 
-/// Sends bulks.
+/// The state of one bulk's delivery.
 #[derive(Debug)]
 pub(crate) struct Delivery<'a> {
     client: &'a Client,
@@ -64,14 +64,14 @@ pub(crate) struct Delivery<'a> {
     contended: u32,
 }
 
-/// What one request led to.
+/// The next step after a bulk request.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// Whatever is left of the bulk is to be sent again, and why.
+    /// Retry the remaining entries. Holds the cause and its message.
     Again(Trouble, String),
-    /// What is left met others, and is to be sent again.
+    /// Retry the remaining entries, which conflicted with concurrent updates.
     Contended,
-    /// The bulk was too much for one request.
+    /// The request was rejected as a whole, so retry it in two halves.
     Split,
     Done,
 }
@@ -88,10 +88,10 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    /// Returns when every entry is written, or will never be; each is marked done as soon as it is.
+    /// Returns once every entry has been written or abandoned. Each entry is marked as soon as its outcome is known.
     ///
     /// # Errors
-    /// When the task has to fail.
+    /// Any error that must fail the task.
     pub(crate) async fn run(mut self, bulk: Bulk) -> Result<()> {
         let mut todo = vec![bulk];
         while let Some(mut bulk) = todo.pop() {
@@ -149,7 +149,8 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    /// A bulk that takes longer than the read timeout would be sent for ever if it were not given longer.
+    /// Handles a request that got no response. Each timeout doubles the read timeout, because a slow bulk would
+    /// otherwise be retried forever.
     fn lost(&mut self, failure: Failure) -> Result<Step> {
         if !failure.is_lost() {
             return Err(failure.into_error());
@@ -178,16 +179,17 @@ impl<'a> Delivery<'a> {
             429 | 502..=504 => Ok(Step::Again(Trouble::Busy, problem())),
             _ if error.is_full_disk() => Ok(Step::Again(Trouble::Busy, problem())),
             500..=599 => Ok(Step::Again(Trouble::Broken, problem())),
-            // Not an error of a search engine: a proxy refuses the request, whatever its documents are.
+            // The body is not a search engine error, so a proxy rejected the request regardless of its documents.
             400 if error.kind.is_empty() => Err(client::refusal("a bulk request", answer)),
-            // One entry may be what is wrong with the request; the others must not suffer for it.
+            // A single bad entry can fail the whole request. Split the bulk so that the other entries are still
+            // written.
             400 | 413 if bulk.operations.len() > 1 => Ok(Step::Split),
             400 | 413 => self.judge(bulk, vec![Verdict::Malformed(problem())]),
             _ => Err(client::refusal("a bulk request", answer)),
         }
     }
 
-    /// The verdicts, after a look at the documents that data streams have already.
+    /// Resolves `Exists` verdicts by comparing each entry with the document that the data stream already has.
     async fn looked_at(&self, bulk: &Bulk, mut verdicts: Vec<Verdict>) -> Result<Vec<Verdict>, Failure> {
         let mut candidates = Vec::new();
         for (number, verdict) in verdicts.iter_mut().enumerate() {
@@ -195,7 +197,7 @@ impl<'a> Delivery<'a> {
                 continue;
             };
             let index = index.take();
-            // Mostly it is this very document.
+            // Usually the existing document is an earlier write of the same record.
             *verdict = Verdict::Written;
             candidates.push(Candidate { number, index });
         }
@@ -205,7 +207,7 @@ impl<'a> Delivery<'a> {
         Ok(verdicts)
     }
 
-    /// Decides every entry that can be decided and keeps the others.
+    /// Resolves the entries that have a final outcome and keeps the rest in the bulk for a retry.
     fn judge(&mut self, bulk: &mut Bulk, verdicts: Vec<Verdict>) -> Result<Step> {
         let mut judgement = Judgement::new(&self.policy.refusals, self.contended >= CONTENDED_TRIES);
         let mut verdicts = verdicts.into_iter();
@@ -214,7 +216,7 @@ impl<'a> Delivery<'a> {
                 .next()
                 .is_none_or(|verdict| judgement.is_open(operation, verdict))
         });
-        // What is written is done, even if the task fails of the rest.
+        // Written entries are already marked as done, even if another entry now fails the task.
         if let Some(failure) = judgement.failure {
             return Err(failure);
         }
@@ -238,8 +240,8 @@ impl<'a> Delivery<'a> {
     }
 }
 
-/// Another task writes what is of a partition that is no longer ours, and perhaps something newer; and what a later record
-/// has replaced must not come back.
+/// Drops obsolete entries. A revoked partition now belongs to another task, which may have written newer data. An entry
+/// that a later record superseded must not restore the old document.
 fn leave_void(bulk: &mut Bulk) {
     bulk.retain(|_, operation| {
         let is_void = operation.is_void();

@@ -1,4 +1,4 @@
-//! From a record to an entry of a bulk: what is done to which document, with which version and body.
+//! Converts a record into a bulk entry: the action, document ID, version and body.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -13,22 +13,22 @@ use crate::payload::{self, Style};
 
 const TIMESTAMP: &str = "@timestamp";
 
-/// The longest id that search engines take.
+/// The maximum document ID length that Elasticsearch and OpenSearch accept.
 const MAX_ID_BYTES: usize = 512;
 
-/// Writes records as entries of bulks, by the rules of a configuration.
+/// Serializes records as bulk entries according to the configuration.
 #[derive(Debug)]
 pub(crate) struct Writer {
     rules: Documents,
     hasher: RandomState,
 }
 
-/// Why a record makes no entry.
+/// The reason a record cannot become a bulk entry.
 #[derive(Debug)]
 pub(crate) enum Unwritable {
-    /// It cannot be converted.
+    /// The record cannot be converted.
     Invalid(ConnectorError),
-    /// It can, but every search engine would refuse the document.
+    /// The record can be converted, but any search engine would reject the document.
     Malformed(ConnectorError),
 }
 
@@ -38,13 +38,12 @@ impl From<ConnectorError> for Unwritable {
     }
 }
 
-/// The id of a document.
 enum Id {
-    /// The search engine makes one.
+    /// The search engine generates the ID.
     Generated,
-    /// Of the place of the record in Kafka: no other record has it.
+    /// Built from the record's topic, partition and offset, so it is unique.
     Place,
-    /// Of the record's key: other records may have it too.
+    /// Built from the record's key, which other records may share.
     Key(String),
 }
 
@@ -56,20 +55,20 @@ impl Writer {
         }
     }
 
-    /// Whether records of this topic make mappings of their schemas.
+    /// Whether index mappings are derived from the schemas of this record's topic.
     pub(crate) fn uses_schema(&self, record: &SinkRecord) -> bool {
         let ignored = &self.rules.schema_ignored;
         !ignored.applies(&record.record.topic, record.original_topic())
     }
 
-    /// Whether a record has nothing to write: its value is null, and so it is left out.
+    /// Whether the record is a tombstone that should be skipped.
     fn is_left_out(&self, record: &SinkRecord) -> Result<bool> {
         if !record.record.value.is_null() {
             return Ok(false);
         }
         match self.rules.null_values {
             NullValues::Ignore => Ok(true),
-            // Without a key nobody knows what to delete.
+            // Without a key there is no document to delete.
             NullValues::Delete => Ok(record.record.key.is_null()),
             NullValues::Fail => Err(ConnectorError::data(
                 "the record has no value; set `behavior.on.null.values` to `delete` to delete the document of its key, or to `ignore`",
@@ -77,10 +76,10 @@ impl Writer {
         }
     }
 
-    /// Appends the action and the document of a record to the body of a bulk. `None` when there is nothing to write.
+    /// Appends a record's action line and document to a bulk body. Returns `None` if there is nothing to write.
     ///
     /// # Errors
-    /// Why the record makes no document. What was appended until then is for the caller to cut off.
+    /// Fails if the record cannot become a document. The caller must truncate any partial output.
     pub(crate) fn append(
         &self,
         out: &mut Vec<u8>,
@@ -129,7 +128,7 @@ impl Writer {
         }
     }
 
-    /// What a search engine refuses is found here: there it would take the whole bulk with it.
+    /// Rejects entries that would make the search engine fail the whole bulk request.
     fn check_acceptable(&self, record: &SinkRecord, id: &Id) -> Result<(), Unwritable> {
         if matches!(id, Id::Key(key) if key.len() > MAX_ID_BYTES) {
             return Err(Unwritable::Malformed(ConnectorError::data(format!(
@@ -166,7 +165,7 @@ impl Writer {
             return key_text(&record.record.key).map(Id::Key);
         }
         match self.rules.id_without_key {
-            // What is deleted or merged needs a name.
+            // Deletes and upserts need a document ID.
             IdWithoutKey::Generated if record.record.value.is_null() => Ok(Id::Place),
             IdWithoutKey::Generated if self.rules.write_method == WriteMethod::Upsert => Ok(Id::Place),
             IdWithoutKey::Generated => Ok(Id::Generated),
@@ -175,7 +174,7 @@ impl Writer {
         }
     }
 
-    /// The external version: only with keys as ids, and never for documents that are merged.
+    /// Returns the external version. Only documents with key-based IDs have one, and upserts never do.
     fn version(&self, record: &SinkRecord, id: &Id, target: &Target) -> Result<Option<i64>> {
         if !matches!(id, Id::Key(_))
             || target.is_data_stream
@@ -206,10 +205,11 @@ impl Writer {
 
     fn version_type(&self) -> &'static [u8] {
         if self.rules.version_header.is_some() {
-            // Of two records that the user gives the same version, the first stays.
+            // If the user gives two records the same version, the first one wins.
             return b"external";
         }
-        // A change by hand raises the version by one, perhaps to this very offset; only a higher one may be of a later record.
+        // A manual edit increments the version, possibly to exactly this offset. Only a higher version can come from a
+        // later record.
         b"external_gte"
     }
 
@@ -262,7 +262,7 @@ impl Writer {
         match &self.rules.routing {
             Routing::None => Ok(None),
             Routing::Key => key_text(&record.record.key).map(Some),
-            // A tombstone has no value to take it from.
+            // A tombstone has no value to read the routing from.
             Routing::Value(_) if record.record.value.is_null() => Ok(None),
             Routing::Value(path) => {
                 let found = path
@@ -315,7 +315,7 @@ impl Writer {
             out.push(b'}');
             return Ok(());
         }
-        // The document's own timestamp gives way, unless it is what the user wants.
+        // Omit the document's own `@timestamp` here. It is written below if the configuration keeps it.
         payload::write_members(out, schema, value, style, Some(TIMESTAMP))?;
         if out.len() > start {
             out.push(b',');

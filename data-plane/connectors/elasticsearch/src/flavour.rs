@@ -1,11 +1,12 @@
-//! The connectors whose configurations are understood, and what differs between them: names of keys, defaults, classes.
+//! The Java connectors whose configurations are supported, and their differences in key names, defaults and class
+//! names.
 
 use towpath_connect::ConfigMap;
 
-/// The connector of the Aiven fork of Confluent's version 5; an alias of [`Flavour::Confluent`] with an old default.
+/// The class of Aiven's fork of Confluent's version 5. It is an alias of [`Flavour::Confluent`] with one older default.
 pub(crate) const AIVEN_ELASTICSEARCH: &str = "io.aiven.connect.elasticsearch.ElasticsearchSinkConnector";
 
-/// Whose keys a configuration uses.
+/// Which Java connector's keys a configuration uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flavour {
     /// Confluent's Elasticsearch sink.
@@ -22,7 +23,7 @@ impl Flavour {
         }
     }
 
-    /// The key that says whether documents are replaced or merged.
+    /// The key that selects whether documents are replaced or merged.
     pub(crate) fn write_method_key(self) -> &'static str {
         match self {
             Self::Confluent => "write.method",
@@ -30,7 +31,7 @@ impl Flavour {
         }
     }
 
-    /// What comes before the standard `ssl.…` keys.
+    /// The prefix of the standard `ssl.*` keys.
     pub(crate) fn tls_prefix(self) -> &'static str {
         match self {
             Self::Confluent => "elastic.https.",
@@ -38,7 +39,7 @@ impl Flavour {
         }
     }
 
-    /// Puts in the defaults that depend on the class name in the configuration.
+    /// Adds the defaults that depend on `connector.class`.
     pub(crate) fn with_class_defaults(self, config: &ConfigMap) -> ConfigMap {
         const NULL_VALUES: &str = "behavior.on.null.values";
         let mut config = config.clone();

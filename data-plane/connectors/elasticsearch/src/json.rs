@@ -1,12 +1,12 @@
-//! Writes JSON tokens into a buffer, by hand: documents are most of what a task does.
+//! Writes JSON tokens directly into a buffer, because serializing documents is most of a task's work.
 
-/// Appends `text` with its quotes.
+/// Appends `text` as a quoted and escaped JSON string.
 pub(crate) fn string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     let bytes = text.as_bytes();
     let mut written = 0;
     for (index, &byte) in bytes.iter().enumerate() {
-        // Everything but quotes, backslashes and control characters stands for itself in UTF-8.
+        // Only quotes, backslashes and control characters need escaping.
         if byte >= 0x20 && byte != b'"' && byte != b'\\' {
             continue;
         }
@@ -36,12 +36,11 @@ fn escape(out: &mut Vec<u8>, byte: u8) {
     }
 }
 
-/// Appends an integer.
 pub(crate) fn integer(out: &mut Vec<u8>, number: impl itoa::Integer) {
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// Appends a number; what JSON has no number for is text, as Jackson has it.
+/// Appends a float. NaN and infinities are written as strings, as Jackson does.
 pub(crate) fn float<F: ryu::Float + Into<f64> + Copy>(out: &mut Vec<u8>, number: F) {
     let wide: f64 = number.into();
     if wide.is_finite() {

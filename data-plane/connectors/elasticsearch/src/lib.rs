@@ -1,5 +1,5 @@
-//! The Elasticsearch and OpenSearch sink: records become documents, in bulks, each written once however often it has to
-//! be sent. Understands the configurations of Confluent's and Aiven's connectors.
+//! The Elasticsearch and OpenSearch sink connector. It writes records as documents in bulk requests, and retries do not
+//! create duplicates. It accepts the configurations of Confluent's and Aiven's connectors.
 
 mod bulk;
 mod client;
@@ -39,7 +39,7 @@ pub fn plugins() -> Vec<Plugin> {
     vec![
         Plugin {
             class: "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
-            // An alias, since a plugin of its own would take the short name away from both.
+            // Registered as an alias, because a separate plugin would make the short name ambiguous.
             aliases: &[AIVEN_ELASTICSEARCH],
             version: VERSION,
             config_def: config::keys::confluent,

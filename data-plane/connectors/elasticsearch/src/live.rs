@@ -1,4 +1,4 @@
-//! Asks the search engine whether it can be used with a configuration, before a connector is made of it.
+//! Validates a configuration against the live search engine before a connector is created.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use towpath_connect::error::Chain;
 use crate::client::{Answer, Body, Client, Failure, Request, shown};
 use crate::config::Settings;
 
-/// The whole check takes at most this long: somebody waits for the answer.
+/// The time limit for the whole check, which runs while a user waits.
 const DEADLINE: Duration = Duration::from_secs(8);
-/// The first Elasticsearch with data streams.
+/// The first Elasticsearch version that supports data streams.
 const DATA_STREAMS_SINCE: (u32, u32) = (7, 9);
 
-/// What is wrong, and with which keys.
+/// A validation error and the keys it applies to.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) keys: Vec<&'static str>,
@@ -29,7 +29,8 @@ impl Problem {
     }
 }
 
-/// Checks that the addresses answer, the login is right, and that there are data streams if they are wanted.
+/// Checks that the search engine is reachable, accepts the credentials, and supports data streams if they are
+/// configured.
 pub(crate) async fn check(settings: &Settings) -> Result<(), Problem> {
     let client = Client::new(&settings.connection)
         .map_err(|error| Problem::new(&["connection.url"], Chain(&error).to_string()))?;
@@ -45,7 +46,7 @@ pub(crate) async fn check(settings: &Settings) -> Result<(), Problem> {
     }
 }
 
-/// One address that works is enough: the others may be down at the moment.
+/// Tries each URL in turn. One working URL is enough, since the others may be temporarily down.
 async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Problem> {
     let request = Request {
         method: &Method::GET,
@@ -82,7 +83,7 @@ fn untrusted(failure: &Failure) -> Problem {
 
 fn judge(address: &str, answer: &Answer, settings: &Settings) -> Result<(), Problem> {
     match (answer.status, &settings.connection.credentials) {
-        // 403: logged in, but not allowed to look at the start page, which is not needed.
+        // 403 means that the user is authenticated but may not read `/`, which the connector does not need.
         (200..=299 | 403, _) => version(answer, settings),
         (401, Some(login)) => Err(Problem::new(
             &["connection.username", "connection.password"],
@@ -110,7 +111,7 @@ fn version(answer: &Answer, settings: &Settings) -> Result<(), Problem> {
     }
     let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     let version = &body["version"];
-    // OpenSearch had them from its first release on.
+    // Every OpenSearch release supports data streams.
     if version["distribution"] == "opensearch" {
         return Ok(());
     }

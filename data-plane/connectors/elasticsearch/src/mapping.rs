@@ -1,4 +1,4 @@
-//! The mapping of an index that is made of a schema.
+//! Derives an index mapping from a Connect schema.
 
 use serde_json::{Map as Object, Value as Json, json};
 use towpath_connect::data::{Schema, Type, Value, logical};
@@ -6,13 +6,13 @@ use towpath_connect::{ConnectorError, Result};
 
 use crate::payload::{self, Style};
 
-/// A text field can also be sorted and counted by up to this many characters.
+/// The maximum length, in characters, of text that is also indexed as a keyword for sorting and aggregation.
 const KEYWORD_LENGTH: u32 = 256;
 
-/// The body of a request that sets the mapping for values of `schema`.
+/// Returns the request body that sets the mapping for values of `schema`.
 ///
 /// # Errors
-/// `Data` when such values make no documents.
+/// `Data` if such values cannot be documents.
 pub(crate) fn of_schema(schema: &Schema) -> Result<Json> {
     match schema.kind() {
         Type::Struct | Type::Map => field(schema),
@@ -41,7 +41,7 @@ fn field(schema: &Schema) -> Result<Json> {
                         .zip(schema.key_schema().into_iter().chain(schema.value_schema())),
                 );
             }
-            // A search engine has no arrays: any field may have several values.
+            // Mappings have no array type, because any field can hold multiple values.
             Type::Array => {
                 return schema
                     .value_schema()
@@ -86,7 +86,7 @@ fn properties<'a>(fields: impl Iterator<Item = (&'a str, &'a std::sync::Arc<Sche
     Ok(json!({ "properties": fields }))
 }
 
-/// The default as it would stand in a document.
+/// Returns the default value as it would be serialized in a document.
 fn null_value(schema: &Schema, default: &Value) -> Result<Json> {
     let mut text = Vec::new();
     payload::write(

@@ -1,35 +1,33 @@
-//! Which index or data stream a record goes to. Names come from the topic after transforms; the one before them is
-//! looked at only where the user listed topics.
+//! Chooses the index or data stream for a record. Names derive from the topic after transforms. The original topic is
+//! used only to match explicit topic mappings.
 
 use std::sync::Arc;
 
-/// The longest name of an index.
 const MAX_INDEX_NAME: usize = 255;
-/// The longest namespace of a data stream.
 const MAX_NAMESPACE: usize = 100;
 
-/// What a record is written to.
+/// The index or data stream that a record is written to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) name: Arc<str>,
-    /// Data streams only take new documents, with `@timestamp`.
+    /// Data streams accept only new documents, and each needs `@timestamp`.
     pub(crate) is_data_stream: bool,
     pub(crate) creation: Creation,
 }
 
-/// What is made before the first record goes there.
+/// The resource to create before the first record is written to a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Creation {
-    /// Nothing: the user says that it exists.
+    /// Nothing is created, because the configuration declares that the target exists.
     Nothing,
     Index,
-    /// A data stream, and the index template it needs with this timestamp field if the user has none.
+    /// A data stream. If the user has no index template, `template` is the timestamp field of the one to create.
     DataStream {
         template: Option<Arc<str>>,
     },
 }
 
-/// How the user wants data streams to be called.
+/// The configured naming scheme for data streams.
 #[derive(Clone, Debug)]
 pub(crate) enum DataStreams {
     /// `kind-dataset-namespace`.
@@ -45,7 +43,7 @@ pub(crate) enum DataStreams {
     },
 }
 
-/// Indexes, data streams or aliases that exist, by topic.
+/// Existing indexes, data streams or aliases, by topic.
 #[derive(Clone, Debug)]
 pub(crate) struct Existing {
     pub(crate) names: Vec<(String, String)>,
@@ -55,15 +53,15 @@ pub(crate) struct Existing {
 /// The naming rules of a task.
 #[derive(Clone, Debug)]
 pub(crate) struct Naming {
-    /// Indexes by topic.
+    /// Explicit `(topic, index)` mappings.
     pub(crate) indexes: Vec<(String, String)>,
     pub(crate) existing: Option<Existing>,
     pub(crate) data_streams: Option<DataStreams>,
 }
 
 impl Naming {
-    /// The target of a record of `topic`, which was called `original` when it was consumed. `None` when what exists
-    /// was not named for this topic.
+    /// Returns the target for a record in `topic`, which was `original` before transforms. Returns `None` if existing
+    /// resources are used and none is mapped to the topic.
     pub(crate) fn target(&self, topic: &str, original: &str) -> Option<Target> {
         if let Some(existing) = &self.existing {
             return Some(Target {
@@ -95,7 +93,7 @@ impl Naming {
         })
     }
 
-    /// Whether any record goes to a data stream.
+    /// Whether records are written to data streams.
     pub(crate) fn uses_data_streams(&self) -> bool {
         self.data_streams.is_some()
             || self
@@ -110,7 +108,7 @@ fn listed<'a>(names: &'a [(String, String)], topic: &str, original: &str) -> Opt
     of(topic).or_else(|| of(original)).map(|(_, name)| name.as_str())
 }
 
-/// The index of a topic: what search engines accept as a name.
+/// Converts a topic name into a valid index name.
 pub(crate) fn index_name(topic: &str) -> String {
     let name: String = topic.to_lowercase().chars().take(MAX_INDEX_NAME).collect();
     let name = name.strip_prefix(['-', '_']).unwrap_or(&name);

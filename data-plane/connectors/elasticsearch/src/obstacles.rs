@@ -1,5 +1,5 @@
-//! What keeps bulks from being written at the moment, in the search engine's words: for the task's status, which would
-//! look healthy otherwise.
+//! Tracks the search engine errors that currently stall bulks. They are reported in the task status, which would
+//! otherwise look healthy.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// What is over sooner is not worth a word.
+/// Stalls shorter than this are not reported.
 const WORTH_TELLING: Duration = Duration::from_secs(2);
 
-/// The obstacles of all bulks of a task.
+/// The current stalls of all of a task's bulks.
 #[derive(Debug, Default)]
 pub(crate) struct Obstacles {
-    /// By the number of the bulk. A std mutex: held for a map operation, never across an await.
+    /// Keyed by bulk number. This is a std mutex because it is held only for a map operation, never across an await.
     met: Mutex<Met>,
 }
 
@@ -28,7 +28,7 @@ impl Obstacles {
         self.met.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// For a bulk that is on its way.
+    /// Returns the handle through which one in-flight bulk reports its stalls.
     pub(crate) fn of_bulk(self: &Arc<Self>) -> Obstacle {
         let mut met = self.met();
         met.next += 1;
@@ -38,13 +38,13 @@ impl Obstacles {
         }
     }
 
-    /// What the oldest bulk that is held up has met.
+    /// Returns the error message of the oldest stalled bulk.
     pub(crate) fn first(&self) -> Option<String> {
         let met = self.met();
         met.by_bulk.values().next().map(|(_, words)| words.clone())
     }
 
-    /// As [`Obstacles::first`], unless it may be over in a moment.
+    /// Like [`Self::first`], but ignores stalls that started only recently.
     pub(crate) fn lasting(&self) -> Option<String> {
         let met = self.met();
         let lasting = |(since, _): &&(Instant, String)| since.elapsed() >= WORTH_TELLING;
@@ -52,7 +52,7 @@ impl Obstacles {
     }
 }
 
-/// What one bulk has met. Dropping it says that there is nothing more.
+/// A handle for reporting one bulk's stall. Dropping it clears the stall.
 #[derive(Debug)]
 pub(crate) struct Obstacle {
     bulk: u64,

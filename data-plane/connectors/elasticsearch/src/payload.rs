@@ -1,5 +1,5 @@
-//! The JSON of a value: as Connect's JsonConverter writes it without schemas, and where schemas are not ignored with
-//! decimals as numbers and maps as the user wants them.
+//! Serializes values as JSON, like Connect's JsonConverter with schemas disabled. Unless schemas are ignored, decimals
+//! become numbers and maps use the configured layout.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,20 +8,19 @@ use towpath_connect::{ConnectorError, Map, Result};
 
 use crate::json;
 
-/// How values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Style {
-    /// Just as JsonConverter does.
+    /// The same output as JsonConverter.
     Plain,
-    /// Values with schemas are made ready for a search engine: decimals become numbers, and maps with text keys are
-    /// objects if `compact_maps`, or else lists of keys and values.
+    /// Values with schemas are adapted for indexing. Decimals become numbers. Maps with string keys become objects if
+    /// `compact_maps` is set, and lists of key-value entries otherwise.
     Prepared { compact_maps: bool },
 }
 
-/// Appends the JSON of a value.
+/// Appends a value as JSON.
 ///
 /// # Errors
-/// `Data` when the value does not fit its schema or has no JSON.
+/// `Data` if the value does not match its schema or has no JSON representation.
 pub(crate) fn write(out: &mut Vec<u8>, schema: Option<&Schema>, value: &Value, style: Style) -> Result<()> {
     if value.is_null() {
         return null(out, schema, style);
@@ -40,7 +39,7 @@ pub(crate) fn write(out: &mut Vec<u8>, schema: Option<&Schema>, value: &Value, s
         Value::Bytes(bytes) => base64(out, bytes),
         Value::Decimal(number) => match (schema, style) {
             (Some(schema), Style::Plain) => base64(out, &logical::decimal_to_bytes(schema, number)?),
-            // All its digits: a search engine keeps them in the document, whatever its index makes of them.
+            // Write every digit. The stored document keeps them even if the indexed field is less precise.
             (Some(_), Style::Prepared { .. }) | (None, _) => {
                 out.extend_from_slice(number.to_string().as_bytes());
             }
@@ -59,10 +58,10 @@ pub(crate) fn write(out: &mut Vec<u8>, schema: Option<&Schema>, value: &Value, s
     Ok(())
 }
 
-/// As [`write()`], for a field that is a point in time whatever the style: a date is not written as a number of days.
+/// Like [`write()`], but writes a date or time as epoch milliseconds in every style, never as a number of days.
 ///
 /// # Errors
-/// As [`write()`].
+/// See [`write()`].
 pub(crate) fn write_time(
     out: &mut Vec<u8>,
     schema: Option<&Schema>,
@@ -78,7 +77,7 @@ pub(crate) fn write_time(
     }
 }
 
-/// Whether a value is a JSON object, as a document must be.
+/// Whether the value serializes to a JSON object, as a document must.
 pub(crate) fn is_document(schema: Option<&Schema>, value: &Value, style: Style) -> bool {
     match value {
         Value::Struct(_) => true,
@@ -87,10 +86,10 @@ pub(crate) fn is_document(schema: Option<&Schema>, value: &Value, style: Style) 
     }
 }
 
-/// Appends the members of a document, without the braces around them and without the field `skip`.
+/// Appends a document's fields, without the enclosing braces and without the field `skip`.
 ///
 /// # Errors
-/// As [`write`].
+/// See [`write()`].
 pub(crate) fn write_members(
     out: &mut Vec<u8>,
     schema: Option<&Schema>,
@@ -108,7 +107,7 @@ pub(crate) fn write_members(
 fn null(out: &mut Vec<u8>, schema: Option<&Schema>, style: Style) -> Result<()> {
     if let Some(schema) = schema {
         match schema.default_value() {
-            // It is what was stored, and the default is not.
+            // Keep the null: it is the stored value, and the default is not.
             _ if schema.is_optional() => {}
             Some(default) if !default.is_null() => return write(out, Some(schema), default, style),
             Some(_) | None => {
@@ -135,12 +134,12 @@ fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
 }
 
-/// `None` when the schema says nothing about dates.
+/// Appends a date or time. Returns `None` if the schema is not a date or time type.
 fn instant(out: &mut Vec<u8>, schema: Option<&Schema>, millis: i64, style: Style) -> Option<Result<()>> {
     // `TimestampConverter` puts timestamps into values that have no schema.
     let number = match schema.map_or(Some(logical::TIMESTAMP), Schema::name)? {
         logical::TIMESTAMP => Ok(millis),
-        // The mapping made of the schema says `date`, and such a field reads numbers as milliseconds.
+        // The derived mapping has the type `date`, which interprets numbers as milliseconds.
         logical::DATE if style != Style::Plain => Ok(millis),
         logical::DATE => logical::date_to_days(millis).map(i64::from),
         logical::TIME => logical::time_to_millis(millis).map(i64::from),
@@ -179,7 +178,7 @@ fn write_fields(out: &mut Vec<u8>, value: &Struct, style: Style, skip: Option<&s
     Ok(())
 }
 
-/// Whether a map is a JSON object; otherwise it is a list of its entries.
+/// Whether a map is written as a JSON object instead of a list of entries.
 fn is_object(schema: Option<&Schema>, map: &Map, style: Style) -> bool {
     let text_keys = match schema.and_then(Schema::key_schema) {
         Some(keys) => keys.kind() == Type::String,
@@ -198,7 +197,7 @@ fn write_map(out: &mut Vec<u8>, schema: Option<&Schema>, map: &Map, style: Style
         out.push(b'}');
         return Ok(());
     }
-    // Prepared values have named parts, so that they can be searched; JsonConverter has pairs.
+    // The prepared style names the key and value so that they are searchable. JsonConverter writes two-element arrays.
     let [open, middle, close]: [&[u8]; 3] = match (style, schema) {
         (Style::Prepared { .. }, Some(_)) => [b"{\"key\":", b",\"value\":", b"}"],
         (Style::Prepared { .. }, None) | (Style::Plain, _) => [b"[", b",", b"]"],

@@ -1,5 +1,5 @@
-//! Makes indexes, data streams and mappings before the first record goes there. Does not wait for a search engine that
-//! is away: the caller hands the error on, and the same records come again.
+//! Creates indexes, data streams and mappings before the first record is written to them. If the search engine is
+//! unavailable, this returns an error instead of waiting, and the runtime redelivers the same records.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -17,31 +17,31 @@ use crate::naming::{Creation, Target};
 use crate::reason::EngineError;
 use crate::retry::{Retries, Trouble};
 
-/// Names kept in mind. A transform that makes a name of each record must not fill the memory; beyond this they are
-/// looked up again.
+/// The maximum number of cached target names. It bounds memory use when a transform gives every record a different
+/// target. Evicted names are looked up again.
 const MAX_KNOWN: usize = 10_000;
-/// Creating an index takes longer than writing to it.
+/// Creating an index takes longer than writing to one.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Knows what is there.
+/// Creates missing targets and caches which ones exist.
 #[derive(Debug)]
 pub(crate) struct Preparation {
     existing: HashSet<Arc<str>>,
     mapped: HashSet<Arc<str>>,
-    /// Names that the search engine does not take, and why.
+    /// Names that the search engine rejected, with the reason.
     impossible: HashMap<Arc<str>, String>,
     max_retries: u32,
     retry_backoff: Duration,
 }
 
-/// Why records cannot be written to a target.
+/// The reason records cannot be written to a target.
 #[derive(Debug)]
 pub(crate) enum Unready {
-    /// The search engine takes no such name, and will not.
+    /// The search engine permanently rejects the name.
     Nameless(String),
-    /// This value makes no mapping; another may.
+    /// No mapping can be derived from this value, although another value may work.
     Unmappable(ConnectorError),
-    /// `Retriable` when the search engine is away or busy; `External` when it refuses.
+    /// `Retriable` if the search engine is unavailable or busy, `External` if it rejected the request.
     Failed(ConnectorError),
 }
 
@@ -62,7 +62,8 @@ impl Preparation {
         }
     }
 
-    /// Keeps what is known within its limit. Between batches only: what a batch needs must be known when it is taken.
+    /// Clears the cache if it exceeds its limit. Call this only between batches, because a batch's targets must stay
+    /// cached until the batch is buffered.
     pub(crate) fn forget_if_many(&mut self) {
         if self.existing.len() + self.impossible.len() > MAX_KNOWN {
             self.existing.clear();
@@ -82,10 +83,10 @@ impl Preparation {
         }
     }
 
-    /// Makes the target if it is not there. With a schema also the mapping, if the index has none.
+    /// Creates the target if it does not exist. Given a schema, also sets the mapping if the index has none.
     ///
     /// # Errors
-    /// Why records cannot be written there, now or ever.
+    /// Fails if records cannot be written to the target, temporarily or permanently.
     pub(crate) async fn ensure(
         &mut self,
         client: &Client,
@@ -126,7 +127,7 @@ impl Preparation {
         let looked_up = self.ask(client, &look_up, &path, None).await?;
         match looked_up.status {
             200..=299 => return Ok(()),
-            // What is wrong with a name is said when it is to be made.
+            // If the name is invalid, the create request below reports why.
             400 | 404 | 405 => {}
             _ => {
                 return Err(refusal(&format!("looking for {what} \"{}\"", target.name), &looked_up).into());
@@ -171,8 +172,8 @@ impl Preparation {
         })
     }
 
-    /// One question, asked again while something is broken on the other side. What takes longer is waited for by the
-    /// caller, so that the task stays able to stop.
+    /// Sends one request and retries internal server errors. Longer outages are left to the caller, so that the task
+    /// can still be stopped.
     async fn ask(
         &self,
         client: &Client,
@@ -213,12 +214,12 @@ impl Preparation {
     }
 }
 
-/// The mapping that a record wants.
+/// The index mapping that a record requires.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Mapping<'a> {
-    /// What the search engine makes of the first documents.
+    /// The search engine infers the mapping from the first documents.
     Dynamic,
-    /// One of the value's schema.
+    /// The mapping is derived from the value's schema.
     OfSchema(Option<&'a Schema>),
 }
 
@@ -228,14 +229,14 @@ fn accepted(answer: &Answer, what: impl FnOnce() -> String) -> Result<(), Unread
     }
     let error = EngineError::of(&answer.body);
     match (answer.status, error.kind.as_str()) {
-        // Another task was faster.
+        // Another task created it first.
         (400, "resource_already_exists_exception" | "index_already_exists_exception") => Ok(()),
         (400, "invalid_index_name_exception") => Err(Unready::Nameless(error.to_string())),
         _ => Err(refusal(&what(), answer).into()),
     }
 }
 
-/// Whether any index behind the name has fields.
+/// Whether any index that the name resolves to has a non-empty mapping.
 fn has_mapping(answer: &Answer) -> bool {
     let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     let mut indexes = body.as_object().into_iter().flat_map(serde_json::Map::values);
@@ -245,7 +246,7 @@ fn has_mapping(answer: &Answer) -> bool {
     })
 }
 
-/// A name in the path of a URL.
+/// Percent-encodes a name for use in a URL path.
 fn encoded(name: &str) -> String {
     url::form_urlencoded::byte_serialize(name.as_bytes())
         .collect::<String>()

@@ -1,23 +1,23 @@
-//! What a search engine says of an error, as it may be shown: cut at a sane length, and without keys and values of records,
-//! which its reasons quote.
+//! Formats search engine errors for display. Reasons are truncated, and the record keys and values that they quote are
+//! removed.
 
 use std::fmt;
 
 use serde::Deserialize;
 
-/// Characters of a reason. Some search engines put whole queries or lists of shards in it.
+/// The maximum length of a reason, in characters. Some search engines include whole queries or shard lists.
 const MAX_LENGTH: usize = 400;
-/// What follows these quotes the record.
+/// The text after any of these markers quotes record data.
 const BEFORE_DATA: &[&str] = &[
     " in document with id ",
     " Preview of field's value",
     " The prefix of the first immense term",
     "]/[",
 ];
-/// Blocks that end when there is room on the disks again: of an index, and of making one.
+/// Cluster blocks that are lifted once disk space is available: the index write block and the index creation block.
 const DISK_BLOCKS: &[&str] = &["/12/", "/10/cluster create-index"];
 
-/// The `error` of an answer, or of one entry of it.
+/// The `error` object of a response or of one bulk item.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(crate) struct EngineError {
     #[serde(rename = "type", default)]
@@ -28,7 +28,7 @@ pub(crate) struct EngineError {
     caused_by: Option<Box<EngineError>>,
 }
 
-/// Older releases, and some answers of newer ones, have just a text.
+/// Older releases, and some responses of newer ones, report the error as a plain string.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Error {
@@ -42,7 +42,7 @@ struct Body {
 }
 
 impl EngineError {
-    /// What the body of an answer says; nothing if it is not a search engine's.
+    /// Parses the error in a response body. An HTML body gives an empty error.
     pub(crate) fn of(body: &[u8]) -> Self {
         match serde_json::from_slice::<Body>(body) {
             Ok(Body {
@@ -54,7 +54,7 @@ impl EngineError {
                 reason,
                 ..Self::default()
             },
-            // A proxy's page says less than its status.
+            // An HTML error page from a proxy adds nothing to the status code.
             Err(_) if body.trim_ascii_start().starts_with(b"<") => Self::default(),
             Err(_) => Self {
                 reason: String::from_utf8_lossy(body).trim().to_owned(),
@@ -63,16 +63,17 @@ impl EngineError {
         }
     }
 
-    /// Whether it refuses writes until its disks have room again.
+    /// Whether the search engine is blocking writes until disk space is freed.
     pub(crate) fn is_full_disk(&self) -> bool {
         self.kind == "cluster_block_exception" && DISK_BLOCKS.iter().any(|block| self.reason.contains(block))
     }
 
-    /// What the reason leaves out: the field is all that it names then, or not even that.
+    /// Returns the nested cause if it adds a detail that the reason lacks. The reason may name only the field, or
+    /// nothing at all.
     fn cause(&self) -> Option<String> {
         let cause = self.caused_by.as_deref()?;
         let first_line = cause.reason.lines().next()?;
-        // The number itself is what is wrong here, and nobody finds it by its field alone.
+        // Include the out-of-range number, because the field name alone is not enough to find it.
         if first_line.contains("out of range") {
             return Some(first_line.to_owned());
         }
@@ -101,7 +102,7 @@ impl fmt::Display for EngineError {
     }
 }
 
-/// A reason up to where it quotes the record, and quoted words before that left out.
+/// Truncates a reason where it starts quoting the record, and masks any quoted strings before that point.
 fn without_data(reason: &str) -> String {
     let ends = BEFORE_DATA.iter().filter_map(|marker| reason.find(marker));
     let about = reason
@@ -116,7 +117,7 @@ fn without_data(reason: &str) -> String {
             shown.push('…');
             return shown;
         };
-        // One character is part of a rule, as in "must not start with '_'".
+        // A single quoted character is part of a rule, as in "must not start with '_'".
         shown.push_str(if quoted.chars().count() > 1 { "…" } else { quoted });
         shown.push(quote);
         rest = next;
@@ -125,7 +126,7 @@ fn without_data(reason: &str) -> String {
     shown
 }
 
-/// The next quotation mark, which no apostrophe is.
+/// Splits the text at the next quotation mark, ignoring apostrophes.
 fn next_quote(text: &str) -> Option<(&str, char, &str)> {
     let mut previous = ' ';
     for (index, character) in text.char_indices() {

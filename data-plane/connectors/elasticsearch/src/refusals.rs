@@ -1,5 +1,5 @@
-//! What becomes of a record that is not written though others are: left out by a setting of this connector, or the end of
-//! the task. The user's `errors.*` keys hear of it either way.
+//! Handles individual records that cannot be written. The connector's settings decide whether the record is skipped or
+//! fails the task. In both cases it is reported to the error handling that the `errors.*` keys configure.
 
 use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, RecordReference, Result, SinkTaskContext};
@@ -9,14 +9,14 @@ use crate::config::{Refused, Settings};
 
 const MALFORMED_ADVICE: &str = "change the document or the index's mapping, or set `behavior.on.malformed.documents` to `warn` to leave such records out";
 
-/// The user's wishes.
+/// Applies the configured behavior to records that cannot be written.
 #[derive(Clone, Debug)]
 pub(crate) struct Refusals {
     context: SinkTaskContext,
     malformed: Refused,
     conflict: Refused,
     invalid: Refused,
-    /// Topics come by a pattern, so that some may be among them that nobody had in mind.
+    /// Whether topics are subscribed by pattern, which may match topics that the user did not intend.
     topics_by_pattern: bool,
     reports_null_values: bool,
 }
@@ -33,18 +33,18 @@ impl Refusals {
         }
     }
 
-    /// The record makes no document.
+    /// Handles a record that cannot be converted to a document.
     ///
     /// # Errors
-    /// What ends the task.
+    /// Returns an error if the task must fail.
     pub(crate) fn invalid(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         self.decide(self.invalid, record, error)
     }
 
-    /// The search engine cannot index the document.
+    /// Handles a document that the search engine cannot index.
     ///
     /// # Errors
-    /// What ends the task.
+    /// Returns an error if the task must fail.
     pub(crate) fn malformed(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         if self.invalid == Refused::Warn || matches!(self.malformed, Refused::Ignore | Refused::Warn) {
             return self.decide(Refused::Warn, record, error);
@@ -53,11 +53,11 @@ impl Refusals {
         self.decide(self.malformed, record, error)
     }
 
-    /// The index takes no document at all. `errors.tolerance` does not cover that; only the connector's own key does, as
-    /// in the Java connectors.
+    /// Handles a record whose index accepts no documents at all. As in the Java connectors, only
+    /// `behavior.on.malformed.documents` can skip it, not `errors.tolerance`.
     ///
     /// # Errors
-    /// What ends the task.
+    /// Returns an error if the task must fail.
     pub(crate) fn unusable_index(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         match self.malformed {
             Refused::Ignore | Refused::Warn => self.decide(self.malformed, record, error),
@@ -65,10 +65,10 @@ impl Refusals {
         }
     }
 
-    /// The record's topic has no index and cannot have one.
+    /// Handles a record whose topic has no index and cannot get one.
     ///
     /// # Errors
-    /// What ends the task.
+    /// Returns an error if the task must fail.
     pub(crate) fn nameless(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         let behavior = if self.topics_by_pattern {
             Refused::Warn
@@ -78,10 +78,10 @@ impl Refusals {
         self.decide(behavior, record, error)
     }
 
-    /// Another record's document is where this one's should be.
+    /// Handles a record whose document ID is already used by another record's document.
     ///
     /// # Errors
-    /// What ends the task.
+    /// Returns an error if the task must fail.
     pub(crate) fn conflict(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         if self.conflict == Refused::Ignore {
             let place = record.place();
@@ -91,7 +91,8 @@ impl Refusals {
         self.decide(self.conflict, record, error)
     }
 
-    /// The record has nothing to write. Only a dead letter topic hears of it: for the log they are too many.
+    /// Handles an ignored tombstone. It is reported only if there is a dead letter topic, because logging each one
+    /// would flood the log.
     pub(crate) fn empty(&self, record: &RecordReference) {
         if self.reports_null_values && record.original().is_some() {
             let error = "the record has no value, and `behavior.on.null.values` is `ignore`";
@@ -99,13 +100,13 @@ impl Refusals {
         }
     }
 
-    /// Leaves a record out, whatever the user has set.
+    /// Skips a record regardless of the configuration.
     pub(crate) fn leave_out(&self, record: &RecordReference, error: ConnectorError) {
         self.context.leave_out(record, error);
     }
 
-    /// The error that ends the task for a record, whatever is tolerated. As with Kafka Connect's connector the record is
-    /// reported all the same, and so becomes a dead letter.
+    /// Returns the error that fails the task, regardless of `errors.tolerance`. As in the Java connector, the record is
+    /// still reported, so it reaches the dead letter queue.
     fn fatal(&self, record: &RecordReference, error: ConnectorError) -> ConnectorError {
         let failure = task_failure(record, &error);
         self.context.report(record, error).err().unwrap_or(failure)
@@ -117,7 +118,8 @@ impl Refusals {
                 self.context.leave_out(record, error);
                 Ok(())
             }
-            // The record is safe there, and the user wants such errors tolerated or not. Without one it would be lost.
+            // A dead letter topic preserves the record, so `errors.tolerance` decides. Without one, skipping would lose
+            // the record.
             Refused::Unsaid if record.original().is_some() => self.context.report_or_fail(record, error),
             Refused::Unsaid | Refused::Fail => Err(self.fatal(record, error)),
         }

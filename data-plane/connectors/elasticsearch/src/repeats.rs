@@ -1,5 +1,5 @@
-//! Tells a record that was written to a data stream before from another one with the same id: the search engine refuses both
-//! alike, so the document that is there is looked at.
+//! Distinguishes a redelivered record from a different record with the same ID in a data stream. The search engine
+//! rejects both with the same error, so the existing document is fetched and compared.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::client::{Answer, Body, Client, Failure, Request};
 
 const PATH: &str = "/_mget?filter_path=docs.found,docs._source";
 
-/// An entry whose document is there already, and the index behind its data stream.
+/// An entry whose document ID already exists, and the data stream's backing index.
 #[derive(Debug)]
 pub(crate) struct Candidate {
     pub(crate) number: usize,
@@ -31,10 +31,11 @@ struct Document {
     source: Option<Json>,
 }
 
-/// The numbers of those candidates whose place another record has taken. What cannot be told counts as written before.
+/// Returns the entry indexes of the candidates whose ID belongs to a different record. Inconclusive candidates count as
+/// already written.
 ///
 /// # Errors
-/// When the search engine did not answer.
+/// Fails if the search engine does not respond.
 pub(crate) async fn taken_by_others(
     client: &Client,
     timeout: Duration,
@@ -77,7 +78,7 @@ pub(crate) async fn taken_by_others(
         .collect())
 }
 
-/// What the action line says of the document's place, and the document. `None` for a deletion.
+/// Parses an entry into its action metadata (index, ID and routing) and its document. Returns `None` for a delete.
 fn parts(bulk: &Bulk, operation: &Operation) -> Option<(Json, Json)> {
     let mut lines = bulk
         .body
@@ -92,7 +93,7 @@ fn is_another(ours: &Json, there: &Document) -> bool {
     let (Some(Json::Object(there)), Json::Object(ours)) = (&there.source, ours) else {
         return false;
     };
-    // An ingest pipeline may have added and removed members.
+    // Compare only shared fields, because an ingest pipeline may have added or removed some.
     ours.iter()
         .any(|(name, value)| there.get(name).is_some_and(|other| other != value))
 }

@@ -1,29 +1,29 @@
-//! When a request is tried again: what kind of failure it was, how long to wait, and when to give up.
+//! The retry policy: failure categories, backoff and retry limits.
 
 use std::time::Duration;
 
 use rand::Rng;
 
-/// The first wait for a search engine that is away or busy, unless the user wants a longer one.
+/// The initial backoff while the search engine is unreachable or busy, unless a longer one is configured.
 const FIRST_WAIT: Duration = Duration::from_millis(100);
-/// The longest such wait: it is asked at least this often whether it takes documents again.
+/// The maximum backoff while the search engine is unreachable or busy, which bounds how late a recovery is noticed.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
-/// The longest wait after something broke, unless the first is longer.
+/// The maximum backoff after an internal server error, unless the initial backoff is longer.
 const LONGEST_BROKEN_WAIT: Duration = Duration::from_secs(60);
 
-/// Why something is to be tried again.
+/// The reason a request is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// It could not be reached, or the connection broke. It is waited for.
+    /// The search engine was unreachable or the connection broke. Retries are unlimited.
     Lost,
-    /// It answered that it, or a part of it, cannot take this now: it starts, has too much to do, or its disk is full. It
-    /// is waited for, since no other try would help a person who has to make room.
+    /// The search engine is temporarily rejecting requests: it is starting, overloaded or out of disk space. Retries
+    /// are unlimited, because an operator may need time to free space.
     Busy,
-    /// It answered that something went wrong inside. That may never end, so tries are counted.
+    /// The search engine reported an internal error. It may be permanent, so retries are limited.
     Broken,
 }
 
-/// The tries of one thing.
+/// The retry state of one operation.
 #[derive(Debug)]
 pub(crate) struct Retries {
     max: u32,
@@ -42,16 +42,16 @@ impl Retries {
         }
     }
 
-    /// Something went through, so what failed before counts no more.
+    /// Resets the retry counters after progress.
     pub(crate) fn progressed(&mut self) {
         (self.waited, self.broken) = (0, 0);
     }
 
-    /// How long to wait before the next try. `None`: no more tries.
+    /// Returns the backoff before the next attempt, or `None` if the retries are exhausted.
     pub(crate) fn next_wait(&mut self, trouble: Trouble) -> Option<Duration> {
         match trouble {
             Trouble::Lost | Trouble::Busy => {
-                // What is broken begins anew when it is back.
+                // After an outage, internal errors get their full retry budget again.
                 self.broken = 0;
                 self.waited = self.waited.saturating_add(1);
                 let first = match trouble {
@@ -70,7 +70,7 @@ impl Retries {
     }
 }
 
-/// Anything from nothing to the doubled wait, so that many tasks do not come back at once.
+/// Returns a random delay between zero and the exponential backoff, so that tasks do not all retry at once.
 fn full_jitter(first: Duration, attempt: u32, longest: Duration) -> Duration {
     let step = first.saturating_mul(1 << (attempt - 1).min(20)).min(longest);
     step.mul_f64(rand::rng().random_range(0.0..=1.0))

@@ -1,4 +1,4 @@
-//! Remembers where the records of each topic go.
+//! Caches the target of each topic.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,19 +7,19 @@ use towpath_connect::{SinkRecord, Topic};
 
 use crate::naming::{Naming, Target};
 
-/// Topics whose target is kept in mind.
+/// The maximum number of topics whose target is cached.
 const MAX_KNOWN_TOPICS: usize = 10_000;
 
-/// The target of each topic that was met.
+/// The targets of the topics seen so far.
 #[derive(Debug, Default)]
 pub(crate) struct Targets {
     known: HashMap<(Topic, Topic), Arc<Target>>,
-    /// Of the record before: records mostly come in runs.
+    /// The previous record's target. Consecutive records usually have the same topic.
     last: Option<(Topic, Topic, Arc<Target>)>,
 }
 
 impl Targets {
-    /// The target of a record. `None` when what exists was not named for its topic.
+    /// Returns a record's target, or `None` if existing resources are used and none is mapped to its topic.
     pub(crate) fn of(&mut self, naming: &Naming, record: &SinkRecord) -> Option<Arc<Target>> {
         let (topic, original) = (&record.record.topic, record.original_topic());
         if let Some((last_topic, last_original, target)) = &self.last

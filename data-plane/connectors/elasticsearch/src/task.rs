@@ -1,4 +1,4 @@
-//! The sink task: makes bulks of records and says which offsets are written.
+//! The sink task. It batches records into bulks and reports which offsets can be committed.
 
 mod take;
 
@@ -25,19 +25,20 @@ use crate::targets::Targets;
 use crate::tracker::Tracker;
 use crate::writer::Writer;
 
-/// `put` waits this long for room; then the same records come again, and in between the task can be stopped.
+/// How long `put` waits for buffer space. It then returns a retriable error, so the task can be stopped before the
+/// records are redelivered.
 const ROOM_WAIT: Duration = Duration::from_secs(2);
-/// How soon they are to come again.
+/// The delay before redelivering records that did not fit in the buffer.
 const ROOM_RETRY: Duration = Duration::from_millis(10);
-/// How soon is looked again whether what holds up documents is over.
+/// How often the task checks whether a stall has cleared.
 const OBSTACLE_RETRY: Duration = Duration::from_millis(500);
-/// How long an asynchronous commit waits for what is on its way: usually all of it arrives, so that after a stop
-/// nothing comes twice, and a search engine that is away holds nobody up.
+/// How long an asynchronous commit waits for in-flight bulks. That is usually enough for all of them, which avoids
+/// redelivery after a stop, yet an unavailable search engine does not block the commit.
 const COMMIT_WAIT: Duration = Duration::from_secs(1);
-/// When no records have come for this long, those that came again after a restart have all been seen.
+/// After this long without records, all records redelivered after a restart are assumed to have arrived.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// The task of a sink connector.
+/// The sink task that writes records to Elasticsearch or OpenSearch.
 #[derive(Debug)]
 pub struct ElasticsearchSinkTask {
     flavour: Flavour,
@@ -57,7 +58,7 @@ struct Started {
     batching: Batching,
     refusals: Refusals,
     write_method_key: &'static str,
-    /// When there were records.
+    /// When `put` last received records.
     last_records_at: Instant,
 }
 
@@ -79,7 +80,7 @@ impl ElasticsearchSinkTask {
 #[async_trait]
 impl SinkTask for ElasticsearchSinkTask {
     async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
-        // The search engine is not asked here: it may be away, and is waited for when there are records.
+        // Do not contact the search engine yet. It may be unavailable, and the task waits for it once records arrive.
         let settings = Settings::read(self.flavour, config)?;
         let client = Arc::new(Client::new(&settings.connection)?);
         let policy = Policy::new(&settings, context.clone());
@@ -124,7 +125,7 @@ impl SinkTask for ElasticsearchSinkTask {
         if !written && task.batching.synchronous {
             warn!("not everything was written within `flush.timeout.ms`; committing what is");
         }
-        // A failure is told by the next put; what is written before it can be committed now.
+        // The next `put` reports any failure. Offsets written before that failure can be committed now.
         Ok(task.tracker.committable(delivered))
     }
 
@@ -158,7 +159,8 @@ impl Started {
         })
     }
 
-    /// While there are no records, a `Retriable` answer is all that shows in the status that documents wait.
+    /// Reports a lasting stall. While no records arrive, only a `Retriable` error can show in the task status that
+    /// documents are waiting.
     fn tell_obstacle(&self) -> Result<()> {
         let Some(obstacle) = self.writer.obstacles().lasting() else {
             return Ok(());
@@ -168,7 +170,7 @@ impl Started {
         Err(ConnectorError::retriable(error).with_source(ConnectorError::external(obstacle)))
     }
 
-    /// Reports records that were dropped for newer documents of others.
+    /// Reports records that were dropped because a newer document from another source exists.
     fn report_conflicts(&mut self, is_idle: bool) -> Result<()> {
         let is_at_end = is_idle && self.last_records_at.elapsed() >= IDLE;
         for (partition, doubt) in self.tracker.unexplained(is_at_end) {

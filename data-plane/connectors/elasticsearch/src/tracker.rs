@@ -1,4 +1,4 @@
-//! Which offsets of a partition are still to be written: what may be committed lies before the first of them.
+//! Tracks the unwritten offsets of each partition. Only offsets before the first unwritten one can be committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,13 +9,13 @@ use towpath_connect::{RecordReference, SinkRecord, Topic, TopicPartition, TopicP
 
 use crate::versions::{Doubt, Versions};
 
-/// How often conflicts that are in doubt are looked at.
+/// How often pending version conflicts are checked.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// One partition, shared by the records of it that are on their way.
+/// The state of one partition, shared by its in-flight records.
 #[derive(Debug, Default)]
 pub(crate) struct Partition {
-    /// A std mutex: held for a set operation, never across an await.
+    /// This is a std mutex because it is held only for a set operation, never across an await.
     state: Mutex<State>,
 }
 
@@ -31,7 +31,7 @@ impl Partition {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A record was taken. `document` stands for its document if the record's offset is the version.
+    /// Marks a record as buffered. `document` is the document's hash if the record's offset is its version.
     pub(crate) fn taken(&self, offset: i64, document: Option<u64>) {
         let mut state = self.state();
         for explained in state.versions.taken(document, offset) {
@@ -40,12 +40,11 @@ impl Partition {
         state.outstanding.insert(offset);
     }
 
-    /// A record is written.
     pub(crate) fn written(&self, offset: i64, document: Option<u64>) {
         self.done(offset, document, Some(offset));
     }
 
-    /// A record will never be written.
+    /// Marks a record that will never be written as done.
     pub(crate) fn given_up(&self, offset: i64, document: Option<u64>) {
         self.done(offset, document, None);
     }
@@ -58,8 +57,8 @@ impl Partition {
         }
     }
 
-    /// A newer version of the record's document is there. The record is done if that is of a record of ours; otherwise it
-    /// waits for [`Tracker::unexplained`].
+    /// Records that a newer version of the record's document exists. If a later record of this partition explains it,
+    /// the record is done. Otherwise it stays pending for [`Tracker::unexplained`].
     pub(crate) fn conflict(&self, document: u64, record: &RecordReference, current: i64) {
         let mut state = self.state();
         if state.versions.conflict(document, record, current, Instant::now()) {
@@ -68,8 +67,8 @@ impl Partition {
         }
     }
 
-    /// Whether a record must not be sent any more: the partition is no longer ours, or a later record of the same document
-    /// is written.
+    /// Whether a record must not be sent, because the partition was revoked or a later record has already written the
+    /// same document.
     pub(crate) fn is_void(&self, offset: i64, document: Option<u64>) -> bool {
         let state = self.state();
         state.closed || document.is_some_and(|document| state.versions.is_overtaken(document, offset))
@@ -80,17 +79,17 @@ impl Partition {
     }
 }
 
-/// The partitions of a task.
+/// Tracks all partitions of a task.
 #[derive(Debug, Default)]
 pub(crate) struct Tracker {
     partitions: BTreeMap<TopicPartition, Arc<Partition>>,
-    /// The partition of the record before: records mostly come in runs.
+    /// The previous record's partition. Consecutive records usually share one.
     last: Option<(Topic, i32, Arc<Partition>)>,
     looked_at: Option<Instant>,
 }
 
 impl Tracker {
-    /// The partition that a record was read from.
+    /// Returns the state of the partition that a record was consumed from.
     pub(crate) fn partition(&mut self, record: &SinkRecord) -> Arc<Partition> {
         let (topic, number) = (record.original_topic(), record.original_partition());
         if let Some((last_topic, last_number, partition)) = &self.last
@@ -108,7 +107,7 @@ impl Tracker {
         Arc::clone(partition)
     }
 
-    /// Forgets partitions. What is on its way of them counts no more.
+    /// Removes revoked partitions. Their in-flight entries become obsolete.
     pub(crate) fn close(&mut self, partitions: &[TopicPartition]) {
         self.last = None;
         for partition in partitions {
@@ -118,8 +117,8 @@ impl Tracker {
         }
     }
 
-    /// Takes the records that were dropped for newer documents which are not of records of ours. With `is_at_end` no more
-    /// records are to come for now.
+    /// Removes and returns the version conflicts that no record of the same partition explains. `is_at_end` means that
+    /// no more records are expected for now.
     pub(crate) fn unexplained(&mut self, is_at_end: bool) -> Vec<(Arc<Partition>, Doubt)> {
         let now = Instant::now();
         if self.looked_at.is_some_and(|before| now < before + LOOK_EVERY) {
@@ -136,7 +135,7 @@ impl Tracker {
         self.partitions.values().flat_map(of).collect()
     }
 
-    /// Of the delivered offsets, those that everything before is written of.
+    /// Caps each delivered offset at the partition's first unwritten record.
     pub(crate) fn committable(&self, delivered: &TopicPartitionOffsets) -> TopicPartitionOffsets {
         let committable = |(key, &next): (&TopicPartition, &i64)| {
             let first = self

@@ -1,6 +1,6 @@
-//! Documents whose version is the offset of the record that wrote them, for one partition: which writes are on their way,
-//! and what a version conflict means. A conflict with a later record of ours is harmless. Any other says that the index has
-//! documents of an earlier topic of this name, or of another topic or partition, and that a change was dropped.
+//! Tracks one partition's in-flight writes to documents versioned by record offset, and classifies version conflicts. A
+//! conflict with a later record of the same partition is harmless. Any other conflict means that a change was dropped,
+//! because the index has documents from an earlier topic with this name, or from another topic or partition.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,45 +8,47 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_connect::RecordReference;
 
-/// After a restart records come again, and the one that a conflict is with may be among the next ones. It comes within
-/// this time: no more is read again than was written between two commits.
+/// How long to wait for the record that explains a conflict. After a restart, that record may be among those still to
+/// be redelivered. Redelivery covers at most one commit interval, so it arrives within this time.
 const COMES_WITHIN: Duration = Duration::from_secs(60);
-/// Conflicts that are looked into at once; with more than that nothing is waited for.
+/// The maximum number of pending conflicts. Above this, they are reported without waiting.
 const MAX_DOUBTS: usize = 100_000;
 
-/// The documents of a partition that are on their way.
+/// The in-flight documents of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
-    /// By a number that stands for the document.
+    /// Keyed by document hash.
     documents: HashMap<u64, Document>,
-    /// The offset that was taken last.
+    /// The offset of the most recently buffered record.
     last: i64,
     doubts: usize,
-    /// There was a conflict with something that is no record of ours, so the next ones are not waited for.
+    /// Whether a conflict with a document from another source was found. Later conflicts are then reported without
+    /// waiting.
     has_strangers: bool,
 }
 
 #[derive(Debug, Default)]
 struct Document {
-    /// Writes that are not decided, with those in doubt.
+    /// The number of unresolved writes, including pending conflicts.
     held: usize,
     newest: i64,
     written: Option<i64>,
     doubts: Vec<Doubt>,
 }
 
-/// A record that was dropped for a newer document which no record explains yet.
+/// A record that lost a version conflict to a newer document that no known record explains yet.
 #[derive(Debug)]
 pub(crate) struct Doubt {
     pub(crate) document: u64,
     pub(crate) record: RecordReference,
-    /// The version that is there.
+    /// The version of the stored document.
     pub(crate) current: i64,
     since: Instant,
 }
 
 impl Versions {
-    /// A record was taken. Answers with the earlier ones that were dropped for this or a later one.
+    /// Registers a buffered record. Returns the pending conflicts of earlier records of the same document, which this
+    /// record explains.
     pub(crate) fn taken(&mut self, document: Option<u64>, offset: i64) -> Vec<Doubt> {
         self.last = offset;
         let Some(document) = document else {
@@ -64,7 +66,7 @@ impl Versions {
         settled
     }
 
-    /// A write is decided.
+    /// Marks a write as resolved.
     pub(crate) fn done(&mut self, document: u64, written: Option<i64>) {
         let Some(state) = self.documents.get_mut(&document) else {
             return;
@@ -76,15 +78,15 @@ impl Versions {
         }
     }
 
-    /// Whether a later record of the document is written, so that this one must not be sent again: a search engine forgets
-    /// the versions of deleted documents after a while, and would make them anew.
+    /// Whether a later record has already written the document, so this one must not be retried. The search engine
+    /// eventually forgets the versions of deleted documents, so a retry could recreate one.
     pub(crate) fn is_overtaken(&self, document: u64, offset: i64) -> bool {
         let written = self.documents.get(&document).and_then(|state| state.written);
         written.is_some_and(|written| written > offset)
     }
 
-    /// The search engine has version `current` of the document, newer than this record. `true` when a later record of ours
-    /// is there or on its way; otherwise it is in doubt, and stays undecided.
+    /// Records that the stored document has version `current`, which is newer than this record. Returns `true` if a
+    /// later record of this partition is written or in flight. Otherwise the conflict stays pending.
     pub(crate) fn conflict(
         &mut self,
         document: u64,
@@ -106,14 +108,15 @@ impl Versions {
         false
     }
 
-    /// Takes the conflicts that no record of ours explains. With `is_at_end` there are no more records to come.
+    /// Removes and returns the conflicts that no record of this partition explains. `is_at_end` means that no more
+    /// records are expected.
     pub(crate) fn unexplained(&mut self, now: Instant, is_at_end: bool) -> Vec<Doubt> {
         if self.doubts == 0 {
             return Vec::new();
         }
         let all = is_at_end || self.has_strangers || self.doubts > MAX_DOUBTS;
         let last = self.last;
-        // What was to come has come: the record of that offset is of another document.
+        // If offset `current` has already been consumed, its record belonged to a different document.
         let is_unexplained =
             |doubt: &Doubt| all || doubt.current <= last || now >= doubt.since + COMES_WITHIN;
         let mut found = Vec::new();

@@ -1,5 +1,5 @@
-//! Takes bulks as they fill up and sends several at once, in a task of its own: so documents go on while the sink task
-//! waits for records. What is held is limited; the sink task waits for room.
+//! Sends bulks concurrently from a background task, so writes continue while the sink task waits for records. The
+//! buffer is bounded, and the sink task waits when it is full.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,24 +16,25 @@ use crate::config::Batching;
 use crate::deliver::{Delivery, Policy};
 use crate::obstacles::Obstacles;
 
-/// What the sink task and the sending task share. A std mutex: held for a few lines, never across an await.
+/// State shared by the sink task and the sender task. It uses a std mutex, which is held briefly and never across an
+/// await.
 #[derive(Debug)]
 struct Shared {
     state: Mutex<State>,
-    /// There is something to send.
+    /// Notified when there are entries to send.
     work: Notify,
-    /// Something was written, or went wrong.
+    /// Notified when a bulk completes or fails.
     progress: Notify,
     limits: Batching,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The bulk that still takes entries.
+    /// The bulk that is still accepting entries.
     open: Option<Bulk>,
-    /// Bulks to be sent, in order.
+    /// Bulks that are ready to send, in order.
     full: VecDeque<Bulk>,
-    /// Entries and bytes that are held, sent or not.
+    /// The number of buffered entries and bytes, including those in flight.
     records: usize,
     bytes: usize,
     failure: Failure,
@@ -43,7 +44,7 @@ struct State {
 enum Failure {
     #[default]
     None,
-    /// Not told yet.
+    /// An error that has not been returned to the sink task yet.
     New(ConnectorError),
     Told,
 }
@@ -54,7 +55,7 @@ impl Shared {
     }
 }
 
-/// The sink task's end. Dropping it ends the sending.
+/// The sink task's handle to the sender task. Dropping it aborts the sender.
 #[derive(Debug)]
 pub(crate) struct Writer {
     shared: Arc<Shared>,
@@ -88,13 +89,13 @@ impl Writer {
         }
     }
 
-    /// What keeps documents from being written.
+    /// The errors that currently stall writes.
     pub(crate) fn obstacles(&self) -> &Obstacles {
         &self.obstacles
     }
 
-    /// Waits until `count` more records may be held, at most until `deadline`. More than may ever be held are taken
-    /// when nothing is.
+    /// Waits until the buffer has space for `count` more records, or until `deadline`. An empty buffer accepts any
+    /// batch, even one that exceeds the limit.
     pub(crate) async fn wait_for_room(&self, count: usize, deadline: Instant) -> bool {
         let has_room = |state: &State| {
             let fits = state.records.saturating_add(count) <= self.shared.limits.buffered;
@@ -103,7 +104,7 @@ impl Writer {
         self.wait_until(has_room, deadline).await
     }
 
-    /// What is held, and the key that does not let it be more.
+    /// Describes the buffer's usage and the setting that limits it.
     pub(crate) fn fullness(&self) -> String {
         let (state, limits) = (self.shared.state(), &self.shared.limits);
         if state.bytes >= limits.buffered_bytes {
@@ -114,7 +115,7 @@ impl Writer {
         format!("{records} records are held, and `max.buffered.records` is {most}")
     }
 
-    /// Sends everything that is held, and waits until it is written, at most until `deadline`.
+    /// Sends all buffered entries and waits until they are written, or until `deadline`.
     pub(crate) async fn flush(&self, deadline: Instant) -> bool {
         {
             let mut state = self.shared.state();
@@ -125,7 +126,7 @@ impl Writer {
         self.wait_until(|state| state.records == 0, deadline).await
     }
 
-    /// `true` once the condition holds; `false` at the deadline or after a failure.
+    /// Returns `true` once the condition holds, or `false` at the deadline or after a failure.
     async fn wait_until(&self, condition: impl Fn(&State) -> bool, deadline: Instant) -> bool {
         loop {
             {
@@ -147,7 +148,7 @@ impl Writer {
     }
 
     /// # Errors
-    /// What went wrong in the background, once; after that only that something did.
+    /// Returns the sender task's error on the first call after a failure, and a generic error on later calls.
     pub(crate) fn check(&self) -> Result<()> {
         let mut state = self.shared.state();
         match std::mem::replace(&mut state.failure, Failure::Told) {
@@ -162,7 +163,7 @@ impl Writer {
         }
     }
 
-    /// Begins to add entries. Nothing is sent of the open bulk until the result is dropped.
+    /// Starts appending entries. The open bulk is not sent until the returned guard is dropped.
     pub(crate) fn fill(&self) -> Filling<'_> {
         let open = self.shared.state().open.take();
         Filling {
@@ -174,13 +175,13 @@ impl Writer {
         }
     }
 
-    /// Ends the sending, whatever is on its way.
+    /// Aborts the sender task, including in-flight requests.
     pub(crate) async fn stop(mut self) {
         self.sending.shutdown().await;
     }
 }
 
-/// Entries being added.
+/// A guard for appending entries. Dropping it hands them to the sender task.
 #[derive(Debug)]
 pub(crate) struct Filling<'a> {
     shared: &'a Shared,
@@ -196,8 +197,8 @@ impl Filling<'_> {
         self.bulk.get_or_insert_with(Bulk::new)
     }
 
-    /// An entry was appended: hands the bulk on if it is full. An entry that must come after another one of the same
-    /// document, or for which there is no room, begins a bulk of its own.
+    /// Accounts for the entry just appended and queues the bulk if it is full. The entry starts a new bulk if it does
+    /// not fit, or if it must follow an earlier entry for the same document.
     pub(crate) fn appended(&mut self) {
         let limits = &self.shared.limits;
         let bulk = self.bulk.get_or_insert_with(Bulk::new);
@@ -234,18 +235,18 @@ impl Drop for Filling<'_> {
     }
 }
 
-/// The sending task: starts bulks and takes up their outcomes until it is aborted.
+/// The sender task. It starts bulk requests and collects their results until it is aborted.
 struct Sender {
     shared: Arc<Shared>,
     client: Arc<Client>,
     policy: Arc<Policy>,
     obstacles: Arc<Obstacles>,
     in_flight: JoinSet<Sent>,
-    /// Of the documents in flight that must not be written out of order.
+    /// The hashes of in-flight documents that must be written in order.
     ids: HashSet<u64>,
 }
 
-/// A bulk that is done with.
+/// The result of a completed bulk.
 struct Sent {
     records: usize,
     bytes: usize,
@@ -266,7 +267,7 @@ impl Sender {
         }
     }
 
-    /// Starts what can be started. Answers when the open bulk has lingered long enough.
+    /// Starts as many bulks as possible. Returns the time at which the open bulk's linger period ends.
     fn start_bulks(&mut self) -> Option<Instant> {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.state();
@@ -289,7 +290,7 @@ impl Sender {
                     .as_ref()
                     .map(|bulk| bulk.opened_at + shared.limits.linger);
             };
-            // An older write to the same document is on its way: this one must not overtake it.
+            // An earlier write to the same document is in flight, and this one must not overtake it.
             if next.ordered_ids().any(|id| self.ids.contains(&id)) {
                 return None;
             }

@@ -1,4 +1,4 @@
-//! The answer to a bulk request: what became of each entry.
+//! Parses the response to a bulk request into an outcome for each entry.
 
 use serde::Deserialize;
 use towpath_connect::{ConnectorError, Result};
@@ -7,7 +7,7 @@ use super::{Action, Operation, Sharing};
 use crate::reason::EngineError;
 use crate::retry::Trouble;
 
-/// Types of errors that say that the document is at fault. The same document would be refused again.
+/// Error types that indicate a malformed document. Retrying the same document would fail again.
 const MALFORMED: &[&str] = &[
     "strict_dynamic_mapping_exception",
     "mapper_parsing_exception",
@@ -16,32 +16,33 @@ const MALFORMED: &[&str] = &[
     "document_parsing_exception",
 ];
 
-/// Reasons of an `illegal_argument_exception` that is about the index, and so hits every document.
+/// Reason prefixes of an `illegal_argument_exception` that is caused by the index and therefore affects every document.
 const INDEX_FAULTS: &[&str] = &[
     "no write index is defined for alias",
     "only write ops with an op_type of create are allowed in data streams",
     "pipeline with id [",
 ];
 
-/// What became of one entry.
+/// The outcome of one bulk entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Written,
-    /// A data stream has a document with this id: perhaps this one, written before. The index is the one behind the stream.
+    /// The data stream already has a document with this ID, possibly from an earlier write of the same record. `index`
+    /// is the stream's backing index.
     Exists {
         index: Option<String>,
     },
-    /// A newer version is there; the number is `i64::MAX` when it is not told.
+    /// A newer version of the document exists. `current` is `i64::MAX` if the response does not report that version.
     Newer {
         current: i64,
     },
-    /// Someone else changed the document at the same moment.
+    /// Another writer changed the document concurrently.
     Contended,
-    /// Not now, and why: the document is not at fault.
+    /// A transient failure that the document did not cause, with its message.
     Hindered(Trouble, String),
-    /// The document is at fault.
+    /// The document itself is invalid.
     Malformed(String),
-    /// The index is at fault, but the Java connectors count the error as a malformed document.
+    /// The index is misconfigured, but the Java connectors classify the error as a malformed document.
     UnusableIndex(String),
     Refused(String),
 }
@@ -51,7 +52,7 @@ pub(crate) struct Response {
     items: Vec<Item>,
 }
 
-/// An object of one member, named after the action.
+/// A JSON object with a single key, the name of the action.
 #[derive(Debug, Deserialize)]
 struct Item {
     #[serde(alias = "create", alias = "update", alias = "delete")]
@@ -67,10 +68,10 @@ struct Outcome {
 }
 
 impl Response {
-    /// Reads an answer to a request of `count` entries.
+    /// Parses the response to a request with `count` entries.
     ///
     /// # Errors
-    /// `External` when it is not the answer to such a request.
+    /// `External` if the body is not a bulk response with that many items.
     pub(crate) fn parse(body: &[u8], count: usize) -> Result<Self> {
         let response: Self = serde_json::from_slice(body).map_err(|cause| {
             ConnectorError::external(
@@ -87,7 +88,7 @@ impl Response {
         )))
     }
 
-    /// What became of each entry, in order.
+    /// Returns the outcome of each entry, in request order.
     pub(crate) fn verdicts(self, operations: &[Operation]) -> Vec<Verdict> {
         let pairs = self.items.into_iter().zip(operations);
         pairs
@@ -100,7 +101,7 @@ fn verdict(outcome: Outcome, operation: &Operation) -> Verdict {
     let error = outcome.error.unwrap_or_default();
     match (outcome.status, operation.entry.action) {
         (200..=299, _) => Verdict::Written,
-        // It is gone, or was never there.
+        // The document was already deleted or never existed.
         (404, Action::Delete) => Verdict::Written,
         (409, _) => conflict(&error, outcome.index, operation.entry.sharing),
         (status, _) => {
@@ -127,7 +128,7 @@ fn is_index_fault(error: &EngineError) -> bool {
 
 fn conflict(error: &EngineError, index: Option<String>, sharing: Sharing) -> Verdict {
     match sharing {
-        // No other record has its id, or it is as the user's versions want it.
+        // Either no other record has this ID, or the user's own versions decided the conflict.
         Sharing::Alone | Sharing::ByOwnVersion => Verdict::Written,
         Sharing::InTurn(_) => Verdict::Contended,
         Sharing::FirstOnly => Verdict::Exists { index },
@@ -137,9 +138,9 @@ fn conflict(error: &EngineError, index: Option<String>, sharing: Sharing) -> Ver
     }
 }
 
-/// The version that is there.
+/// Extracts the stored document's version from the reason of a version conflict.
 fn current_version(reason: &str) -> Option<i64> {
-    // From the end: the reason begins with the id, which may hold anything.
+    // Search from the end, because the reason starts with the document ID, which can contain any text.
     let (_, rest) = reason.rsplit_once("current version [")?;
     rest.split_once(']')?.0.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Taking bulks apart, and reading what became of their entries.
+//! Tests for splitting bulks and parsing the outcome of each entry.
 
 use towpath_connect::{ConnectRecord, SinkRecord, TimestampType, Value};
 
@@ -11,7 +11,7 @@ const ENTRY: Entry = Entry {
     sharing: Sharing::Alone,
 };
 
-/// A bulk whose entries have these texts, at the offsets 0, 1, 2…
+/// Builds a bulk whose entries have these texts, at offsets 0, 1, 2 and so on.
 fn bulk(texts: &[&str], entry: Entry) -> Bulk {
     let record = ConnectRecord::of_value("t".into(), None, Value::Null);
     let record = |offset| SinkRecord::new(record.clone(), 0, offset, TimestampType::CreateTime);

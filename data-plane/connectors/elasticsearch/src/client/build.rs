@@ -1,4 +1,4 @@
-//! The HTTP client that a configuration asks for.
+//! Builds the HTTP client from the connection settings.
 
 use reqwest::ClientBuilder;
 use towpath_connect::{ConnectorError, Password, Result, hosts};
@@ -14,7 +14,7 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
         .connect_timeout(connection.connect_timeout)
         .pool_idle_timeout(connection.idle_timeout)
         .gzip(connection.compression)
-        // A search engine does not send its clients elsewhere, and credentials must not go there.
+        // Search engines do not redirect, and following a redirect could leak credentials.
         .redirect(reqwest::redirect::Policy::none());
     let tls = &connection.tls;
     let builder = proxy(builder, connection.proxy.as_ref())?
@@ -33,7 +33,7 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
 }
 
 fn proxy(builder: ClientBuilder, proxy: Option<&Proxy>) -> Result<ClientBuilder> {
-    // The environment's proxies are for the user's other programs.
+    // Ignore proxy environment variables, which are meant for the user's other programs.
     let builder = builder.no_proxy();
     let Some(Proxy { url, credentials }) = proxy else {
         return Ok(builder);

@@ -1,10 +1,10 @@
-//! Why there is no answer.
+//! Errors for requests that get no response.
 
 use std::error::Error as StdError;
 
 use towpath_connect::ConnectorError;
 
-/// No answer, and why.
+/// The reason a request got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("search engine {address} {problem}")]
 pub(crate) struct Failure {
@@ -17,12 +17,12 @@ pub(crate) struct Failure {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// It may be back later.
+    /// The search engine is unreachable but may recover.
     Lost,
     TimedOut,
-    /// The certificate is not one to trust; a person has to look at that.
+    /// The server certificate is not trusted. An operator has to fix this.
     Untrusted,
-    /// The request cannot be made at all.
+    /// The request could not be built.
     Unusable,
 }
 
@@ -43,7 +43,7 @@ impl Failure {
             address,
             problem,
             kind,
-            // The URL may hold a password.
+            // The URL may contain a password.
             source: Some(error.without_url()),
         }
     }
@@ -57,22 +57,22 @@ impl Failure {
         }
     }
 
-    /// Whether it is worth waiting for.
+    /// Whether the error is transient, so the request should be retried.
     pub(crate) fn is_lost(&self) -> bool {
         matches!(self.kind, Kind::Lost | Kind::TimedOut)
     }
 
-    /// Whether it was asked and took too long, so that it should be given longer.
+    /// Whether the request was sent but timed out, so a retry needs a longer timeout.
     pub(crate) fn is_timeout(&self) -> bool {
         self.kind == Kind::TimedOut
     }
 
-    /// Whether TLS is the problem.
+    /// Whether the server certificate was rejected.
     pub(crate) fn is_untrusted(&self) -> bool {
         self.kind == Kind::Untrusted
     }
 
-    /// For a caller that does not wait itself.
+    /// Converts the error for callers that do not retry on their own.
     pub(crate) fn into_error(self) -> ConnectorError {
         let message = if self.is_lost() {
             return ConnectorError::retriable("the search engine cannot be reached").with_source(self);
@@ -89,7 +89,7 @@ fn is_untrusted(error: &(dyn StdError + 'static)) -> bool {
     if let Some(tls) = error.downcast_ref::<rustls::Error>() {
         return matches!(tls, rustls::Error::InvalidCertificate(_));
     }
-    // An I/O error hides what is in it: its `source` is the source of that.
+    // `io::Error::source` skips the wrapped error and returns that error's source, so unwrap it explicitly.
     let hidden = error
         .downcast_ref::<std::io::Error>()
         .and_then(std::io::Error::get_ref);

@@ -1,14 +1,14 @@
-//! What single keys cannot show: keys against each other, and keys that cannot be followed.
+//! Validation beyond single values: conflicting keys and unsupported settings.
 
 use towpath_connect::config_def::{ConfigValue, KeyResult};
 
 use super::tls;
 use crate::flavour::Flavour;
 
-/// A key and what is wrong with it.
+/// A configuration key and its error message.
 type Problem = (String, String);
 
-/// Adds what is wrong between keys to their results.
+/// Adds cross-key validation errors to the results of the keys involved.
 pub(crate) fn add_problems(flavour: Flavour, topics: &[String], results: &mut [KeyResult]) {
     let problems = problems(flavour, topics, Values(results));
     for (key, message) in problems {
@@ -18,7 +18,7 @@ pub(crate) fn add_problems(flavour: Flavour, topics: &[String], results: &mut [K
     }
 }
 
-/// The parsed values; a key that could not be read counts as not set.
+/// The parsed configuration values. A key that failed to parse is treated as unset.
 #[derive(Clone, Copy)]
 pub(crate) struct Values<'a>(pub(crate) &'a [KeyResult]);
 
@@ -159,7 +159,7 @@ fn ids(values: Values<'_>, found: &mut Vec<Problem>) {
     }
 }
 
-/// Entries must be `topic:name`.
+/// Checks that every entry of the list has the form `topic:name`.
 fn map_of_topics(key: &str, values: Values<'_>, found: &mut Vec<Problem>) {
     let is_entry = |entry: &String| matches!(entry.split_once(':'), Some((topic, name)) if !topic.trim().is_empty() && !name.trim().is_empty());
     for entry in values.list(key).iter().filter(|entry| !is_entry(entry)) {
@@ -241,7 +241,7 @@ fn confluent_data_streams(values: Values<'_>, found: &mut Vec<Problem>) {
     }
 }
 
-/// The keys with which a flavour names what exists.
+/// The keys that a flavour uses to map topics to existing indexes, data streams or aliases.
 struct Existing {
     usage: &'static str,
     off: &'static str,
@@ -265,7 +265,7 @@ fn existing_resources(keys: &Existing, topics: &[String], values: Values<'_>, fo
     }
     let pairs: Vec<(&str, &str)> = entries.iter().filter_map(|entry| entry.split_once(':')).collect();
     let is_mapped = |topic: &String| pairs.iter().filter(|(from, _)| from.trim() == topic).count() == 1;
-    // With a pattern of topics nobody knows yet which there will be.
+    // With `topics.regex`, the topics are not known in advance.
     let covers_topics = topics.is_empty() || (topics.len() == pairs.len() && topics.iter().all(is_mapped));
     if !covers_topics {
         let message =

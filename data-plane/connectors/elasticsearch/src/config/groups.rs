@@ -1,4 +1,4 @@
-//! The keys that flavours share, by what they are about.
+//! Configuration keys that the flavours share, grouped by subject.
 
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigDef, ConfigKey};
@@ -12,12 +12,12 @@ pub(super) fn text(key: &str, default: &str, doc: &str) -> ConfigKey {
     ConfigKey::string(key).default(default).doc(doc)
 }
 
-/// A text key without a default.
+/// Defines a string key without a default.
 pub(super) fn optional(key: &str, doc: &str) -> ConfigKey {
     ConfigKey::string(key).default_null().doc(doc)
 }
 
-/// One of a few words, in any case.
+/// Defines a key that accepts one of the `allowed` values, case-insensitively.
 pub(super) fn choice(key: &str, default: &str, allowed: &'static [&'static str], doc: &str) -> ConfigKey {
     text(key, default, doc).valid(Validator::OneOfIgnoreCase(allowed))
 }
@@ -206,7 +206,7 @@ pub(super) fn proxy(def: ConfigDef) -> ConfigDef {
         )
 }
 
-/// The standard keys of Kafka clients, as far as they can be followed.
+/// Defines the supported subset of the standard Kafka client `ssl.*` keys.
 pub(super) fn tls(def: ConfigDef, prefix: &str) -> ConfigDef {
     let key = |name: &str| format!("{prefix}ssl.{name}");
     let path = |name: &str, doc: &str| ConfigKey::string(key(name)).default_null().low().doc(doc);
@@ -292,7 +292,7 @@ pub(super) fn external(def: ConfigDef) -> ConfigDef {
     )
 }
 
-/// Keys that later releases dropped and that people still have.
+/// Defines keys that later releases of the Java connectors removed but existing configurations still contain.
 pub(super) fn legacy(def: ConfigDef) -> ConfigDef {
     def.define(
         text(

@@ -9,14 +9,14 @@ use super::groups::{
 use super::{unsupported, valid};
 use crate::flavour::Flavour;
 
-/// What can be done with a record that is not written, for keys that are not Confluent's.
+/// The allowed behaviors for a record that cannot be written. Confluent's own keys use a different list.
 const REFUSED: &[&str] = &["ignore", "warn", "fail", "report"];
 const CONFLICT: &str = "What happens when another record's document is where the record's should be.";
 const MALFORMED: &str = "What happens to a record that the search engine cannot index.";
 const WRITE_METHOD: &str =
     "Whether a document is replaced (insert) or merged with the one that is there (upsert).";
 
-/// Confluent's keys.
+/// The keys of Confluent's Elasticsearch sink.
 pub(crate) fn confluent() -> ConfigDef {
     let flavour = Flavour::Confluent;
     let def = conversion(batching(connection(ConfigDef::new()), "180000"), "FAIL")
@@ -75,7 +75,7 @@ fn confluent_data_streams(def: ConfigDef) -> ConfigDef {
         )
 }
 
-/// Aiven's keys.
+/// The keys of Aiven's OpenSearch sink.
 pub(crate) fn opensearch() -> ConfigDef {
     let flavour = Flavour::OpenSearch;
     let def = conversion(batching(connection(ConfigDef::new()), "10000"), "ignore")

@@ -1,4 +1,4 @@
-//! Defaults, checks between keys, and that no secret is shown.
+//! Tests for defaults, cross-key validation and the masking of secrets.
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn config(keys: &[(&str, &str)]) -> ConfigMap {
     config
 }
 
-/// Every problem, as `key: message`.
+/// Returns every validation error as `key: message`.
 fn problems(flavour: Flavour, keys: &[(&str, &str)]) -> Vec<String> {
     let results = validate(flavour, &definition(flavour), &config(keys));
     let of = |result: KeyResult| {
@@ -256,7 +256,7 @@ fn no_secret_is_shown() {
     assert_eq!(crate::client::shown(&settings.connection.urls[0]), "http://h:1");
 }
 
-/// A configuration with these stores, by their paths from this crate.
+/// Builds a configuration with this trust store and key store. Paths are relative to the crate root.
 fn with_stores(trust: &str, identity: &str, passwords: [&str; 2]) -> ConfigMap {
     let path = |name: &str| format!("{}/{name}", env!("CARGO_MANIFEST_DIR"));
     let mut config = config(&[

@@ -1,5 +1,5 @@
-//! The TLS keys, which are those of Kafka clients under a prefix: what they ask for, read from stores of any kind that Java
-//! programs use, or from texts in PEM.
+//! Parses the TLS keys, which are the Kafka client `ssl.*` keys with a prefix. Keys and certificates come from any of
+//! Java's store formats or from inline PEM.
 
 use towpath_connect::{ConfigMap, ConnectorError, Password, Result};
 use towpath_key_stores::{Problem, client_identity, trusted_authorities};
@@ -7,18 +7,18 @@ use towpath_key_stores::{Problem, client_identity, trusted_authorities};
 use super::check::Values;
 use crate::flavour::Flavour;
 
-/// How the server is checked, and who we are.
+/// Settings for server verification and client authentication.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tls {
-    /// Authorities to trust instead of the usual ones, in DER.
+    /// DER-encoded CA certificates to trust instead of the default roots.
     pub(crate) authorities: Option<Vec<Vec<u8>>>,
-    /// Our private key and certificates, in PEM.
+    /// The client's private key and certificate chain, in PEM.
     pub(crate) identity: Option<Password>,
     pub(crate) check_host_name: bool,
     pub(crate) trust_all: bool,
 }
 
-/// Whether any TLS key says something beyond its default.
+/// Whether any TLS key has a non-default value.
 pub(crate) fn is_configured(flavour: Flavour, values: Values<'_>) -> bool {
     let prefix = flavour.tls_prefix();
     let set = |name: &str| values.text(&format!("{prefix}ssl.{name}")).is_some();
@@ -36,7 +36,7 @@ pub(crate) fn is_configured(flavour: Flavour, values: Values<'_>) -> bool {
         || !values.is(&format!("{prefix}ssl.endpoint.identification.algorithm"), "https")
 }
 
-/// Checks that stores can be read.
+/// Checks that the trust store and the key store are readable.
 pub(super) fn check(flavour: Flavour, values: Values<'_>) -> Result<(), (String, String)> {
     let prefix = flavour.tls_prefix();
     let get = |name: &str| values.text(&format!("{prefix}{name}")).map(str::trim);
@@ -46,7 +46,7 @@ pub(super) fn check(flavour: Flavour, values: Values<'_>) -> Result<(), (String,
     Ok(())
 }
 
-/// What the keys ask for.
+/// Reads the TLS settings and loads the stores they refer to.
 pub(super) fn read(flavour: Flavour, config: &ConfigMap) -> Result<Tls> {
     let prefix = flavour.tls_prefix();
     let keys = config.with_prefix(prefix);

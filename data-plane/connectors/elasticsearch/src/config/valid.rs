@@ -1,8 +1,8 @@
-//! Checks of single values that are special to this connector.
+//! Validators for individual configuration values that are specific to this connector.
 
 use towpath_connect::config_def::{ConfigValue, invalid};
 
-/// Addresses of search engines.
+/// Validates a non-empty list of HTTP or HTTPS URLs.
 pub(super) fn urls(key: &str, value: &ConfigValue) -> Result<(), String> {
     let ConfigValue::List(urls) = value else {
         return Ok(());
@@ -24,7 +24,8 @@ pub(super) fn urls(key: &str, value: &ConfigValue) -> Result<(), String> {
     ))
 }
 
-/// What is no URL cannot be taken apart as one, but a password in it must not be shown all the same.
+/// Masks the credentials in a URL. Works on the raw text, because an invalid URL cannot be parsed but may still contain
+/// a password.
 fn without_login(url: &str) -> String {
     match (url.split_once("://"), url.rsplit_once('@')) {
         (Some((scheme, _)), Some((_, rest))) => format!("{scheme}://[hidden]@{rest}"),
@@ -33,7 +34,7 @@ fn without_login(url: &str) -> String {
     }
 }
 
-/// A part of the name of a data stream.
+/// Validates the dataset part of a data stream name.
 pub(super) fn dataset(key: &str, value: &ConfigValue) -> Result<(), String> {
     let ConfigValue::String(name) = value else {
         return Ok(());

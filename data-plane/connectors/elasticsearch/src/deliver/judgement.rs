@@ -1,4 +1,4 @@
-//! Decides the entries of an answer, one after the other.
+//! Applies the outcome of each entry in a bulk response.
 
 use towpath_connect::{ConnectorError, Result};
 
@@ -6,16 +6,16 @@ use crate::bulk::{Operation, Verdict};
 use crate::refusals::{Refusals, task_failure};
 use crate::retry::Trouble;
 
-/// What came of the entries that were decided.
+/// The accumulated result of the entries processed so far.
 #[derive(Debug)]
 pub(super) struct Judgement<'a> {
     refusals: &'a Refusals,
-    /// Updates that met others were tried often enough.
+    /// Whether conflicting updates have exhausted their retries.
     gives_up_contended: bool,
     pub(super) written: usize,
-    /// Why entries are to be sent again; what is waited for without a limit comes first.
+    /// Why entries need a retry. Causes with unlimited retries take precedence.
     pub(super) hindrance: Option<(Trouble, String)>,
-    /// What ends the task.
+    /// The first error that fails the task.
     pub(super) failure: Option<ConnectorError>,
 }
 
@@ -30,7 +30,7 @@ impl<'a> Judgement<'a> {
         }
     }
 
-    /// Whether an entry is still to be written after what the search engine said of it.
+    /// Applies the verdict to an entry. Returns `true` if the entry must be sent again.
     pub(super) fn is_open(&mut self, operation: &Operation, verdict: Verdict) -> bool {
         let outcome = match verdict {
             Verdict::Written => {
@@ -66,7 +66,8 @@ impl<'a> Judgement<'a> {
                 self.refusals
                     .unusable_index(&operation.record, ConnectorError::external(error))
             }
-            // A closed, blocked or missing index, or a missing permission: a dead letter would blame the record.
+            // The index is closed, blocked or missing, or a permission is missing. The record is not at fault, so it
+            // does not go to the dead letter queue.
             Verdict::Refused(problem) => {
                 let error =
                     ConnectorError::external(format!("the search engine refused the document: {problem}"));
@@ -82,7 +83,7 @@ impl<'a> Judgement<'a> {
         false
     }
 
-    /// A data stream has another record's document.
+    /// Handles an entry whose ID already belongs to another record's document in the data stream.
     fn exists(&self, operation: &Operation) -> Result<()> {
         let error = "a data stream keeps the first document of an id, and the record's key was there before; set `key.ignore` to `true` to keep every record, or `behavior.on.version.conflict` to `ignore` if the first of each key is enough";
         self.refusals

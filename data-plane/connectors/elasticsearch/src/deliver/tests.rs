@@ -1,4 +1,5 @@
-//! What each answer to a bulk request leads to. No real server is asked: it gives some of these only when it is broken.
+//! Tests how each bulk response is handled. The responses are mocked, because a real server sends some of them only
+//! when it is broken.
 
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ impl Fixture {
         Delivery::new(&self.client, &self.policy, self.obstacles.of_bulk())
     }
 
-    /// A bulk of updates at the offsets 0, 1, 2…
+    /// Builds a bulk of updates at offsets 0, 1, 2 and so on.
     fn bulk(&mut self, count: i64) -> Bulk {
         self.bulk_of(count, Sharing::InTurn(1))
     }
@@ -68,7 +69,7 @@ impl Fixture {
         bulk
     }
 
-    /// Up to where everything is decided.
+    /// Returns the committable offset, before which every entry is resolved.
     fn decided(&self) -> i64 {
         let place = towpath_connect::TopicPartition {
             topic: "t".into(),
@@ -86,7 +87,7 @@ fn answer(status: u16, body: &str) -> Answer {
     }
 }
 
-/// An answer with an entry of each status.
+/// Builds a bulk response with one item per status.
 fn items(statuses: &[u16]) -> Answer {
     let item =
         |status: &u16| format!(r#"{{"update":{{"status":{status},"error":{{"type":"some_exception"}}}}}}"#);
@@ -208,7 +209,7 @@ async fn an_entry_that_met_something_broken_is_sent_again() {
     }
 }
 
-/// A conflict of versions, as an answer for one entry.
+/// Builds a bulk response whose only item is a version conflict.
 fn newer(current: i64, ours: i64) -> Answer {
     let reason = format!(
         "[k]: version conflict, current version [{current}] is higher than the one provided [{ours}]"
@@ -253,12 +254,12 @@ async fn what_a_later_record_has_replaced_is_not_sent_again() {
         .answered(&mut later, &items(&[200]))
         .await
         .unwrap();
-    // Nothing listens there: a request would be tried for ever.
+    // No server listens at the URL, so this would retry forever if it sent a request.
     fixture.delivery().run(earlier).await.unwrap();
     assert_eq!(fixture.decided(), 100);
 }
 
-/// Gives these answers, one after the other, to whoever sends a request.
+/// Serves these responses in order, one per connection.
 async fn serve(listener: &tokio::net::TcpListener, answers: &[Answer]) {
     for answer in answers {
         let (mut connection, _) = listener.accept().await.unwrap();
@@ -345,6 +346,6 @@ async fn a_bulk_of_closed_partitions_is_not_sent() {
         partition: 0,
     };
     fixture.tracker.close(&[place]);
-    // Nothing listens there: a request would be tried for ever.
+    // No server listens at the URL, so this would retry forever if it sent a request.
     fixture.delivery().run(bulk).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! The rows of §6 of the connector's contract: ids, versions and actions.
+//! Tests for the document ID, version and action of each kind of record.
 
 use towpath_connect::{ConfigMap, ConnectRecord, Map, Schema, SchemaBuilder, Struct, TimestampType, Type};
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::config::Settings;
 use crate::flavour::Flavour;
 
-/// A record of topic `Orders`, partition 2, offset 7, with the value `{"n":1}`.
+/// Builds a record in topic `Orders`, partition 2, offset 7, with the value `{"n":1}`.
 fn record(key: Value) -> SinkRecord {
     let value: Map = [(Value::from("n"), Value::Int64(1))].into_iter().collect();
     let mut record = ConnectRecord::of_value("Orders".into(), None, Value::Map(value));

@@ -1,4 +1,4 @@
-//! The mapping of each type of §7 of the connector's contract.
+//! Tests for the index mapping of each Connect type.
 
 use towpath_connect::SchemaBuilder;
 

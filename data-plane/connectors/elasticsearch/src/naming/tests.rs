@@ -1,4 +1,4 @@
-//! The names of §5 of the connector's contract.
+//! Tests for index and data stream names.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The JSON of values, with and without their schemas.
+//! Tests for serializing values as JSON, with and without schemas.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -200,7 +200,7 @@ fn any_value() -> impl Strategy<Value = Value> {
     })
 }
 
-/// What a JSON reader should make of the text.
+/// Whether the parsed JSON represents `value`.
 fn agrees(value: &Value, json: &serde_json::Value) -> bool {
     match (value, json) {
         (Value::Null, json) => json.is_null(),

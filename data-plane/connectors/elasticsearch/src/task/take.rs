@@ -1,4 +1,5 @@
-//! Takes a batch of records: first everything that they need on the other side, then one entry of a bulk for each.
+//! Buffers a batch of records: first creates the indexes and mappings they need, then appends one bulk entry per
+//! record.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::document::Unwritable;
 use crate::prepare::{Mapping, Unready};
 use crate::refusals::{Refusals, task_failure};
 
-/// Why records of a batch cannot be written, by the name of their target.
+/// The reasons that records in a batch cannot be written, by target name.
 pub(super) type Problems = HashMap<Arc<str>, Problem>;
 
 #[derive(Debug)]
@@ -22,7 +23,7 @@ pub(super) enum Problem {
 }
 
 impl Problem {
-    /// Leaves a record out, or ends the task.
+    /// Skips the record or fails the task.
     fn refuse(&self, refusals: &Refusals, record: &SinkRecord) -> Result<()> {
         match self {
             Self::Nameless(reason) => refusals.nameless(
@@ -32,14 +33,15 @@ impl Problem {
                     record.record.topic
                 )),
             ),
-            // The converter and `schema.ignore` do not go together. The Java connectors always fail here too.
+            // The converter produces no usable schema, but `schema.ignore` is off. The Java connectors also always fail
+            // here.
             Self::Unmappable(reason) => Err(task_failure(&record.reference(), &ConnectorError::config(reason.as_str()))),
         }
     }
 }
 
 impl Started {
-    /// Makes what is missing on the other side before anything of the batch is taken.
+    /// Creates missing indexes, data streams and mappings before any record of the batch is buffered.
     pub(super) async fn prepare(&mut self, records: &[SinkRecord]) -> Result<Problems> {
         self.preparation.forget_if_many();
         let mut problems = Problems::new();
@@ -52,7 +54,7 @@ impl Started {
                 continue;
             }
             let schema = record.record.value_schema.as_deref();
-            // The next one without a schema would only be refused again.
+            // This target already failed, and another schemaless record would fail the same way.
             if schema.is_none() && problems.contains_key(&target.name) {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! What may be committed.
+//! Tests for which offsets can be committed.
 
 use proptest::prelude::*;
 use towpath_connect::{ConnectRecord, TimestampType, Value};

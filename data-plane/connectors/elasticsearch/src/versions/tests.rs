@@ -1,4 +1,4 @@
-//! What a version conflict means, record by record.
+//! Tests for classifying version conflicts.
 
 use towpath_connect::{ConnectRecord, SinkRecord, TimestampType, Value};
 

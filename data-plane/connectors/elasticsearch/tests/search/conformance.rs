@@ -1,4 +1,4 @@
-//! Each class of the sink passes the conformance suite.
+//! Runs the conformance suite against each connector class.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use towpath_testkit::conformance;
 
 use crate::harness::{Search, numbered, object};
 
-/// Records as a task gets them when its connector has a dead letter topic.
+/// Builds records as a task receives them when its connector has a dead letter topic.
 fn records(topic: &str) -> Vec<SinkRecord> {
     let with_original = |record: SinkRecord| record.with_original(Arc::default());
     numbered(topic, 0..3).into_iter().map(with_original).collect()

@@ -1,4 +1,4 @@
-//! Records and search engines that do not go together, and what may be committed then.
+//! Tests for records that the search engine rejects, and for the offsets that can be committed afterwards.
 
 use serde_json::json;
 use towpath_connect::error::Chain;
@@ -6,7 +6,7 @@ use towpath_connect::{ErrorKind, SinkRecord, Value};
 
 use crate::harness::{AIVEN, Search, Sink, numbered, object, place, record};
 
-/// Ten documents, of which the fifth does not fit the mapping that the first makes.
+/// Builds ten records. The fifth does not match the mapping inferred from the first.
 fn one_malformed(topic: &str) -> Vec<SinkRecord> {
     let mut records = numbered(topic, 0..10);
     records[4].record.value = object(&[("n", "tell-nobody".into())]);
@@ -39,7 +39,7 @@ async fn a_malformed_document_is_left_out_if_the_user_wants_that() {
         let search = Search::shared("malformed-out").await;
         let mut sink = Sink::start(&search.config(&[("behavior.on.malformed.documents", behavior)])).await;
         let mut records = one_malformed(&search.index);
-        // Not even an object: every search engine would refuse the whole bulk.
+        // This value is not a JSON object, so sending it would fail the whole bulk.
         records[6].record.value = "plain text".into();
         sink.put(&records).await.unwrap();
         sink.finish().await.unwrap();
@@ -241,7 +241,7 @@ async fn a_record_after_a_change_by_hand_is_written() {
     let mut sink = Sink::start(&search.config(&[("behavior.on.null.values", "delete")])).await;
     sink.put(&[version(0)]).await.unwrap();
     sink.finish().await.unwrap();
-    // Each change by hand raises the document's version by one: to the offset of the next record.
+    // Each manual edit increments the document's version, here to the next record's offset.
     let deleted = search.request("DELETE", &format!("/{topic}/_doc/k"), None).await;
     assert_eq!(deleted["_version"], json!(1), "{deleted}");
     sink.put(&[version(1)]).await.unwrap();
@@ -283,7 +283,7 @@ async fn a_topic_that_was_made_anew_is_noticed() {
     .await
     .unwrap();
     sink.finish().await.unwrap();
-    // The same topic by name, from its beginning.
+    // Simulate a recreated topic: the name is the same, but offsets restart at 0.
     let mut sink = Sink::start(&search.config(&[("behavior.on.null.values", "delete")])).await;
     let deletion = record(topic, 2, "c".into(), Value::Null);
     sink.put(&[of(0, "a", "new"), of(1, "b", "new"), deletion, of(10, "d", "new")])

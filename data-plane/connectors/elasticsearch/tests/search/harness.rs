@@ -1,4 +1,4 @@
-//! A sink task with the loop of the runtime around it, and a look at what the search engine holds.
+//! The test harness: drives a sink task as the runtime does and inspects the search engine's contents.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use towpath_testkit::{Service, Services};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
 
-/// Tests that use the shared server at once. More would only wait for each other and for its disk.
+/// Limits how many tests use the shared server concurrently. More would only contend for the server and its disk.
 static TURNS: Semaphore = Semaphore::const_new(4);
 
-/// A search engine that all tests share, and an index of the test's own.
+/// The shared search engine, and an index that belongs to one test.
 pub(crate) struct Search {
     pub(crate) url: String,
     pub(crate) index: String,
@@ -37,14 +37,14 @@ impl Search {
     pub(crate) fn at(url: &str, test: &str) -> Self {
         Self {
             url: url.to_owned(),
-            // The server may be older than this run.
+            // The name is random because the server may still have indexes from earlier runs.
             index: format!("{test}-{:08x}", rand::random::<u32>()),
             http: reqwest::Client::new(),
             _turn: None,
         }
     }
 
-    /// A configuration that writes to the index, with `more` keys.
+    /// Builds a configuration that writes to the test's index, with the additional keys in `more`.
     pub(crate) fn config(&self, more: &[(&str, &str)]) -> ConfigMap {
         let mut config: ConfigMap = [
             ("connection.url", self.url.as_str()),
@@ -75,12 +75,12 @@ impl Search {
         self.request("GET", path, None).await
     }
 
-    /// The source of a document.
+    /// Returns a document's `_source`.
     pub(crate) async fn document(&self, id: &str) -> Json {
         self.get(&format!("/{}/_doc/{id}", self.index)).await["_source"].clone()
     }
 
-    /// How many documents there are.
+    /// Returns the number of documents in the index.
     pub(crate) async fn count(&self) -> u64 {
         self.get(&format!("/{}/_refresh", self.index)).await;
         self.get(&format!("/{}/_count", self.index)).await["count"]
@@ -108,7 +108,7 @@ impl Search {
         }
     }
 
-    /// Lets the index refuse every write with 429, as a full disk does.
+    /// Sets or clears a block that makes the index reject every write with 429, as a full disk does.
     pub(crate) async fn block(&self, blocked: bool) {
         let value = if blocked { json!(true) } else { json!(null) };
         let settings = json!({ "index.blocks.read_only_allow_delete": value });
@@ -134,12 +134,12 @@ pub(crate) fn connector(class: &str) -> Box<dyn SinkConnector> {
 pub(crate) const CONFLUENT: &str = "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector";
 pub(crate) const AIVEN: &str = "io.aiven.kafka.connect.opensearch.OpensearchSinkConnector";
 
-/// A task and what it was given.
+/// A sink task and the offsets delivered to it.
 pub(crate) struct Sink {
     pub(crate) task: Box<dyn SinkTask>,
     context: SinkTaskContext,
     pub(crate) delivered: TopicPartitionOffsets,
-    /// How often a batch had to come again.
+    /// How many times a batch was redelivered.
     pub(crate) retries: usize,
 }
 
@@ -161,7 +161,7 @@ impl Sink {
         }
     }
 
-    /// Puts until the batch is taken, as the runtime does.
+    /// Retries `put` until the task accepts the batch, as the runtime does.
     pub(crate) async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let end = tokio::time::Instant::now() + DEADLINE;
         loop {
@@ -189,7 +189,7 @@ impl Sink {
         Ok(())
     }
 
-    /// What was reported of single records since the last time: offset, whether a setting leaves it out, and why.
+    /// Returns the records reported since the last call, as `(offset, skipped by a setting, error)`.
     pub(crate) fn reported(&self) -> Vec<(i64, bool, String)> {
         let reported = self.context.take_outgoing().reported.into_iter();
         let told = reported.map(|reported| {
@@ -203,7 +203,7 @@ impl Sink {
         self.task.pre_commit(&self.delivered).await.unwrap()
     }
 
-    /// Commits until this partition is written up to `next`, whatever becomes of others.
+    /// Commits until this partition's offset reaches `next`, ignoring other partitions.
     pub(crate) async fn commits(&mut self, place: &TopicPartition, next: i64) {
         let end = tokio::time::Instant::now() + DEADLINE;
         while self.commit().await[place] != next {
@@ -214,7 +214,7 @@ impl Sink {
         }
     }
 
-    /// Commits until everything that was delivered is written.
+    /// Commits until all delivered records are written.
     pub(crate) async fn finish(&mut self) -> Result<()> {
         let end = tokio::time::Instant::now() + DEADLINE;
         while self.commit().await != self.delivered {
@@ -224,7 +224,7 @@ impl Sink {
         self.poll().await
     }
 
-    /// What the task says that it waits for while there are no records.
+    /// Calls `put` without records until the task returns a retriable error, and returns that error's text.
     pub(crate) async fn waits_for(&mut self) -> String {
         let end = tokio::time::Instant::now() + DEADLINE;
         loop {
@@ -240,7 +240,7 @@ impl Sink {
         }
     }
 
-    /// Puts nothing, as the runtime does when there are no records; what is waited for is no failure.
+    /// Calls `put` without records, as the runtime does when idle. Retriable errors are ignored.
     async fn poll(&mut self) -> Result<()> {
         match self.task.put(&[]).await {
             Err(error) if error.kind() != ErrorKind::Retriable => Err(error),
@@ -248,7 +248,7 @@ impl Sink {
         }
     }
 
-    /// Puts, and waits for the error of the write.
+    /// Writes the records and returns the error that fails the task.
     pub(crate) async fn put_fails(&mut self, records: &[SinkRecord]) -> ConnectorError {
         if let Err(error) = self.put(records).await {
             return error;
@@ -264,7 +264,7 @@ pub(crate) fn place(record: &SinkRecord) -> TopicPartition {
     }
 }
 
-/// A record without schemas.
+/// Builds a schemaless record.
 pub(crate) fn record(topic: &str, offset: i64, key: Value, value: Value) -> SinkRecord {
     let mut record = ConnectRecord::of_value(topic.into(), None, value);
     record.key = key;
@@ -280,7 +280,7 @@ pub(crate) fn object(entries: &[(&str, Value)]) -> Value {
     Value::Map(map)
 }
 
-/// Records `{"n":offset}` with keys of their own.
+/// Builds records with unique keys and the value `{"n":offset}`.
 pub(crate) fn numbered(topic: &str, offsets: std::ops::Range<i64>) -> Vec<SinkRecord> {
     let one = |n: i64| {
         record(

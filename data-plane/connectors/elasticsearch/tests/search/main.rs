@@ -1,5 +1,5 @@
-//! The sink against a real search engine, driven as the runtime drives it: put until it is taken, commit what is
-//! written.
+//! Integration tests against a real search engine. They drive the sink as the runtime does: retry `put` until it
+//! succeeds, then commit the written offsets.
 
 #[cfg(test)]
 mod conformance;

@@ -1,4 +1,4 @@
-//! A search engine that goes away and comes back: everything arrives, nothing twice, and no person is needed.
+//! Tests that the sink recovers from a search engine outage automatically, without losing or duplicating documents.
 
 use serde_json::json;
 use tokio::sync::Mutex;
@@ -9,7 +9,7 @@ use crate::harness::{Search, Sink, numbered, object, record};
 
 const SERVER: &[Service] = &[Service::OpenSearch];
 
-/// One server of its own at a time: each is a JVM that starts twice.
+/// Allows only one private server at a time, because each test starts a JVM twice.
 static ALONE: Mutex<()> = Mutex::const_new(());
 
 #[tokio::test(flavor = "multi_thread")]

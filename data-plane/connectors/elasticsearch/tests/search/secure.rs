@@ -1,4 +1,4 @@
-//! TLS and logging in, against a server that wants both.
+//! Tests against a server that requires TLS and authentication.
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -120,8 +120,8 @@ async fn a_certificate_of_an_unknown_authority_is_not_trusted() {
     assert_eq!(error.kind(), ErrorKind::External, "{}", Chain(&error));
 }
 
-/// A proxy that wants a login and connects everybody to one port of this machine, whatever they asked for. Ends with
-/// the set that it runs in.
+/// Starts a proxy that requires authentication and tunnels every connection to local port `to`, whichever host was
+/// requested. It stops when the returned `JoinSet` is dropped.
 async fn proxy(to: u16) -> (u16, JoinSet<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -139,7 +139,7 @@ async fn connect_through(client: TcpStream, to: u16) {
     let mut client = BufReader::new(client);
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") && client.read_line(&mut head).await.unwrap() > 0 {}
-    // me:pass
+    // The expected credentials are `me:pass`, in lowercased Base64.
     if !head.starts_with("CONNECT ")
         || !head
             .to_lowercase()
@@ -153,7 +153,7 @@ async fn connect_through(client: TcpStream, to: u16) {
     }
     client.write_all(b"HTTP/1.1 200 Connected\r\n\r\n").await.unwrap();
     let mut server = TcpStream::connect(("127.0.0.1", to)).await.unwrap();
-    // Either side may end it at any moment.
+    // Either side may close the connection at any time.
     tokio::io::copy_bidirectional(&mut client, &mut server).await.ok();
 }
 

@@ -1,4 +1,4 @@
-//! Checking a configuration against a live search engine.
+//! Tests for validating a configuration against a live search engine.
 
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::KeyResult;

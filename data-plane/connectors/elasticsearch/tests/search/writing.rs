@@ -1,4 +1,4 @@
-//! What is written where, and how.
+//! Tests for the documents that the sink writes and the indexes they go to.
 
 use serde_json::json;
 use towpath_connect::data::logical;
@@ -49,7 +49,7 @@ async fn an_older_record_that_comes_again_changes_nothing_and_is_no_failure() {
 async fn bulks_that_overtake_each_other_leave_the_newest_and_fail_nothing() {
     let search = Search::shared("overtake").await;
     let topic = &search.index;
-    // As many at once as can be: the search engine takes them in any order.
+    // Maximize concurrency, so that the search engine processes bulks out of order.
     let keys = [("batch.size", "25"), ("max.in.flight.requests", "40")];
     let mut sink = Sink::of_class(AIVEN, &search.config(&keys)).await;
     let update = |n: i64| {
@@ -210,7 +210,7 @@ async fn upserts_merge_documents_in_the_order_of_the_records() {
         ("max.retries", "0"),
     ]);
     let mut sink = Sink::start(&config).await;
-    // Each document gets a field of its own now and then, and `last` every time.
+    // Every update sets `last`, plus a field whose name changes every 300 records.
     let update = |n: i64| {
         let field = format!("f{}", n / 300);
         record(
@@ -353,7 +353,7 @@ async fn bulks_keep_to_their_limits_and_everything_is_written() {
         ("max.buffered.records", "3000"),
     ];
     let mut sink = Sink::start(&search.config(&limits)).await;
-    // Most documents are small; every hundredth is larger than a bulk may be.
+    // Most documents are small, but every hundredth exceeds the bulk size limit.
     let sized = |n: i64| {
         let length = if n % 100 == 0 { 10_000 } else { 50 };
         record(
