@@ -1,4 +1,4 @@
-//! Values without a schema: Confluent's converter writes them as a record that has an optional field for each type.
+//! Schemaless values. Confluent's converter writes them as an `Anything` record with one optional field per type.
 
 use std::sync::LazyLock;
 
@@ -9,21 +9,21 @@ use crate::input::Input;
 use crate::output;
 use crate::schema::{self, AvroSchema};
 
-/// How deep values may be nested.
+/// The maximum nesting depth of a value.
 const MAX_DEPTH: usize = 200;
 
-/// The name of its record.
+/// The full name of the `Anything` record.
 pub(crate) const NAME: &str = "io.confluent.connect.avro.Anything";
-/// The schema, as it has always been registered.
+/// The schema text, exactly as Confluent's converter has always registered it.
 pub(crate) const TEXT: &str = r#"{"type":"record","name":"Anything","namespace":"io.confluent.connect.avro","fields":[{"name":"boolean","type":["null","boolean"],"default":null},{"name":"bytes","type":["null","bytes"],"default":null},{"name":"double","type":["null","double"],"default":null},{"name":"float","type":["null","float"],"default":null},{"name":"int","type":["null","int"],"default":null},{"name":"long","type":["null","long"],"default":null},{"name":"string","type":["null","string"],"default":null},{"name":"array","type":["null",{"type":"array","items":"Anything"}],"default":null},{"name":"map","type":["null",{"type":"array","items":{"type":"record","name":"MapEntry","fields":[{"name":"key","type":"Anything"},{"name":"value","type":"Anything"}]}}],"default":null}]}"#;
-/// Elements that room is made for at once.
+/// The maximum number of elements to preallocate.
 const ROOM: usize = 1024;
-/// The number of its fields.
+/// The number of fields in the `Anything` record.
 const FIELDS: usize = 9;
-/// An entry has two values.
+/// The minimum size of a map entry, which holds two `Anything` values.
 const ENTRY_BYTES: usize = 2 * FIELDS;
 
-/// Whether this is the schema of values without one.
+/// Whether this is the `Anything` schema.
 pub(crate) fn is(schema: &AvroSchema) -> bool {
     static ANYTHING: LazyLock<Option<AvroSchema>> =
         LazyLock::new(|| schema::parse(TEXT, std::iter::empty()).ok());
@@ -82,7 +82,7 @@ pub(crate) fn read(input: &mut Input<'_>) -> Result<Value, Fault> {
     read_nested(input, 0)
 }
 
-/// Should several fields have a value, the first counts.
+/// Reads one `Anything` record. If several fields are set, the first one wins.
 fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, Fault> {
     if depth > MAX_DEPTH {
         return Err(too_deep());
@@ -118,7 +118,7 @@ fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, Fault> {
     Ok(found)
 }
 
-/// The elements of an array or map; each takes at least `least` bytes.
+/// Reads the elements of an array or map. Each element takes at least `least` bytes.
 pub(crate) fn blocks<T>(
     input: &mut Input<'_>,
     least: usize,
@@ -130,7 +130,7 @@ pub(crate) fn blocks<T>(
         if count == 0 {
             return Ok(elements);
         }
-        // The count is only a claim; room beyond this is made as elements come.
+        // The count is untrusted, so cap the preallocation and let the vector grow.
         elements.reserve(count.min(ROOM));
         for _ in 0..count {
             elements.push(read(input)?);

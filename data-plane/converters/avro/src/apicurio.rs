@@ -1,5 +1,5 @@
-//! The keys of Apicurio's AvroConverter. It writes the same messages and its registry has Confluent's API too, so that a
-//! configuration of the one becomes one of the other.
+//! The configuration keys of Apicurio's AvroConverter. It uses Confluent's wire format and its registry also serves
+//! Confluent's API, so its configuration is translated to Confluent's keys.
 
 use towpath_connect::config_def::{ConfigWarning, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectorError, ParsedConfig, Result};
@@ -16,11 +16,11 @@ const CLIENT_SCOPE: &str = "apicurio.registry.auth.client.scope";
 const RETRY_COUNT: &str = "apicurio.registry.retry-count";
 const RETRY_BACKOFF: &str = "apicurio.registry.retry-backoff-ms";
 
-/// Where the registry has its own API, and where Confluent's.
+/// The URL paths of Apicurio's native API and of its Confluent-compatible API.
 const OWN_API: &str = "/apis/";
 const CONFLUENT_API: &str = "/apis/ccompat/v7";
 
-/// Keys that choose between kinds of messages, and the values that give those of Confluent.
+/// Keys that select the wire format, each with its default and the values that match Confluent's format.
 const SAME_MESSAGES: [(&str, &str, &[&str]); 6] = [
     (
         "apicurio.registry.id-handler",
@@ -106,10 +106,11 @@ fn latest_while_registering(config: &ConfigMap) -> Vec<ConfigWarning> {
     Vec::from_iter((is_true(FIND_LATEST) && is_true(AUTO_REGISTER)).then(warning))
 }
 
-/// The same configuration with Confluent's keys. Other keys, such as `schema.registry.ssl.truststore.location`, stay.
+/// Translates a configuration to Confluent's keys. Other keys, such as `schema.registry.ssl.truststore.location`, are
+/// kept unchanged.
 ///
 /// # Errors
-/// `Config` with everything that is wrong.
+/// `Config` listing every problem.
 pub(crate) fn to_confluent(config: &ConfigMap) -> Result<ConfigMap> {
     let parsed = config_def().parse(config)?;
     let mut confluent: ConfigMap = ConfigMap::new();

@@ -1,18 +1,18 @@
-//! Names under which Confluent's converter keeps in Avro what only Connect knows, and the other way round. They are in
-//! schemas that people have registered.
+//! The names that Confluent's converter uses to store Connect-only metadata in Avro schemas, and Avro-only metadata in
+//! Connect schemas. Users' registered schemas contain these names.
 
 use towpath_connect::{Schema, Type};
 
 use crate::settings::Settings;
 
-/// The record of a struct without a name; the second in a schema has a 2 at the end.
+/// The record name for an unnamed struct. The second one in a schema gets the suffix 2, and so on.
 pub(crate) const DEFAULT_RECORD: &str = "io.confluent.connect.avro.ConnectDefault";
-/// The record of an entry of a map whose keys are no text.
+/// The record name for the entries of a map with non-string keys.
 pub(crate) const MAP_ENTRY: &str = "io.confluent.connect.avro.MapEntry";
 pub(crate) const MAP_ENTRY_TYPE: &str = "MapEntry";
 pub(crate) const KEY: &str = "key";
 pub(crate) const VALUE: &str = "value";
-/// The struct of a union, which has a field for each of its types.
+/// The name of the struct that represents a union, with one field per branch.
 pub(crate) const UNION: &str = "io.confluent.connect.avro.Union";
 
 /// Properties of Avro types.
@@ -27,47 +27,48 @@ pub(crate) mod property {
     pub(crate) const LOGICAL_TYPE: &str = "logicalType";
     pub(crate) const SCALE: &str = "scale";
     pub(crate) const PRECISION: &str = "precision";
-    /// Properties that begin with this are parameters in Connect, and the other way round.
+    /// Avro properties with this prefix map to Connect parameters, and vice versa.
     pub(crate) const AVRO_PREFIX: &str = "avro";
 }
 
 /// Parameters of Connect schemas.
 pub(crate) mod parameter {
     pub(crate) const RECORD_DOC: &str = "io.confluent.connect.avro.record.doc";
-    /// Before the name of a field.
+    /// A prefix, followed by the field name.
     pub(crate) const FIELD_DOC: &str = "io.confluent.connect.avro.field.doc.";
-    /// Before the simple name of an enum.
+    /// A prefix, followed by the enum's simple name.
     pub(crate) const ENUM_DOC: &str = "io.confluent.connect.avro.enum.doc.";
     pub(crate) const ENUM_DEFAULT: &str = "io.confluent.connect.avro.enum.default.";
-    /// Marks a default that stood with an Avro field, not with its type.
+    /// Marks a default that was declared on an Avro field instead of on its type.
     pub(crate) const DEFAULT_OF_FIELD: &str = "io.confluent.connect.avro.field.default";
     pub(crate) const ENUM: &str = "io.confluent.connect.avro.Enum";
     pub(crate) const GENERAL_ENUM: &str = "org.apache.kafka.connect.data.Enum";
     pub(crate) const GENERAL_UNION: &str = "org.apache.kafka.connect.data.Union";
-    /// The two names with `discard.type.doc.default`.
+    /// This name and the next are used when `discard.type.doc.default` is set.
     pub(crate) const OLD_RECORD_DOC: &str = "connect.record.doc";
     pub(crate) const OLD_ENUM_DOC: &str = "connect.enum.doc";
     pub(crate) const FIXED_SIZE: &str = "connect.fixed.size";
     pub(crate) const PRECISION: &str = "connect.decimal.precision";
 }
 
-/// The precision of a Decimal that says none.
+/// The precision of a Decimal whose schema does not specify one.
 pub(crate) const DEFAULT_PRECISION: i64 = 64;
 
-/// Whether a struct stands for a union.
+/// Whether a struct represents a union.
 pub(crate) fn is_union(schema: &Schema) -> bool {
     schema.kind() == Type::Struct
         && (schema.name() == Some(UNION) || schema.parameter(parameter::GENERAL_UNION).is_some())
 }
 
-/// Whether a map becomes an Avro map; others become arrays of entries.
+/// Whether a Connect map becomes an Avro map. Other maps become arrays of entries.
 pub(crate) fn has_text_keys(schema: &Schema, settings: &Settings) -> bool {
     schema
         .key_schema()
         .is_some_and(|key| key.kind() == Type::String && (!key.is_optional() || settings.optional_map_keys))
 }
 
-/// The parameter that names an enum and begins those of its symbols, if text of this schema is written as an enum.
+/// If this string schema is written as an enum, returns the parameter that holds the enum's name and prefixes its
+/// symbols.
 pub(crate) fn enum_parameter(schema: &Schema, settings: &Settings) -> Option<&'static str> {
     if schema.kind() != Type::String || !(settings.enhanced || settings.generalized) {
         return None;
@@ -80,7 +81,7 @@ pub(crate) fn enum_parameter(schema: &Schema, settings: &Settings) -> Option<&'s
     wanted.into_iter().find(|name| schema.parameter(name).is_some())
 }
 
-/// The size of bytes that are written as a fixed type.
+/// Returns the size if this bytes schema is written as an Avro `fixed`.
 pub(crate) fn fixed_size(schema: &Schema) -> Option<&str> {
     schema.name()?;
     schema.parameter(parameter::FIXED_SIZE)

@@ -1,4 +1,4 @@
-//! The pieces of an Avro object container file, for sinks that write files. Compression is up to the caller.
+//! Writes the parts of an Avro object container file, for sinks that write files. The caller handles compression.
 
 use towpath_connect::{ConfigDef, ConfigMap, Result, SchemaRef, Value};
 
@@ -7,7 +7,8 @@ use crate::settings::{self, Dialect, Settings};
 use crate::write::{self, Fit, Writer};
 use crate::{anything, from_connect, output, schema};
 
-/// Writes files with one schema: a header, then blocks of values. Each piece ends with the file's sync marker.
+/// Writes container files for one schema: a header followed by blocks of values. The header and each block end with the
+/// file's sync marker.
 #[derive(Debug)]
 pub struct Container {
     schema_text: String,
@@ -15,10 +16,10 @@ pub struct Container {
 }
 
 impl Container {
-    /// `config` may have the converter's keys for mapping schemas, such as `connect.meta.data`.
+    /// `config` may contain the converter's schema mapping keys, such as `connect.meta.data`.
     ///
     /// # Errors
-    /// `Config` for a bad value of such a key, `Data` when Avro cannot express the schema.
+    /// `Config` if such a key has an invalid value, or `Data` if Avro cannot express the schema.
     pub fn new(connect: Option<&SchemaRef>, config: &ConfigMap) -> Result<Self> {
         let Some(connect) = connect else {
             return Ok(Self {
@@ -26,7 +27,7 @@ impl Container {
                 writer: Writer::schemaless(),
             });
         };
-        // Apicurio's dialect is plain Avro; Confluent's leaves out the length of top-level bytes.
+        // Apicurio's dialect is plain Avro. Confluent's omits the length prefix of top-level bytes.
         let settings = Settings::new(
             &settings::define(ConfigDef::new()).parse(config)?,
             Dialect::Apicurio,
@@ -52,7 +53,7 @@ impl Container {
     /// Appends one value.
     ///
     /// # Errors
-    /// `Data` when it does not fit the schema; part of it may have been appended.
+    /// `Data` if the value does not match the schema. Part of it may already have been appended.
     pub fn value(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         self.writer.write(value, out).map_err(Fault::into_error)
     }

@@ -1,4 +1,4 @@
-//! AvroConverter: values as Avro, their schemas in a schema registry.
+//! AvroConverter, which serializes values as Avro and stores their schemas in a schema registry.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,10 +35,10 @@ pub(crate) struct AvroConverter {
 }
 
 impl AvroConverter {
-    /// A converter with this configuration, in Confluent's keys.
+    /// Creates a converter from a configuration that uses Confluent's keys.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub(crate) fn new(config: &ConfigMap, role: ConverterRole, dialect: Dialect) -> Result<Self> {
         let settings = Settings::new(&config_def().parse(config)?, dialect);
         let format = Format {
@@ -50,7 +50,7 @@ impl AvroConverter {
         Ok(Self {
             registry: match dialect {
                 Dialect::Confluent => registry,
-                // Their `find-latest` is for writing alone.
+                // Apicurio's `find-latest` applies only to writing.
                 Dialect::Apicurio => registry.reading_as_written(),
             },
             written: WrittenSchemas::new(settings.cache_size),
@@ -120,11 +120,11 @@ impl PayloadConverter for AvroConverter {
     }
 }
 
-/// The value of a message whose schemas are known already, for tests that have no registry. `config` has the keys of the
-/// mapping.
+/// Deserializes a message whose schemas are already resolved, for tests without a registry. `config` holds the schema
+/// mapping keys.
 ///
 /// # Errors
-/// `Data` when the schemas or the bytes cannot be read.
+/// `Data` if the schemas or the bytes are invalid.
 #[doc(hidden)]
 pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndValue> {
     let keys = settings::define(ConfigDef::new()).parse(config)?;
@@ -152,7 +152,7 @@ fn unreadable(fault: Fault, written: &KnownSchema, attempt: impl Fn() -> String)
     }
 }
 
-/// For subjects that are named after records.
+/// Returns the record name, for subject name strategies that use it.
 fn record_name(known: &KnownSchema) -> Option<String> {
     schema::of_known(known).ok()?.record_name().map(str::to_owned)
 }
@@ -165,13 +165,13 @@ fn can_read(reader: &KnownSchema, writer: &SchemaText) -> std::result::Result<()
     schemas().map_err(|error| towpath_connect::error::Chain(&error).to_string())
 }
 
-/// How the values of schemas are read.
+/// A cache of compiled readers.
 #[derive(Debug)]
 struct Readers {
     limit: usize,
-    /// By the addresses of the schema that was written with and the one to read as, which are kept alive.
+    /// Keyed by the addresses of the writer and reader schemas. Each entry keeps both schemas alive.
     by_address: HashMap<[usize; 2], ReaderOf>,
-    /// Nearly every record has the schema of the one before.
+    /// The most recently used reader. Consecutive records almost always share a schema.
     last: Option<([usize; 2], Arc<Reader>)>,
 }
 

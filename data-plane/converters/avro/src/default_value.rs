@@ -1,4 +1,4 @@
-//! Default values as JSON, which is how Avro schemas have them.
+//! Converts default values to and from the JSON form used in Avro schemas.
 
 use towpath_connect::data::{java_text, logical};
 use towpath_connect::{ConnectorError, Decimal, Map, Result, Schema, SchemaRef, Struct, Type, Value};
@@ -8,10 +8,10 @@ use crate::names;
 use crate::schema::Json;
 use crate::settings::{Dialect, Settings};
 
-/// The default of a Connect schema as JSON, for the property `connect.default`.
+/// Converts a Connect schema's default to JSON, for the `connect.default` property.
 ///
 /// # Errors
-/// `Data` when the value is none of the schema.
+/// `Data` if the value does not match the schema.
 pub(crate) fn to_json(schema: &Schema, value: &Value, settings: &Settings) -> Result<Json> {
     let part = |schema: Option<&SchemaRef>, value: &Value| match schema {
         Some(schema) => to_json(schema, value, settings),
@@ -76,10 +76,11 @@ pub(crate) fn to_json(schema: &Schema, value: &Value, settings: &Settings) -> Re
     })
 }
 
-/// The default of an Avro field; `None` when Avro cannot have it: maps whose keys are no text are something else there.
+/// Returns the default for an Avro field, or `None` if Avro cannot express it. For example, maps with non-string keys
+/// have a different representation in Avro.
 ///
 /// # Errors
-/// As [`to_json`].
+/// See [`to_json`].
 pub(crate) fn of_field(schema: &Schema, value: &Value, settings: &Settings) -> Result<Option<Json>> {
     // Avro's Java parser reads "NaN" and "Infinity" for a plain float or double, but not within a union.
     let is_plain_float = matches!(value, Value::Float32(_) | Value::Float64(_)) && !schema.is_optional();
@@ -111,7 +112,7 @@ fn is_avro_default(schema: &Schema, value: &Value, settings: &Settings) -> bool 
     }
 }
 
-/// The value of a default in an Avro schema; `None` when it is no value of the Connect schema.
+/// Converts an Avro default to a Connect value. Returns `None` if it does not match the Connect schema.
 pub(crate) fn from_json(schema: &SchemaRef, json: &Json, settings: &Settings) -> Option<Value> {
     if json.is_null() {
         return schema.is_optional().then_some(Value::Null);
@@ -142,7 +143,7 @@ pub(crate) fn from_json(schema: &SchemaRef, json: &Json, settings: &Settings) ->
             Value::Map(entries.collect::<Option<Map>>()?)
         }
         Type::Struct if connect_names::is_union(schema) => {
-            // The default of a union is of its first type.
+            // A union's default belongs to its first branch.
             let mut values = vec![Value::Null; schema.fields().len()];
             *values.first_mut()? = from_json(&schema.fields().first()?.schema, json, settings)?;
             Value::Struct(Struct::of(SchemaRef::clone(schema), values).ok()?)
@@ -161,7 +162,7 @@ pub(crate) fn from_json(schema: &SchemaRef, json: &Json, settings: &Settings) ->
     })
 }
 
-/// `None` when the schema is of no logical type.
+/// Converts the default of a logical type. The outer `None` means that the schema is not a logical type.
 fn logical_from_json(schema: &Schema, json: &Json) -> Option<Option<Value>> {
     let int = || json.as_i64().and_then(|n| i32::try_from(n).ok());
     Some(match schema.name()? {
@@ -176,7 +177,7 @@ fn logical_from_json(schema: &Schema, json: &Json) -> Option<Option<Value>> {
     })
 }
 
-/// A number as Java writes it; what is none in JSON becomes text.
+/// Parses a number in Java's format. Values that JSON cannot express, such as NaN, become strings.
 fn number(text: String) -> Json {
     match text.parse() {
         Ok(number) => Json::Number(number),
@@ -192,7 +193,7 @@ fn digits(json: &Json) -> Option<String> {
     }
 }
 
-/// Each byte is the character of that number.
+/// Encodes bytes as a string with one code point per byte.
 fn latin1(bytes: &[u8]) -> Json {
     Json::String(bytes.iter().map(|&byte| char::from(byte)).collect())
 }

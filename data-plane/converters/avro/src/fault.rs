@@ -1,8 +1,8 @@
-//! What is wrong with a value, and at which field.
+//! The error for a value that cannot be read or written, with the path of the failing field.
 
 use towpath_connect::ConnectorError;
 
-/// Found while a value is read or written. Small, since every step of the way may return one.
+/// An error from reading or writing a value. It is boxed to keep the `Result` of every step small.
 #[derive(Debug)]
 pub(crate) struct Fault(Box<Details>);
 
@@ -10,17 +10,17 @@ pub(crate) struct Fault(Box<Details>);
 struct Details {
     message: String,
     source: Option<ConnectorError>,
-    /// The fields around the place, the innermost first.
+    /// The path to the failing field, innermost field first.
     path: Vec<String>,
     kind: FaultKind,
 }
 
-/// Where Kafka Connect finds it, which decides how the message begins.
+/// The stage at which Kafka Connect would detect the error, which determines the message prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultKind {
-    /// Between Connect's values and Avro's: the message stands alone.
+    /// Converting between Connect and Avro values. The message has no prefix.
     Conversion,
-    /// Between Avro's values and bytes.
+    /// Encoding or decoding Avro's binary format.
     Encoding,
 }
 
@@ -42,7 +42,7 @@ impl Fault {
         }))
     }
 
-    /// Adds the name of a field around the place.
+    /// Adds an enclosing field to the error's path.
     pub(crate) fn within(mut self, field: &str) -> Self {
         self.0.path.push(field.to_owned());
         self
@@ -52,7 +52,7 @@ impl Fault {
         self.0.kind
     }
 
-    /// The message, and the field as its cause.
+    /// Converts to a `ConnectorError` whose source names the failing field.
     pub(crate) fn into_error(self) -> ConnectorError {
         let Details {
             message,
@@ -76,7 +76,7 @@ impl Fault {
     }
 }
 
-/// The checks of logical types say what Kafka Connect says.
+/// Errors from the logical type checks already use Kafka Connect's wording.
 impl From<ConnectorError> for Fault {
     fn from(error: ConnectorError) -> Self {
         Self::new(FaultKind::Conversion, error.message().to_owned(), None)

@@ -1,4 +1,4 @@
-//! The Avro schema of a Connect schema, as Confluent's converter makes it.
+//! Converts a Connect schema to an Avro schema, as Confluent's converter does.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use crate::names;
 use crate::schema::{AvroSchema, Field, Json, Kind, Named, Node, Primitive, Properties, Shape, Types};
 use crate::settings::Settings;
 
-/// How deep schemas may be nested: writing and reading values go as deep on the stack.
+/// The maximum schema nesting depth. It also bounds the recursion when values are written and read.
 const MAX_DEPTH: usize = 200;
 
-/// The Avro schema of `schema`.
+/// Converts `schema` to an Avro schema.
 ///
 /// # Errors
-/// `Data` when there is none: a name that Avro does not allow, parameters that are no numbers.
+/// `Data` if that is impossible, for example because of an invalid Avro name or a non-numeric size or precision.
 pub(crate) fn avro_schema(schema: &Schema, settings: &Settings) -> Result<AvroSchema> {
     let mut builder = Builder {
         settings,
@@ -39,7 +39,7 @@ pub(crate) fn avro_schema(schema: &Schema, settings: &Settings) -> Result<AvroSc
 struct Builder<'s> {
     settings: &'s Settings,
     types: Types,
-    /// Structs without a name and their places in `types`: an equal one is the same record.
+    /// Unnamed structs and their indexes in `types`. Equal structs share one record.
     unnamed: Vec<(&'s Schema, usize)>,
     unnamed_count: usize,
     depth: usize,
@@ -55,7 +55,7 @@ impl<'s> Builder<'s> {
             types.insert(0, Primitive::Null.into());
             return Ok(node);
         }
-        // A default has to be of the first type.
+        // Avro requires a union's default to match its first branch.
         let default_first = schema.default_value().is_some() && schema.kind() != Type::Struct;
         let mut types = vec![Primitive::Null.into(), node];
         if default_first {
@@ -64,7 +64,7 @@ impl<'s> Builder<'s> {
         Ok(Kind::Union(types).plain())
     }
 
-    /// The type of `schema` if it were not optional.
+    /// Returns the Avro type of `schema`, ignoring whether it is optional.
     fn required(&mut self, schema: &'s Schema) -> Result<Node> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
@@ -115,7 +115,7 @@ impl<'s> Builder<'s> {
         }
     }
 
-    /// The full name of a schema's type, and whether it is there already.
+    /// Returns the full name of a schema's type, and its index in `types` if it is already defined.
     fn name(&mut self, schema: &Schema) -> Result<(Arc<str>, Option<usize>)> {
         let Some(name) = schema.name() else {
             self.unnamed_count += 1;
@@ -252,7 +252,8 @@ impl<'s> Builder<'s> {
     fn fixed(&mut self, schema: &Schema, size: &str) -> Result<Node> {
         let (name, known) = self.name(schema)?;
         if let Some(index) = known {
-            // All decimals have the same name, so one with another size or scale than the first becomes `bytes`.
+            // All decimals share one name, so a decimal whose size or scale differs from the first one's becomes
+            // `bytes`.
             let (first, properties) = (&self.types[index], self.properties(schema)?);
             let is_same = matches!(first.shape, Shape::Fixed(bytes) if size.parse() == Ok(bytes))
                 && first.properties.get(property::SCALE) == properties.get(property::SCALE);
@@ -291,7 +292,7 @@ impl<'s> Builder<'s> {
         Ok(Kind::Union(types).plain())
     }
 
-    /// What the type says beyond Avro's own attributes, in the order of Confluent's converter.
+    /// Returns the type's non-standard properties, in the order that Confluent's converter writes them.
     fn properties(&self, schema: &Schema) -> Result<Properties> {
         let mut properties = Properties::new();
         let mut add = |name: &str, value: Json| {
@@ -362,7 +363,7 @@ fn same_but_for_optional(one: &Schema, other: &Schema) -> bool {
         && one.default_value() == other.default_value()
 }
 
-/// A union has one type of a kind; of named types one of a name.
+/// Whether two types would be duplicates in a union, which allows each unnamed type and each name only once.
 fn same_in_union(one: &Node, other: &Node) -> bool {
     match (&one.kind, &other.kind) {
         (Kind::Primitive(one), Kind::Primitive(other)) => one == other,
@@ -395,7 +396,7 @@ fn precision(schema: &Schema) -> Result<i64> {
     }
 }
 
-/// A fixed type has to hold every number of the precision.
+/// Checks that a `fixed` of `size` bytes can hold every number with this precision.
 fn check_precision(precision: i64, size: usize) -> Result<()> {
     let bits = u32::try_from(size.saturating_mul(8))
         .unwrap_or(u32::MAX)

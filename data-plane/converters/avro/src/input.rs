@@ -1,4 +1,4 @@
-//! The bytes of a value in Avro's binary form, read from the front.
+//! A cursor that decodes Avro's binary encoding.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -7,21 +7,22 @@ use crate::fault::Fault;
 
 type Read<T> = Result<T, Fault>;
 
-/// How many elements without a single byte a message may have beyond the number of its bytes.
+/// A message may contain this many zero-length elements, plus one per byte of its size.
 const FREE_ELEMENTS: usize = 1000;
 
-/// How many values a message may mean beyond the number of its bytes. They take 160 MB; with a schema that has wide
-/// unions, or defaults for what was not written, a few bytes could mean any number of them.
+/// A message may decode to this many values (about 160 MB), plus one per byte of its size. Without a limit, wide unions
+/// or field defaults could expand a few bytes into any number of values.
 const FREE_VALUES: usize = 4_000_000;
 
 #[derive(Debug)]
 pub(crate) struct Input<'a> {
-    /// Texts and bytes are slices of it.
+    /// The whole message. Decoded strings and bytes are zero-copy slices of it.
     whole: &'a Bytes,
     at: usize,
-    /// Elements of arrays that take no bytes; otherwise a few bytes could mean any number of them.
+    /// The remaining budget for zero-length array elements. Without it, a few bytes could expand into any number of
+    /// elements.
     free_elements: usize,
-    /// How many values may still be made.
+    /// The remaining budget for decoded values.
     room: usize,
 }
 
@@ -39,7 +40,7 @@ impl<'a> Input<'a> {
         self.whole.len() - self.at
     }
 
-    /// To be called before values are made that may take no bytes.
+    /// Charges `values` against the budget. Call this before creating values that may consume no input.
     #[inline]
     pub(crate) fn make_room(&mut self, values: usize) -> Read<()> {
         match self.room.checked_sub(values) {
@@ -54,7 +55,7 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
-    /// The next bytes.
+    /// Consumes the next `length` bytes.
     #[inline]
     fn take(&mut self, length: usize) -> Read<&'a [u8]> {
         let bytes = self
@@ -105,7 +106,7 @@ impl<'a> Input<'a> {
         Ok(f64::from_le_bytes(self.array()?))
     }
 
-    /// A number of Avro's types `int` and `long`.
+    /// Reads an Avro `int` or `long`.
     #[inline]
     pub(crate) fn long(&mut self) -> Read<i64> {
         let rest = self.whole.get(self.at..).unwrap_or_default();
@@ -123,7 +124,7 @@ impl<'a> Input<'a> {
         for (index, &byte) in rest.iter().take(10).enumerate() {
             let bits = u64::from(byte & 0x7f);
             let shifted = bits << (7 * index);
-            // Of the tenth byte one bit is left.
+            // Only one bit of the tenth byte fits in 64 bits.
             if index == 9 && bits > 1 {
                 break;
             }
@@ -145,7 +146,7 @@ impl<'a> Input<'a> {
         i32::try_from(self.long()?).map_err(|_| Fault::encoding("Invalid int encoding"))
     }
 
-    /// A length that stands before as many bytes.
+    /// Reads a length prefix and checks that enough bytes follow.
     fn length(&mut self) -> Read<usize> {
         let length = self.long()?;
         match usize::try_from(length) {
@@ -157,20 +158,20 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Text or bytes with their length before them.
+    /// Reads length-prefixed bytes.
     pub(crate) fn bytes(&mut self) -> Read<Bytes> {
         let length = self.length()?;
         self.fixed(length)
     }
 
-    /// So many bytes.
+    /// Reads exactly `length` bytes.
     pub(crate) fn fixed(&mut self, length: usize) -> Read<Bytes> {
         let from = self.at;
         self.take(length)?;
         Ok(self.whole.slice(from..self.at))
     }
 
-    /// Bytes that are looked at only.
+    /// Borrows `length` bytes from the input, or length-prefixed bytes if `length` is `None`.
     pub(crate) fn borrowed(&mut self, length: Option<usize>) -> Read<&'a [u8]> {
         let length = match length {
             Some(length) => length,
@@ -179,7 +180,7 @@ impl<'a> Input<'a> {
         self.take(length)
     }
 
-    /// Text; what is no UTF-8 is replaced as Java does it.
+    /// Reads a string. Invalid UTF-8 is replaced, as in Java.
     #[inline]
     pub(crate) fn text(&mut self) -> Read<ByteString> {
         let length = self.length()?;
@@ -187,19 +188,19 @@ impl<'a> Input<'a> {
         ByteString::try_from(bytes).or_else(|_| self.replaced(length))
     }
 
-    /// The text that was just read, without what is wrong with it.
+    /// Decodes the string just read again, replacing invalid UTF-8.
     #[cold]
     fn replaced(&self, length: usize) -> Read<ByteString> {
         let bytes = self.whole.get(self.at - length..self.at).unwrap_or_default();
         Ok(String::from_utf8_lossy(bytes).into_owned().into())
     }
 
-    /// How many elements the next block of an array or map has; 0 at the end. `least` is how many bytes each takes at
-    /// least, so that no room is made for elements that cannot be there.
+    /// Reads the element count of the next array or map block, which is 0 at the end. `least` is the minimum element
+    /// size in bytes, used to reject counts that the remaining input cannot hold.
     pub(crate) fn block(&mut self, least: usize) -> Read<usize> {
         let mut count = self.long()?;
         if count < 0 {
-            // The length of the block in bytes follows, for those who skip it.
+            // A negative count is followed by the block's size in bytes, which lets readers skip the block.
             self.long()?;
             count = count.checked_neg().unwrap_or(i64::MAX);
         }
@@ -220,7 +221,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Numbers near zero are short, whatever their sign.
+/// Decodes a zigzag-encoded integer.
 #[inline]
 fn signed(number: u64) -> i64 {
     (number >> 1).cast_signed() ^ -(number & 1).cast_signed()

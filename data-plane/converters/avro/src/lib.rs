@@ -1,4 +1,4 @@
-//! Avro converters: values as Avro, with their schemas in a schema registry, as Confluent's AvroConverter has them.
+//! Avro converters that store schemas in a schema registry, compatible with Confluent's AvroConverter.
 
 mod anything;
 mod apicurio;
@@ -40,7 +40,7 @@ pub fn plugins() -> Vec<Plugin> {
     vec![
         plugin(
             "io.confluent.connect.avro.AvroConverter",
-            // A worker of Kafka Connect mostly has only this one of the two, and then short names lead to it.
+            // Most Kafka Connect workers have only Confluent's converter installed, so the short names resolve to it.
             &["AvroConverter", "Avro"],
             converter::config_def,
             |config, role| {

@@ -1,4 +1,4 @@
-//! Names of Avro types and fields: their namespaces, which characters they may have, and how others are replaced.
+//! Avro type and field names: namespaces, validation and the scrubbing of invalid characters.
 
 use std::borrow::Cow;
 
@@ -6,12 +6,12 @@ use towpath_connect::{ConnectorError, Result};
 
 use crate::schema::Primitive;
 
-/// Namespace and simple name of a full name; no namespace is "".
+/// Splits a full name into its namespace and simple name. A missing namespace is `""`.
 pub(crate) fn parts(full: &str) -> (&str, &str) {
     full.rsplit_once('.').unwrap_or(("", full))
 }
 
-/// The full name of `name` as written within a namespace.
+/// Resolves `name` to a full name within the namespace `space`.
 pub(crate) fn full<'n>(name: &'n str, space: &str) -> Cow<'n, str> {
     match name.strip_prefix('.') {
         Some(name) => Cow::Borrowed(name),
@@ -20,7 +20,7 @@ pub(crate) fn full<'n>(name: &'n str, space: &str) -> Cow<'n, str> {
     }
 }
 
-/// The full name that a Connect schema's name becomes. Dots at the end count for nothing.
+/// Converts a Connect schema name to a full Avro name. Trailing dots are ignored.
 pub(crate) fn of_schema(name: &str, scrubbed: bool) -> Cow<'_, str> {
     let name = name.trim_end_matches('.');
     if !scrubbed {
@@ -30,7 +30,7 @@ pub(crate) fn of_schema(name: &str, scrubbed: bool) -> Cow<'_, str> {
     Cow::Owned(parts.join("."))
 }
 
-/// The name of a field.
+/// Converts a Connect field name to an Avro field name.
 pub(crate) fn of_field(name: &str, scrubbed: bool) -> Cow<'_, str> {
     if scrubbed {
         scrub(name)
@@ -39,7 +39,8 @@ pub(crate) fn of_field(name: &str, scrubbed: bool) -> Cow<'_, str> {
     }
 }
 
-/// Replaces what a name may not have, as Confluent's `scrub.invalid.names`: URL encoding whose signs become `_`.
+/// Replaces invalid characters as Confluent's `scrub.invalid.names` does: URL-encodes the name, then replaces
+/// punctuation with `_`.
 fn scrub(name: &str) -> Cow<'_, str> {
     let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let begins_with_digit = name.starts_with(|c: char| c.is_ascii_digit());

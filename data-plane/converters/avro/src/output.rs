@@ -1,6 +1,6 @@
-//! Writes the parts of Avro's binary form.
+//! Writes the primitives of Avro's binary encoding.
 
-/// A number of Avro's types `int` and `long`, an index or a length.
+/// Writes an `int`, `long`, index or length as a zigzag varint.
 #[inline]
 pub(crate) fn long(out: &mut Vec<u8>, number: i64) {
     let mut rest = ((number << 1) ^ (number >> 63)).cast_unsigned();
@@ -16,7 +16,7 @@ fn low_bits(number: u64) -> u8 {
     number.to_le_bytes()[0] & 0x7f
 }
 
-/// Text or bytes with their length before them.
+/// Writes length-prefixed bytes, which is also the encoding of a string.
 #[inline]
 pub(crate) fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     count(out, bytes.len());
@@ -27,7 +27,7 @@ pub(crate) fn count(out: &mut Vec<u8>, count: usize) {
     long(out, i64::try_from(count).unwrap_or(i64::MAX));
 }
 
-/// An array or map: one block of all elements, and the end.
+/// Writes an array or map as a single block followed by the end marker.
 pub(crate) fn block<T, E>(
     out: &mut Vec<u8>,
     elements: impl ExactSizeIterator<Item = T>,

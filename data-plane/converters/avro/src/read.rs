@@ -1,4 +1,4 @@
-//! Reads Avro as Connect values, in one pass over the bytes. What there is to do is worked out once a schema.
+//! Decodes Avro into Connect values in a single pass, using a plan that is compiled once per schema.
 
 mod compile;
 mod skip;
@@ -20,18 +20,18 @@ use skip::Skip;
 
 type Read<T> = Result<T, Fault>;
 
-/// Reads the values that were written with one schema.
+/// Reads values written with one writer schema.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    /// `None` for values that have none.
+    /// `None` for schemaless values.
     pub(crate) schema: Option<SchemaRef>,
     step: Step,
-    /// Bytes alone have no length before them: a message is as long as it is.
+    /// Whether the message is a top-level `bytes` value without a length prefix.
     bare: bool,
     refuses_trailing_data: bool,
 }
 
-/// How a value is read, and what becomes of it.
+/// One step of a read plan: how to decode a value and which Connect value it becomes.
 #[derive(Debug)]
 enum Step {
     Anything,
@@ -43,17 +43,17 @@ enum Step {
     Int64,
     Float32,
     Float64,
-    /// An `int` or `long` where a `float` or `double` is wanted.
+    /// Promotes an `int` or `long` to a `float` or `double`.
     WholeAsFloat32,
     WholeAsFloat64,
     Float32AsFloat64,
-    /// Also for what was written as bytes; the other way round as well.
+    /// Also reads values written as `bytes`, just as `Bytes` also reads strings.
     String,
     Bytes,
     Fixed(usize),
-    /// By place; `None` for a symbol that is no more.
+    /// Symbols by the writer's index. `None` marks a symbol that the reader schema lacks.
     Enum(Arc<[Option<ByteString>]>),
-    /// Of bytes with their length before them, or of so many.
+    /// A decimal stored as a `fixed` of `size` bytes, or as length-prefixed bytes if `size` is `None`.
     Decimal {
         scale: i32,
         size: Option<usize>,
@@ -63,21 +63,21 @@ enum Step {
     Timestamp,
     Array(Box<Elements>),
     Map(Box<Elements>),
-    /// A map that is an array of entries.
+    /// A map encoded as an array of entries.
     Entries(Box<(Step, Step)>),
     Record(Box<Record>),
-    /// By the place of the type in the union.
+    /// One step per union branch, by branch index.
     Union(Box<[Step]>),
-    /// A field of a struct that stands for a union.
+    /// One field of a struct that represents a union.
     Member(Box<Member>),
-    /// A type that cannot become what is wanted; an error only if a value has it.
+    /// A type that cannot be resolved to the reader's type. It fails only if a value actually uses it.
     Impossible(Arc<str>),
 }
 
 #[derive(Debug)]
 struct Elements {
     step: Step,
-    /// How many bytes an element takes at least.
+    /// The minimum encoded size of an element, in bytes.
     least: usize,
 }
 
@@ -85,11 +85,11 @@ struct Elements {
 struct Record {
     schema: SchemaRef,
     parts: Vec<Part>,
-    /// Whether each field is read in its turn.
+    /// Whether the fields are read in struct order, with none skipped or defaulted.
     in_order: bool,
-    /// Values of fields that were not written yet.
+    /// Default values for fields that the writer schema lacks.
     defaults: Vec<(usize, Value)>,
-    /// How many values a struct begins with.
+    /// The number of values that one struct is charged against the input's budget.
     weight: usize,
 }
 
@@ -99,7 +99,7 @@ enum Part {
         index: usize,
         step: Step,
     },
-    /// A field that nobody asks for.
+    /// A field that the reader schema lacks.
     Skip(Skip),
 }
 
@@ -111,10 +111,10 @@ struct Member {
 }
 
 impl Reader {
-    /// The value of a whole message. By default, bytes that are left over are ignored, as Kafka Connect does.
+    /// Decodes a whole message. By default, trailing bytes are ignored, as in Kafka Connect.
     ///
     /// # Errors
-    /// When the bytes are no value of the schema.
+    /// Fails if the bytes do not match the schema.
     pub(crate) fn read(&self, bytes: &Bytes) -> Read<Value> {
         match &self.step {
             step if !self.bare => {
@@ -181,7 +181,7 @@ impl Step {
     fn read_rare(&self, input: &mut Input<'_>) -> Read<Value> {
         Ok(match self {
             Self::Anything => return anything::read(input),
-            // Kafka Connect too keeps the low bits of what is too great.
+            // Out-of-range values are truncated to their low bits, as in Kafka Connect.
             Self::Int8 => Value::Int8(input.int()?.to_le_bytes()[0].cast_signed()),
             Self::Int16 => {
                 let [low, high, ..] = input.int()?.to_le_bytes();
@@ -277,7 +277,7 @@ impl Member {
     }
 }
 
-/// The reader of values without a schema.
+/// Returns the reader for schemaless values.
 fn schemaless(settings: &Settings) -> Reader {
     Reader {
         schema: None,

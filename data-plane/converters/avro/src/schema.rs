@@ -1,4 +1,4 @@
-//! Avro schemas as a tree, with their named types beside it: those may refer to themselves.
+//! The Avro schema tree. Named types are stored in a separate table, because they can be recursive.
 
 mod parse;
 mod text;
@@ -14,10 +14,10 @@ pub(crate) use parse::parse;
 pub(crate) use text::to_text;
 
 pub(crate) type Json = serde_json::Value;
-/// What Avro itself gives no meaning, in the order of the text.
+/// Properties that Avro does not define, in their original order.
 pub(crate) type Properties = serde_json::Map<String, Json>;
 
-/// A whole schema.
+/// A complete Avro schema with its named types.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AvroSchema {
     pub(crate) root: Node,
@@ -27,7 +27,7 @@ pub(crate) struct AvroSchema {
 /// Records, enums and fixed types by full name.
 pub(crate) type Types = IndexMap<Arc<str>, Named>;
 
-/// A schema within a schema.
+/// One type in the schema tree.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Node {
     pub(crate) kind: Kind,
@@ -39,10 +39,10 @@ pub(crate) struct Node {
 pub(crate) enum Kind {
     Primitive(Primitive),
     Array(Box<Node>),
-    /// From text to this.
+    /// A map from strings to this value type.
     Map(Box<Node>),
     Union(Vec<Node>),
-    /// The place in [`AvroSchema::types`].
+    /// An index into [`AvroSchema::types`].
     Named(usize),
 }
 
@@ -58,10 +58,10 @@ pub(crate) enum Primitive {
     String,
 }
 
-/// A type that has a name.
+/// A record, enum or fixed type.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Named {
-    /// With its namespace.
+    /// The full name, including the namespace.
     pub(crate) name: Arc<str>,
     pub(crate) shape: Shape,
     pub(crate) doc: Option<String>,
@@ -75,7 +75,7 @@ pub(crate) enum Shape {
         symbols: Vec<ByteString>,
         default: Option<ByteString>,
     },
-    /// Of so many bytes.
+    /// Holds the size in bytes.
     Fixed(usize),
 }
 
@@ -84,9 +84,9 @@ pub(crate) struct Field {
     pub(crate) name: Arc<str>,
     pub(crate) node: Node,
     pub(crate) doc: Option<String>,
-    /// `Json::Null` is the default null.
+    /// `Some(Json::Null)` means that the default is null.
     pub(crate) default: Option<Json>,
-    /// Names that it had before.
+    /// The field's former names.
     pub(crate) aliases: Vec<String>,
     pub(crate) properties: Properties,
 }
@@ -147,7 +147,7 @@ impl Node {
 }
 
 impl AvroSchema {
-    /// The full name, if this is a record.
+    /// Returns the full name if the root type is a record.
     pub(crate) fn record_name(&self) -> Option<&str> {
         let Kind::Named(index) = self.root.kind else {
             return None;
@@ -156,7 +156,7 @@ impl AvroSchema {
         matches!(named.shape, Shape::Record(_)).then_some(&named.name)
     }
 
-    /// The properties of a type: those of a named one stand with its definition.
+    /// Returns a type's properties. For a named type, they come from its definition.
     pub(crate) fn properties<'s>(&'s self, node: &'s Node) -> &'s Properties {
         match node.kind {
             Kind::Named(index) => &self.types[index].properties,
@@ -164,7 +164,7 @@ impl AvroSchema {
         }
     }
 
-    /// What Avro calls the type in a union: `int`, `array`, or the full name.
+    /// Returns Avro's name for the type as a union branch, such as `int`, `array` or a full name.
     pub(crate) fn type_name<'s>(&'s self, node: &'s Node) -> &'s str {
         match &node.kind {
             Kind::Primitive(primitive) => primitive.name(),
@@ -176,10 +176,10 @@ impl AvroSchema {
     }
 }
 
-/// The schema that the registry knows by an id.
+/// Parses a schema fetched from the registry, with its references.
 ///
 /// # Errors
-/// `Data` when its text is no Avro schema.
+/// `Data` if the text is not a valid Avro schema.
 pub(crate) fn of_known(known: &KnownSchema) -> Result<AvroSchema> {
     parse(
         &known.schema.text,

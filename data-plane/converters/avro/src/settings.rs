@@ -1,4 +1,4 @@
-//! The configuration of the converter beyond what is about the registry.
+//! The converter's settings, other than those for the schema registry.
 
 use towpath_connect::config_def::UnsupportedKey;
 use towpath_connect::{ConfigDef, ConfigKey, ParsedConfig};
@@ -14,7 +14,7 @@ const IGNORE_DEFAULT: &str = "ignore.default.for.nullables";
 const CACHE_SIZE: &str = "schemas.cache.config";
 const TRAILING_DATA: &str = "avro.fail.on.trailing.data";
 
-/// Keys of Confluent's serializers that concern Java classes, which converters do not use.
+/// Keys of Confluent's serializers that apply only to Java classes, which converters do not use.
 const OF_JAVA_CLASSES: [&str; 4] = [
     "avro.reflection.allow.null",
     "avro.use.logical.type.converters",
@@ -22,36 +22,36 @@ const OF_JAVA_CLASSES: [&str; 4] = [
     "specific.avro.*",
 ];
 
-/// How schemas and values are mapped.
+/// Settings for mapping schemas and values between Connect and Avro.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a key that people set")]
 pub(crate) struct Settings {
-    /// Enums are written as such, and fields of unions have full names.
+    /// Whether enums are written as Avro enums and union fields use full names.
     pub(crate) enhanced: bool,
     pub(crate) scrub_names: bool,
     pub(crate) meta_data: bool,
     pub(crate) discard_docs: bool,
     pub(crate) optional_map_keys: bool,
     pub(crate) flatten_singletons: bool,
-    /// Enums and unions in the form that the other converters with a registry have too.
+    /// Whether enums and unions use the representation shared with the Protobuf and JSON Schema converters.
     pub(crate) generalized: bool,
     pub(crate) ignore_default_for_null: bool,
     pub(crate) refuses_trailing_data: bool,
-    /// How many schemas are remembered in each direction.
+    /// The number of schemas cached in each direction.
     pub(crate) cache_size: usize,
     pub(crate) dialect: Dialect,
 }
 
-/// Whose messages are written and read.
+/// Which vendor's converter to emulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// Bytes alone have no length before them, and schemas have the registry's version.
+    /// Top-level `bytes` have no length prefix, and Connect schemas carry the registry version.
     Confluent,
-    /// Neither.
+    /// Top-level `bytes` have a length prefix, and Connect schemas do not carry the registry version.
     Apicurio,
 }
 
-/// Adds the keys of the mapping.
+/// Adds the schema mapping keys.
 pub(crate) fn define(def: ConfigDef) -> ConfigDef {
     let boolean = |name: &str, default: &str, doc: &str| ConfigKey::boolean(name).default(default).doc(doc);
     def.define(boolean(

@@ -1,4 +1,4 @@
-//! Tests of the mapping without a registry: against what the Java converter does, and with random values.
+//! Tests for the Avro mapping that need no registry: comparisons with the Java converter, and property tests.
 
 mod golden;
 mod names;
@@ -19,7 +19,7 @@ use crate::schema::{self, AvroSchema};
 use crate::settings::{self, Dialect, Settings};
 use crate::write::{self, Fit, Writer};
 
-/// `key=value,…`
+/// Parses settings from `key=value,…`.
 fn settings(text: &str) -> Settings {
     let config: ConfigMap = text
         .split(',')
@@ -33,7 +33,7 @@ fn avro(text: &str) -> Arc<AvroSchema> {
     Arc::new(schema::parse(text, std::iter::empty()).unwrap())
 }
 
-/// The bytes of a value by the schema that is made of its own.
+/// Serializes a value with the Avro schema derived from its Connect schema.
 fn written(schema: Option<&SchemaRef>, value: &Value, settings: &Settings) -> Result<Bytes> {
     let writer = match schema {
         Some(schema) => {
@@ -47,7 +47,7 @@ fn written(schema: Option<&SchemaRef>, value: &Value, settings: &Settings) -> Re
     Ok(out.into())
 }
 
-/// The value of bytes that were written with `schema`, which has version 1.
+/// Deserializes bytes written with `schema`, as registry version 1.
 fn read_by(schema: &Arc<AvroSchema>, bytes: &Bytes, settings: &Settings) -> Result<SchemaAndValue> {
     let reader = read::compile(schema, schema, Some(1), settings)?;
     Ok(SchemaAndValue {

@@ -1,4 +1,4 @@
-//! The Connect schema of an Avro schema, as Confluent's converter makes it.
+//! Converts an Avro schema to a Connect schema, as Confluent's converter does.
 
 use std::sync::Arc;
 
@@ -14,15 +14,16 @@ use crate::names;
 use crate::schema::{AvroSchema, Field, Json, Kind, Named, Node, Primitive, Properties, Shape};
 use crate::settings::Settings;
 
-/// How deep types may be nested: reading values goes as deep on the stack.
+/// The maximum nesting depth of types. It also bounds the recursion when values are read.
 const MAX_DEPTH: usize = 200;
-/// How many types a schema may have where each use of a named type counts: a short text can mean very many.
+/// The maximum number of types in a schema, counting every use of a named type. A short schema can expand to a huge
+/// number of types.
 const MAX_TYPES: usize = 100_000;
 
-/// The schema of values that are written with `avro`. `version` is the registry's.
+/// Converts `avro` to a Connect schema. `version` is the registry version.
 ///
 /// # Errors
-/// `Data` when Connect has no such schema: one that is too big, or a null that is no member of a union.
+/// `Data` if Connect cannot represent the schema, because it is too large or has a null outside a union.
 pub(crate) fn connect_schema(
     avro: &AvroSchema,
     version: Option<i32>,
@@ -50,14 +51,14 @@ pub(crate) fn connect_schema(
     }
 }
 
-/// What a union becomes in Connect.
+/// The Connect representation of an Avro union.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Union {
-    /// A value of its only type.
+    /// The union's only branch.
     Only,
-    /// An optional value of the type at this place.
+    /// The branch at this index, made optional.
     Optional(usize),
-    /// A struct with a field for each type but null.
+    /// A struct with one field per non-null branch.
     Struct,
 }
 
@@ -71,10 +72,10 @@ pub(crate) fn union_form(types: &[Node], settings: &Settings) -> Union {
     }
 }
 
-/// Key and value of the entries if `items` are those of a map.
+/// Returns the key and value fields if `items` is a map entry record.
 ///
 /// # Errors
-/// `Data` when it says so and has other fields.
+/// `Data` if the record is marked as a map entry but has different fields.
 pub(crate) fn map_entry<'a>(avro: &'a AvroSchema, items: &Node) -> Result<Option<(&'a Field, &'a Field)>> {
     let Kind::Named(index) = items.kind else {
         return Ok(None);
@@ -99,18 +100,18 @@ pub(crate) fn map_entry<'a>(avro: &'a AvroSchema, items: &Node) -> Result<Option
     }
 }
 
-/// What stands around a type and goes into its schema.
+/// Attributes that a type's Connect schema inherits from its context.
 #[derive(Clone, Copy, Debug, Default)]
 struct Place<'a> {
     optional: bool,
-    /// Of the field that has the type.
+    /// The default of the enclosing field.
     default: Option<&'a Json>,
     doc: Option<&'a str>,
-    /// The registry's, for the outermost type.
+    /// The registry version. Set only for the root type.
     version: Option<i32>,
 }
 
-/// A schema that is begun. Logical types have their name and the version 1 already.
+/// A partially built schema. Logical types already have their name and version 1.
 struct Begun {
     builder: SchemaBuilder,
     logical: Option<&'static str>,
@@ -137,11 +138,11 @@ impl Begun {
 struct Builder<'a> {
     avro: &'a AvroSchema,
     settings: &'a Settings,
-    /// The types around the one at hand; `None` for arrays and maps.
+    /// The stack of enclosing named types, with `None` for arrays and maps.
     open: Vec<Option<usize>>,
     count: usize,
     unions: usize,
-    /// How often a type is expanded within itself.
+    /// How many times a recursive type is expanded within itself.
     max_recursion: usize,
     is_recursive: bool,
 }
@@ -447,7 +448,7 @@ impl<'a> Builder<'a> {
         Ok(builder)
     }
 
-    /// A default that is no value of its schema is left out: it is the author's mistake, and the values can be read.
+    /// Sets the schema's default. An invalid default is ignored, because the values are still readable.
     fn with_default(&self, schema: SchemaRef, default: &Json) -> SchemaRef {
         let value = default_value::from_json(&schema, default, self.settings);
         let built = value.map(|value| match value.is_null() {
@@ -510,7 +511,7 @@ fn version(properties: &Properties) -> Result<Option<i32>> {
     })
 }
 
-/// The name that is still to be given.
+/// Returns the name to set on the Connect schema, or `None` if it needs none or already has one.
 fn name(properties: &Properties, named: Option<&Named>, logical: Option<&str>) -> Result<Option<String>> {
     let name = match properties.get(property::NAME) {
         Some(Json::String(name)) => Some(name.as_str()),
@@ -535,7 +536,7 @@ fn name(properties: &Properties, named: Option<&Named>, logical: Option<&str>) -
     }
 }
 
-/// Adds the parameters that a field gives to its type: the type itself may have been defined elsewhere.
+/// Adds the parameters that a field declares for its type, which may be defined elsewhere.
 fn with_parameters(schema: &SchemaRef, parameters: &Properties) -> Result<SchemaRef> {
     let is_new =
         |(name, value): &(&String, &Json)| schema.parameter(name) != Some(plain_text(value).as_str());
@@ -548,7 +549,7 @@ fn with_parameters(schema: &SchemaRef, parameters: &Properties) -> Result<Schema
     parameters.iter().fold(SchemaBuilder::like(schema), add).build()
 }
 
-/// Text as it is, everything else as JSON.
+/// Returns a string unquoted, and any other value as JSON.
 fn plain_text(json: &Json) -> String {
     match json {
         Json::String(text) => text.clone(),

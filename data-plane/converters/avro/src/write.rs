@@ -1,4 +1,4 @@
-//! Writes Connect values as Avro, straight into the bytes of the record. What there is to do is worked out once a schema.
+//! Encodes Connect values as Avro directly into the record's buffer, using a plan that is compiled once per schema.
 
 mod compile;
 mod matching;
@@ -23,11 +23,11 @@ type Written = Result<(), Fault>;
 #[derive(Debug)]
 pub(crate) struct Writer {
     step: Step,
-    /// Bytes alone have no length before them: a message is as long as it is.
+    /// Whether the message is a top-level `bytes` value without a length prefix.
     bare: bool,
 }
 
-/// How a value is written. Each takes only the kind of value that it is named after, as Kafka Connect does.
+/// One step of a write plan. As in Kafka Connect, each step accepts only the value type it is named after.
 #[derive(Debug)]
 enum Step {
     Anything,
@@ -37,12 +37,12 @@ enum Step {
     Int64,
     Float32,
     Float64,
-    /// As a double.
+    /// Writes a `Float32` as a `double`.
     Float32Wide,
-    /// Any integer type, if the value stays exact.
+    /// Accepts any integer type, provided that the conversion is exact.
     IntegerAsFloat,
     IntegerAsDouble,
-    /// The end of an expanded recursive type, which takes no value.
+    /// The point where a recursive type's expansion ends. It accepts no value.
     Placeholder,
     Boolean,
     String,
@@ -59,18 +59,18 @@ enum Step {
     Timestamp,
     Array(Box<Step>),
     Map(Box<Step>),
-    /// A map as an array of entries.
+    /// A map encoded as an array of entries.
     Entries(Box<(Step, Step)>),
     Record(Box<Record>),
     Choice(Box<Choice>),
-    /// A struct that stands for a union.
+    /// A struct that represents a union.
     Union(Box<Union>),
 }
 
 #[derive(Debug)]
 struct Symbols {
     places: HashMap<ByteString, i64>,
-    /// For the message.
+    /// The symbols, formatted for error messages.
     list: String,
 }
 
@@ -86,17 +86,17 @@ enum Field {
     Value {
         index: usize,
         step: Step,
-        /// Stands for null.
+        /// Written in place of null.
         default: Option<Value>,
     },
-    /// A field that the struct does not have: the bytes of its default.
+    /// The encoded default of a field that the struct lacks.
     Constant(Vec<u8>),
 }
 
-/// A value that is written with one type of a union.
+/// Writes a value as one fixed branch of a union, or as null.
 #[derive(Debug)]
 struct Choice {
-    /// The place of null among the types.
+    /// The index of the null branch.
     null: Option<i64>,
     index: i64,
     step: Step,
@@ -106,13 +106,13 @@ struct Choice {
 struct Union {
     schema: SchemaRef,
     null: Option<i64>,
-    /// For each field of the struct.
+    /// The branch index and step for each field of the struct.
     members: Vec<(i64, Step)>,
     ignore_default: bool,
 }
 
 impl Writer {
-    /// For values without a schema.
+    /// Returns the writer for schemaless values.
     pub(crate) fn schemaless() -> Self {
         Self {
             step: Step::Anything,
@@ -123,7 +123,7 @@ impl Writer {
     /// Appends the value.
     ///
     /// # Errors
-    /// When it is none of the schema.
+    /// Fails if the value does not match the schema.
     pub(crate) fn write(&self, value: &Value, out: &mut Vec<u8>) -> Written {
         match (&self.step, value) {
             (Step::Bytes, Value::Bytes(bytes)) if self.bare => out.extend_from_slice(bytes),
@@ -178,7 +178,7 @@ impl Step {
         Ok(())
     }
 
-    /// Logical types and those that only Avro has.
+    /// Writes logical types and Avro-only types.
     fn write_rare(&self, value: &Value, out: &mut Vec<u8>) -> Written {
         match (self, value) {
             (Self::Timestamp, Value::Instant(millis)) => output::long(out, *millis),
@@ -247,7 +247,7 @@ impl Step {
         Ok(())
     }
 
-    /// The error for a value of the wrong kind.
+    /// Builds the error for a value of the wrong type.
     #[cold]
     fn refuse(&self, value: &Value) -> Fault {
         let class = value.java_class();
@@ -265,7 +265,7 @@ impl Step {
         ))
     }
 
-    /// The Connect type of the values.
+    /// Returns the Connect type that this step accepts.
     fn type_name(&self) -> &'static str {
         match self {
             Self::Int8 => "INT8",
@@ -320,7 +320,7 @@ impl Choice {
 }
 
 impl Union {
-    /// The first field that has a value counts.
+    /// Writes the first non-null field as the union's value.
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Written {
         let Value::Struct(inner) = value else {
             if value.is_null() {
@@ -368,7 +368,7 @@ fn check_scale(number: &Decimal, scale: i32) -> Written {
     )))
 }
 
-/// The sign fills the bytes that are left.
+/// Writes a decimal, sign-extended to `size` bytes.
 fn fixed_decimal(number: &Decimal, size: usize, out: &mut Vec<u8>) -> Written {
     let bytes = number.unscaled_bytes();
     let Some(missing) = size.checked_sub(bytes.len()) else {

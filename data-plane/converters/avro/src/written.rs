@@ -1,4 +1,4 @@
-//! What is known of the schemas that are written: their Avro text, and how their values are written.
+//! Caches the Avro schema text and the compiled writers for each Connect schema.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,21 +12,21 @@ use crate::schema;
 use crate::settings::Settings;
 use crate::write::{self, Fit, Writer};
 
-/// How many schemas of the registry are remembered for one of ours: it may have another one in each topic.
+/// The maximum number of registered schemas cached per Connect schema. Each topic can have a different one.
 const MOST_KNOWN: usize = 64;
 
-/// With how many schemas one at a new address is compared.
+/// How many cached schemas are compared by value when a schema's address is not in the cache.
 const MOST_COMPARED: usize = 64;
 
-/// One Connect schema, or none.
+/// The cache entry for one Connect schema, or for schemaless values.
 #[derive(Debug)]
 pub(crate) struct Written {
     connect: Option<SchemaRef>,
-    /// Always the same `Arc`: the registry knows it by its address.
+    /// Always the same `Arc`, because the registry client caches by its address.
     pub(crate) text: Arc<SchemaText>,
     pub(crate) record_name: Option<String>,
     own: Writer,
-    /// What the registry gave for it, with a writer of its own where that is another schema.
+    /// The schemas that the registry returned for `text`. Each one that differs from `text` has its own writer.
     known: Vec<(Arc<KnownSchema>, Option<Writer>)>,
 }
 
@@ -52,7 +52,7 @@ impl Written {
         }
     }
 
-    /// The writer for the schema that the registry gave for [`Written::text`].
+    /// Returns the writer for the schema that the registry returned for [`Self::text`].
     pub(crate) fn writer(&mut self, known: &Arc<KnownSchema>, settings: &Settings) -> Result<&Writer> {
         let place = self.known.iter().position(|(other, _)| Arc::ptr_eq(other, known));
         let place = match place {
@@ -80,14 +80,14 @@ impl Written {
     }
 }
 
-/// The schemas that were written lately.
+/// A cache of recently written schemas.
 #[derive(Debug)]
 pub(crate) struct WrittenSchemas {
     limit: usize,
     schemas: Vec<Written>,
-    /// Places in `schemas` by address. An entry keeps its schema alive, so that no other can get the address.
+    /// Indexes into `schemas`, by schema address. Each entry keeps its schema alive, so the address cannot be reused.
     by_address: HashMap<usize, (SchemaRef, usize)>,
-    /// Address and place: nearly every record has the schema of the one before.
+    /// The address and index of the most recently used schema. Consecutive records almost always share a schema.
     last: Option<(usize, usize)>,
 }
 
@@ -120,7 +120,7 @@ impl WrittenSchemas {
             self.schemas.clear();
             self.last = None;
         }
-        // A source that builds its schemas anew for each record.
+        // Some sources rebuild their schema for every record, so also compare by value.
         let latest = self.schemas.iter().enumerate().rev().take(MOST_COMPARED);
         let equal = latest
             .filter(|(_, written)| written.connect.as_ref() == Some(schema))

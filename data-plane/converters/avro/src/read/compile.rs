@@ -1,5 +1,5 @@
-//! Works out how values that were written with one Avro schema are read as those of another, by Avro's rules for schemas
-//! that change. Nearly always the two are the same.
+//! Compiles a read plan from a writer schema and a reader schema, following Avro's schema resolution rules. The two
+//! schemas are almost always the same.
 
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
@@ -18,17 +18,17 @@ use crate::schema::{AvroSchema, Field, Kind, Named, Node, Primitive, Shape};
 use crate::settings::{Dialect, Settings};
 use crate::to_connect::{self, Union, union_form};
 
-/// How deep types may be nested.
+/// The maximum nesting depth of types.
 const MAX_DEPTH: usize = 200;
 
-/// How often a type may be compared with another. Types that are used in several places are looked at in each.
+/// The maximum number of type comparisons. A type is compared once for each place where it is used.
 const MAX_STEPS: usize = 1_000_000;
 
-/// The reader of values that were written with `writer`. They come out as values of `reader`, whose `version` goes into
-/// the Connect schema.
+/// Compiles a reader that decodes values written with `writer` as values of `reader`. `version` becomes the Connect
+/// schema's version.
 ///
 /// # Errors
-/// `Data` when the one cannot be read as the other, or Connect has no such values.
+/// `Data` if the schemas are incompatible or Connect cannot represent the values.
 pub(crate) fn compile(
     writer: &Arc<AvroSchema>,
     reader: &Arc<AvroSchema>,
@@ -56,10 +56,10 @@ pub(crate) fn compile(
     })
 }
 
-/// Whether every value of `writer` can be read as one of `reader`.
+/// Checks that `reader` can read every value written with `writer`.
 ///
 /// # Errors
-/// `Data` saying what cannot.
+/// `Data` describing the incompatibility.
 pub(crate) fn can_read(reader: &Arc<AvroSchema>, writer: &Arc<AvroSchema>) -> Result<()> {
     if reader == writer {
         return Ok(());
@@ -80,7 +80,7 @@ struct Compiler<'a> {
     writer: &'a Arc<AvroSchema>,
     reader: &'a AvroSchema,
     settings: &'a Settings,
-    /// A union may have types that cannot be read, as long as no value has them.
+    /// Whether unreadable union branches are allowed. They then fail only when a value uses them.
     tolerant: bool,
     steps: Cell<usize>,
 }
@@ -110,7 +110,7 @@ impl Compiler<'_> {
         if !matches!(union_form(types, self.settings), Union::Struct) {
             return self.single(writer, &types[index], schema, depth);
         }
-        // Null has no field.
+        // The null branch has no field in the union's struct.
         let nulls = types.iter().take(index).filter(|node| node.is(Primitive::Null));
         let field = index - nulls.count();
         Ok(Step::Member(Box::new(Member {
@@ -120,7 +120,8 @@ impl Compiler<'_> {
         })))
     }
 
-    /// The place of the type that values of `writer` are read as: the same, or else the first that can hold them.
+    /// Returns the index of the reader's union branch for `writer`: the same type if present, otherwise the first
+    /// compatible one.
     fn member(&self, writer: &Node, types: &[Node]) -> Result<usize> {
         let same = |node: &Node| self.reader.type_name(node) == self.writer.type_name(writer);
         let place = types.iter().position(same);
@@ -132,7 +133,7 @@ impl Compiler<'_> {
             })
     }
 
-    /// As far as that can be said without looking into the types.
+    /// A shallow compatibility check that does not inspect nested types.
     fn is_readable(&self, writer: &Node, reader: &Node) -> bool {
         match (&writer.kind, &reader.kind) {
             (Kind::Primitive(writer), Kind::Primitive(reader)) => is_promoted(*writer, *reader),
@@ -153,7 +154,7 @@ impl Compiler<'_> {
         ))
     }
 
-    /// Neither is a union.
+    /// Compiles the step for two types, neither of which is a union.
     fn single(&self, writer: &Node, reader: &Node, schema: &SchemaRef, depth: usize) -> Result<Step> {
         let mismatch = || self.mismatch(writer, self.reader.type_name(reader));
         let part = |schema: Option<&SchemaRef>, writer: &Node, reader: &Node| match schema {
@@ -181,7 +182,7 @@ impl Compiler<'_> {
             }
             (Kind::Map(writer), Kind::Map(reader)) => {
                 let step = part(schema.value_schema(), writer, reader)?;
-                // The length of the key.
+                // The key's length prefix takes at least one byte.
                 let least = 1 + least_bytes(&step);
                 Ok(Step::Map(Box::new(Elements { step, least })))
             }
@@ -239,7 +240,7 @@ impl Compiler<'_> {
         for (turn, field) in old.iter().enumerate() {
             let called_so =
                 |new: &Field| new.name == field.name || new.aliases.iter().any(|name| **name == *field.name);
-            // Nearly always the fields have their places still.
+            // Fast path: the field is almost always at the same position in both schemas.
             let in_place = new.get(turn).is_some_and(called_so).then_some(turn);
             let Some(index) = in_place.or_else(|| by_name.get(&*field.name).copied()) else {
                 parts.push(Part::Skip(Skip::new(self.writer, &field.node)));
@@ -287,7 +288,7 @@ impl Compiler<'_> {
     }
 }
 
-/// Whether values of one type may be read as another.
+/// Whether Avro's promotion rules allow reading `writer` as `reader`.
 fn is_promoted(writer: Primitive, reader: Primitive) -> bool {
     use Primitive::{Bytes, Double, Float, Int, Long, String};
     writer == reader
@@ -339,7 +340,7 @@ fn fixed(size: usize, schema: &Schema) -> Result<Step> {
     })
 }
 
-/// How many bytes a value takes at least.
+/// Returns the minimum encoded size of a value, in bytes.
 fn least_bytes(step: &Step) -> usize {
     match step {
         Step::Null => 0,

@@ -1,4 +1,4 @@
-//! Passes over values that nobody asks for: fields that the schema to read with does not have.
+//! Skips the values of fields that the reader schema lacks.
 
 use std::sync::Arc;
 
@@ -6,10 +6,10 @@ use crate::fault::Fault;
 use crate::input::Input;
 use crate::schema::{AvroSchema, Kind, Node, Primitive, Shape};
 
-/// How deep values may be nested: their schema may refer to itself.
+/// The maximum nesting depth of a value. The limit is needed because schemas can be recursive.
 const MAX_DEPTH: usize = 200;
 
-/// Passes over a value of a type.
+/// Skips a value of one type.
 #[derive(Debug)]
 pub(super) struct Skip {
     schema: Arc<AvroSchema>,
@@ -34,7 +34,7 @@ impl Skip {
                 "a value is nested deeper than {MAX_DEPTH} levels"
             )));
         }
-        // Records without a byte may have fields that are such records, and so on.
+        // Nested empty records consume no input, so charge each value against the budget.
         input.make_room(1)?;
         match &node.kind {
             Kind::Primitive(primitive) => primitive_value(*primitive, input),

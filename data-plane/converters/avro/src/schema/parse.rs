@@ -1,4 +1,5 @@
-//! Reads Avro schemas from their JSON text. Lenient where Avro is strict about names: what is registered was accepted.
+//! Parses Avro schemas from JSON. Names are checked less strictly than in Avro, because the registry has already
+//! accepted them.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use towpath_connect::{ConnectorError, Result};
 use super::{AvroSchema, Field, Json, Kind, Named, Node, Primitive, Properties, Shape, Types};
 use crate::names;
 
-/// Members that have a meaning of their own in the object of a type.
+/// The attributes that Avro defines for a type object.
 const OF_TYPE: [&str; 10] = [
     "type",
     "name",
@@ -23,15 +24,15 @@ const OF_TYPE: [&str; 10] = [
 ];
 const OF_FIELD: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
 
-/// The schema of a text. `referenced` are the texts of the schemas whose types it uses, the deepest first.
+/// Parses a schema. `referenced` holds the texts of the schemas it references, dependencies first.
 ///
 /// # Errors
-/// `Data` saying what is wrong. JSON that is nested deeper than 128 levels is refused.
+/// `Data` if the schema is invalid or its JSON is nested deeper than 128 levels.
 pub(crate) fn parse<'t>(text: &str, referenced: impl Iterator<Item = &'t str>) -> Result<AvroSchema> {
     let mut parser = Parser { types: Types::new() };
     let mut read = Vec::new();
     for text in referenced {
-        // Two schemas may refer to the same third one.
+        // Two schemas may reference the same third one.
         if !read.contains(&text) {
             parser.text(text)?;
             read.push(text);
@@ -57,7 +58,7 @@ impl Parser {
         self.node(json, "")
     }
 
-    /// `space` is the namespace around the node.
+    /// `space` is the enclosing namespace.
     fn node(&mut self, json: Json, space: &str) -> Result<Node> {
         match json {
             Json::String(name) => self.type_of_name(&name, space),
@@ -115,7 +116,7 @@ impl Parser {
         let own_space = take_text(&mut object, "namespace");
         let name: Arc<str> = names::full(&name, own_space.as_deref().unwrap_or(space)).into();
         let doc = take_text(&mut object, "doc");
-        // In place before its fields are read: they may refer to it.
+        // Register the type before parsing its fields, which may refer to it.
         let (index, before) = self.types.insert_full(
             Arc::clone(&name),
             Named {

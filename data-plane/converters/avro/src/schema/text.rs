@@ -1,4 +1,4 @@
-//! The JSON text of an Avro schema, as Avro's Java library writes it: registries compare texts.
+//! Serializes an Avro schema exactly as Avro's Java library does, because registries compare schema texts.
 
 use std::io::{self, Write};
 
@@ -8,7 +8,7 @@ use serde_json::ser::{CharEscape, Formatter, Serializer};
 use super::{AvroSchema, Field, Json, Kind, Node, Properties, Shape};
 use crate::names;
 
-/// The text of a schema. A named type is written out where it stands first.
+/// Serializes a schema. Each named type is defined at its first use.
 pub(crate) fn to_text(schema: &AvroSchema) -> String {
     let mut printer = Printer {
         schema,
@@ -23,12 +23,12 @@ pub(crate) fn to_text(schema: &AvroSchema) -> String {
 
 struct Printer<'s> {
     schema: &'s AvroSchema,
-    /// By place in the schema's types.
+    /// Whether each named type has been defined yet, by index.
     written: Vec<bool>,
 }
 
 impl Printer<'_> {
-    /// `space` is the namespace around the node.
+    /// `space` is the enclosing namespace.
     fn node(&mut self, node: &Node, space: &str) -> Json {
         match &node.kind {
             Kind::Primitive(primitive) if node.properties.is_empty() => Json::from(primitive.name()),
@@ -98,7 +98,7 @@ fn object(members: impl IntoIterator<Item = (&'static str, Json)>, properties: &
     Json::Object(members.chain(properties).collect())
 }
 
-/// JSON as Java's Jackson writes it: `\u001F` in capitals, `1.0E10`.
+/// Formats JSON as Jackson does, with uppercase escapes (`\u001F`) and exponents (`1.0E10`).
 struct Java;
 
 impl Formatter for Java {

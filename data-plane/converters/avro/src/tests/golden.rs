@@ -1,4 +1,4 @@
-//! Schemas, bytes and values beside those of the Java converter.
+//! Compares schemas, bytes and values with the output of the Java converter.
 
 use bytes::Bytes;
 use towpath_builtins::converters::JsonConverter;
@@ -26,13 +26,13 @@ fn to_json(read: &SchemaAndValue) -> Json {
     serde_json::from_slice(&bytes.unwrap()).unwrap()
 }
 
-/// The columns of each case.
+/// Splits a TSV table into the columns of each test case.
 fn cases(table: &str) -> impl Iterator<Item = Vec<&str>> {
     let rows = table.lines().filter(|line| !line.starts_with('#'));
     rows.map(|line| line.split('\t').collect())
 }
 
-/// Compares what is read from `bytes` with Java's column, which may be an error.
+/// Compares the result of reading `bytes` with Java's result, which may be an error.
 fn compare_read(case: &str, schema: &str, bytes: &str, config: &str, wanted: &str) -> Option<String> {
     let found = read_by(&avro(schema), &from_hex(bytes), &settings(config));
     compare(
@@ -75,7 +75,7 @@ fn schemas_and_bytes_are_those_of_the_java_converter() {
             None => Ok(anything::TEXT.to_owned()),
         };
         differences.extend(compare(name, text, rest[0], |found, wanted| found == wanted));
-        // Nulls are no bytes at all, which the converter sees to.
+        // The converter handles nulls itself and writes no bytes for them.
         let Some(bytes) = rest.get(1).filter(|bytes| **bytes != "null") else {
             continue;
         };

@@ -1,10 +1,10 @@
-//! Which names of types are written as they are.
+//! Tests for which type names are written unchanged.
 
 use towpath_connect::{ConfigMap, Schema, SchemaBuilder, Type};
 
 use crate::Container;
 
-/// The header of a container file, which contains the text of the schema.
+/// Returns the header of a container file, which contains the schema text.
 fn header(name: &str) -> towpath_connect::Result<String> {
     let builder = SchemaBuilder::new_struct().name(name);
     let schema = builder.field("id", Schema::required(Type::Int32)).build()?;

@@ -1,4 +1,4 @@
-//! Random schemas and values survive the way there and back; random bytes are refused or read, and never end in a panic.
+//! Property tests: random schemas and values round-trip, and random bytes never cause a panic.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::from_connect;
 use crate::schema;
 use crate::settings::Settings;
 
-/// A schema and a value of it.
+/// A schema and a matching value.
 type Pair = (SchemaRef, Value);
 
 fn primitive() -> impl Strategy<Value = Pair> {
@@ -45,7 +45,8 @@ fn primitive() -> impl Strategy<Value = Pair> {
     ]
 }
 
-/// Other values of the same schema are made of the one: null, or none at all.
+/// Wraps a generated schema in an optional, array, map or struct. Further values are copies of the generated one, null
+/// or absent.
 fn container(inner: impl Strategy<Value = Pair> + Clone) -> impl Strategy<Value = Pair> {
     let optional = (inner.clone(), any::<bool>()).prop_map(|((schema, value), is_null)| {
         let schema = SchemaBuilder::like(&schema).optional().build().unwrap();
@@ -71,7 +72,7 @@ fn container(inner: impl Strategy<Value = Pair> + Clone) -> impl Strategy<Value 
             }
         };
         let keys = Schema::required(if by_text { Type::String } else { Type::Int32 });
-        // Of all maps in a schema whose keys are no text, each needs its own name.
+        // Each distinct map with non-string keys in a schema needs a unique name.
         let name = format!("a.M{}", fingerprint(&schema));
         let map: Map = (0..count).map(|n| (key(n), value.clone())).collect();
         (
@@ -105,7 +106,7 @@ fn pair() -> impl Strategy<Value = Pair> {
     primitive().prop_recursive(4, 24, 4, |inner| container(inner).boxed())
 }
 
-/// The value of a struct has the schema of the struct: it changes with that.
+/// Rebuilds a struct value with `schema`, because a struct carries its own schema.
 fn with_schema(value: Value, schema: &SchemaRef) -> Value {
     match value {
         Value::Struct(inner) => Value::Struct(Struct::of(Arc::clone(schema), inner.into_values()).unwrap()),
@@ -126,7 +127,7 @@ proptest! {
         let found = read_by(&avro, &bytes, &settings).unwrap();
         let expected = SchemaBuilder::like(&schema);
         let expected = match (schema.version(), schema.is_optional()) {
-            // The registry's version.
+            // The reader sets the registry version.
             (None, false) => expected.version(1),
             _ => expected,
         };

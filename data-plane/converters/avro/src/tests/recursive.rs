@@ -1,4 +1,4 @@
-//! Schemas that contain themselves.
+//! Tests for recursive schemas.
 
 use towpath_connect::data::java_text;
 

@@ -1,4 +1,4 @@
-//! What differs from the Java converter on purpose, and what is refused.
+//! Tests for rejected input and for intentional differences from the Java converter.
 
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ fn errors_name_the_field() {
 fn a_few_bytes_cannot_claim_many_elements() {
     let strings = r#"{"type":"array","items":"string"}"#;
     assert!(refusal(strings, "feffffff0f").contains("at most 0 can follow"));
-    // Elements without a byte: a negative count, then the size of the block.
+    // A block of zero-length elements: a negative count, followed by the block size.
     let empty = r#"{"type":"array","items":{"type":"record","name":"E","fields":[]}}"#;
     assert!(
         refusal(empty, "ffffffff0f00").contains("can follow"),
@@ -79,7 +79,7 @@ fn a_few_bytes_cannot_claim_many_elements() {
     assert!(matches!(ten.value, Value::Array(elements) if elements.len() == 10));
 }
 
-/// `{"type":"record",…}` with two fields of the next such type, and so on: 2^30 values without a single byte.
+/// Builds 30 nested record types that each use the next type twice, so zero bytes expand to 2^30 values.
 fn doubled(union: bool) -> String {
     let innermost = r#"{"type":"record","name":"R0","fields":[]}"#.to_owned();
     (1..=30).fold(innermost, |inner, level| {
@@ -99,7 +99,7 @@ fn a_few_bytes_cannot_mean_any_number_of_values() {
         r#"{{"type":"array","items":[{}]}}"#,
         records.collect::<Vec<_>>().join(",")
     );
-    // 1500 times the first of 3000 types.
+    // 1500 elements, each using the first of the 3000 branches.
     let bytes = format!("b817{}00", "00".repeat(1500));
     assert!(refusal(&wide, &bytes).contains("values that were not written"));
 
@@ -137,7 +137,7 @@ fn values_without_a_schema_may_not_be_nested_without_end() {
 #[test]
 fn blocks_may_say_how_long_they_are() {
     let longs = avro(r#"{"type":"array","items":"long"}"#);
-    // Two elements in two bytes, then one, then the end.
+    // A block of two elements with a size of two bytes, a block of one element, and the end marker.
     let read = read_by(&longs, &from_hex("03040204020600"), &Settings::default()).unwrap();
     assert_eq!(
         read.value,
@@ -205,7 +205,7 @@ fn values_are_read_by_a_schema_that_has_changed() {
     );
     let settings = Settings::default();
     let reader = read::compile(&old, &new, None, &settings).unwrap();
-    // ["a"], 1, "x", 3 as an int.
+    // The encoded fields are `["a"]`, 1, `"x"`, and 3 in the `int` branch.
     let read = reader
         .read(&from_hex("020261000202780006"))
         .map_err(Fault::into_error)

@@ -1,4 +1,4 @@
-//! Writing with a registered schema that is not the record's own, as `use.latest.version` does.
+//! Tests for writing with a registered schema that differs from the record's, as with `use.latest.version`.
 
 use towpath_connect::data::logical;
 use towpath_connect::{Schema, SchemaRef, Type, Value};

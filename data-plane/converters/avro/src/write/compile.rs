@@ -1,5 +1,5 @@
-//! Works out how the values of a Connect schema are written with an Avro schema: the one that was made of it, or another
-//! one that the configuration names.
+//! Compiles a write plan for a Connect schema. The Avro schema is either derived from it or selected by the
+//! configuration.
 
 use std::collections::HashMap;
 
@@ -20,16 +20,16 @@ use crate::to_connect;
 /// How much the two schemas may differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fit {
-    /// The Avro schema was made of the Connect schema.
+    /// The Avro schema was derived from the Connect schema.
     Own,
-    /// The Avro schema may lack fields or have more with defaults, but not both, and may have wider types.
+    /// The Avro schema may lack fields or add fields with defaults, but not both. It may also have wider types.
     Other,
 }
 
-/// The writer of `connect`'s values.
+/// Compiles the writer for values of `connect`.
 ///
 /// # Errors
-/// `Data` when no value can be written so; it names the field.
+/// `Data`, naming the field, if the schemas are incompatible.
 pub(crate) fn compile(
     connect: &SchemaRef,
     avro: &AvroSchema,
@@ -57,13 +57,13 @@ struct Compiler<'a> {
     settings: &'a Settings,
 }
 
-/// Whether values can be written with a type, as far as that can be said without looking into it.
+/// How well a Connect type matches an Avro type, without inspecting nested types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Likeness {
     None,
-    /// The type takes some values only, or has another name. A union's last choice.
+    /// The Avro type accepts only some values or has a different name. This is the last choice among union branches.
     Convertible,
-    /// The values fit into the type, which is another one.
+    /// The Avro type is different but can hold every value.
     Wider,
     Same,
 }
@@ -94,7 +94,7 @@ impl Compiler<'_> {
         })))
     }
 
-    /// The type of a union that takes the values.
+    /// Selects the union branch for values of `connect`.
     fn member(&self, connect: &SchemaRef, types: &[Node]) -> Result<(usize, Step)> {
         let find = |wanted| {
             types
@@ -117,7 +117,8 @@ impl Compiler<'_> {
     fn single(&self, connect: &SchemaRef, node: &Node) -> Result<Step> {
         let fits = match self.likeness(connect, node) {
             Likeness::None => false,
-            // Our own schema has `bytes` for a fixed decimal whose name is taken by one of another shape.
+            // The derived schema uses `bytes` for a fixed decimal if a decimal with a different size or scale already
+            // has its name.
             Likeness::Wider if connect.kind() == Type::Bytes => true,
             Likeness::Convertible | Likeness::Wider => self.fit == Fit::Other,
             Likeness::Same => true,
@@ -254,7 +255,8 @@ impl Compiler<'_> {
         })))
     }
 
-    /// `None` unless the record has exactly the fields of the struct, in any order.
+    /// Returns the struct field for each record field, or `None` unless both have exactly the same fields, in any
+    /// order.
     fn own_sources<'f>(
         &self,
         connect: &'f Schema,
@@ -288,7 +290,7 @@ impl Compiler<'_> {
         })
     }
 
-    /// The bytes of a field's default.
+    /// Encodes a field's default.
     fn constant(&self, field: &schema::Field) -> Result<Vec<u8>> {
         let missing = || {
             ConnectorError::data(format!(
@@ -340,7 +342,7 @@ impl Compiler<'_> {
             Some(logical::DATE | logical::TIME | logical::TIMESTAMP)
         );
         match (connect.kind(), primitive) {
-            // A union may have both, and then the value belongs to the named type.
+            // A union may contain both the primitive and the named type. The named type must then win.
             (Type::String, Primitive::String)
                 if connect_names::enum_parameter(connect, self.settings).is_some() =>
             {
@@ -398,7 +400,7 @@ impl Compiler<'_> {
     }
 }
 
-/// The logical type of a node that does not count in the milliseconds that Connect's times have.
+/// Returns the node's logical type if its unit is finer than the milliseconds that Connect's times use.
 fn finer_unit<'n>(connect: &Schema, node: &'n Node) -> Option<&'n str> {
     let is_time = matches!(connect.name(), Some(logical::TIME | logical::TIMESTAMP));
     node.text_property(property::LOGICAL_TYPE)

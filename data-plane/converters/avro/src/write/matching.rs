@@ -1,4 +1,4 @@
-//! Which field of a struct fills which field of a registered record.
+//! Matches the fields of a struct to the fields of a registered Avro record.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! The converters beside a real schema registry.
+//! Integration tests for the converters against a real schema registry.
 
 #[cfg(test)]
 mod messages;

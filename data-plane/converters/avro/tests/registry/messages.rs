@@ -1,4 +1,4 @@
-//! Messages that go there and back, those of others, and other schemas than our own.
+//! Tests for round trips, messages from other serializers, and registered schemas that differ from the record's.
 
 use bytes::Bytes;
 use towpath_connect::data::logical;
