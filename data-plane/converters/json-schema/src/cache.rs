@@ -1,15 +1,15 @@
-//! What was worked out once for a schema, found again by the schema's address.
+//! Caches results computed from a schema, keyed by the schema's address.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use towpath_connect::Result;
 
-/// Results by the address of what they were made from, which is kept alive, so that nothing else can get the address.
+/// A cache keyed by `Arc` address. Each entry keeps its key alive, so the address cannot be reused.
 #[derive(Debug)]
 pub(crate) struct ByAddress<K, V> {
     limit: usize,
-    /// Nearly every record has the schema of the one before.
+    /// The most recently used entry. Consecutive records almost always share a schema.
     last: Option<(Arc<K>, Arc<V>)>,
     all: HashMap<usize, (Arc<K>, Arc<V>)>,
 }
@@ -23,7 +23,7 @@ impl<K: PartialEq, V> ByAddress<K, V> {
         }
     }
 
-    /// The result for `key`, from `make` if it is not there.
+    /// Returns the cached result for `key`, calling `make` on a miss.
     pub(crate) fn get(&mut self, key: &Arc<K>, make: impl FnOnce(&K) -> Result<V>) -> Result<Arc<V>> {
         if let Some((last, made)) = &self.last
             && Arc::ptr_eq(last, key)
@@ -33,7 +33,7 @@ impl<K: PartialEq, V> ByAddress<K, V> {
         let address = Arc::as_ptr(key).addr();
         let made = match (self.all.get(&address), &self.last) {
             (Some((_, made)), _) => Arc::clone(made),
-            // A source that builds its schema anew for each record.
+            // Some sources rebuild their schema for every record, so also compare by value.
             (None, Some((last, made))) if last == key => return Ok(Arc::clone(made)),
             (None, _) => Arc::new(make(key)?),
         };

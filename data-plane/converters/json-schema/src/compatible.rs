@@ -38,15 +38,15 @@ const COVERED: [&str; 18] = [
     "examples",
 ];
 
-/// Which values satisfy a schema.
+/// Whether the values of a Connect schema satisfy a JSON Schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fit {
-    /// It depends on the value, or cannot be told from the schemas.
+    /// The result depends on the value or cannot be determined from the schemas.
     Sometimes,
     Always,
 }
 
-/// The reason why no value does.
+/// The error explains why no value can satisfy the schema.
 type Outcome = std::result::Result<Fit, String>;
 
 /// # Errors
@@ -83,7 +83,7 @@ impl<'d> Comparison<'d> {
         Ok(fit.min(self.value(None, place).unwrap_or(Fit::Sometimes)))
     }
 
-    /// For the values of `own` other than null. `None` stands for null.
+    /// Compares the non-null values of `own` with the schema. An `own` of `None` checks the null value.
     fn value(&mut self, own: Option<&Schema>, place: &Place<'d>) -> Outcome {
         self.steps += 1;
         let has_any_type = own.is_some_and(|own| names::is_union(own) || variant::is_variant(own));
@@ -178,7 +178,7 @@ impl<'d> Comparison<'d> {
 
     fn structure(&mut self, own: &Schema, place: &Place<'d>) -> Outcome {
         let json = place.json;
-        // The names of some members are then known only from the record.
+        // In these cases, some property names are known only from the record itself.
         if own.fields().iter().any(variant::is_additional) || json.get("patternProperties").is_some() {
             return Ok(Fit::Sometimes);
         }

@@ -1,4 +1,4 @@
-//! JsonSchemaConverter: values as JSON text, their schemas in a schema registry.
+//! JsonSchemaConverter, which serializes values as JSON and stores their schemas in a schema registry.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -31,19 +31,21 @@ pub(crate) struct JsonSchemaConverter {
     settings: Settings,
     registry: RegistrySerde,
     written: ByAddress<Schema, Written>,
-    /// Stands for the schema of values that have none; only where the configuration says what to write with.
+    /// A placeholder schema for schemaless values. It is set only if the configuration selects the schema to write
+    /// with.
     schemaless: Option<Arc<SchemaText>>,
     read: ByAddress<KnownSchema, Reader>,
-    /// For writing.
+    /// Validators for the schemas that records are written with.
     validators: ByAddress<KnownSchema, Validator>,
 }
 
-/// A Connect schema as JSON Schema.
+/// A Connect schema converted to JSON Schema.
 #[derive(Debug)]
 struct Written {
     text: Arc<SchemaText>,
     title: Option<String>,
-    /// How its records satisfy the schemas that the configuration names. The mutex only lends mutability through the cache.
+    /// Caches how well this schema's records satisfy each registered schema that the configuration selects. The mutex
+    /// only provides interior mutability.
     fits: Mutex<ByAddress<KnownSchema, Fit>>,
 }
 
@@ -75,16 +77,17 @@ impl Written {
 }
 
 impl JsonSchemaConverter {
-    /// A converter with this configuration.
+    /// Creates a converter.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub(crate) fn new(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         let settings = Settings::new(&settings::config_def().parse(config)?, config);
         let format = Format {
             schema_type: SchemaType::Json,
             record_name: |known| title(&known.schema.text),
-            // `target` checks the Connect schema, which says more about the records than its JSON Schema does.
+            // Compatibility is checked in `target` instead, because the Connect schema describes the records more
+            // precisely than its JSON Schema.
             can_read: |_, _| Ok(()),
         };
         let anything = || Arc::new(SchemaText::new(SchemaType::Json, "{}"));
@@ -199,11 +202,11 @@ impl PayloadConverter for JsonSchemaConverter {
     }
 }
 
-/// The value of a message whose schemas are known already, for tests that have no registry. `config` has the keys of the
-/// mapping.
+/// Deserializes a message whose schemas are already resolved, for tests without a registry. `config` holds the schema
+/// mapping keys.
 ///
 /// # Errors
-/// `Data` when the schemas or the text cannot be read.
+/// `Data` if the schemas or the JSON are invalid.
 #[doc(hidden)]
 pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndValue> {
     let settings = Settings::without_registry(config)?;
@@ -211,7 +214,7 @@ pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndVa
     read.map_err(|(Failure::Text(error) | Failure::Conversion(error))| error)
 }
 
-/// The schema that a message is read as.
+/// Returns the schema to read a message as: the configured reader schema, or else the writer schema.
 fn wanted(payload: &Payload) -> &Arc<KnownSchema> {
     payload.reader.as_ref().unwrap_or(&payload.schema)
 }
@@ -244,7 +247,7 @@ impl Reader {
     }
 }
 
-/// A schema from the registry with those that it refers to.
+/// Parses a registered schema together with the schemas it references.
 fn documents(known: &KnownSchema) -> Result<Documents> {
     let references = known
         .referenced

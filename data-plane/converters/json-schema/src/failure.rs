@@ -1,16 +1,16 @@
-//! What went wrong with a value, and in which field, beside the words that Kafka Connect has for it.
+//! Conversion errors, which add the path of the failing field to Kafka Connect's message.
 
 use std::error::Error;
 use std::fmt;
 
 use towpath_connect::ConnectorError;
 
-/// Why a record cannot be converted. It decides how the message begins.
+/// The reason a record cannot be converted. The variant determines the message prefix.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Between Connect's values and JSON: the message stands alone.
+    /// An error converting between Connect values and JSON. The message has no prefix.
     Conversion(ConnectorError),
-    /// In the JSON text.
+    /// An error in the JSON text.
     Text(ConnectorError),
 }
 
@@ -20,7 +20,7 @@ impl From<ConnectorError> for Failure {
     }
 }
 
-/// The names of the fields on the way to the value that is wrong, the innermost first.
+/// The path to the failing field, innermost field first.
 #[derive(Debug, Default)]
 pub(crate) struct FieldPath {
     names: Vec<String>,
@@ -31,7 +31,7 @@ impl FieldPath {
         self.names.push(name.to_owned());
     }
 
-    /// The error, with the place as its cause.
+    /// Adds the field path to the error as its source.
     pub(crate) fn locate(&self, error: ConnectorError) -> ConnectorError {
         if self.names.is_empty() {
             return error;
@@ -42,7 +42,7 @@ impl FieldPath {
     }
 }
 
-/// Stands between an error and its cause.
+/// An error source that inserts the field path between an error and its original cause.
 #[derive(Debug)]
 struct Located {
     path: String,

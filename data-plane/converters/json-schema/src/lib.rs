@@ -1,4 +1,4 @@
-//! Confluent's JsonSchemaConverter: values as JSON text, with their schema as JSON Schema in a registry.
+//! Confluent's JsonSchemaConverter, which serializes values as JSON and stores their JSON Schemas in a registry.
 
 mod cache;
 mod compatible;

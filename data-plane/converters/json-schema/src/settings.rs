@@ -1,4 +1,4 @@
-//! The configuration of JsonSchemaConverter, beside what all converters with a registry have.
+//! The settings of JsonSchemaConverter, other than those shared by all registry converters.
 
 use towpath_connect::config_def::{UnsupportedKey, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ParsedConfig, Result};
@@ -16,7 +16,8 @@ const SCHEMAS_CACHE: &str = "schemas.cache.config";
 const FAIL_INVALID: &str = "json.fail.invalid.schema";
 const INDENT: &str = "json.indent.output";
 
-/// Keys of Confluent's serializers that concern Java classes, which converters do not use, with their defaults.
+/// Keys of Confluent's serializers that apply only to Java classes, which converters do not use. Each is listed with
+/// its default.
 const OF_JAVA_CLASSES: [(&str, Option<&str>); 11] = [
     ("json.fail.unknown.properties", Some("true")),
     ("json.oneof.for.nullables", Some("true")),
@@ -31,12 +32,13 @@ const OF_JAVA_CLASSES: [(&str, Option<&str>); 11] = [
     ("type.property", None),
 ];
 
-/// What the user chose.
+/// The parsed converter settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) additional_properties: bool,
     pub(crate) optional_for_nonrequired: bool,
-    /// The same for schemas that a converter wrote. They list nothing as required, so it takes an explicit `true`.
+    /// Like `optional_for_nonrequired`, but for schemas written by a converter. These list no required properties, so
+    /// the key must be set to `true` explicitly.
     pub(crate) optional_in_connect_schemas: bool,
     pub(crate) ignore_modern_dialects: bool,
     pub(crate) decimal_format: DecimalFormat,
@@ -47,15 +49,15 @@ pub(crate) struct Settings {
     pub(crate) schemas_cache_size: usize,
     pub(crate) fail_invalid: bool,
     pub(crate) indent: bool,
-    /// Records are written with a schema that the configuration names, not with their own.
+    /// Whether records are written with a schema that the configuration selects instead of their own.
     pub(crate) names_schema: bool,
 }
 
 impl Settings {
-    /// Those of a converter that never asks a registry.
+    /// Parses the settings for a converter that has no registry.
     ///
     /// # Errors
-    /// `Config` with everything that is wrong.
+    /// `Config` listing every problem.
     pub(crate) fn without_registry(config: &ConfigMap) -> Result<Self> {
         Ok(Self::new(&own_keys(ConfigDef::new()).parse(config)?, config))
     }
@@ -89,7 +91,7 @@ impl Settings {
     }
 }
 
-/// Every key of the converter.
+/// Defines all of the converter's keys.
 pub(crate) fn config_def() -> ConfigDef {
     let def = own_keys(towpath_schema_registry::config_keys(ConfigDef::new()));
     OF_JAVA_CLASSES
@@ -185,7 +187,7 @@ fn of_values() -> Vec<ConfigKey> {
     ]
 }
 
-/// Keys that Confluent's serializers know, and that are about schemas of Java classes.
+/// Keys of Confluent's serializers that apply only to schemas derived from Java classes.
 fn without_effect() -> Vec<ConfigKey> {
     vec![
         boolean(

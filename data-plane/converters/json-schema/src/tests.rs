@@ -1,4 +1,4 @@
-//! Against what Confluent's converter made of the same schemas and values, and there and back at random.
+//! Tests that compare with the output of Confluent's converter, and round-trip property tests.
 
 mod compatible;
 mod golden;
@@ -25,7 +25,7 @@ fn settings(config: &[(&str, &str)]) -> Settings {
     Settings::without_registry(&config.iter().copied().collect()).unwrap()
 }
 
-/// A value and its schema from the text that JsonConverter has for them.
+/// Parses a value and its schema from JsonConverter's envelope format.
 fn from_envelope(text: &str) -> SchemaAndValue {
     let text = text.to_owned().into();
     envelopes().to_connect("t", Some(&text)).unwrap()
@@ -56,7 +56,7 @@ fn told(error: &towpath_connect::ConnectorError) -> String {
     Chain(error).to_string()
 }
 
-/// A value that is read with the default settings, as text.
+/// Reads a value with the default settings and formats it as a string.
 fn read_text(schema: &str, value: &str) -> Result<String, String> {
     let schema = read_schema(schema, &settings(&[]))?;
     read_value(value, &schema).map(|value| java_text::to_string(&value))
@@ -67,7 +67,7 @@ fn a_member_that_is_not_required_may_be_missing() {
     let schema = r#"{"properties":{"id":{"type":"integer"},"by":{"type":"string"}},"required":["id"]}"#;
     let schema = read_schema(schema, &settings(&[])).unwrap();
     let value = read_value(r#"{"id":1}"#, &schema).unwrap();
-    // This checks the value, as transforms and sinks do.
+    // Serializing validates the value, as transforms and sinks do.
     let text = envelopes()
         .from_connect("t", Some(&schema), &value)
         .unwrap()

@@ -6,10 +6,10 @@ use towpath_connect::{ConnectorError, Result};
 
 use crate::schema::document::Documents;
 
-/// A check for the values of a schema.
+/// Compiles a validator for a schema.
 ///
 /// # Errors
-/// `Data` when it cannot be made, for example when a reference leads nowhere.
+/// `Data` if the schema is invalid, for example because of an unresolvable reference.
 pub(crate) fn validator(documents: Documents) -> Result<Validator> {
     let schema = documents.root();
     let mut options = jsonschema::options()
@@ -25,10 +25,10 @@ pub(crate) fn validator(documents: Documents) -> Result<Validator> {
     })
 }
 
-/// Checks the text of a value.
+/// Validates a JSON document.
 ///
 /// # Errors
-/// `Data` naming the place and what was expected there, without the value.
+/// `Data` with the location and the violated constraint. The message never includes the value.
 pub(crate) fn check(validator: &Validator, text: &[u8]) -> Result<()> {
     let value: Json = serde_json::from_slice(text)
         .map_err(|cause| ConnectorError::data("the text is no JSON").with_source(cause))?;
@@ -46,7 +46,7 @@ pub(crate) fn check(validator: &Validator, text: &[u8]) -> Result<()> {
     })
 }
 
-/// The schemas that the registry gave with one. Nothing else is ever looked for.
+/// Resolves references only among the schemas from the registry. It never fetches anything else.
 struct References(Documents);
 
 impl Retrieve for References {

@@ -1,4 +1,4 @@
-//! Values: as JSON text and back, by their Connect schema.
+//! Serializes and deserializes values as JSON according to their Connect schema.
 
 mod choice;
 pub(crate) mod indent;

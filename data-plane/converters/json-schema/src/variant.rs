@@ -1,5 +1,5 @@
-//! Values of any type, in Parquet's variant encoding: what Confluent's converter makes of a JSON Schema that allows
-//! everything. A struct of two byte strings holds the names of members and the value.
+//! Values of any type in Parquet's variant encoding, which Confluent's converter uses for a JSON Schema that accepts
+//! everything. A variant is a struct of two byte arrays: the property names and the value.
 
 mod decode;
 mod encode;
@@ -10,7 +10,7 @@ pub(crate) use encode::read;
 use towpath_connect::{ConnectorError, Schema, SchemaBuilder, SchemaRef, Type};
 
 const NAME: &str = "org.apache.kafka.connect.data.Variant";
-/// Keeps the members of an object that its schema allows and does not name.
+/// The field that preserves an object's additional properties.
 pub(crate) const ADDITIONAL: &str = "__connect_additional_properties__";
 
 /// The basic types of the encoding, in the two lowest bits of a value's first byte.
@@ -21,7 +21,7 @@ mod basic {
     pub(super) const ARRAY: u8 = 3;
 }
 
-/// The primitive types, in the other six bits.
+/// The primitive types, in the upper six bits of a value's first byte.
 mod primitive {
     pub(super) const NULL: u8 = 0;
     pub(super) const TRUE: u8 = 1;
@@ -50,14 +50,14 @@ pub(crate) fn is_variant(schema: &Schema) -> bool {
     schema.name() == Some(NAME) && schema.kind() == Type::Struct
 }
 
-/// The schema of the field for additional members.
+/// Returns the schema of the additional properties field.
 pub(crate) fn additional_schema() -> towpath_connect::Result<SchemaRef> {
     SchemaBuilder::map(Schema::required(Type::String), builder().build()?)
         .optional()
         .build()
 }
 
-/// The error for a member with the name of the field for additional members.
+/// Builds the error for a property whose name collides with the additional properties field.
 pub(crate) fn name_is_taken(what: &str) -> ConnectorError {
     ConnectorError::data(format!(
         "{what} '{ADDITIONAL}' which collides with the reserved field name for preserve.additional.properties=true. \
@@ -65,7 +65,7 @@ pub(crate) fn name_is_taken(what: &str) -> ConnectorError {
     ))
 }
 
-/// Whether a field holds additional members.
+/// Whether this is the additional properties field.
 pub(crate) fn is_additional(field: &towpath_connect::Field) -> bool {
     field.name.as_ref() == ADDITIONAL
         && field.schema.kind() == Type::Map

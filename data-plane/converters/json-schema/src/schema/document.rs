@@ -1,5 +1,5 @@
-//! The JSON documents of a schema, and what a `$ref` in one of them means. Only documents that the registry gave are
-//! looked at: nothing is ever fetched.
+//! The JSON documents that make up a schema, and `$ref` resolution among them. Only documents from the registry are
+//! used. Nothing is fetched from elsewhere.
 
 use std::collections::HashMap;
 
@@ -7,42 +7,42 @@ use serde_json::Value as Json;
 use towpath_connect::{ConnectorError, Result};
 use url::Url;
 
-/// Stands for the address of a schema that has none.
+/// The base URI for a schema that declares none.
 const NOWHERE: &str = "mem://input/";
 
-/// A schema with those that it refers to.
+/// A schema and the schemas it references.
 #[derive(Clone, Debug)]
 pub(crate) struct Documents {
-    /// The first is the schema itself.
+    /// Each document with its URI. The first one is the root schema.
     documents: Vec<(Url, Json)>,
-    /// Schemas within the documents that have an address of their own, or an anchor as its fragment.
+    /// Subschemas that declare their own URI or an anchor. An anchor is stored as the URI's fragment.
     named: HashMap<Url, Position>,
 }
 
-/// Where in the documents a schema is.
+/// The location of a subschema.
 #[derive(Clone, Debug)]
 struct Position {
     document: usize,
-    /// The names of the members that lead to it, as JSON pointers have them.
+    /// The JSON pointer to the subschema.
     pointer: String,
 }
 
-/// A schema within a document.
+/// A subschema within a document.
 #[derive(Clone, Debug)]
 pub(crate) struct Place<'d> {
     pub(crate) json: &'d Json,
     document: usize,
-    /// What relative references start from.
+    /// The base URI for relative references.
     base: Url,
 }
 
 impl<'d> Place<'d> {
-    /// What relative references start from.
+    /// Returns the base URI for relative references.
     pub(crate) fn base(&self) -> &Url {
         &self.base
     }
 
-    /// A schema within this one.
+    /// Returns the location of `json`, which is a subschema of this one.
     pub(crate) fn part(&self, json: &'d Json) -> Self {
         Self {
             json,
@@ -53,10 +53,10 @@ impl<'d> Place<'d> {
 }
 
 impl Documents {
-    /// Parses a schema and those that it refers to, by the names that it has for them.
+    /// Parses a schema and the schemas it references, given as `(reference name, text)` pairs.
     ///
     /// # Errors
-    /// `Data` when one is no JSON.
+    /// `Data` if any of them is not valid JSON.
     pub(crate) fn parse<'t>(
         text: &str,
         references: impl Iterator<Item = (&'t str, &'t str)>,
@@ -89,7 +89,7 @@ impl Documents {
         Ok(Self { documents, named })
     }
 
-    /// The schema itself.
+    /// Returns the root schema.
     pub(crate) fn root(&self) -> Place<'_> {
         let (base, json) = &self.documents[0];
         Place {
@@ -99,17 +99,17 @@ impl Documents {
         }
     }
 
-    /// The document of this address.
+    /// Returns the document with this URI.
     pub(crate) fn at(&self, address: &str) -> Option<&Json> {
         let mut address = Url::parse(address).ok()?;
         address.set_fragment(None);
         self.document(&address).map(|place| place.json)
     }
 
-    /// What `reference` means in `place`.
+    /// Resolves `reference` relative to `place`.
     ///
     /// # Errors
-    /// `Data` when it is not in any document.
+    /// `Data` if no document contains the target.
     pub(crate) fn resolve(&self, place: &Place<'_>, reference: &str) -> Result<Place<'_>> {
         let found = match reference.strip_prefix('#') {
             Some(fragment) => self
@@ -158,7 +158,7 @@ impl Documents {
         })
     }
 
-    /// What a fragment means: a path of member names, or the name of an anchor.
+    /// Resolves a URI fragment, which is either a JSON pointer or an anchor name.
     fn within<'d>(&'d self, whole: Place<'d>, fragment: &str) -> Option<Place<'d>> {
         let fragment = percent_encoding::percent_decode_str(fragment).decode_utf8_lossy();
         if fragment.is_empty() {
@@ -167,7 +167,7 @@ impl Documents {
         if !fragment.starts_with('/') {
             return self.named(&with_anchor(&whole.base, &fragment));
         }
-        // Definitions are found under both names that they have had.
+        // A `$defs` pointer also matches the older keyword `definitions`.
         let other = fragment
             .strip_prefix("/$defs/")
             .map(|path| format!("/definitions/{path}"));
@@ -183,7 +183,7 @@ fn text<'d>(json: &'d Json, name: &str) -> Option<&'d str> {
     json.get(name)?.as_str()
 }
 
-/// What references within a schema start from: the address that it gives itself, if it does.
+/// Returns the base URI inside a schema: its own `$id` if it declares one, otherwise `base`.
 fn base_within(base: &Url, json: &Json) -> Url {
     let id = text(json, "$id").or_else(|| text(json, "id"));
     let own = id
@@ -204,7 +204,7 @@ fn with_anchor(base: &Url, anchor: &str) -> Url {
     address
 }
 
-/// Goes as deep as the parser went.
+/// Collects subschemas with a URI or an anchor. The JSON parser's depth limit bounds the recursion.
 fn collect_named(json: &Json, outside: &Url, position: &mut Position, named: &mut HashMap<Url, Position>) {
     let base = base_within(outside, json);
     if base != *outside {

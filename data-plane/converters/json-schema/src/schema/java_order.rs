@@ -1,12 +1,13 @@
-//! The order in which Java's `HashMap` gives its entries. Confluent's converter keeps properties and attributes in such
-//! maps, and the registry tells schemas apart by their text: only the same order finds the schema that it registered.
+//! Reproduces the iteration order of Java's `HashMap`. Confluent's converter keeps properties and attributes in such
+//! maps. The registry compares schemas by text, so the order must match to find a schema that Confluent's converter
+//! registered.
 
-/// The room of a map that entries were added to one by one.
+/// Returns the capacity of a default `HashMap` after `count` insertions.
 pub(crate) fn grown(count: usize) -> usize {
     grow(16, count)
 }
 
-/// The room of a map that was made for this number of entries.
+/// Returns the capacity of a `HashMap` that was presized for `count` entries and then filled.
 pub(crate) fn made_for(count: usize) -> usize {
     grow(count.max(1).next_power_of_two(), count)
 }
@@ -18,10 +19,10 @@ fn grow(mut room: usize, count: usize) -> usize {
     room
 }
 
-/// Sorts entries as a map of this room gives them.
+/// Sorts entries into the iteration order of a `HashMap` with this capacity.
 pub(crate) fn sort<T>(entries: &mut [T], room: usize, key: impl Fn(&T) -> &str) {
     let mask = u32::try_from(room - 1).unwrap_or(u32::MAX);
-    // Within a bucket the order of insertion stays.
+    // The sort is stable, so entries in one bucket keep their insertion order.
     entries.sort_by_key(|entry| hash(key(entry)) & mask);
 }
 

@@ -1,5 +1,5 @@
-//! What the keywords of one JSON Schema say, before anything is made of it. The schemas in it are looked at later, so
-//! that one may refer to itself.
+//! Interprets the keywords of a single JSON Schema before conversion. Subschemas are loaded lazily, so schemas can be
+//! recursive.
 
 use serde_json::Value as Json;
 use towpath_connect::{ConnectorError, Result};
@@ -7,18 +7,18 @@ use towpath_connect::{ConnectorError, Result};
 use super::document::{Documents, Place};
 use super::java_order;
 
-/// The versions of JSON Schema, as far as they differ here.
+/// The JSON Schema versions that this converter treats differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Dialect {
     Draft4,
     Draft6,
     Draft7,
-    /// 2019-09 and later: a `$ref` may have neighbours, and a `format` says nothing of the type.
+    /// 2019-09 and later, where `$ref` may have sibling keywords and `format` does not imply a type.
     Modern,
 }
 
 impl Dialect {
-    /// That of a document; 7 if it does not say.
+    /// Detects a document's dialect, defaulting to draft 7.
     pub(super) fn of(root: &Json, ignore_modern: bool) -> Self {
         let schema = root.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let is = |version: &str| schema.contains(&format!("json-schema.org/{version}"));
@@ -34,17 +34,17 @@ impl Dialect {
     }
 }
 
-/// How the schemas of a list belong together.
+/// How a list of subschemas is combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Criterion {
     All,
-    /// As `All`, for what the keywords of one schema say each.
+    /// Like `All`, but for the separate keywords of a single schema.
     Keywords,
     /// `anyOf` and `oneOf`.
     Choice,
 }
 
-/// What a schema is.
+/// The kind of a schema.
 #[derive(Clone, Debug)]
 pub(super) enum Node<'d> {
     Null,
@@ -52,28 +52,28 @@ pub(super) enum Node<'d> {
     Integer,
     Number,
     String,
-    /// Also `const`, with one value.
+    /// An `enum` and its values.
     Enum(Vec<&'d Json>),
     Const(&'d Json),
-    /// An array; nothing is known of its elements when they are described one by one.
+    /// An array and its item schema, which is `None` if `items` is absent or is a tuple.
     Array(Option<Place<'d>>),
     Object(Object<'d>),
     Combined(Criterion, Vec<Loaded<'d>>),
     Reference(Place<'d>),
     /// Every value is valid.
     Anything,
-    /// A keyword that says nothing of the type: `not`, `if`; or `false`.
+    /// A schema that implies no type: `not`, `if` or `false`.
     Unusable(&'static str),
 }
 
-/// The members that an object may have.
+/// An object schema.
 #[derive(Clone, Debug)]
 pub(super) struct Object<'d> {
     place: Place<'d>,
 }
 
 impl<'d> Object<'d> {
-    /// Name and schema of each property.
+    /// Returns the name and schema of each property.
     pub(super) fn properties(&self) -> impl Iterator<Item = (&'d str, Place<'d>)> {
         let properties = self.place.json.get("properties").and_then(Json::as_object);
         properties
@@ -92,24 +92,24 @@ impl<'d> Object<'d> {
         required.is_some_and(|names| names.iter().any(|required| required.as_str() == Some(name)))
     }
 
-    /// Whether neither a name nor a pattern describes any member.
+    /// Whether the schema declares neither properties nor pattern properties.
     pub(super) fn has_no_named_members(&self) -> bool {
         self.properties().next().is_none() && self.place.json.get("patternProperties").is_none()
     }
 
-    /// Whether there may be members that are no properties.
+    /// Whether additional properties are allowed.
     pub(super) fn allows_others(&self) -> bool {
         self.place.json.get("additionalProperties") != Some(&Json::Bool(false))
     }
 
-    /// The schema of all other members.
+    /// Returns the schema for additional properties.
     pub(super) fn additional(&self) -> Option<Place<'d>> {
         let json = self.place.json.get("additionalProperties")?;
         json.is_object().then(|| self.place.part(json))
     }
 }
 
-/// A schema and where its attributes stand: title, default and so on.
+/// A schema and the JSON object that holds its annotations, such as `title` and `default`.
 #[derive(Clone, Debug)]
 pub(super) struct Loaded<'d> {
     pub(super) node: Node<'d>,
@@ -154,10 +154,10 @@ const NUMBER: &[&str] = &[
 ];
 const STRING: &[&str] = &["minLength", "maxLength", "pattern"];
 
-/// Looks at the keywords of a schema.
+/// Interprets a schema's keywords.
 ///
 /// # Errors
-/// `Data` when it is no schema, or refers to something that is not there.
+/// `Data` if the JSON is not a schema or has an unresolvable reference.
 pub(super) fn load<'d>(documents: &'d Documents, dialect: Dialect, place: &Place<'d>) -> Result<Loaded<'d>> {
     Loader {
         documents,
@@ -214,7 +214,7 @@ impl<'d> Loader<'_, 'd> {
         self.place.json.get(keyword)
     }
 
-    /// What the keywords make of the schema; all of it has to hold.
+    /// Returns one node per keyword group. A value must satisfy all of them.
     fn parts(&self) -> Result<Vec<Node<'d>>> {
         let mut parts = Vec::new();
         let references = ["$ref", "$dynamicRef", "$recursiveRef"];
@@ -259,7 +259,7 @@ impl<'d> Loader<'_, 'd> {
         for json in schemas {
             let loaded = load(self.documents, self.dialect, &self.place.part(json))?;
             match loaded.node {
-                // Confluent's converter takes the keywords of one schema for several there.
+                // In modern dialects, Confluent's converter treats a subschema's keywords as separate subschemas.
                 Node::Combined(Criterion::Keywords, parts) if self.dialect == Dialect::Modern => {
                     all.extend(parts);
                 }
@@ -269,7 +269,7 @@ impl<'d> Loader<'_, 'd> {
         Ok(all)
     }
 
-    /// The types that are named, and those that other keywords are about.
+    /// Adds the types that `type` declares and those that other keywords imply.
     fn typed_parts(&self, parts: &mut Vec<(&'static str, Node<'d>)>) -> Result<()> {
         let mut types = Vec::new();
         match self.get("type") {

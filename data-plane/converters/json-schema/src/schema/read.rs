@@ -1,4 +1,4 @@
-//! JSON Schemas as Connect schemas.
+//! Converts a JSON Schema to a Connect schema.
 
 use bytestring::ByteString;
 use serde_json::Value as Json;
@@ -14,17 +14,18 @@ use crate::settings::Settings;
 use crate::value::read::read_default;
 use crate::variant;
 
-/// How deep schemas may be nested, references included: reading values goes as deep on the stack.
+/// The maximum schema nesting depth, including references. It also bounds the recursion when values are read.
 const MAX_DEPTH: usize = 100;
-/// How many schemas one may consist of. With references a short text can describe any number.
+/// The maximum number of subschemas. With references, a short schema can expand to any size.
 const MAX_SCHEMAS: usize = 100_000;
-/// How many zeros are appended to a decimal default: the largest scale that PostgreSQL allows.
+/// The maximum number of zeros appended to a decimal default. It is the largest scale that PostgreSQL allows.
 const MAX_PADDING: i32 = 1000;
 
-/// The Connect schema of a JSON Schema. `version` is that of the schema in the registry; a version in its text goes first.
+/// Converts a JSON Schema to a Connect schema. `version` is the registry version, which a version in the schema text
+/// overrides.
 ///
 /// # Errors
-/// `Data` when it has no such form, saying where and why.
+/// `Data`, with the field and the reason, if Connect cannot represent the schema.
 pub(crate) fn read(documents: &Documents, version: Option<i32>, settings: &Settings) -> Result<SchemaRef> {
     let root = documents.root();
     let mut max_recursion = MAX_RECURSION;
@@ -57,23 +58,23 @@ pub(super) struct SchemaReader<'d> {
     pub(super) documents: &'d Documents,
     pub(super) settings: &'d Settings,
     pub(super) dialect: Dialect,
-    /// The addresses of the schemas around the current one.
+    /// The memory addresses of the enclosing schemas, used to detect recursion.
     open: Vec<usize>,
     schemas: usize,
     unions: usize,
     path: FieldPath,
-    /// How often a schema is expanded within itself.
+    /// How many times a recursive schema is expanded within itself.
     max_recursion: usize,
     is_recursive: bool,
     is_too_big: bool,
 }
 
-/// What is known of a schema from outside.
+/// Attributes that a schema inherits from the context where it is used.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Use {
     pub(super) version: Option<i32>,
     pub(super) optional: bool,
-    /// It is one of several things that a value may be.
+    /// Whether the schema is a union branch.
     in_union: bool,
 }
 
@@ -94,7 +95,7 @@ impl Use {
 }
 
 impl<'d> SchemaReader<'d> {
-    /// The schema that stands in a place.
+    /// Converts the subschema at `place`.
     pub(super) fn place(&mut self, place: &Place<'d>, used: Use) -> Result<SchemaRef> {
         let address = std::ptr::from_ref(place.json).addr();
         let recursions = self.open.iter().filter(|open| **open == address).count();
@@ -176,7 +177,7 @@ impl<'d> SchemaReader<'d> {
         builder
     }
 
-    /// A struct with a field for each thing that the value may be.
+    /// Builds a struct with one field per union branch.
     fn union(&mut self, parts: &[Loaded<'d>]) -> Result<SchemaBuilder> {
         let mut builder = SchemaBuilder::new_struct();
         let prefix = if self.settings.general_sum_types {
@@ -225,8 +226,8 @@ impl<'d> SchemaReader<'d> {
         Ok(SchemaBuilder::array(self.place(items, Use::default())?))
     }
 
-    /// The map for an object that has only `additionalProperties`. As a struct it would lose all its members. In a union it
-    /// stays one, because a map would also claim the values of the union's other objects.
+    /// Converts an object with only `additionalProperties` to a map, because a struct would lose all its properties. In
+    /// a union it remains a struct, because a map would also match the union's other objects.
     fn dictionary(&mut self, object: &Object<'d>, used: Use) -> Result<Option<SchemaBuilder>> {
         let values = object.additional().filter(|_| object.has_no_named_members());
         let Some(values) = values.filter(|_| !used.in_union && !self.settings.preserve_additional_properties)
@@ -238,7 +239,7 @@ impl<'d> SchemaReader<'d> {
             Ok(values) if variant::is_variant(&values) => Ok(None),
             Ok(values) => Ok(Some(SchemaBuilder::map(Schema::required(Type::String), values))),
             Err(error) if self.is_too_big => Err(error),
-            // The members have no Connect type, which does not make the rest of the message unreadable.
+            // The additional properties have no Connect type, but the rest of the message is still readable.
             Err(_) => {
                 self.open.truncate(depth);
                 self.path = FieldPath::default();
@@ -270,7 +271,8 @@ impl<'d> SchemaReader<'d> {
     }
 
     pub(super) fn property(&mut self, name: &str, place: &Place<'d>, is_required: bool) -> Result<SchemaRef> {
-        // Schemas that a converter of Kafka Connect wrote list nothing as required: what is optional there may be null.
+        // Schemas written by a Kafka Connect converter list no required properties. They mark optional fields as
+        // nullable instead.
         let optional = !is_required
             && match place.json.get(names::INDEX) {
                 Some(_) => self.settings.optional_in_connect_schemas,
@@ -281,7 +283,7 @@ impl<'d> SchemaReader<'d> {
     }
 }
 
-/// Adds what a schema has beside its type and its parts.
+/// Adds the schema's name, version, doc, parameters, default and optionality.
 fn finish(mut builder: SchemaBuilder, loaded: &Loaded<'_>, used: Use) -> Result<SchemaRef> {
     let has_name = matches!(loaded.node, Node::Combined(..) | Node::Anything);
     if let Some(title) = loaded.text("title").filter(|_| !has_name) {
@@ -345,7 +347,7 @@ fn number_type(connect_type: Option<&str>, otherwise: Type) -> Result<Type> {
         Some("int64") => Type::Int64,
         Some("float32") => Type::Float32,
         Some("float64") => Type::Float64,
-        // Decimals that are written as numbers.
+        // Decimals written as JSON numbers have the Connect type `bytes`.
         Some("bytes") => Type::Bytes,
         Some(other) => return Err(ConnectorError::data(format!("Unsupported type {other}"))),
     })

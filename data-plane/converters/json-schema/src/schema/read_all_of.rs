@@ -1,5 +1,5 @@
-//! `allOf`, also where several keywords of one schema mean the same: the properties of all parts make one struct, and of
-//! other types the one that says most.
+//! Converts `allOf`, and schemas whose keywords combine the same way. The properties of all subschemas merge into one
+//! struct. Without properties, the most specific subschema determines the type.
 
 use std::collections::HashSet;
 
@@ -10,7 +10,7 @@ use super::document::Place;
 use super::keywords::{self, Criterion, Loaded, Node};
 use super::read::{SchemaReader, Use};
 
-/// By name: the schema, and whether it is required.
+/// Maps each property name to its schema and whether it is required.
 type Properties<'d> = IndexMap<&'d str, (Place<'d>, bool)>;
 
 impl<'d> SchemaReader<'d> {
@@ -59,7 +59,7 @@ impl<'d> SchemaReader<'d> {
     }
 }
 
-/// The part that says what the type is; of several of a kind the last.
+/// Returns the subschema that determines the type. Among several of the same kind, the last one wins.
 fn decisive<'p, 'd>(parts: &'p [Loaded<'d>]) -> Option<&'p Loaded<'d>> {
     let last = |is: fn(&Node<'_>) -> bool| parts.iter().rev().find(|part| is(&part.node));
     let combined = last(|node| matches!(node, Node::Combined(..)));
@@ -75,7 +75,7 @@ fn decisive<'p, 'd>(parts: &'p [Loaded<'d>]) -> Option<&'p Loaded<'d>> {
     if values.is_some() {
         return string.and(values).or(number);
     }
-    // Text is often only a `format` of a number.
+    // A string subschema is often only implied by a number's `format`.
     if string.is_some() {
         return number.or(string);
     }

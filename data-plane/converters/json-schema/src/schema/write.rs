@@ -1,4 +1,4 @@
-//! Connect schemas as JSON Schema text, member by member in the order in which Confluent's converter writes them.
+//! Converts a Connect schema to JSON Schema text, with keywords in the same order as Confluent's converter.
 
 use serde_json::Value as Json;
 use towpath_connect::data::logical;
@@ -11,14 +11,14 @@ use crate::settings::Settings;
 use crate::value::write::Writer;
 use crate::variant;
 
-/// How deep schemas may be nested.
+/// The maximum schema nesting depth.
 const MAX_DEPTH: usize = 100;
 const NULL: &str = "{\"type\":\"null\"}";
 
-/// The JSON Schema of a Connect schema.
+/// Converts a Connect schema to a JSON Schema.
 ///
 /// # Errors
-/// `Data` when it is nested too deep or its default is no value of it.
+/// `Data` if the schema is nested too deeply or has an invalid default.
 pub(crate) fn write(schema: &Schema, settings: &Settings) -> Result<String> {
     SchemaWriter { settings }.schema(schema, Place::default())
 }
@@ -27,10 +27,10 @@ struct SchemaWriter<'s> {
     settings: &'s Settings,
 }
 
-/// Where a schema stands.
+/// The position of a schema within its parent.
 #[derive(Clone, Copy, Default)]
 struct Place {
-    /// Its place among the fields of a struct.
+    /// The field index, if the parent is a struct.
     index: Option<usize>,
     depth: usize,
 }
@@ -44,7 +44,7 @@ impl Place {
     }
 }
 
-/// A JSON object while it is written.
+/// A builder for the text of a JSON object.
 #[derive(Default)]
 struct Object {
     members: String,
@@ -88,7 +88,7 @@ impl SchemaWriter<'_> {
         Ok(one_of(&[NULL.to_owned(), inner], place))
     }
 
-    /// Each field of the struct is one of the things that the value may be.
+    /// Writes a `oneOf` with one branch per field of the struct.
     fn union(&self, schema: &Schema, place: Place) -> Result<String> {
         let mut choices = Vec::new();
         if schema.is_optional() {
@@ -207,7 +207,7 @@ impl SchemaWriter<'_> {
         object
     }
 
-    /// Everything that a schema has beside its type and its parts.
+    /// Writes the schema's title, description, default and `connect.*` keywords.
     fn attributes(&self, object: &mut Object, schema: &Schema, index: Option<usize>) -> Result<()> {
         if let Some(name) = schema.name() {
             object.member("title", &quoted(name));
@@ -249,7 +249,7 @@ fn is_enum(schema: &Schema) -> bool {
     schema.parameter(names::ENUM).is_some() || schema.parameter(names::GENERAL_ENUM).is_some()
 }
 
-/// The type where JSON Schema's own does not tell it.
+/// Returns the `connect.type` value for types that JSON Schema cannot distinguish.
 fn connect_type(kind: Type) -> Option<&'static str> {
     match kind {
         Type::Int8 => Some("int8"),
@@ -285,12 +285,12 @@ fn parameters(schema: &Schema) -> Option<String> {
     Some(object.text())
 }
 
-/// A default as it comes out of the JSON library that Confluent's converter sends it through: `1.0` as `1`, and the members
-/// of objects in the order of a Java map.
+/// Formats a default as the JSON library in Confluent's converter does: `1.0` becomes `1`, and object properties follow
+/// Java's `HashMap` order.
 fn default_text(text: &str) -> String {
     match serde_json::from_str::<Json>(text) {
         Ok(Json::Number(_)) => number_text(text),
-        // Without the escapes that only values have.
+        // Reserializing drops the extra escapes that are used only in record values.
         Ok(json) => in_java_order(json).to_string(),
         Err(_) => text.to_owned(),
     }

@@ -1,9 +1,9 @@
-//! Records beside a registered schema that is not their own.
+//! Tests for checking records against a registered schema that differs from their own.
 
 use super::*;
 use crate::compatible::{Fit, fit};
 
-/// For records with `id`, an optional `note` and a map `tags`.
+/// Compares the schema with records that have an `id`, an optional `note` and a `tags` map.
 fn compare(registered: &str) -> Result<Fit, String> {
     let tags = SchemaBuilder::map(Schema::required(Type::String), Schema::required(Type::Int32));
     let own = SchemaBuilder::new_struct()

@@ -1,13 +1,13 @@
-//! `testdata/*.jsonl`: what Confluent's converter answered, one case a line.
+//! Compares with the output of Confluent's converter, recorded in `testdata/*.jsonl` with one case per line.
 
 use serde_json::{Value as Json, json};
 
 use super::*;
 
-/// `write` is a value with its schema as JsonConverter has them; `schema` and `payload` are what was written, and `back`
-/// is what was read from that.
+/// In each case, `write` is the input in JsonConverter's envelope format. `schema` and `payload` are the output, and
+/// `back` is the result of reading that output.
 const WRITTEN: &str = include_str!("../../testdata/written.jsonl");
-/// `read` is a JSON Schema and `payload` a value; `schema` and `back` are what was read, or `error` says why not.
+/// In each case, `read` is a JSON Schema and `payload` is a value. The result is in `schema` and `back`, or in `error`.
 const READ: &str = include_str!("../../testdata/read.jsonl");
 
 fn cases(text: &str) -> impl Iterator<Item = Json> {
@@ -23,7 +23,7 @@ fn settings_of(case: &Json) -> Settings {
     let config = config
         .iter()
         .map(|(key, value)| (key.as_str(), value.as_str().unwrap()));
-    // Confluent's default, which is not ours.
+    // Use Confluent's default, which differs from Towpath's.
     let config: Vec<(&str, &str)> = std::iter::once(("use.optional.for.nonrequired", "false"))
         .chain(config)
         .collect();
@@ -68,7 +68,7 @@ fn schemas_and_values_are_written_as_confluents_converter_writes_them() {
     }
 }
 
-/// Properties without an index have no order in Java.
+/// Sorts fields by name, because Java does not order properties that lack an index.
 fn without_order(mut schema: Json) -> Json {
     if let Some(fields) = schema.get_mut("fields").and_then(Json::as_array_mut) {
         fields.sort_by_key(|field| field["field"].to_string());
@@ -85,7 +85,7 @@ fn without_order(mut schema: Json) -> Json {
     schema
 }
 
-/// As JsonConverter describes schemas.
+/// Describes a schema in JsonConverter's format.
 fn described(schema: &SchemaRef) -> Json {
     let kind = match schema.kind() {
         Type::Float32 => "float".to_owned(),
@@ -141,7 +141,7 @@ fn foreign_schemas_and_values_are_read_as_confluents_converter_reads_them() {
             }
             (None, error) => (None, None, error.map(str::to_owned)),
         };
-        // We refuse a value of the wrong type, which Confluent's converter replaces with another value.
+        // Towpath rejects a value of the wrong type, whereas Confluent's converter replaces it.
         let is_refused = here
             .2
             .as_ref()
@@ -159,7 +159,7 @@ fn foreign_schemas_and_values_are_read_as_confluents_converter_reads_them() {
     );
 }
 
-/// The schema, the value as JsonConverter writes it, and what went wrong.
+/// Returns the schema, the value in JsonConverter's format, and any error.
 fn read_case(case: &Json) -> (Option<Json>, Option<Json>, Option<String>) {
     let settings = settings_of(case);
     let references = case.get("references").and_then(Json::as_object);

@@ -1,4 +1,4 @@
-//! Schemas that contain themselves.
+//! Tests for recursive schemas.
 
 use super::read_text;
 

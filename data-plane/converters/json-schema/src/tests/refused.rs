@@ -1,4 +1,4 @@
-//! Schemas and values that cannot be converted, and what is said about them.
+//! Tests for schemas and values that cannot be converted, and for their error messages.
 
 use super::*;
 

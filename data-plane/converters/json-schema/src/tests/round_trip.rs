@@ -1,4 +1,4 @@
-//! Whatever is written reads back, and no text makes the reader panic.
+//! Property tests: values round-trip, and no input makes the reader panic.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -33,7 +33,7 @@ fn scalar() -> impl Strategy<Value = Typed> {
     ]
 }
 
-/// A value, or null, where null is allowed.
+/// Randomly makes the schema optional, and then sometimes makes the value null.
 fn optional(inner: impl Strategy<Value = Typed>) -> impl Strategy<Value = Typed> {
     (inner, 0..4).prop_map(|((schema, value), chance)| {
         if chance > 1 {
@@ -103,7 +103,7 @@ fn typed() -> impl Strategy<Value = Typed> {
     })
 }
 
-/// Replaces a part of a text.
+/// Replaces `length` characters of `text`, starting at `at`, with `by`.
 fn changed(text: &str, at: usize, length: usize, by: &str) -> String {
     let text: Vec<char> = text.chars().collect();
     let at = at % (text.len() + 1);
@@ -138,7 +138,7 @@ proptest! {
     ) {
         let settings = settings(&[("generalized.sum.type.support", "true")]);
         let payload = changed(&written(&schema, &value, &settings), at, length, &by);
-        // What matters is that there is an answer.
+        // The result is irrelevant as long as the call does not panic.
         drop(read_value(&payload, &schema));
         let text = crate::schema::write::write(&schema, &settings).unwrap();
         drop(read_schema(&changed(&text, at, length, &by), &settings));

@@ -1,5 +1,5 @@
-//! Which of the schemas of a choice a JSON value was written with. The text does not say it: the kind of the value does,
-//! and for objects the names of their members.
+//! Determines which union branch a JSON value belongs to. JSON has no branch tag, so the value's type decides, and for
+//! objects their property names.
 
 use towpath_connect::{Field, Schema, Type};
 use towpath_json::{Cursor, Kind, SyntaxError};
@@ -7,7 +7,7 @@ use towpath_schema_registry::recursion;
 
 type Found<T> = Result<T, SyntaxError>;
 
-/// The field of the union that the value at `cursor` belongs to.
+/// Returns the union field that matches the value at `cursor`.
 pub(super) fn field<'s>(schema: &'s Schema, cursor: &Cursor<'_>, kind: Kind) -> Found<Option<&'s Field>> {
     let mut best = None;
     let mut most = 0;
@@ -24,17 +24,17 @@ pub(super) fn field<'s>(schema: &'s Schema, cursor: &Cursor<'_>, kind: Kind) -> 
     Ok(best)
 }
 
-/// Whether a value can be of a schema that is no struct.
+/// Whether the value can match a non-struct schema.
 fn is_of(schema: &Schema, cursor: &Cursor<'_>, kind: Kind) -> Found<bool> {
     let is_integral = || Ok(cursor.clone().number()?.is_integral());
     Ok(match schema.kind() {
         Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => kind == Kind::Number && is_integral()?,
         Type::Float32 | Type::Float64 => kind == Kind::Number,
         Type::Boolean => kind == Kind::Boolean,
-        // Such a value is refused, where another branch would drop its members.
+        // Match the recursion placeholder, so the value is rejected. Another branch would silently drop its properties.
         Type::String if matches!(kind, Kind::Object | Kind::Array) => recursion::is_placeholder(schema),
         Type::String => kind == Kind::String,
-        // Only decimals can be told from text and whole numbers.
+        // Bytes match only decimal numbers, since other encodings are indistinguishable from strings and integers.
         Type::Bytes => kind == Kind::Number && !is_integral()?,
         Type::Array => kind == Kind::Array,
         Type::Map => matches!(kind, Kind::Object | Kind::Array),
@@ -42,7 +42,7 @@ fn is_of(schema: &Schema, cursor: &Cursor<'_>, kind: Kind) -> Found<bool> {
     })
 }
 
-/// How many members of an object, and of the objects in it, a struct schema has fields for. Passes the value.
+/// Counts the object's properties, including nested ones, that match fields of the struct schema. Consumes the value.
 fn matching_members(schema: &Schema, cursor: &mut Cursor<'_>, kind: Kind) -> Found<usize> {
     if schema.kind() != Type::Struct || kind != Kind::Object {
         return Ok(0);

@@ -1,6 +1,6 @@
-//! JSON text in several lines, as Jackson writes it: each member on its own, arrays in one line.
+//! Pretty-prints JSON as Jackson does: one property per line, and arrays on a single line.
 
-/// The same text with blanks.
+/// Adds indentation to compact JSON.
 pub(crate) fn indent(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len() * 2);
     let mut open = Vec::new();
@@ -47,7 +47,7 @@ pub(crate) fn indent(text: &[u8]) -> Vec<u8> {
     out
 }
 
-/// What stands before a member or an element.
+/// Writes the whitespace before a property or an element.
 fn separate(out: &mut Vec<u8>, open: &[u8]) {
     if open.last() == Some(&b'{') {
         new_line(out, open);

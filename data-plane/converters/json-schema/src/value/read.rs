@@ -1,5 +1,5 @@
-//! JSON text as values of a Connect schema, in one pass. As with Confluent's converter, a member that no field asks for is
-//! ignored, and one that is missing leaves its field null, also if that is required. A value of the wrong type is refused.
+//! Parses JSON into values of a Connect schema in a single pass. As in Confluent's converter, unknown properties are
+//! ignored, and a missing property leaves its field null even if it is required. A value of the wrong type is rejected.
 
 use std::borrow::Cow;
 
@@ -16,27 +16,28 @@ use crate::variant;
 
 type Read<T> = Result<T, ReadError>;
 
-/// The value of a whole text.
+/// Parses a complete JSON document.
 ///
 /// # Errors
-/// When it is no JSON or does not fit the schema.
+/// Fails if the text is not valid JSON or does not match the schema.
 pub(crate) fn read(text: &ByteString, schema: &SchemaRef) -> Result<Value, Failure> {
     read_as(text, schema, WrongType::Refused)
 }
 
-/// The default in a schema. A careless one must not make the schema's messages unreadable.
+/// Parses a schema's default value. Wrong types are tolerated, so a sloppy default does not make the schema's messages
+/// unreadable.
 ///
 /// # Errors
-/// As [`read`].
+/// See [`read`].
 pub(crate) fn read_default(text: &ByteString, schema: &SchemaRef) -> Result<Value, Failure> {
     read_as(text, schema, WrongType::Replaced)
 }
 
-/// What happens to a value that is not of its schema's type.
+/// How to handle a value whose type differs from its schema's.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum WrongType {
     Refused,
-    /// By 0, false, null or an empty array, as Confluent's converter does.
+    /// Replace it with 0, false, null or an empty array, as Confluent's converter does.
     Replaced,
 }
 
@@ -60,7 +61,7 @@ struct ValueReader<'c, 'a> {
     cursor: &'c mut Cursor<'a>,
     path: FieldPath,
     wrong_type: WrongType,
-    /// The number of texts that became null, since something else was there.
+    /// The number of string values that became null because the JSON had a different type.
     unexpected_nulls: usize,
 }
 
@@ -118,13 +119,15 @@ impl ValueReader<'_, '_> {
         }
     }
 
-    /// A value of another JSON type than its schema has. `None`, with the value still unread, if it is to be replaced.
+    /// Handles a value whose JSON type differs from its schema's. Returns `None`, without consuming the value, if it
+    /// should be replaced.
     #[cold]
     fn unexpected(&mut self, schema: &Schema, kind: Kind) -> Read<Option<Value>> {
         if recursion::is_placeholder(schema) {
             return Err(data(recursion::TOO_DEEP.to_owned()));
         }
-        // A number of an enum, or of a producer that did not look at its schema: nothing else would be left of it.
+        // Keep the literal as a string instead of losing it. It comes from a numeric enum or from a producer that
+        // ignored its schema.
         if schema.kind() == Type::String && matches!(kind, Kind::Number | Kind::Boolean) {
             let start = self.cursor.position();
             self.cursor.skip()?;
@@ -133,7 +136,7 @@ impl ValueReader<'_, '_> {
         if self.wrong_type == WrongType::Replaced {
             return Ok(None);
         }
-        // JSON has no such numbers, so converters write them as strings.
+        // JSON cannot express NaN or infinity, so converters write them as strings.
         let text = (kind == Kind::String).then(|| self.cursor.text()).transpose()?;
         let text = text.filter(|text| matches!(&**text, "NaN" | "Infinity" | "-Infinity"));
         let number = text.and_then(|text| match schema.kind() {
@@ -161,7 +164,7 @@ impl ValueReader<'_, '_> {
                     }
                 }
             }
-            // An object's values are taken for elements.
+            // An object's values are treated as array elements.
             Kind::Object => {
                 if self.cursor.open(b'}', 0)? {
                     return Ok(Value::Array(elements));
@@ -281,9 +284,9 @@ impl ValueReader<'_, '_> {
         self.cursor.make_room(fields.len())?;
         let mut values = vec![Value::Null; fields.len()];
         let mut others = Others::of(schema);
-        // Fields that are null because something else than text was there: no default stands for that.
+        // Fields that are null because the JSON had a non-string value. Their defaults must not be applied.
         let mut wrong = Vec::new();
-        // Members mostly come in the order of the fields.
+        // Properties usually arrive in field order, so try the next field first.
         let mut next = 0;
         if !self.cursor.open(b'}', 0)? {
             loop {
@@ -322,7 +325,7 @@ impl ValueReader<'_, '_> {
     fn field(&mut self, field: &Field) -> Read<Value> {
         let nulls_before = self.unexpected_nulls;
         let value = self.value(&field.schema)?;
-        // Kafka Connect takes a null for a required field, but not for a required element.
+        // Kafka Connect accepts null for a required field, but not for a required element.
         if self.unexpected_nulls > nulls_before && matches!(value, Value::Array(_) | Value::Map(_)) {
             validate::named(&validate::Place::Field(&field.name), &field.schema, &value)?;
         }
@@ -339,7 +342,7 @@ impl ValueReader<'_, '_> {
         self.missing(schema)
     }
 
-    /// The value of a member that is not there.
+    /// Returns the value for a missing property.
     fn missing(&mut self, schema: &Schema) -> Read<Value> {
         match schema.default_value() {
             Some(default) => Ok(self.cursor.copy(default)?),
@@ -348,9 +351,9 @@ impl ValueReader<'_, '_> {
     }
 }
 
-/// The members of an object that no field asks for.
+/// Collects an object's properties that match no field.
 struct Others<'s> {
-    /// The field that keeps them.
+    /// The field that preserves them, if the schema has one.
     field: Option<&'s Field>,
     members: Vec<(Value, Value)>,
 }
@@ -389,7 +392,7 @@ impl<'s> Others<'s> {
     }
 }
 
-/// Bytes, maps and structs do their own checks.
+/// Whether the JSON type matches the Connect type. Bytes, maps and structs do their own checks.
 #[inline]
 fn is_expected(wanted: Type, kind: Kind) -> bool {
     let expected = match wanted {
@@ -402,7 +405,7 @@ fn is_expected(wanted: Type, kind: Kind) -> bool {
     kind == expected || kind == Kind::Missing
 }
 
-/// `1.0` and `1e3` are integers in JSON Schema.
+/// Whether a number has a nonzero fraction. JSON Schema treats `1.0` and `1e3` as integers.
 fn has_fraction(number: &str) -> bool {
     number.bytes().any(|byte| matches!(byte, b'.' | b'e' | b'E'))
         && number

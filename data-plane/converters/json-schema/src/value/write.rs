@@ -1,5 +1,5 @@
-//! Values as JSON text, in one pass, as Confluent's converter writes them: a null with a default is the default, a map
-//! without text keys is an array of entries, and of a choice only what was chosen is there.
+//! Serializes values as JSON in a single pass, as Confluent's converter does. A null is replaced by its schema's
+//! default, a map with non-string keys becomes an array of entries, and a union is written as its selected branch.
 
 use towpath_connect::{ConnectorError, Map, Result, Schema, SchemaRef, Struct, Type, Value};
 use towpath_json::Text;
@@ -24,19 +24,19 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Appends a whole value.
+    /// Appends a top-level value.
     ///
     /// # Errors
-    /// `Data` when the value is none of the schema, with the field.
+    /// `Data`, naming the field, if the value does not match the schema.
     pub(crate) fn root(&mut self, schema: &Schema, value: &Value) -> Result<()> {
         let written = self.value(schema, value);
         written.map_err(|error| self.path.locate(error))
     }
 
-    /// Appends a value that has no schema.
+    /// Appends a schemaless value.
     ///
     /// # Errors
-    /// `Data` when it is of a type that only a schema can explain.
+    /// `Data` if the value's type requires a schema.
     pub(crate) fn schemaless(&mut self, value: &Value) -> Result<()> {
         match value {
             Value::Null => self.out.push(b"null"),
@@ -135,7 +135,7 @@ impl<'a> Writer<'a> {
             self.comma(index > 0);
             match key {
                 Value::String(name) => self.out.string(name),
-                // What Java makes of a null key.
+                // Java writes a null key as the string "null".
                 Value::Null => self.out.string("null"),
                 other => {
                     return Err(ConnectorError::data(format!(
@@ -199,7 +199,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Members that were kept although the schema did not name them.
+    /// Writes the preserved additional properties.
     fn additional(&mut self, members: &Value, is_first: &mut bool) -> Result<()> {
         for (name, value) in members.as_map().into_iter().flat_map(Map::iter) {
             let (Some(name), Some(value)) = (name.as_str(), value.as_struct()) else {
@@ -214,7 +214,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// The first field that has a value.
+    /// Writes the first field of a union that has a value.
     fn chosen(&mut self, schema: &Schema, value: &Struct) -> Result<()> {
         let mut fields = schema.fields().iter().zip(value.values());
         let chosen =
@@ -235,14 +235,14 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// What is written for a null.
+/// Returns the default to write in place of a null, if any.
 fn default<'s>(schema: &'s Schema, settings: &Settings) -> Option<&'s Value> {
     schema
         .default_value()
         .filter(|_| !settings.ignore_default_for_nullables)
 }
 
-/// Whether there is nothing to write: a null that its schema neither allows nor has a default for.
+/// Whether the value is omitted: it is null, and its schema is required and has no default.
 pub(crate) fn has_no_text(schema: &Schema, value: &Value, settings: &Settings) -> bool {
     value.is_null() && !schema.is_optional() && default(schema, settings).is_none()
 }

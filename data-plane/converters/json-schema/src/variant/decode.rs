@@ -1,17 +1,17 @@
-//! A variant as JSON text.
+//! Decodes a variant to JSON.
 
 use towpath_connect::{ConnectorError, Decimal, Result, Struct, Value};
 use towpath_json::Text;
 
 use super::{basic, primitive};
 
-/// How deep values may be nested.
+/// The maximum nesting depth of a value.
 const MAX_DEPTH: usize = 100;
 
-/// Appends the value that a variant struct holds.
+/// Appends a variant's value as JSON.
 ///
 /// # Errors
-/// `Data` when its bytes are no variant, or one of a type that JSON does not have.
+/// `Data` if the bytes are not a valid variant or its type has no JSON representation.
 pub(crate) fn append(out: &mut Text, variant: &Struct) -> Result<()> {
     let [Value::Bytes(metadata), Value::Bytes(value)] = variant.values() else {
         return Err(damaged());
@@ -30,7 +30,7 @@ fn damaged() -> ConnectorError {
     ConnectorError::data("a Variant cannot be read: its bytes are damaged")
 }
 
-/// A little-endian number of up to four bytes.
+/// Reads a little-endian integer of up to four bytes.
 fn integer(bytes: &[u8], at: usize, width: usize) -> Option<usize> {
     let bytes = bytes.get(at..at.checked_add(width)?)?;
     let number = bytes
@@ -40,7 +40,7 @@ fn integer(bytes: &[u8], at: usize, width: usize) -> Option<usize> {
     usize::try_from(number).ok()
 }
 
-/// A list of things by where each begins: the names of members, or the parts of a value.
+/// An offset table and its data, which holds either property names or child values.
 #[derive(Clone, Copy)]
 struct Parts<'v> {
     offsets: &'v [u8],
@@ -61,7 +61,7 @@ impl<'v> Parts<'v> {
         })
     }
 
-    /// From the beginning of a part to the end of all.
+    /// Returns the data from the start of item `index` to the end of the buffer.
     fn from(&self, index: usize) -> Option<&'v [u8]> {
         self.data
             .get(integer(self.offsets, index * self.width, self.width)?..)
@@ -92,7 +92,8 @@ impl<'v> Names<'v> {
 struct Decoder<'o, 'v> {
     out: &'o mut Text,
     names: Names<'v>,
-    /// Parts may overlap in damaged bytes: this many values are enough for any that are not.
+    /// The number of values written. It is capped because offsets in corrupt data can overlap. Valid data never reaches
+    /// the cap.
     written: usize,
     most: usize,
 }
@@ -216,7 +217,7 @@ impl<'v> Decoder<'_, 'v> {
     }
 }
 
-/// Bytes after their length.
+/// Reads bytes with a four-byte length prefix.
 fn long(bytes: &[u8]) -> Option<&[u8]> {
     let length = integer(bytes, 0, 4)?;
     bytes.get(4..)?.get(..length)

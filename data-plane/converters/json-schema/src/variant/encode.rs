@@ -1,4 +1,4 @@
-//! JSON text as a variant.
+//! Encodes JSON as a variant.
 
 use std::collections::HashMap;
 
@@ -8,17 +8,17 @@ use towpath_json::{Cursor, Kind, Number, ReadError};
 
 use super::{basic, primitive};
 
-/// How deep values may be nested.
+/// The maximum nesting depth of a value.
 const MAX_DEPTH: usize = 100;
-/// The longest text whose length stands in the first byte.
+/// The maximum length of a short string, whose length fits in the header byte.
 const SHORT_TEXT_BYTES: usize = 63;
 
 type Read<T> = Result<T, ReadError>;
 
-/// Reads the next value, whatever it is, as a struct of this variant schema.
+/// Reads the next JSON value, of any type, as a variant struct.
 ///
 /// # Errors
-/// `Syntax` when it is no JSON; `Data` when it is nested too deep or has a number that no variant can hold.
+/// `Syntax` if it is not valid JSON. `Data` if it is nested too deeply or has a number that a variant cannot hold.
 pub(crate) fn read(cursor: &mut Cursor<'_>, schema: &SchemaRef) -> Read<Value> {
     let mut encoder = Encoder::default();
     let mut value = Vec::new();
@@ -30,14 +30,14 @@ pub(crate) fn read(cursor: &mut Cursor<'_>, schema: &SchemaRef) -> Read<Value> {
     Ok(Value::Struct(Struct::of(SchemaRef::clone(schema), parts)?))
 }
 
-/// The names of members so far, each once.
+/// Builds the dictionary of distinct property names.
 #[derive(Default)]
 struct Encoder {
     ids: HashMap<String, usize>,
     names: Vec<String>,
 }
 
-/// A member of an object while that is read.
+/// An object property's name ID and the byte range of its encoded value.
 struct Member {
     id: usize,
     start: usize,
@@ -68,7 +68,7 @@ impl Encoder {
 
     fn object(&mut self, cursor: &mut Cursor<'_>, out: &mut Vec<u8>, depth: usize) -> Read<()> {
         let mut data = Vec::new();
-        // Of members with the same name the last counts.
+        // If a property name is repeated, the last value wins.
         let mut members: HashMap<usize, Member> = HashMap::new();
         cursor.object::<ReadError>(|cursor, name| {
             let id = self.id(&name);
@@ -221,7 +221,7 @@ fn decimal(number: &Decimal, out: &mut Vec<u8>) -> Read<()> {
     Ok(())
 }
 
-/// How many bytes a number takes.
+/// Returns the number of bytes needed to store `number`.
 fn width(number: usize) -> u8 {
     match number {
         0..=0xff => 1,

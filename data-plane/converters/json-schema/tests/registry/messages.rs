@@ -1,4 +1,4 @@
-//! Messages that go there and back, and those of others.
+//! Tests for round trips and for messages from other serializers.
 
 use bytes::Bytes;
 use towpath_connect::data::java_text;
@@ -10,7 +10,7 @@ use towpath_schema_registry::testing::{self, new_topic, read, register, write};
 use towpath_schema_registry::{Reference, SchemaText, SchemaType};
 use towpath_testkit::{Service, Services};
 
-/// What `confluent-kafka` 2.16 of Python registers and writes.
+/// The schemas and payload that Python's `confluent-kafka` 2.16 produces.
 const PYTHON_ADDRESS: &str = r#"{"title": "Address", "type": "object", "properties": {"zip": {"type": "string"},
     "city": {"type": ["string", "null"]}}, "required": ["zip"]}"#;
 const PYTHON_ORDER: &str = r#"{"title": "Order", "description": "an order", "type": "object", "properties": {
