@@ -1,20 +1,19 @@
-//! Between instants and the messages that stand for Date, Time and Timestamp.
+//! Converts between instants and the Protobuf messages for Date, Time and Timestamp.
 //!
-//! Days before 15 October 1582 are those of the Julian calendar: Java counts them so, and so does everybody who reads what
-//! its converters write.
+//! Dates before 15 October 1582 use the Julian calendar, as in Java and in consumers of the Java converter's output.
 
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
 use crate::fault::{Fault, Result};
 
 const NANOS_PER_MILLI: i64 = 1_000_000;
-/// Seconds of the years 1 to 9999, the ones that a Timestamp can hold.
+/// The epoch seconds of the years 1 to 9999, which is the range of a Timestamp.
 const SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 /// Julian day number of 1970-01-01.
 const EPOCH: i64 = 2_440_588;
 /// Julian day number of 1582-10-15, the first day of the Gregorian calendar.
 const GREGORIAN: i64 = 2_299_161;
-/// A year after which days do not fit an INT32.
+/// The maximum year. Later day counts would overflow an INT32.
 const MAX_YEAR: i64 = 5_800_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,11 +21,11 @@ pub(crate) struct Date {
     pub(crate) year: i64,
     /// 1 to 12.
     pub(crate) month: i64,
-    /// From 1.
+    /// Starts at 1.
     pub(crate) day: i64,
 }
 
-/// The day that begins at this instant.
+/// Converts an instant at midnight to its date.
 pub(crate) fn date(millis: i64) -> Result<Date> {
     if millis.rem_euclid(MILLIS_PER_DAY) != 0 {
         return Err(Fault::new(
@@ -42,7 +41,7 @@ pub(crate) fn date(millis: i64) -> Result<Date> {
     Ok(date)
 }
 
-/// The instant at which a day begins.
+/// Converts a date to the instant at its start.
 pub(crate) fn instant_of_date(date: Date) -> Result<i64> {
     if (1..=MAX_YEAR).contains(&date.year) && (1..=12).contains(&date.month) && (1..=31).contains(&date.day) {
         let gregorian = day_number(date, true);
@@ -51,7 +50,7 @@ pub(crate) fn instant_of_date(date: Date) -> Result<i64> {
         } else {
             day_number(date, false)
         };
-        // 30 February would be a day of March.
+        // The round trip rejects dates such as 30 February, which would roll over into March.
         if date_of_day_number(day) == date {
             return Ok((day - EPOCH) * MILLIS_PER_DAY);
         }
@@ -63,7 +62,7 @@ pub(crate) fn instant_of_date(date: Date) -> Result<i64> {
 }
 
 fn day_number(date: Date, gregorian: bool) -> i64 {
-    // Years begin in March here, so that the day that some have more is the last.
+    // Count years from March, so that the leap day is the last day of the year.
     let before_march = i64::from(date.month < 3);
     let year = date.year + 4800 - before_march;
     let month = date.month + 12 * before_march - 3;
@@ -133,7 +132,7 @@ pub(crate) fn timestamp(millis: i64) -> Result<(i64, i64)> {
     Ok((seconds, nanos))
 }
 
-/// The reverse of [`timestamp`]; what is finer than milliseconds is lost.
+/// The inverse of [`timestamp`]. Precision below a millisecond is lost.
 pub(crate) fn instant_of_timestamp(seconds: i64, nanos: i64) -> Result<i64> {
     check_timestamp(seconds, nanos)?;
     Ok(seconds * 1000 + nanos / NANOS_PER_MILLI)

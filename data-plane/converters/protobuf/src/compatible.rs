@@ -1,4 +1,4 @@
-//! Whether messages of one schema can be read with another: the rules of Confluent's registry.
+//! Checks whether one schema can read messages written with another, using the rules of Confluent's registry.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::names::unqualified;
 use crate::read_plan::{is_entry, real_oneof, scalar_of};
 use crate::scalar::Scalar;
 
-/// Whether `reader` understands what is written with `writer`; if not, the first reason.
+/// Checks that `reader` can read messages written with `writer`. The error is the first incompatibility found.
 pub(crate) fn can_read(reader: &KnownSchema, writer: &SchemaText) -> Result<(), String> {
     let old = Files::of_text(writer).map_err(|error| error.to_string())?;
     let new = Files::of(reader).map_err(|error| error.to_string())?;
@@ -41,7 +41,7 @@ struct Comparison<'f> {
     new: Symbols<'f>,
 }
 
-/// What a field holds, as far as the wire format tells types apart.
+/// A group of field types that are compatible on the wire.
 #[derive(PartialEq)]
 enum Group {
     /// Integers, booleans and enums.
@@ -52,7 +52,7 @@ enum Group {
     Float,
     Double,
     Text,
-    /// The name without the package.
+    /// Holds the message name without its package.
     Message(String),
     Map(Box<[Group; 2]>),
 }
@@ -89,7 +89,7 @@ impl Comparison<'_> {
             return Err(format!("field {name}.{} is new and required", field.name()));
         }
         for index in 0..new.oneof_decl.len() {
-            // Fields that could be set together cannot be any more.
+            // Moving existing fields into one `oneof` is incompatible if they could previously be set together.
             let members = new.field.iter().filter(|field| real_oneof(field) == Some(index));
             let origins: BTreeSet<(Option<usize>, i32)> = members
                 .filter_map(|field| with_number(old, field.number()))
@@ -129,7 +129,8 @@ fn with_number(message: &DescriptorProto, number: i32) -> Option<&FieldDescripto
     message.field.iter().find(|field| field.number() == number)
 }
 
-/// Whether a removed field is missed: a required one, or one of a `oneof` of which others are left.
+/// Whether removing a field is incompatible: it is required, or it belongs to a `oneof` that still exists or has
+/// remaining members.
 fn is_loss(field: &FieldDescriptorProto, old: &DescriptorProto, new: &DescriptorProto) -> bool {
     let Some(oneof) = real_oneof(field) else {
         return field.label() == Label::Required;
@@ -146,7 +147,7 @@ fn is_loss(field: &FieldDescriptorProto, old: &DescriptorProto, new: &Descriptor
         || members.any(|member| with_number(new, member.number()).is_some())
 }
 
-/// The label that the author wrote.
+/// Returns the field's explicit label, if it has one.
 fn label(field: &FieldDescriptorProto) -> Option<Label> {
     (field.label() != Label::Optional || field.proto3_optional()).then(|| field.label())
 }
@@ -183,7 +184,7 @@ mod tests {
 
     use super::can_read;
 
-    /// The old file, the new one, and what is wrong with it.
+    /// Each case has the old schema, the new schema and the expected error.
     const CHANGES: [(&str, &str, &str); 15] = [
         (
             "message A { int32 a = 1; }",

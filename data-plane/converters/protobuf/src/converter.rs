@@ -1,4 +1,4 @@
-//! ProtobufConverter: values as Protobuf messages, their schemas in a schema registry.
+//! ProtobufConverter, which serializes values as Protobuf and stores their schemas in a schema registry.
 
 use bytes::Bytes;
 use towpath_connect::{
@@ -25,10 +25,10 @@ pub(crate) struct ProtobufConverter {
 }
 
 impl ProtobufConverter {
-    /// A converter with this configuration.
+    /// Creates a converter.
     ///
     /// # Errors
-    /// `Config` when the configuration is wrong.
+    /// `Config` if the configuration is invalid.
     pub(crate) fn new(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         let settings = Settings::parse(config, role)?;
         let format = Format {
@@ -112,20 +112,20 @@ impl PayloadConverter for ProtobufConverter {
     }
 }
 
-/// The value of a message whose schemas are known already, for tests that have no registry. `config` has the keys of the
-/// mapping.
+/// Deserializes a message whose schemas are already resolved, for tests without a registry. `config` holds the schema
+/// mapping keys.
 ///
 /// # Errors
-/// `Data` when the schemas or the bytes cannot be read.
+/// `Data` if the schemas or the bytes are invalid.
 #[doc(hidden)]
 pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndValue> {
     payload_reader(config)?(payload)
 }
 
-/// [`read_payload`] for many messages of the same schemas.
+/// Like [`read_payload`], but returns a function that caches schemas across messages.
 ///
 /// # Errors
-/// `Config` when the configuration is wrong.
+/// `Config` if the configuration is invalid.
 #[doc(hidden)]
 pub fn payload_reader(config: &ConfigMap) -> Result<impl FnMut(&Payload) -> Result<SchemaAndValue> + use<>> {
     let settings = Settings::parse(config, ConverterRole::Value)?;
@@ -141,7 +141,7 @@ pub fn payload_reader(config: &ConfigMap) -> Result<impl FnMut(&Payload) -> Resu
     })
 }
 
-/// For subjects that are named after messages.
+/// Returns the first message's name, for subject name strategies that use it.
 fn record_name(known: &KnownSchema) -> Option<String> {
     Files::of(known).ok()?.message_at(&[0])
 }

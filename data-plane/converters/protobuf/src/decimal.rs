@@ -7,7 +7,7 @@ use towpath_connect::Decimal;
 use crate::fault::{Fault, Result};
 use crate::limits::MAX_DECIMAL;
 
-/// How many decimal digits a number has; zero has one.
+/// Returns the number of decimal digits. Zero has one digit.
 pub(crate) fn digits(number: &BigInt) -> u32 {
     match number.magnitude().to_u128() {
         Some(number) => number.checked_ilog10().unwrap_or_default() + 1,
@@ -15,10 +15,10 @@ pub(crate) fn digits(number: &BigInt) -> u32 {
     }
 }
 
-/// The number of these bytes, rounded to so many digits; a precision of zero is none.
+/// Decodes a decimal and rounds it to `precision` digits. A precision of zero means no rounding.
 ///
 /// # Errors
-/// When there are no bytes, as in Java, or far too many.
+/// Fails if `unscaled` is empty, as in Java, or too long.
 pub(crate) fn from_parts(unscaled: &[u8], precision: i64, scale: i32) -> Result<Decimal> {
     if unscaled.is_empty() {
         return Err(Fault::new("confluent.type.Decimal has no value"));
@@ -38,7 +38,7 @@ pub(crate) fn from_parts(unscaled: &[u8], precision: i64, scale: i32) -> Result<
     rounded(number, precision, scale)
 }
 
-/// Half is rounded away from zero.
+/// Rounds to `precision` digits, with halves rounded away from zero.
 fn rounded(mut number: BigInt, precision: u32, mut scale: i32) -> Result<Decimal> {
     loop {
         let spare = digits(&number).saturating_sub(precision);
@@ -47,7 +47,7 @@ fn rounded(mut number: BigInt, precision: u32, mut scale: i32) -> Result<Decimal
         }
         let unit = BigInt::from(10).pow(spare);
         let half = &unit / 2;
-        // 99.9 has one digit more once it is rounded, and comes here again.
+        // Rounding can add a digit, as with 99.9, so the loop may run again.
         number = if number.sign() == Sign::Minus {
             (number - half) / unit
         } else {

@@ -1,17 +1,17 @@
-//! What is wrong with a value or with bytes, and in which field.
+//! The error for a value that cannot be read or written, with the path of the failing field.
 
 use std::borrow::Cow;
 
 use towpath_connect::ConnectorError;
 
-/// A problem and the fields that lead to it, the innermost first.
+/// An error message and the path to the failing field, innermost field first.
 #[derive(Debug)]
 pub(crate) struct Fault {
     problem: Cow<'static, str>,
     fields: Vec<String>,
 }
 
-/// Boxed, because it is rare and every value is returned beside it.
+/// The error is boxed to keep the `Result` of every value small.
 pub(crate) type Result<T> = std::result::Result<T, Box<Fault>>;
 
 impl Fault {
@@ -22,13 +22,13 @@ impl Fault {
         })
     }
 
-    /// The same in a field of this name.
+    /// Adds an enclosing field to the error's path.
     pub(crate) fn within(mut self: Box<Self>, field: &str) -> Box<Self> {
         self.fields.push(field.to_owned());
         self
     }
 
-    /// An error about a message of this name.
+    /// Converts to a `ConnectorError` that names the Protobuf message and the field.
     pub(crate) fn into_error(self, message: &str) -> ConnectorError {
         let problem = self.problem;
         if self.fields.is_empty() {

@@ -1,4 +1,4 @@
-//! What a `.proto` file says of a field beyond its type, in the option `(confluent.field_meta)`.
+//! Reads field metadata from the `(confluent.field_meta)` option in `.proto` files.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use protox::prost_reflect::{DescriptorPool, DynamicMessage, MapKey, MessageDescr
 use crate::files::is_shallow;
 use crate::known;
 
-/// The message that the option holds.
+/// The descriptor of the option's message type.
 static META: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
     let mut pool = DescriptorPool::new();
     pool.add_file_descriptor_proto(known::file("confluent/meta.proto")?)
@@ -37,7 +37,7 @@ impl FieldMeta {
             return Self::default();
         };
         let text = texts.join("\n");
-        // An option that cannot be understood says nothing.
+        // Ignore an option that cannot be parsed.
         let meta = is_shallow(&text).then(|| DynamicMessage::parse_text_format(meta, &text));
         Self(meta.and_then(std::result::Result::ok))
     }
@@ -49,7 +49,8 @@ impl FieldMeta {
     }
 }
 
-/// The text of the message that the option sets: all of it, or one field, as in `(confluent.field_meta).params = {…}`.
+/// Returns the option's value in text format. The option sets either the whole message or one field, as in
+/// `(confluent.field_meta).params = {…}`.
 fn text(option: &UninterpretedOption) -> Option<String> {
     let (first, rest) = option.name.split_first()?;
     let name = first.name_part.trim_start_matches('.');
@@ -64,7 +65,8 @@ fn text(option: &UninterpretedOption) -> Option<String> {
     }
 }
 
-/// Reads the options of a compiled file, which the usual descriptors have no place for, and adds them as text.
+/// Extracts the option from a compiled descriptor and adds it as text, because the standard descriptor types drop
+/// extensions.
 pub(crate) fn add_compiled(file: &mut FileDescriptorProto, bytes: &[u8]) {
     if let Ok(meta) = CompiledFile::decode(bytes) {
         add_to_messages(&mut file.message_type, &meta.messages);
@@ -93,7 +95,7 @@ fn add_to_messages(messages: &mut [DescriptorProto], metas: &[CompiledMessage]) 
     }
 }
 
-/// As much of a compiled file as leads to the option.
+/// The subset of `FileDescriptorProto` that leads to the option.
 #[derive(Clone, PartialEq, Message)]
 struct CompiledFile {
     #[prost(message, repeated, tag = "4")]

@@ -1,7 +1,6 @@
-//! The `.proto` files of a registered schema: read, and searched for messages and enums.
+//! Parses the `.proto` files of a registered schema and looks up their messages and enums.
 //!
-//! Files were checked by whoever registered them. Here they only have to be understood, so imports that are missing and
-//! options that nobody knows are no errors.
+//! The files were validated at registration, so missing imports and unknown options are not errors here.
 
 mod packages;
 
@@ -17,12 +16,12 @@ use crate::field_meta;
 use crate::known;
 use crate::limits::{MAX_NESTING, MAX_TEXT};
 
-/// A schema's own file, the first, and those that it imports.
+/// A schema's main file, followed by the files it imports.
 #[derive(Debug)]
 pub(crate) struct Files {
     files: Vec<FileDescriptorProto>,
-    /// Whether the file was text. Then the entries of its maps have messages that its author did not write, and does not
-    /// count.
+    /// Whether the main file was registered as source text. If so, the parser's generated map entry messages do not
+    /// count toward message indexes.
     is_text: bool,
 }
 
@@ -38,7 +37,7 @@ pub(crate) type Symbols<'f> = HashMap<String, Symbol<'f>>;
 
 impl Files {
     /// # Errors
-    /// `Data` when a file cannot be understood.
+    /// `Data` if a file cannot be parsed.
     pub(crate) fn of(schema: &KnownSchema) -> Result<Self> {
         Self::read(&schema.schema, |name| {
             let mut referenced = schema.referenced.iter();
@@ -48,10 +47,10 @@ impl Files {
         })
     }
 
-    /// Only the file itself and what everybody may import.
+    /// Parses a schema without its references, resolving only well-known imports.
     ///
     /// # Errors
-    /// As [`Files::of`].
+    /// `Data` if the file cannot be parsed.
     pub(crate) fn of_text(schema: &SchemaText) -> Result<Self> {
         Self::read(schema, |_| None)
     }
@@ -64,7 +63,7 @@ impl Files {
         while let Some(file) = files.get(next) {
             for import in file.dependency.clone() {
                 let text = referenced(&import);
-                // Several names lead to the same known file.
+                // Several import paths resolve to the same built-in file.
                 let name = text.map_or_else(|| known::main_name(&import), |_| import.as_str());
                 if !seen.insert(name.to_owned()) {
                     continue;
@@ -79,7 +78,7 @@ impl Files {
         Ok(Self { files, is_text })
     }
 
-    /// Every message and enum. Of two of one name the schema's own counts.
+    /// Returns every message and enum. On a name collision, the main file's definition wins.
     pub(crate) fn symbols(&self) -> Symbols<'_> {
         let mut symbols = HashMap::new();
         for file in self.files.iter().rev() {
@@ -93,7 +92,8 @@ impl Files {
         symbols
     }
 
-    /// The full name of the message at this path: its place in the file, then its place in that message, and so on.
+    /// Returns the full name of the message at these message indexes. The first indexes the file, and each later one
+    /// indexes the nested messages.
     pub(crate) fn message_at(&self, indexes: &[i32]) -> Option<String> {
         let file = self.own()?;
         let mut messages = &file.message_type;
@@ -110,7 +110,7 @@ impl Files {
         Some(name)
     }
 
-    /// The reverse of [`Files::message_at`].
+    /// Returns the message indexes of a message. This is the inverse of [`Files::message_at`].
     pub(crate) fn path_of(&self, message: &str) -> Option<Vec<i32>> {
         let file = self.own()?;
         let local = match file.package() {
@@ -131,7 +131,8 @@ impl Files {
         Some(path)
     }
 
-    /// The file whose messages are meant: one that has none and imports another publicly stands for that.
+    /// Returns the file that message indexes refer to. That is the main file, unless it defines nothing and has exactly
+    /// one public import.
     pub(crate) fn own(&self) -> Option<&FileDescriptorProto> {
         let main = self.files.first()?;
         if main.message_type.is_empty() && main.enum_type.is_empty() && main.public_dependency.len() == 1 {
@@ -145,7 +146,7 @@ impl Files {
     }
 }
 
-/// Whether a message was made for a `map<…>` when the file was read.
+/// Whether the parser generated this message for a `map<…>` field.
 pub(crate) fn is_generated_entry(message: &DescriptorProto) -> bool {
     message
         .options
@@ -153,7 +154,7 @@ pub(crate) fn is_generated_entry(message: &DescriptorProto) -> bool {
         .is_some_and(prost_types::MessageOptions::map_entry)
 }
 
-/// What `name` means within the message `scope`: the innermost that can be seen from there.
+/// Resolves a type name from within the message `scope`, searching the innermost scope first.
 pub(crate) fn resolve<'s, 'f>(
     symbols: &'s Symbols<'f>,
     scope: &str,
@@ -201,7 +202,7 @@ fn join(scope: &str, name: &str) -> String {
     }
 }
 
-/// Reads a file, and says whether it was text: some serializers register the descriptor that their compiler made.
+/// Parses a file and returns whether it was source text. Some serializers register a compiled descriptor instead.
 fn parse(name: &str, text: &str) -> Result<(FileDescriptorProto, bool)> {
     if text.len() > MAX_TEXT {
         return Err(ConnectorError::data(format!(
@@ -227,7 +228,7 @@ fn parse(name: &str, text: &str) -> Result<(FileDescriptorProto, bool)> {
     Ok((descriptor, true))
 }
 
-/// The descriptor that the text is in Base64. No `.proto` file looks like that: it has blanks.
+/// Decodes the text as a Base64 descriptor. Source text is never valid Base64, because it contains spaces.
 fn descriptor(text: &str) -> Option<FileDescriptorProto> {
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
@@ -238,7 +239,7 @@ fn descriptor(text: &str) -> Option<FileDescriptorProto> {
     Some(file)
 }
 
-/// Whether a parser that calls itself for each level has room for the text.
+/// Whether the text's nesting is shallow enough for a recursive parser.
 pub(crate) fn is_shallow(text: &str) -> bool {
     let mut depth = 0_usize;
     let mut rest = text.as_bytes();

@@ -1,4 +1,4 @@
-//! The `.proto` file for a Connect schema. What is in it, and in which order, is what the Java converter writes.
+//! Builds the `.proto` file for a Connect schema, with the same content and order as the Java converter.
 
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Result, Schema, Type};
@@ -12,13 +12,13 @@ use crate::proto_file::{EnumDef, FieldDef, FieldKind, Known, Label, MessageDef, 
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 
-/// The name of a struct that has none; a number follows.
+/// The name prefix for unnamed structs, followed by a counter.
 const UNNAMED: &str = "ConnectDefault";
 
-/// The file for a struct schema.
+/// Builds the file for a struct schema.
 ///
 /// # Errors
-/// `Data` when Protobuf has nothing like it: arrays of arrays, names that are taken or invalid, too many fields.
+/// `Data` if Protobuf cannot express the schema: nested arrays, duplicate or invalid names, or too many fields.
 pub(crate) fn proto_file(schema: &Schema, settings: &Settings) -> Result<ProtoFile> {
     let mut builder = Builder {
         settings,
@@ -40,14 +40,14 @@ pub(crate) fn proto_file(schema: &Schema, settings: &Settings) -> Result<ProtoFi
     Ok(file)
 }
 
-/// Whether a struct stands for a `oneof`: at most one of its fields has a value.
+/// Whether a struct represents a `oneof`, in which at most one field is set.
 pub(crate) fn is_union(schema: &Schema) -> bool {
     schema.kind() == Type::Struct
         && (schema.name().is_some_and(|name| name.starts_with(UNION))
             || schema.parameter(CONNECT_UNION).is_some())
 }
 
-/// The symbols of an enum schema and their numbers, as text; `None` when the schema is no enum.
+/// Returns an enum schema's symbols and their unparsed numbers, or `None` if the schema is not an enum.
 pub(crate) fn symbols<'s>(
     schema: &'s Schema,
     settings: &Settings,
@@ -65,14 +65,14 @@ pub(crate) fn symbols<'s>(
 
 struct Builder<'s> {
     settings: &'s Settings,
-    /// How many structs without a name there were.
+    /// The number of unnamed structs seen so far.
     unnamed: usize,
     fields: usize,
     depth: usize,
     imports: Vec<&'static str>,
 }
 
-/// Where a field goes.
+/// The name, number and label of a field to add.
 struct Place {
     name: String,
     number: i32,
@@ -112,7 +112,7 @@ impl Builder<'_> {
         Ok(message)
     }
 
-    /// Adds a field, and whatever it needs to be defined.
+    /// Adds a field, along with the types and imports it needs.
     fn field(&mut self, message: &mut MessageDef, mut place: Place, schema: &Schema) -> Result<()> {
         self.fields += 1;
         if self.fields > MAX_FIELDS {
@@ -187,11 +187,11 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Defines the message or enum of a field in the message that has the field, unless it is there.
+    /// Defines a field's message or enum type inside the containing message, unless it is already defined.
     fn define(&mut self, message: &mut MessageDef, name: &str, schema: &Schema) -> Result<()> {
         match schema.kind() {
             Type::Struct => {
-                // A struct that is called as the one around it is taken for the same.
+                // A struct with the same name as its parent is treated as the same type.
                 if message.name != name && message.messages.iter().all(|other| other.name != name) {
                     let nested = self.message(name.to_owned(), schema)?;
                     message.messages.push(nested);
@@ -212,7 +212,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// The message that holds an entry of a map.
+    /// Builds the entry message for a map.
     fn entry(&mut self, name: &str, schema: &Schema) -> Result<MessageDef> {
         self.depth += 1;
         if self.depth > MAX_NESTING {
@@ -257,7 +257,7 @@ impl Builder<'_> {
             Type::Struct => {
                 let mut name = self.type_name(schema);
                 if name == field {
-                    // A message and a field beside it cannot have one name.
+                    // A nested message cannot have the same name as a sibling field.
                     name.push_str("Message");
                 }
                 return Ok(FieldKind::Named(name));
@@ -283,7 +283,7 @@ impl Builder<'_> {
             Type::String => Scalar::String,
             Type::Bytes => Scalar::Bytes,
         };
-        // Members of a `oneof` can be absent as they are, unless they were wrapped when they were read.
+        // `oneof` members already track presence, so they are wrapped only if they were wrappers when read.
         let wrapped = self.settings.wrapper_for_nullables
             && schema.is_optional()
             && (!in_oneof || schema.parameter(WRAPPER) == Some("true"));
@@ -324,7 +324,7 @@ fn enum_name(schema: &Schema) -> Option<&str> {
     any.or_else(|| schema.parameter(ENUM))
 }
 
-/// The number that a field had in Protobuf.
+/// Returns the field's original Protobuf number, if its schema records one.
 fn tag(schema: &Schema) -> Result<Option<i32>> {
     let Some(text) = schema.parameter(TAG) else {
         return Ok(None);
@@ -337,7 +337,7 @@ fn tag(schema: &Schema) -> Result<Option<i32>> {
     })
 }
 
-/// The type that an integer had in Protobuf.
+/// Returns an integer's original Protobuf type, defaulting to `int32` or `int64`.
 fn integer(schema: &Schema) -> Result<Scalar> {
     let kind = schema.kind();
     let Some(text) = schema.parameter(TYPE) else {
@@ -371,7 +371,7 @@ fn enumeration(name: String, schema: &Schema, settings: &Settings) -> Result<Enu
 }
 
 impl Settings {
-    /// A name as it goes into a `.proto` file.
+    /// Returns the name to use in a `.proto` file, scrubbed if so configured.
     pub(crate) fn name(&self, name: &str) -> String {
         if self.scrub_invalid_names {
             names::scrub(name)

@@ -1,5 +1,5 @@
-//! Reads the wire format of Protobuf. Nothing is taken for granted: each length is checked against the bytes that are
-//! there before anything is allocated.
+//! Decodes the Protobuf wire format. The input is untrusted, so every length is checked against the remaining bytes
+//! before allocating.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -9,10 +9,10 @@ use crate::fault::{Fault, Result};
 use crate::limits::MAX_NESTING;
 use crate::scalar::Wire;
 
-/// The rest of a message.
+/// A cursor over the unread part of a message.
 #[derive(Debug)]
 pub(crate) struct Input<'b> {
-    /// What values are slices of.
+    /// The whole buffer. Decoded strings and bytes are zero-copy slices of it.
     source: &'b Bytes,
     at: usize,
     end: usize,
@@ -58,13 +58,13 @@ impl<'b> Input<'b> {
         })
     }
 
-    /// The lowest 32 bits of a varint, which is how shorter numbers are read.
+    /// Reads a varint and truncates it to 32 bits, as Protobuf does for 32-bit types.
     pub(crate) fn varint32(&mut self) -> Result<u32> {
         let [a, b, c, d, ..] = self.varint()?.to_le_bytes();
         Ok(u32::from_le_bytes([a, b, c, d]))
     }
 
-    /// The number of the next field and what follows.
+    /// Reads the next field's number and wire type.
     pub(crate) fn key(&mut self) -> Result<(u32, Wire)> {
         let key = self.varint32()?;
         let number = key >> 3;
@@ -86,7 +86,7 @@ impl<'b> Input<'b> {
         Ok(*bytes)
     }
 
-    /// A length, and so many bytes as an input of their own.
+    /// Reads a length-delimited value as a nested input.
     pub(crate) fn part(&mut self) -> Result<Input<'b>> {
         let length = self.varint32()?;
         let end = usize::try_from(length)
@@ -103,7 +103,7 @@ impl<'b> Input<'b> {
         Ok(part)
     }
 
-    /// Bytes after their length.
+    /// Reads length-delimited bytes.
     pub(crate) fn bytes(&mut self) -> Result<Bytes> {
         let part = self.part()?;
         Ok(if part.is_empty() {
@@ -113,7 +113,7 @@ impl<'b> Input<'b> {
         })
     }
 
-    /// Text after its length. What is no UTF-8 is an error if `strict`, and replaced if not.
+    /// Reads a length-delimited string. Invalid UTF-8 is an error if `strict` is set, and is replaced otherwise.
     pub(crate) fn text(&mut self, strict: bool) -> Result<ByteString> {
         let bytes = self.bytes()?;
         match ByteString::try_from(bytes.clone()) {
@@ -123,9 +123,9 @@ impl<'b> Input<'b> {
         }
     }
 
-    /// Passes over a field that nobody asked for.
+    /// Skips an unknown field.
     pub(crate) fn skip(&mut self, number: u32, wire: Wire) -> Result<()> {
-        // The groups that have begun and not ended.
+        // The field numbers of the currently open groups.
         let mut groups: SmallVec<[u32; 4]> = SmallVec::new();
         let (mut number, mut wire) = (number, wire);
         loop {

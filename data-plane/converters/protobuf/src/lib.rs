@@ -1,5 +1,5 @@
-//! The Protobuf converter: Connect's values as Protobuf messages and back, with their schemas in a schema registry, as
-//! Confluent's converter and serializers write and read them.
+//! The Protobuf converter. It converts between Connect values and Protobuf messages, stores schemas in a schema
+//! registry, and is compatible with Confluent's converter and serializers.
 
 mod calendar;
 mod compatible;

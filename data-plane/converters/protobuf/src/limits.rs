@@ -1,15 +1,16 @@
-//! Sizes up to which schemas and messages are processed. All are far beyond what people have; without them a few hostile
-//! bytes could fill the memory.
+//! Size limits for schemas and messages. They are far above realistic sizes, and prevent a small malicious input from
+//! exhausting memory.
 
-/// How deep messages may be nested. Google's libraries refuse more than that too.
+/// The maximum message nesting depth, which matches Google's libraries.
 pub(crate) const MAX_NESTING: usize = 100;
-/// How many fields a schema may have, with those of the messages within it.
+/// The maximum number of fields in a schema, including nested messages.
 pub(crate) const MAX_FIELDS: usize = 100_000;
-/// How often a message may be nested in itself. Connect's schemas are finite, so this often it is written out.
+/// How many times a recursive message is expanded within itself. The limit is needed because Connect schemas are
+/// finite.
 pub(crate) const MAX_RECURSION: usize = 8;
-/// How many fields the messages within one record may have together, set or not: 160 MB.
+/// The maximum number of fields, set or unset, across all messages in one record. That is about 160 MB.
 pub(crate) const MAX_VALUES: usize = 4_000_000;
-/// The bytes of a `.proto` file.
+/// The maximum size of a `.proto` file, in bytes.
 pub(crate) const MAX_TEXT: usize = 4 << 20;
-/// The bytes of a decimal number: 9,864 digits.
+/// The maximum size of a decimal, in bytes. That is 9,864 digits.
 pub(crate) const MAX_DECIMAL: usize = 4096;

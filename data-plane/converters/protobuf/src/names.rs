@@ -1,8 +1,8 @@
-//! Names: what Protobuf takes, and the names of messages that stand for map entries.
+//! Validates and scrubs Protobuf names, and derives the names of map entry messages.
 
 use std::fmt::Write;
 
-/// What the name of a message ends in that is an entry of a map.
+/// The name suffix of map entry messages.
 pub(crate) const ENTRY: &str = "Entry";
 
 /// The part after the last dot.
@@ -10,7 +10,7 @@ pub(crate) fn unqualified(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(_, last)| last)
 }
 
-/// Letters, digits and underscores, no digit first.
+/// Whether the name has only letters, digits and underscores, and does not start with a digit.
 pub(crate) fn is_identifier(name: &str) -> bool {
     !name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit()) && name.bytes().all(is_plain)
 }
@@ -21,8 +21,8 @@ pub(crate) fn is_package_part(part: &str) -> bool {
     !part.is_empty() && part.bytes().all(|byte| is_plain(byte) || byte == b'-')
 }
 
-/// A name that Protobuf takes, made from any other as `scrub.invalid.names` promises: what URLs cannot hold becomes its
-/// hexadecimal code.
+/// Converts any name to a valid Protobuf name, as `scrub.invalid.names` specifies. Characters that need URL encoding
+/// become their hexadecimal code.
 pub(crate) fn scrub(name: &str) -> String {
     let starts_badly = name.starts_with(|c: char| c.is_ascii_digit() || c == '_');
     if name.bytes().all(is_plain) && !starts_badly {
@@ -49,7 +49,7 @@ fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
 
-/// The message for the entries of a map of this name: `my_map` has `MyMapEntry`.
+/// Returns the entry message name for a map, such as `MyMapEntry` for `my_map`.
 pub(crate) fn entry_of_map(map: &str) -> String {
     if !map.contains('_') {
         return format!("{map}{ENTRY}");
@@ -64,8 +64,8 @@ pub(crate) fn entry_of_map(map: &str) -> String {
     out
 }
 
-/// The name of the map whose entries are messages of this name: `MyMapEntry` is of `my_map`. Packages and outer messages
-/// stay as they are.
+/// Returns the map name for an entry message, such as `my_map` for `MyMapEntry`. Packages and outer message names are
+/// unchanged.
 pub(crate) fn map_of_entry(entry: &str) -> String {
     let (outer, last) = match entry.rsplit_once('.') {
         Some((outer, last)) => (Some(outer), last),

@@ -3,7 +3,7 @@
 use crate::fault::{Fault, Result};
 use crate::scalar::Wire;
 
-/// Seven bits a byte, the lowest first.
+/// Writes a varint: seven bits per byte, least significant first.
 pub(crate) fn varint(out: &mut Vec<u8>, mut value: u64) {
     loop {
         let [low, ..] = value.to_le_bytes();
@@ -16,17 +16,17 @@ pub(crate) fn varint(out: &mut Vec<u8>, mut value: u64) {
     }
 }
 
-/// What stands before a field.
+/// Writes a field's tag, which holds its number and wire type.
 pub(crate) fn key(out: &mut Vec<u8>, number: u32, wire: Wire) {
     varint(out, u64::from(number << 3 | wire.bits()));
 }
 
-/// An `int32`, `int64` or enum: negative numbers take ten bytes.
+/// Writes an `int32`, `int64` or enum. Negative numbers take ten bytes.
 pub(crate) fn integer(out: &mut Vec<u8>, value: i64) {
     varint(out, value.cast_unsigned());
 }
 
-/// A field that holds an integer, unless it is zero.
+/// Writes an integer field, omitting it if it is zero.
 pub(crate) fn integer_field(out: &mut Vec<u8>, number: u32, value: i64) {
     if value != 0 {
         key(out, number, Wire::Varint);
@@ -34,15 +34,15 @@ pub(crate) fn integer_field(out: &mut Vec<u8>, number: u32, value: i64) {
     }
 }
 
-/// A length and these bytes.
+/// Writes length-delimited bytes.
 pub(crate) fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     varint(out, u64::try_from(bytes.len()).unwrap_or(u64::MAX));
     out.extend_from_slice(bytes);
 }
 
-/// A length and what `write` writes.
+/// Writes the output of `write` with a length prefix.
 pub(crate) fn delimited(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
-    // Most messages are short, and their length takes one byte. The others are moved once they are written.
+    // Reserve one byte for the length, which suits most messages. Longer ones are shifted after they are written.
     let start = out.len();
     out.push(0);
     write(out)?;

@@ -1,23 +1,23 @@
-//! Names by which Connect schemas keep what they were in Protobuf. They are those of the Java converter.
+//! The names that store Protobuf metadata in Connect schemas. They match the Java converter's.
 
-/// The struct schema of a `oneof` is called this, a dot and its name.
+/// The name prefix of the struct schema for a `oneof`, followed by a dot and the `oneof` name.
 pub(crate) const UNION: &str = "io.confluent.connect.protobuf.Union";
-/// The name of an enum; with a dot and a symbol after it, the number of that symbol.
+/// The parameter that holds an enum's name. With the suffix `.<symbol>`, it holds that symbol's number.
 pub(crate) const ENUM: &str = "io.confluent.connect.protobuf.Enum";
-/// The number of a field.
+/// The parameter that holds a field's number.
 pub(crate) const TAG: &str = "io.confluent.connect.protobuf.Tag";
-/// The type of an integer, where it is not `int32` or `int64`.
+/// The parameter that holds an integer's Protobuf type if that is not `int32` or `int64`.
 pub(crate) const TYPE: &str = "io.confluent.connect.protobuf.Type";
 /// `true` on a member of a `oneof` that is a wrapper message in Protobuf.
 pub(crate) const WRAPPER: &str = "io.confluent.connect.protobuf.Wrapper";
-/// [`UNION`] with `generalized.sum.type.support`: the same for all formats.
+/// Replaces [`UNION`] with `generalized.sum.type.support`, and is shared by all formats.
 pub(crate) const CONNECT_UNION: &str = "org.apache.kafka.connect.data.Union";
-/// [`ENUM`] with `generalized.sum.type.support`.
+/// Replaces [`ENUM`] with `generalized.sum.type.support`.
 pub(crate) const CONNECT_ENUM: &str = "org.apache.kafka.connect.data.Enum";
-/// How many digits a Decimal has.
+/// The parameter that holds a Decimal's precision.
 pub(crate) const CONNECT_PRECISION: &str = "connect.decimal.precision";
 
-/// The same in the options of a field in a `.proto` file.
+/// The key for a decimal's precision in a `.proto` field's options.
 pub(crate) const PRECISION: &str = "precision";
-/// The option of an `int32` that is smaller in Connect: `int8` or `int16`.
+/// The field option that marks an `int32` as Connect's `int8` or `int16`.
 pub(crate) const CONNECT_TYPE: &str = "connect.type";

@@ -1,5 +1,5 @@
-//! A `.proto` file that is written for a Connect schema, and its text. The text is laid out as the Java converter lays it
-//! out, so that both register the same one.
+//! The `.proto` file generated for a Connect schema. Its text is formatted exactly like the Java converter's, so both
+//! register the same schema.
 
 mod check;
 mod print;
@@ -9,11 +9,11 @@ use towpath_connect::data::logical;
 
 use crate::scalar::Scalar;
 
-/// A file with one message at its root.
+/// A file with one top-level message.
 #[derive(Debug)]
 pub(crate) struct ProtoFile {
     pub(crate) package: Option<String>,
-    /// Each once, in the order of use.
+    /// The distinct imports, in order of first use.
     pub(crate) imports: Vec<&'static str>,
     pub(crate) root: MessageDef,
 }
@@ -33,32 +33,32 @@ pub(crate) struct FieldDef {
     pub(crate) number: i32,
     pub(crate) kind: FieldKind,
     pub(crate) label: Label,
-    /// What Protobuf has no type for, as options of the field: keys and values.
+    /// Key-value metadata that Protobuf's types cannot express, written as field options.
     pub(crate) params: Vec<(&'static str, String)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Label {
-    /// Absent when it is zero or empty.
+    /// The field is omitted when it is zero or empty.
     Plain,
-    /// Absent only when it was not set.
+    /// The field is omitted only when it is unset.
     Optional,
     Repeated,
-    /// One of the fields of which one can be set: the index of its `oneof`.
+    /// A member of the `oneof` with this index.
     OneOf(usize),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FieldKind {
     Scalar(Scalar),
-    /// A message that holds one scalar.
+    /// A wrapper message around one scalar.
     Wrapper(Scalar),
     Known(Known),
-    /// A message or an enum of this file.
+    /// A message or enum defined in this file.
     Named(String),
 }
 
-/// Messages of other files that stand for the logical types of Connect.
+/// The well-known messages that represent Connect's logical types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Known {
     Decimal,
@@ -101,7 +101,7 @@ impl Known {
         })
     }
 
-    /// A file with only this message, for a value that is a whole key or value.
+    /// Returns a file that defines only this message, for a logical type used as a top-level key or value.
     pub(crate) fn definition(self) -> String {
         let fields: &[&str] = match self {
             Self::Decimal => &["bytes value", "uint32 precision", "int32 scale"],
@@ -120,7 +120,7 @@ impl Known {
         )
     }
 
-    /// The file that defines it.
+    /// Returns the import path of the file that defines this message.
     fn file(self) -> &'static str {
         match self {
             Self::Decimal => "confluent/type/decimal.proto",
@@ -132,7 +132,7 @@ impl Known {
 }
 
 impl FieldKind {
-    /// The file that defines the type, if it is another one.
+    /// Returns the file to import for this type, if it is defined elsewhere.
     pub(crate) fn import(&self) -> Option<&'static str> {
         match self {
             Self::Scalar(_) | Self::Named(_) => None,

@@ -1,4 +1,4 @@
-//! Reads messages into Connect values, in one pass.
+//! Decodes messages into Connect values in a single pass.
 
 use std::sync::Arc;
 
@@ -14,19 +14,19 @@ use crate::limits::MAX_VALUES;
 use crate::proto_file::Known;
 use crate::scalar::{Scalar, Wire};
 
-/// How the fields of one message are read.
+/// The plan for reading the fields of one message type.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MessageReader {
-    /// By number.
+    /// Sorted by field number.
     pub(crate) fields: Vec<FieldReader>,
-    /// The values of an empty message. A map is a list of keys and values in turn until the message ends: so an entry is
-    /// added without a look at the others.
+    /// The field values of an empty message. Until the message ends, a map is held as a list of alternating keys and
+    /// values, so adding an entry needs no lookup.
     pub(crate) initial: Vec<Value>,
-    /// How many values these are, with those within them.
+    /// The number of values in `initial`, including nested ones.
     pub(crate) weight: usize,
-    /// The places of the maps.
+    /// The indexes of the map fields.
     pub(crate) maps: Vec<usize>,
-    /// Names and places of values that have to be there.
+    /// The names and indexes of the required fields.
     pub(crate) required: Vec<(String, usize)>,
 }
 
@@ -39,62 +39,62 @@ pub(crate) struct FieldReader {
     pub(crate) value: ValueReader,
 }
 
-/// Where a value goes.
+/// The destination of a decoded value.
 #[derive(Clone, Debug)]
 pub(crate) enum Place {
     Field(usize),
-    /// Into a struct of which one field is set.
+    /// A member of a union struct, in which only one field is set.
     Union {
         field: usize,
         member: usize,
         schema: SchemaRef,
     },
-    /// Into one of these fields, of which one is set.
+    /// A member of a flattened `oneof`. Only one of the fields in `all` is set.
     Flat {
         field: usize,
         all: Arc<[usize]>,
     },
-    /// The schema has no room for it.
+    /// The Connect schema has no field for the value.
     Nowhere,
 }
 
-/// How one value is read.
+/// The plan for reading one value.
 #[derive(Clone, Debug)]
 pub(crate) enum ValueReader {
     Scalar(ScalarReader),
-    /// A message that holds a scalar.
+    /// A wrapper message around one scalar.
     Wrapper(ScalarReader),
     Known(Known),
     Enum(Arc<EnumReader>),
     Message(SchemaRef, Arc<MessageReader>),
-    /// Of a map. The values are its key and its value.
+    /// A map entry, whose two values are the key and the value.
     Entry(Arc<MessageReader>),
-    /// A message that is nested in itself once more than its schema was written out, which is this often.
+    /// A recursive message nested deeper than its schema was expanded. Holds the number of expansions.
     TooDeep(usize),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScalarReader {
     pub(crate) scalar: Scalar,
-    /// INT8 and INT16 are `int32` in Protobuf.
+    /// The Connect type. INT8 and INT16 are both `int32` in Protobuf.
     pub(crate) kind: Type,
-    /// Whether text has to be UTF-8, as with `proto3`.
+    /// Whether strings must be valid UTF-8, as in `proto3`.
     pub(crate) strict: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct EnumReader {
     pub(crate) name: String,
-    /// By number; the first of several for one.
+    /// Sorted by number. Only the first alias of each number is kept.
     pub(crate) symbols: Vec<(i32, ByteString)>,
-    /// What an absent field is read as.
+    /// The default number, used when the field is absent.
     pub(crate) first: i32,
-    /// Whether other numbers are taken for an absent field, as with `proto2`.
+    /// Whether an unknown number is treated as an absent field, as in `proto2`.
     pub(crate) closed: bool,
     pub(crate) as_number: bool,
 }
 
-/// How many values the messages within a record may still have.
+/// The remaining number of values that a record's messages may contain.
 #[derive(Debug)]
 struct Budget(usize);
 
@@ -105,12 +105,12 @@ pub(crate) fn message(schema: &SchemaRef, reader: &MessageReader, bytes: &Bytes)
     structure(schema, values)
 }
 
-/// Reads a message that holds a scalar.
+/// Reads a wrapper message as its scalar value.
 pub(crate) fn wrapper(reader: ScalarReader, bytes: &Bytes) -> Result<Value> {
     reader.wrapped(Input::new(bytes))
 }
 
-/// A message without fields.
+/// Returns the value of a message with no fields set.
 pub(crate) fn empty_message(schema: &SchemaRef, reader: &MessageReader) -> Option<Value> {
     message(schema, reader, &Bytes::new()).ok()
 }
@@ -147,7 +147,7 @@ impl MessageReader {
         Ok(())
     }
 
-    /// The place of a field. Most come in order, or repeat the one before.
+    /// Returns the index of the field with this number. Fields usually arrive in order or repeat the previous one.
     fn position(&self, number: u32, last: usize) -> Option<usize> {
         let is_at = |index: &usize| {
             self.fields
@@ -161,7 +161,7 @@ impl MessageReader {
         })
     }
 
-    /// The values of a message of which a further part comes: both parts together are one message.
+    /// Unpacks a decoded message so that another occurrence of the same field can be merged into it.
     fn reopen(&self, message: Struct) -> Vec<Value> {
         let mut values = message.into_values();
         for &place in &self.maps {
@@ -239,7 +239,7 @@ impl FieldReader {
         Ok(())
     }
 
-    /// Sets `target` or adds to it. False when the value is to be taken for absent.
+    /// Sets `target` or appends to it. Returns `false` if the value counts as absent.
     fn put(
         &self,
         input: &mut Input<'_>,
@@ -281,16 +281,18 @@ impl ValueReader {
         }
     }
 
-    /// The next value; `None` is an enum's that is to be taken for absent. `old` is what the field has already.
+    /// Reads the next value, merging it with the field's current value `old`. Returns `None` for an unknown enum number
+    /// that counts as absent.
     fn read(&self, input: &mut Input<'_>, old: Value, budget: &mut Budget) -> Result<Option<Value>> {
         Ok(Some(match self {
             Self::Scalar(reader) => reader.read(input)?,
             Self::Wrapper(reader) => reader.wrapped(input.part()?)?,
-            // A second part replaces the first here, because an instant has no parts to add to. Nobody writes several.
+            // A repeated occurrence replaces the first, because an instant cannot be merged. Real producers write only
+            // one.
             Self::Known(known) => read_known(*known, input.part()?)?,
             Self::Enum(symbols) => match symbols.value(input.varint32()?.cast_signed()) {
                 Some(value) => value,
-                // Of several the last counts that is known.
+                // If the field occurs several times, the last known number wins.
                 None if old.is_null() => return Ok(None),
                 None => old,
             },
@@ -333,7 +335,7 @@ impl EnumReader {
             Err(_) if self.closed => None,
             _ if self.as_number => Some(Value::Int32(number)),
             Ok(index) => Some(Value::String(self.symbols[index].1.clone())),
-            // As Java's library calls what a newer schema has.
+            // Java's library uses this name for numbers that only a newer schema defines.
             Err(_) => Some(Value::string(format!(
                 "UNKNOWN_ENUM_VALUE_{}_{number}",
                 self.name
@@ -367,7 +369,7 @@ impl ScalarReader {
         })
     }
 
-    /// A number as small as the schema says. What does not fit loses its high bits, as in Java.
+    /// Narrows a number to the schema's type. As in Java, the high bits are truncated.
     fn small(self, number: i32) -> Value {
         let [a, b, ..] = number.to_le_bytes();
         match self.kind {
@@ -388,7 +390,7 @@ impl ScalarReader {
         Ok(value)
     }
 
-    /// What an absent value is read as.
+    /// Returns the default for an absent value.
     pub(crate) fn zero(self) -> Value {
         match self.kind {
             Type::Int64 => Value::Int64(0),
@@ -402,7 +404,7 @@ impl ScalarReader {
     }
 }
 
-/// The instant or number that a message stands for.
+/// Reads a well-known message as an instant or a decimal.
 fn read_known(known: Known, mut input: Input<'_>) -> Result<Value> {
     let mut numbers = [0_u64; 4];
     let mut bytes = Bytes::new();

@@ -1,5 +1,5 @@
-//! The Connect schema of a registered Protobuf message, and how such messages are read: worked out once a schema.
-//! Schemas are those that the Java converter makes.
+//! Derives the Connect schema and the read plan for a registered Protobuf message, once per schema. The schemas match
+//! the Java converter's.
 
 mod defaults;
 mod fields;
@@ -21,7 +21,7 @@ use crate::read::{FieldReader, MessageReader, Place, ScalarReader, ValueReader};
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 
-/// What a message is in Connect.
+/// A message's Connect schema and the plan for reading it.
 #[derive(Debug)]
 pub(crate) struct Plan {
     /// Full name of the message.
@@ -33,14 +33,14 @@ pub(crate) struct Plan {
 #[derive(Debug)]
 pub(crate) enum Root {
     Struct(Arc<MessageReader>),
-    /// The message holds nothing but this.
+    /// The message is a wrapper around a single scalar.
     Wrapper(ScalarReader),
 }
 
-/// The plan for the message of this full name. `version` is that of the schema in the registry.
+/// Builds the plan for the message with this full name. `version` is the schema's registry version.
 ///
 /// # Errors
-/// `Data` when there is no such message, a type in it is not defined, or it is far too large.
+/// `Data` if the message or a type that it uses is undefined, or if it is too large.
 pub(crate) fn plan(files: &Files, name: &str, version: Option<i32>, settings: &Settings) -> Result<Plan> {
     let with_version = |builder: SchemaBuilder| match version {
         Some(version) => builder.version(version),
@@ -66,7 +66,7 @@ pub(crate) fn plan(files: &Files, name: &str, version: Option<i32>, settings: &S
     })
 }
 
-/// Messages that hold themselves are written out as often as there is room.
+/// Converts a message to a struct. Recursive messages are expanded as many times as the field limit allows.
 fn structure(files: &Files, name: &str, settings: &Settings) -> Result<Message> {
     let symbols = files.symbols();
     let mut max_recursion = MAX_RECURSION;
@@ -92,35 +92,35 @@ fn structure(files: &Files, name: &str, settings: &Settings) -> Result<Message> 
 struct Builder<'b, 'f> {
     settings: &'b Settings,
     symbols: &'b Symbols<'f>,
-    /// The messages that are being looked at, the outermost first.
+    /// The messages currently being converted, outermost first.
     path: Vec<String>,
-    /// Messages that are the same wherever they are.
+    /// Converted non-recursive messages, which can be reused anywhere.
     done: HashMap<String, Message>,
     fields: usize,
-    /// How often a message was found within itself.
+    /// The number of recursive references found so far.
     recursions: usize,
     max_recursion: usize,
 }
 
-/// A message as a struct.
+/// A message converted to a struct.
 #[derive(Clone, Debug)]
 struct Message {
-    /// Required and without parameters: each field has its own copy with its number.
+    /// A required schema without parameters. Each field makes its own copy and adds its number.
     schema: SchemaRef,
     reader: Arc<MessageReader>,
-    /// Once there is a field of this type: its number, unless it is a list. The Java converter has it in the schema of the
-    /// elements of all lists after it.
+    /// Set by the first field of this type: its number, or `None` if it is repeated. The Java converter puts that
+    /// number in the element schema of all later repeated fields.
     first_number: Option<Option<i32>>,
 }
 
-/// What a message is built from.
+/// A message under construction.
 struct Draft {
     schema: SchemaBuilder,
     reader: MessageReader,
 }
 
 impl Draft {
-    /// Adds a field to the struct. Returns its place.
+    /// Adds a field to the struct and returns its index.
     fn add(&mut self, name: &str, schema: SchemaRef, initial: Value) -> usize {
         let place = self.reader.initial.len();
         if matches!(initial, Value::Map(_)) {
@@ -135,7 +135,7 @@ impl Draft {
     }
 }
 
-/// Where a field is defined.
+/// The file and message that define a field.
 #[derive(Clone, Copy)]
 struct Home<'f> {
     file: &'f FileDescriptorProto,
@@ -149,7 +149,7 @@ impl Home<'_> {
 }
 
 impl<'f> Builder<'_, 'f> {
-    /// A message as a struct; `None` when it is nested in itself too often.
+    /// Converts a message to a struct. Returns `None` if it exceeds the recursion limit.
     fn message(&mut self, name: &str) -> Result<Option<Message>> {
         if let Some(message) = self.done.get(name) {
             return Ok(Some(message.clone()));
@@ -301,7 +301,8 @@ impl<'f> Builder<'_, 'f> {
     }
 }
 
-/// The `oneof` that a field is in. The one that the compiler makes for an `optional` field is none.
+/// Returns the index of the field's `oneof`, ignoring the synthetic one that the compiler creates for an `optional`
+/// field.
 pub(crate) fn real_oneof(field: &FieldDescriptorProto) -> Option<usize> {
     if field.proto3_optional() {
         return None;

@@ -1,4 +1,4 @@
-//! What was worked out for the registered schemas of messages that are read.
+//! Caches the read plans for registered schemas.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::read;
 use crate::read_plan::{Plan, Root, plan};
 use crate::settings::Settings;
 
-/// Plans by the address of the writer's schema and the path of the message in it.
+/// Read plans, keyed by the writer schema's address and the message indexes.
 #[derive(Debug)]
 pub(crate) struct Readers {
     limit: usize,
@@ -21,7 +21,7 @@ pub(crate) struct Readers {
     last: Option<Entry>,
 }
 
-/// A plan, and what it was made for. Its schemas are kept alive, so that no other can get their addresses.
+/// A plan and the schemas it was built for. It keeps the schemas alive, so their addresses cannot be reused.
 #[derive(Clone, Debug)]
 struct Entry {
     written: Arc<KnownSchema>,
@@ -30,12 +30,12 @@ struct Entry {
     plan: Arc<Plan>,
 }
 
-/// Why there is no plan for a message.
+/// The reason a read plan cannot be built.
 #[derive(Debug)]
 pub(crate) enum PlanError {
-    /// This message names a type that its schema does not have.
+    /// This record's message indexes refer to a type that its schema lacks.
     Indexes(ConnectorError),
-    /// No message of this type can be read.
+    /// The schema is unusable, so no message of this type can be read.
     Schema(ConnectorError),
 }
 
@@ -125,7 +125,7 @@ fn make(payload: &Payload, settings: &Settings) -> Result<Plan, PlanError> {
 }
 
 impl Plan {
-    /// Reads a message. Text and bytes are slices of `bytes`.
+    /// Reads a message. Strings and bytes are zero-copy slices of `bytes`.
     pub(crate) fn read(&self, bytes: &Bytes) -> fault::Result<Value> {
         match &self.root {
             Root::Struct(reader) => read::message(&self.schema, reader, bytes),

@@ -1,4 +1,4 @@
-//! The scalar types of Protobuf: their names, how they are on the wire, and what they are in Connect.
+//! Protobuf's scalar types, with their names, wire types and Connect types.
 
 use towpath_connect::Type;
 
@@ -22,12 +22,12 @@ pub(crate) enum Scalar {
     Bytes,
 }
 
-/// How the bytes of a field are laid out.
+/// A field's wire type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wire {
     Varint,
     Fixed64,
-    /// A length and so many bytes.
+    /// Length-delimited.
     Length,
     StartGroup,
     EndGroup,
@@ -52,7 +52,7 @@ const NAMES: [(&str, Scalar); 15] = [
     ("bytes", Scalar::Bytes),
 ];
 
-/// Messages that hold one scalar so that it can be absent, in the order of their file.
+/// The wrapper messages that make a scalar nullable, in the order of `wrappers.proto`.
 pub(crate) const WRAPPERS: [(&str, Scalar); 9] = [
     ("google.protobuf.DoubleValue", Scalar::Double),
     ("google.protobuf.FloatValue", Scalar::Float),
@@ -77,7 +77,7 @@ impl Scalar {
             .map_or("", |(name, _)| name)
     }
 
-    /// What the wrapper message of this full name holds.
+    /// Returns the scalar type of the wrapper message with this full name.
     pub(crate) fn in_wrapper(message: &str) -> Option<Self> {
         WRAPPERS
             .iter()
@@ -85,7 +85,7 @@ impl Scalar {
             .map(|(_, scalar)| *scalar)
     }
 
-    /// What the wrapper message for a value of this type holds. There are fewer of them than scalar types.
+    /// Returns the scalar type of the wrapper used for this type. Not every scalar type has its own wrapper.
     pub(crate) fn wrapped(self) -> Self {
         match self {
             Self::Fixed32 | Self::Uint32 => Self::Uint32,
@@ -96,7 +96,7 @@ impl Scalar {
         }
     }
 
-    /// The full name of that message.
+    /// Returns the full name of the wrapper message used for this type.
     pub(crate) fn wrapper(self) -> &'static str {
         let held = self.wrapped();
         WRAPPERS
@@ -120,7 +120,7 @@ impl Scalar {
         }
     }
 
-    /// What a value of this type is in Connect, which has no unsigned numbers.
+    /// Returns the corresponding Connect type. Connect has no unsigned integers.
     pub(crate) fn connect_type(self) -> Type {
         match self {
             Self::Int32 | Self::Sint32 | Self::Sfixed32 => Type::Int32,
@@ -141,7 +141,7 @@ impl Scalar {
 }
 
 impl Wire {
-    /// The three bits of a field's key.
+    /// Returns the three wire type bits of a field's tag.
     pub(crate) fn bits(self) -> u32 {
         match self {
             Self::Varint => 0,

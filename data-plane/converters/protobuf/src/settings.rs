@@ -1,4 +1,4 @@
-//! The keys of the converter.
+//! The converter's configuration keys.
 
 use towpath_connect::config_def::{UnsupportedKey, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConverterRole, ParsedConfig, Result};
@@ -20,7 +20,7 @@ const STRUCT_FOR_NULLS: &str = "generate.struct.for.nulls";
 const UNION_INDEX: &str = "generate.index.for.unions";
 const FLATTEN_UNIONS: &str = "flatten.unions";
 
-/// What the keys say.
+/// The parsed converter settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) generalized_sum_types: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// # Errors
-    /// `Config` with everything that is wrong.
+    /// `Config` listing every problem.
     pub(crate) fn parse(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         let mut config = config.clone();
         config.insert(CONVERTER_TYPE, role.name());
@@ -75,7 +75,7 @@ impl Settings {
     }
 }
 
-/// The keys of the converter, those of the registry's side included.
+/// Defines all of the converter's keys, including those for the schema registry.
 pub(crate) fn config_def() -> ConfigDef {
     const NO_REFERENCES: &str =
         "imported files are all well-known ones, and are never registered as subjects";
@@ -154,7 +154,7 @@ fn own_keys(def: ConfigDef) -> ConfigDef {
         )
 }
 
-/// The keys that the converters of all formats have.
+/// Defines the keys shared by the converters for all formats.
 fn data_keys(def: ConfigDef) -> ConfigDef {
     def.define(
         ConfigKey::boolean(GENERALIZED_SUM_TYPES)

@@ -1,4 +1,4 @@
-//! What Confluent's Java converter wrote and read for schemas and values of ours.
+//! Tests that compare with the recorded output of Confluent's Java converter.
 
 mod property;
 mod registered;
@@ -21,7 +21,7 @@ use crate::files::Files;
 use crate::settings::Settings;
 use crate::written::Written;
 
-/// A line of `testdata`.
+/// One test case, from a line of a `testdata` file.
 struct Case(Json);
 
 impl Case {
@@ -42,7 +42,7 @@ impl Case {
             .collect()
     }
 
-    /// The schema and value that stand in JsonConverter's form under this name.
+    /// Parses the schema and value stored under `member` in JsonConverter's envelope format.
     fn connect(&self, member: &str) -> SchemaAndValue {
         let mut config = ConfigMap::new();
         config.insert("replace.null.with.default", "false");
@@ -61,7 +61,7 @@ impl Case {
             .collect()
     }
 
-    /// The schema as a registry has it.
+    /// Returns the case's schema as a registry would.
     fn registered(&self) -> KnownSchema {
         let text = |text: &str| Arc::new(SchemaText::new(SchemaType::Protobuf, text));
         let references = self.0["references"].as_object().into_iter().flatten();
@@ -138,7 +138,7 @@ fn what_java_refuses_is_refused() {
     }
 }
 
-/// Each import of the same file used to be read anew.
+/// Regression test: the file used to be parsed again for every import.
 #[test]
 fn a_file_that_is_imported_under_very_many_names_is_read_once() {
     let imports: String = (0..20_000)
@@ -155,7 +155,7 @@ fn a_file_that_is_imported_under_very_many_names_is_read_once() {
 #[test]
 fn messages_within_themselves_are_read_as_deep_as_there_is_room() {
     let text = r#"syntax = "proto3"; import "google/protobuf/struct.proto"; message A { google.protobuf.Struct a = 1; }"#;
-    // {"k": 1.5} in {"k": …}, so often.
+    // Encodes `{"k": 1.5}` nested inside `depth` levels of `{"k": …}`.
     let nested = |depth: usize| {
         let mut value = b"\x11\0\0\0\0\0\0\xf8\x3f".to_vec();
         let within = |key: &[u8], value: &[u8]| [key, &[u8::try_from(value.len()).unwrap()], value].concat();

@@ -1,4 +1,4 @@
-//! Writes Connect values as Protobuf, in one pass.
+//! Encodes Connect values as Protobuf in a single pass.
 
 use smallvec::SmallVec;
 use towpath_connect::{Schema, Struct, Value};
@@ -15,12 +15,12 @@ use crate::write_plan::{EnumWriter, FieldWriter, MessageWriter, Source, ValueWri
 #[derive(Debug)]
 pub(crate) struct Writer<'o> {
     pub(crate) out: &'o mut Vec<u8>,
-    /// Whether null stays null where the schema has a default.
+    /// Whether a null stays null even if its schema has a default.
     pub(crate) ignore_defaults: bool,
 }
 
 impl Writer<'_> {
-    /// The fields of a struct, without a length.
+    /// Writes a struct's fields, without a length prefix.
     pub(crate) fn message(&mut self, plan: &MessageWriter, value: &Value) -> Result<()> {
         let Value::Struct(value) = value else {
             return Err(wrong_type("STRUCT", value));
@@ -51,7 +51,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// A message that holds nothing but this value, without a length.
+    /// Writes a wrapper message around `value`, without a length prefix.
     pub(crate) fn wrapper(&mut self, scalar: Scalar, value: &Value) -> Result<()> {
         if is_zero(value) {
             return Ok(());
@@ -106,7 +106,7 @@ impl Writer<'_> {
         self.value(&field.kind, value)
     }
 
-    /// What follows the key of a field.
+    /// Writes the value that follows a field's tag.
     fn value(&mut self, kind: &ValueWriter, value: &Value) -> Result<()> {
         match kind {
             ValueWriter::Scalar(scalar) => self.scalar(*scalar, value),
@@ -148,7 +148,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The fields of the message that stands for a logical type.
+    /// Writes the fields of the well-known message for a logical type.
     pub(crate) fn known(&mut self, known: Known, value: &Value) -> Result<()> {
         let out = &mut *self.out;
         match (known, value) {
@@ -195,12 +195,12 @@ impl ValueWriter {
         }
     }
 
-    /// Whether a list of these is one field with one length.
+    /// Whether repeated values of this type use the packed encoding.
     fn is_packed(&self) -> bool {
         self.wire() != Wire::Length
     }
 
-    /// Whether an absent field is read as this value.
+    /// Whether `value` is the Protobuf default, so the field can be omitted.
     fn omits(&self, value: &Value) -> bool {
         match self {
             Self::Scalar(_) => is_zero(value),
@@ -218,14 +218,14 @@ impl EnumWriter {
                 .get(&**symbol)
                 .copied()
                 .ok_or_else(|| Fault::new(format!("the text is no value of enum {}", self.name))),
-            // Numbers without a name are valid: newer schemas may have one.
+            // Unknown numbers are valid, because a newer schema may define them.
             Value::Int32(number) => Ok(*number),
             other => Err(wrong_type("STRING", other)),
         }
     }
 }
 
-/// The value of a field, or what stands for null there.
+/// Returns a field's value, substituting its default for null unless `ignore_defaults` is set.
 fn get(value: &Struct, index: usize, ignore_defaults: bool) -> &Value {
     if ignore_defaults {
         &value.values()[index]
@@ -234,8 +234,8 @@ fn get(value: &Struct, index: usize, ignore_defaults: bool) -> &Value {
     }
 }
 
-/// The value of a field that shares a registered `oneof` with other fields of the struct. Readers keep only the last one,
-/// so a zero gives way to any other value.
+/// Returns the value to write for a field that shares a registered `oneof` with other struct fields. Readers keep only
+/// the last member, so a zero is omitted if another member has a value.
 fn in_oneof<'v>(
     field: &FieldWriter,
     value: &'v Struct,
@@ -255,7 +255,7 @@ fn in_oneof<'v>(
     }
 }
 
-/// The member of a union that has a value, and its place.
+/// Returns the index and value of the union member that is set.
 fn chosen(union: &Value, ignore_defaults: bool) -> Result<Option<(usize, &Value)>> {
     match union {
         Value::Null => Ok(None),
@@ -283,7 +283,7 @@ fn integer(out: &mut Vec<u8>, scalar: Scalar, number: i64) -> Result<()> {
     Ok(())
 }
 
-/// Whether a value is what an absent field is read as. Negative zero is not.
+/// Whether a value is the Protobuf default for its type. Negative zero is not.
 fn is_zero(value: &Value) -> bool {
     match value {
         Value::Int8(number) => *number == 0,

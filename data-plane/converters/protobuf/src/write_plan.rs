@@ -1,4 +1,4 @@
-//! How the values of one Connect schema are written: worked out once from the schema and its `.proto` file.
+//! The plan for writing the values of one Connect schema, built once from the schema and its `.proto` file.
 
 mod registered;
 
@@ -11,14 +11,14 @@ use crate::proto_file::{FieldDef, FieldKind, Known, Label, MessageDef, ProtoFile
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 
-/// A struct that is written as a message.
+/// The plan for writing a struct as a message.
 #[derive(Clone, Debug)]
 pub(crate) struct MessageWriter {
-    /// What its values have to be of.
+    /// The schema that values must have.
     pub(crate) schema: SchemaRef,
-    /// By number, as the bytes are.
+    /// Sorted by field number, which is the output order.
     pub(crate) fields: Vec<FieldWriter>,
-    /// The fields of the struct that are unions.
+    /// The indexes of the struct fields that are unions.
     pub(crate) unions: Vec<usize>,
 }
 
@@ -28,31 +28,31 @@ pub(crate) struct FieldWriter {
     pub(crate) number: u32,
     pub(crate) source: Source,
     pub(crate) repeated: bool,
-    /// Whether zero and empty are left out.
+    /// Whether zero and empty values are omitted.
     pub(crate) omits_zero: bool,
-    /// The other fields of the struct that are in the same `oneof` of a registered message.
+    /// The other struct fields that belong to the same `oneof` in a registered message.
     pub(crate) rivals: Vec<usize>,
     pub(crate) kind: ValueWriter,
 }
 
-/// Where in the struct a field's value is.
+/// The location of a field's value in the struct.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source {
     Field(usize),
-    /// A field of a union: the place of the union in [`MessageWriter::unions`], and its own in the union.
+    /// A union member: the union's index in [`MessageWriter::unions`], and the member's index in the union.
     Member(usize, usize),
 }
 
-/// How one value is written.
+/// The plan for writing one value.
 #[derive(Clone, Debug)]
 pub(crate) enum ValueWriter {
     Scalar(Scalar),
-    /// A message that holds the scalar.
+    /// A wrapper message around the scalar.
     Wrapper(Scalar),
     Known(Known),
     Enum(EnumWriter),
     Message(MessageWriter),
-    /// Of an entry of a map.
+    /// A map entry's key and value fields.
     Entry(Box<[FieldWriter; 2]>),
 }
 
@@ -60,14 +60,14 @@ pub(crate) enum ValueWriter {
 pub(crate) struct EnumWriter {
     pub(crate) name: String,
     pub(crate) numbers: HashMap<String, i32>,
-    /// What stands for an absent value.
+    /// The number of the first symbol, which is the default.
     pub(crate) first: i32,
 }
 
-/// How structs of `schema` are written.
+/// Builds the write plan for structs of `schema`.
 ///
 /// # Errors
-/// `Data` when a struct is called as another one of the same message, but has other fields.
+/// `Data` if two structs in one message have the same name but different fields.
 pub(crate) fn message_writer(
     schema: &SchemaRef,
     file: &ProtoFile,
@@ -80,7 +80,7 @@ pub(crate) fn message_writer(
     .message(schema)
 }
 
-/// The message whose fields are looked at, the last one, and those around it.
+/// The stack of enclosing messages. The last one is the current message.
 #[derive(Clone)]
 struct Scope<'f> {
     settings: &'f Settings,
@@ -160,7 +160,7 @@ impl<'f> Scope<'f> {
         ])
     }
 
-    /// The message that `name` means here: the innermost that can be seen.
+    /// Enters the scope of the message `name`, searching the innermost scope first.
     fn enter(&self, name: &str) -> Option<Self> {
         for depth in (1..=self.messages.len()).rev() {
             let around = &self.messages[..depth];
@@ -201,7 +201,7 @@ impl<'f> Scope<'f> {
 fn fits(scalar: Scalar, schema: &Schema) -> bool {
     match schema.kind() {
         Type::Int8 | Type::Int16 => scalar == Scalar::Int32,
-        // The wrappers of unsigned numbers are those of their size.
+        // Unsigned types use the wrapper of the same width.
         kind => scalar.connect_type() == kind,
     }
 }

@@ -1,4 +1,4 @@
-//! What was worked out for the schemas of values that are written.
+//! Caches the generated `.proto` text and the write plan for each Connect schema.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -15,7 +15,7 @@ use crate::settings::Settings;
 use crate::write::Writer;
 use crate::write_plan::{MessageWriter, message_writer};
 
-/// The file with the messages for values that are no structs, as the Java converter registers it.
+/// The wrappers file used for non-struct values, exactly as the Java converter registers it.
 static WRAPPERS_FILE: LazyLock<Arc<SchemaText>> = LazyLock::new(|| {
     Arc::new(SchemaText::new(
         SchemaType::Protobuf,
@@ -23,26 +23,26 @@ static WRAPPERS_FILE: LazyLock<Arc<SchemaText>> = LazyLock::new(|| {
     ))
 });
 
-/// How the values of one schema are written.
+/// The schema text and write plan for one Connect schema.
 #[derive(Debug)]
 pub(crate) struct Written {
     pub(crate) text: Arc<SchemaText>,
     /// The full name of the message.
     pub(crate) message: String,
-    /// Where the message is in `text`.
+    /// The message indexes of the message in `text`.
     path: Vec<i32>,
     root: Root,
-    /// For the schema that the registry gave the last time.
+    /// The plan for the schema that the registry returned most recently.
     fitted: Option<Fitted>,
 }
 
-/// How values are written with a schema of the registry.
+/// A write plan adapted to a registered schema.
 #[derive(Debug)]
 struct Fitted {
     schema: Arc<KnownSchema>,
-    /// Where the message is in it.
+    /// The message indexes in the registered schema.
     path: Vec<i32>,
-    /// Of structs, if it is not their own schema.
+    /// The adapted writer. It is set only for structs whose own schema differs from the registered one.
     writer: Option<MessageWriter>,
 }
 
@@ -55,7 +55,7 @@ enum Root {
 
 impl Written {
     /// # Errors
-    /// `Data` when Protobuf has nothing like the schema.
+    /// `Data` if Protobuf cannot express the schema.
     pub(crate) fn new(schema: &SchemaRef, settings: &Settings) -> Result<Self> {
         if schema.kind() == Type::Struct {
             let file = proto_file(schema, settings)?;
@@ -96,7 +96,7 @@ impl Written {
         })
     }
 
-    /// Where the message is in the schema that it is registered with, which need not be its own.
+    /// Returns the message indexes in the registered schema, which may differ from the generated one.
     pub(crate) fn path_in(&mut self, known: &Arc<KnownSchema>) -> Result<&[i32]> {
         let fitted = match self.fitted.take() {
             Some(last) if Arc::ptr_eq(&last.schema, known) => last,
@@ -113,7 +113,7 @@ impl Written {
         };
         if known.schema.text != self.text.text {
             let files = Files::of(known)?;
-            // A file without the message: readers look at its first one, as with the Java converter.
+            // If the file lacks the message, use its first message, as the Java converter does.
             fitted.path = match (files.path_of(&self.message), &self.root) {
                 (Some(path), _) => path,
                 (None, Root::Struct(_) | Root::Wrapper(_)) => vec![0],
@@ -131,7 +131,7 @@ impl Written {
         Ok(fitted)
     }
 
-    /// Appends the message of a value.
+    /// Appends a value as a Protobuf message.
     pub(crate) fn write(&self, value: &Value, out: &mut Vec<u8>, settings: &Settings) -> fault::Result<()> {
         let mut writer = Writer {
             out,
@@ -146,7 +146,7 @@ impl Written {
     }
 }
 
-/// What holds a value that is no struct.
+/// Returns the scalar type of the wrapper for a non-struct value.
 fn scalar(schema: &SchemaRef) -> Result<Scalar> {
     Ok(match schema.kind() {
         Type::Int8 | Type::Int16 | Type::Int32 => Scalar::Int32,
@@ -164,7 +164,7 @@ fn scalar(schema: &SchemaRef) -> Result<Scalar> {
     })
 }
 
-/// Schemas that were written, by address.
+/// A cache of write plans, keyed by schema address.
 #[derive(Debug)]
 pub(crate) struct WrittenSchemas {
     limit: usize,
@@ -182,10 +182,10 @@ impl WrittenSchemas {
     }
 
     /// # Errors
-    /// Those of [`Written::new`].
+    /// See [`Written::new`].
     pub(crate) fn get(&mut self, schema: &SchemaRef, settings: &Settings) -> Result<&mut Written> {
         let (of, written) = match self.last.take() {
-            // A source that builds its schema anew for each record has an equal one.
+            // Some sources rebuild their schema for every record, so also compare by value.
             Some((of, written)) if Arc::ptr_eq(&of, schema) || of == *schema => (of, written),
             other => {
                 let next = match self.by_address.remove(&Arc::as_ptr(schema).addr()) {
@@ -199,7 +199,7 @@ impl WrittenSchemas {
         Ok(&mut self.last.insert((of, written)).1)
     }
 
-    /// An entry keeps its schema alive, so that no other can get the address.
+    /// Caches an entry. It keeps its schema alive, so the address cannot be reused.
     fn keep(&mut self, entry: Option<(SchemaRef, Written)>) {
         let Some((schema, written)) = entry else {
             return;

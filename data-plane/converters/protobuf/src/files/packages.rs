@@ -1,5 +1,6 @@
-//! Reads `.proto` files whose package has a hyphen or a leading digit, such as `shop-db.public.orders`. Confluent's converter
-//! registers them, but protox refuses them, so these names are escaped for the parser and restored afterwards.
+//! Parses `.proto` files whose package has a hyphen or a leading digit, such as `shop-db.public.orders`. Confluent's
+//! converter registers them, but protox rejects them, so these names are escaped for the parser and restored
+//! afterwards.
 
 use prost_types::{DescriptorProto, FileDescriptorProto};
 use protox::file::File;
@@ -11,7 +12,7 @@ const HYPHEN: &str = "__TOWPATH_HYPHEN__";
 /// Precedes a leading digit.
 const DIGIT: &str = "__TOWPATH_DIGIT__";
 
-/// `None` when something else is wrong with the text.
+/// Parses the file with escaped names. Returns `None` if it has other errors.
 pub(super) fn parse_leniently(name: &str, text: &str) -> Option<FileDescriptorProto> {
     let mut file = File::from_source(name, &escape(text)?)
         .ok()?
@@ -37,7 +38,7 @@ fn escape(text: &str) -> Option<String> {
                 (b'"' | b'\'', _) => skip_quoted(after, *byte),
                 _ => after,
             };
-            // A field may be called `package` too.
+            // A field can also be named `package`.
             if *byte == b'=' {
                 previous_word = "";
             }

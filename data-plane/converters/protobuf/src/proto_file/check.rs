@@ -1,5 +1,5 @@
-//! What no registry would take: names that are there twice or are none, numbers of fields. With the messages of Google's
-//! library, which the Java converter asks.
+//! Rejects files that a registry would not accept: duplicate or invalid names, and invalid field numbers. The messages
+//! match Google's library, which the Java converter uses.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,14 +8,14 @@ use towpath_connect::{ConnectorError, Result};
 use super::{FieldKind, MessageDef, ProtoFile};
 use crate::names::{is_identifier, is_package_part};
 
-/// The highest number of a field that the wire format has room for.
+/// The highest field number that the wire format supports.
 const MAX_NUMBER: i32 = (1 << 29) - 1;
 
 impl ProtoFile {
-    /// Checks everything within the root message.
+    /// Validates the root message and everything nested in it.
     ///
     /// # Errors
-    /// `Data` naming the first thing that is wrong.
+    /// `Data` describing the first problem.
     pub(crate) fn check(&self) -> Result<()> {
         let package = self.package.as_deref();
         let parts = package.into_iter().flat_map(|package| package.split('.'));
@@ -106,7 +106,7 @@ fn identifier(full_name: &str, name: &str) -> Result<()> {
     Err(invalid(full_name, &format!("\"{name}\" is not a valid identifier.")).with_source(hint))
 }
 
-/// An error about the schema that a Connect schema leads to.
+/// Builds the error for an invalid generated schema.
 fn invalid(name: &str, problem: &str) -> ConnectorError {
     ConnectorError::data(format!("Invalid protobuf schema definition: {name}: {problem}"))
 }

@@ -1,10 +1,10 @@
-//! The text of a `.proto` file.
+//! Formats a `.proto` file as text.
 
 use std::fmt::{self, Display, Formatter};
 
 use super::{EnumDef, FieldDef, Label, MessageDef, ProtoFile};
 
-/// What the options of a field are called that Protobuf does not know.
+/// The name of Confluent's custom field option.
 const FIELD_META: &str = "confluent.field_meta";
 
 impl Display for ProtoFile {
@@ -24,12 +24,12 @@ impl Display for ProtoFile {
     }
 }
 
-/// The indentation of a line this deep. Lines without text have it too.
+/// Writes the indentation for this depth. Blank lines are indented too.
 fn indent(f: &mut Formatter<'_>, depth: usize) -> fmt::Result {
     write!(f, "{:1$}", "", depth * 2)
 }
 
-/// What stands before each group of members: the end of the first line, or an empty line.
+/// Writes the separator before a group of members: a newline after the opening brace, or else a blank line.
 fn gap(f: &mut Formatter<'_>, first: &mut bool, depth: usize) -> fmt::Result {
     if !std::mem::take(first) {
         indent(f, depth)?;
@@ -106,7 +106,7 @@ fn params(f: &mut Formatter<'_>, params: &[(&str, String)], depth: usize) -> fmt
         f.write_str("{\n")?;
         let value = value.escape_default();
         let pair = [("key", format!("\"{key}\"")), ("value", format!("\"{value}\""))];
-        // The Java converter has these two the other way round, and texts are compared.
+        // The Java converter writes the value before the key for these two, and the registry compares schema texts.
         let value_first = matches!(*key, "precision" | "scale");
         let [one, other] = if value_first { [1, 0] } else { [0, 1] };
         indent(f, depth + 3)?;

@@ -1,4 +1,4 @@
-//! What absent fields are read as.
+//! Default values for absent fields.
 
 use bytes::Bytes;
 use prost_types::FieldDescriptorProto;
@@ -11,7 +11,7 @@ use crate::proto_file::Known;
 use crate::read::{self, MessageReader, ScalarReader, ValueReader};
 
 impl Builder<'_, '_> {
-    /// The value of a field of an empty message.
+    /// Returns the value that a field has in an empty message.
     pub(super) fn initial(&self, home: Home<'_>, field: &FieldDescriptorProto, value: &ValueReader) -> Value {
         if matches!(value, ValueReader::Entry(_)) {
             return Value::Map(Map::new());
@@ -26,7 +26,7 @@ impl Builder<'_, '_> {
             }
             _ => true,
         };
-        // A required field is null until it comes.
+        // A required field stays null until it is read.
         if field.label() == Label::Required || (can_be_absent && !self.settings.struct_for_nulls) {
             return Value::Null;
         }
@@ -38,7 +38,7 @@ impl Builder<'_, '_> {
     }
 }
 
-/// How an entry of a map is read. It has a key and a value, whether they are in the bytes or not.
+/// Builds the reader for a map entry, which always has a key and a value even if the bytes omit them.
 pub(super) fn entry_reader(message: &MessageReader) -> MessageReader {
     let mut entry = message.clone();
     for field in &message.fields {
@@ -52,7 +52,7 @@ pub(super) fn entry_reader(message: &MessageReader) -> MessageReader {
     entry
 }
 
-/// What stands for a value that is not there. There is no such date or decimal number.
+/// Returns the default for an absent value. Dates and decimals have none.
 fn of(value: &ValueReader) -> Option<Value> {
     match value {
         ValueReader::Scalar(reader) | ValueReader::Wrapper(reader) => Some(reader.zero()),
@@ -65,7 +65,7 @@ fn of(value: &ValueReader) -> Option<Value> {
     }
 }
 
-/// The default that the author of a `proto2` file gave a field.
+/// Parses a field's explicit `proto2` default.
 fn parse(value: &ValueReader, text: &str) -> Option<Value> {
     match value {
         ValueReader::Scalar(reader) => scalar(*reader, text),
@@ -82,7 +82,7 @@ fn scalar(reader: ScalarReader, text: &str) -> Option<Value> {
         Type::Int8 => Value::Int8(text.parse().ok()?),
         Type::Int16 => Value::Int16(text.parse().ok()?),
         Type::Int32 => Value::Int32(text.parse().ok()?),
-        // The greatest unsigned numbers are negative in Connect.
+        // Unsigned values above `i64::MAX` wrap to negative numbers in Connect.
         Type::Int64 => Value::Int64(
             text.parse()
                 .or_else(|_| text.parse().map(u64::cast_signed))
@@ -97,7 +97,7 @@ fn scalar(reader: ScalarReader, text: &str) -> Option<Value> {
     })
 }
 
-/// Bytes as the compiler writes them: octal numbers and the usual letters after a backslash.
+/// Decodes the compiler's escaping of bytes: octal escapes and C-style letter escapes.
 fn unescape(text: &str) -> Bytes {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

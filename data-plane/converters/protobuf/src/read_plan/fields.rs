@@ -1,4 +1,4 @@
-//! The Connect schema of one field, and how its values are read.
+//! Derives the Connect schema and the value reader for one field.
 
 use std::sync::Arc;
 
@@ -17,15 +17,15 @@ use crate::proto_file::Known;
 use crate::read::{EnumReader, ScalarReader, ValueReader};
 use crate::scalar::Scalar;
 
-/// What a field is in Connect.
+/// A field's Connect schema and value reader.
 pub(super) struct Typed {
-    /// `None` when Connect's schema has no room for it.
+    /// `None` if the field exceeds the recursion limit and is omitted from the Connect schema.
     pub(super) schema: Option<SchemaRef>,
     pub(super) value: ValueReader,
 }
 
 impl<'f> Builder<'_, 'f> {
-    /// `None` for groups, which have no place in Connect and are passed over.
+    /// Converts a field. Returns `None` for groups, which Connect cannot represent and which are skipped.
     pub(super) fn field(
         &mut self,
         message: &str,
@@ -67,7 +67,7 @@ impl<'f> Builder<'_, 'f> {
         }))
     }
 
-    /// One value of a field; without a schema when there is no room for it.
+    /// Converts the type of a single value. The schema is `None` beyond the recursion limit.
     fn value(
         &mut self,
         message: &str,
@@ -137,7 +137,7 @@ impl<'f> Builder<'_, 'f> {
                 let entry = Arc::new(entry_reader(&nested.reader));
                 return Ok((Some(builder.optional()), ValueReader::Entry(entry)));
             }
-            // The value of the map is nested too often.
+            // The map's value type exceeds the recursion limit.
             return Ok((None, ValueReader::TooDeep(self.max_recursion)));
         }
         let mut schema = SchemaBuilder::like(&nested.schema).optional();
@@ -233,7 +233,7 @@ fn decimal(field: &FieldDescriptorProto) -> SchemaBuilder {
     }
 }
 
-/// Whether a message is an entry of a map, be it written as `map<…>` or not.
+/// Whether a message is a map entry, either generated from `map<…>` or written explicitly.
 pub(crate) fn is_entry(message: &DescriptorProto) -> bool {
     let [key, value] = message.field.as_slice() else {
         return false;
@@ -244,7 +244,7 @@ pub(crate) fn is_entry(message: &DescriptorProto) -> bool {
         && value.label() != Label::Repeated
 }
 
-/// Whether the file says of a field that it can be absent.
+/// Whether the field is explicitly declared `optional`.
 pub(super) fn has_optional_label(home: Home<'_>, field: &FieldDescriptorProto) -> bool {
     field.proto3_optional()
         || (!home.is_proto3() && field.label() == Label::Optional && field.oneof_index.is_none())

@@ -1,4 +1,4 @@
-//! Random values come back, and random bytes do no harm.
+//! Property tests: random values round-trip, and random bytes never cause a panic.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::readers::Readers;
 use crate::settings::Settings;
 use crate::written::Written;
 
-/// Every kind of field.
+/// A schema with every kind of field.
 const ALL: &str = r#"
     syntax = "proto3";
     import "google/protobuf/any.proto";
@@ -75,7 +75,8 @@ fn write(schema: &SchemaRef, value: &Value) -> Result<(Written, Bytes), String> 
     Ok((written, out.into()))
 }
 
-/// A schema and a value of it, without nulls: most fields in Protobuf cannot tell them from zero.
+/// Generates a schema and a matching value. It has no nulls, because most Protobuf fields cannot distinguish null from
+/// zero.
 fn pair() -> impl Strategy<Value = (SchemaRef, Value)> {
     let plain = |kind| Schema::required(kind);
     let named = |builder: SchemaBuilder| builder.build().expect("a schema");
@@ -102,7 +103,7 @@ fn pair() -> impl Strategy<Value = (SchemaRef, Value)> {
             .prop_map(move |millis| (named(logical::timestamp()), Value::Instant(millis))),
     ];
     leaf.prop_recursive(4, 40, 6, |inner| {
-        // Lists of lists are impossible, and a map of them is read as a list of entries.
+        // Protobuf has no nested lists, and a map of lists is read back as a list of entries.
         let is_list = |schema: &SchemaRef| matches!(schema.kind(), Type::Array | Type::Map);
         let single = inner
             .clone()
@@ -134,7 +135,7 @@ fn structure(fields: Vec<(SchemaRef, Value)>) -> (SchemaRef, Value) {
     (schema, Value::Struct(value))
 }
 
-/// The value without its schemas, which are not quite the same after a round trip.
+/// Strips the schemas from a value, because they change slightly in a round trip.
 fn bare(value: &Value) -> Value {
     match value {
         Value::Struct(value) => Value::Array(value.values().iter().map(bare).collect()),
@@ -162,7 +163,7 @@ proptest! {
     fn whatever_is_read_can_be_written_and_read_again(
         parts in prop::collection::vec((1..24_u8, 0..6_u8, prop::collection::vec(any::<u8>(), 0..12)), 0..12)
     ) {
-        // Keys of fields that there are, so that more than the first byte is looked at.
+        // Use mostly valid field tags, so that decoding gets past the first byte.
         let mut bytes = Vec::new();
         for (number, wire, part) in parts {
             bytes.extend(if number < 16 { vec![number << 3 | wire] } else { vec![(number & 15) << 3 | 0x80 | wire, 1] });

@@ -1,8 +1,8 @@
-//! Writing with a registered schema that is not the record's own, as `use.latest.version` does.
+//! Tests for writing with a registered schema that differs from the record's, as with `use.latest.version`.
 
 use super::*;
 
-/// Writes a struct with these optional fields as the message with this body, and reads it again.
+/// Writes a struct with these optional fields as a message whose body is `registered`, then reads it back.
 fn round_trip(fields: &[(&str, Value)], registered: &str) -> Result<String, String> {
     let builder = fields
         .iter()

@@ -5,7 +5,7 @@ use towpath_connect::data::logical;
 
 use super::*;
 
-/// The text that is registered, and the value that is read with it.
+/// Returns the generated schema text and the value read back with it.
 fn round_trip(schema: &SchemaRef, value: &Value) -> (String, String) {
     let settings = Settings::parse(&ConfigMap::new(), ConverterRole::Value).unwrap();
     let written = Written::new(schema, &settings).unwrap();

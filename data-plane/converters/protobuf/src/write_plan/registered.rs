@@ -1,5 +1,5 @@
-//! Adapts a plan to a registered message that is not the record's own. Readers go by its numbers, types and labels, and
-//! its author need not have followed the struct.
+//! Adapts a write plan to a registered message that differs from the record's schema. Readers rely on that message's
+//! field numbers, types and labels, which need not match the struct.
 
 use prost_types::{DescriptorProto, FieldDescriptorProto};
 use towpath_connect::{ConnectorError, Result, Type};
@@ -10,11 +10,11 @@ use crate::read_plan::{real_oneof, scalar_of};
 use crate::scalar::Scalar;
 
 impl MessageWriter {
-    /// The plan for the message `name` of a registered file. A field that the message lacks keeps its number, so that
+    /// Adapts the plan to the message `name` in a registered file. A field that the message lacks keeps its number, so
     /// readers skip it.
     ///
     /// # Errors
-    /// `Data` when readers would take a field for another one, or for another type.
+    /// `Data` if readers would misinterpret a field as another field or type.
     pub(crate) fn renumbered(mut self, symbols: &Symbols<'_>, name: &str) -> Result<Self> {
         let Some(Symbol::Message(message, file)) = symbols.get(name) else {
             return Ok(self);
@@ -33,7 +33,7 @@ impl MessageWriter {
                 continue;
             };
             field.number = u32::try_from(known.number()).unwrap_or(field.number);
-            // Where readers can tell that a field is absent, they take an omitted zero for null.
+            // If the registered field tracks presence, readers would treat an omitted zero as null.
             field.omits_zero &=
                 known.oneof_index.is_none() && !known.proto3_optional() && file.syntax() == "proto3";
             if let Source::Field(own) = field.source {
@@ -48,7 +48,7 @@ impl MessageWriter {
         Ok(self)
     }
 
-    /// The registered field for each own one: that of the same name, or else of that name in another case.
+    /// Matches each field to a registered field by exact name, or else case-insensitively.
     fn counterparts<'m>(&self, message: &'m DescriptorProto) -> Vec<Option<&'m FieldDescriptorProto>> {
         let mut free: Vec<_> = message.field.iter().collect();
         let mut found = vec![None; self.fields.len()];
@@ -110,7 +110,7 @@ impl ValueWriter {
     }
 }
 
-/// The type to write a value as, so that readers of the registered type get it.
+/// Returns the type to encode a value as, so that readers of the registered type decode it correctly.
 fn encoding(own: Scalar, registered: Scalar) -> Option<Scalar> {
     use Scalar::{Bool, Bytes, Int32, Int64, String, Uint32, Uint64};
     match (own, registered) {

@@ -1,4 +1,4 @@
-//! The converter beside a real schema registry.
+//! Integration tests for the converter against a real schema registry.
 
 #[cfg(test)]
 mod messages;

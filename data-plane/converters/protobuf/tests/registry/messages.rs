@@ -1,4 +1,4 @@
-//! Messages that go there and back, and those of others.
+//! Tests for round trips and for messages from other serializers.
 
 use towpath_connect::data::java_text;
 use towpath_connect::error::Chain;
@@ -7,7 +7,7 @@ use towpath_schema_registry::testing::{self, new_topic, read, register, write};
 use towpath_schema_registry::{SchemaText, SchemaType};
 use towpath_testkit::{Service, Services};
 
-/// What `confluent-kafka` 2.16 of Python registers for
+/// The Base64 descriptor that Python's `confluent-kafka` 2.16 registers for this file:
 ///
 /// ```proto
 /// syntax = "proto3";
