@@ -1,4 +1,4 @@
-//! The registry's REST API, as far as converters need it.
+//! The parts of the schema registry's REST API that converters use.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,23 +15,24 @@ use crate::rules::{Mode, RuleSet};
 use crate::schema::{Reference, SchemaText, SchemaType};
 use crate::subject::side;
 
-/// How far references may lead. Deeper than any schema that people can follow.
+/// The maximum depth of a reference chain, which is far above any realistic schema.
 const DEEPEST_REFERENCE: usize = 32;
-/// How many schemas one may refer to, directly or not.
+/// The maximum number of schemas that one schema may reference, directly or transitively.
 const MOST_REFERENCES: usize = 1000;
-/// How many schemas are remembered that others refer to.
+/// The capacity of the cache of referenced schemas.
 const REMEMBERED_REFERENCES: usize = 1000;
 
 #[derive(Debug)]
 pub(crate) struct Api {
     client: Client,
-    /// By subject and version, which never change. A std mutex: never held across an await.
+    /// Referenced schemas by subject and version, which are immutable. This is a std mutex because it is never held
+    /// across an await.
     referenced: Mutex<Cache<(String, i32), Arc<SchemaText>>>,
     /// Keyed and locked like `referenced`.
     rules: Mutex<Cache<(String, i32), RuleSet>>,
 }
 
-/// What the registry says of a schema. Which fields there are depends on the question and on the registry.
+/// The registry's description of a schema. Which fields are present depends on the endpoint and on the registry.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Described {
@@ -61,7 +62,7 @@ struct Association {
     subject: String,
 }
 
-/// A schema and the name that others refer to it by.
+/// A reference name and the schema it resolves to.
 type Named = (String, Arc<SchemaText>);
 
 impl Api {
@@ -73,7 +74,7 @@ impl Api {
         }
     }
 
-    /// Registers a schema, or finds it if it is there.
+    /// Registers a schema, or returns it if it is already registered.
     pub(crate) async fn register(
         &self,
         subject: &str,
@@ -85,7 +86,7 @@ impl Api {
             .await
     }
 
-    /// Finds a schema under a subject. Also one that was deleted, if `deleted`.
+    /// Looks up a schema under a subject, including soft-deleted versions if `deleted` is set.
     pub(crate) async fn find(
         &self,
         subject: &str,
@@ -105,7 +106,7 @@ impl Api {
     ) -> Result<Described, Trouble> {
         let body = serde_json::to_string(&Wanted {
             schema: &schema.text,
-            // As Confluent's clients do, for registries from before there were others.
+            // Omit the type for Avro, as Confluent's clients do, to support registries that predate other formats.
             schema_type: (schema.schema_type != SchemaType::Avro).then(|| schema.schema_type.name()),
             references: &schema.references,
         })
@@ -128,8 +129,8 @@ impl Api {
             .await
     }
 
-    /// As [`Api::by_id`], for an id that is in use. A registry of several nodes tells the others of a new schema a moment
-    /// after it was registered, so what is missing is asked for once more.
+    /// Like [`Api::by_id`], for an ID found in a message. A new schema takes a moment to reach all nodes of a registry,
+    /// so a missing ID is retried once.
     pub(crate) async fn by_id_of_message(
         &self,
         id: i32,
@@ -171,7 +172,7 @@ impl Api {
             .await
     }
 
-    /// The rules of one version of a subject. A version that was deleted permanently has none.
+    /// Returns the rules of one subject version. A permanently deleted version has none.
     pub(crate) async fn rules(&self, subject: &str, version: i32) -> Result<RuleSet, Trouble> {
         let key = (subject.to_owned(), version);
         let cache = || self.rules.lock().unwrap_or_else(PoisonError::into_inner);
@@ -196,8 +197,8 @@ impl Api {
         cluster: &str,
         role: ConverterRole,
     ) -> Result<Vec<String>, Trouble> {
-        // Apicurio has no associations, and now and then it never sends its 404 for an unknown path (seen with 3.3.3).
-        // The task would stall until the request times out.
+        // Apicurio has no associations, and it sometimes never sends its 404 for an unknown path (seen with 3.3.3). The
+        // task would stall until the request times out.
         if self.client.is_apicurio() {
             return Ok(Vec::new());
         }
@@ -207,7 +208,7 @@ impl Api {
         Ok(found.into_iter().map(|association| association.subject).collect())
     }
 
-    /// Every schema that these lead to, by reference name, the deepest first.
+    /// Fetches all transitively referenced schemas, with their reference names, dependencies first.
     pub(crate) async fn resolve(&self, references: &[Reference]) -> Result<Vec<Named>, Trouble> {
         let mut known = HashSet::new();
         let mut levels: Vec<Vec<(Reference, Arc<SchemaText>)>> = Vec::new();
@@ -264,12 +265,12 @@ fn text(flag: bool) -> &'static str {
     if flag { "true" } else { "false" }
 }
 
-/// Orders schemas so that each stands after those that it refers to. One name stands for one schema: the first that is
-/// found.
+/// Sorts schemas topologically, so that each follows the schemas it references. If a reference name is repeated, the
+/// first schema wins.
 fn deepest_first(references: &[Reference], mut found: Vec<(Reference, Arc<SchemaText>)>) -> Vec<Named> {
     let mut ordered = Vec::with_capacity(found.len());
     let mut names = HashSet::new();
-    // Those whose references are still to be put before them. They leave `found`, so that a circle ends.
+    // A stack of schemas whose references must be output first. Each is removed from `found`, so cycles terminate.
     let mut waiting: Vec<(Vec<Reference>, Option<Named>)> =
         vec![(references.iter().rev().cloned().collect(), None)];
     while let Some((open, _)) = waiting.last_mut() {
@@ -289,7 +290,7 @@ fn deepest_first(references: &[Reference], mut found: Vec<(Reference, Arc<Schema
 }
 
 impl Described {
-    /// The schema itself.
+    /// Returns the schema's type, text and references.
     pub(crate) fn text(&self) -> Result<Arc<SchemaText>, Trouble> {
         let schema_type = match self.schema_type.as_deref() {
             None | Some("AVRO") => SchemaType::Avro,
@@ -318,7 +319,7 @@ impl Described {
     }
 
     /// # Errors
-    /// When the schema has a rule for this mode.
+    /// Fails if the schema has a rule for this mode.
     pub(crate) fn refuse_rules(&self, mode: Mode) -> Result<(), Trouble> {
         self.rule_set.as_ref().map_or(Ok(()), |rules| rules.refuse(mode))
     }

@@ -1,12 +1,14 @@
-//! Maps that forget what was not used for long, so that a converter that sees ever new schemas does not grow for ever.
+//! A bounded cache that evicts unused entries, so a converter that keeps seeing new schemas does not grow without
+//! limit.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::mem;
 
-/// Keeps at least the `limit` entries that were used last, and at most twice as many. Each use costs the same, however
-/// many there are: entries that were not used since the newer half was last full go together.
+/// An approximate LRU cache with two generations. It keeps at least the `limit` most recently used entries and at most
+/// twice that many. When the newer generation fills up, the older one is evicted as a whole, so operations take
+/// constant time.
 #[derive(Debug)]
 pub(crate) struct Cache<K, V> {
     newer: HashMap<K, V>,

@@ -1,5 +1,4 @@
-//! Requests to the schema registry: which address is asked, how it is logged in to, what is tried again at once, and what
-//! sort of thing went wrong.
+//! The HTTP client for the schema registry: URL failover, authentication, retries and error classification.
 
 mod authorization;
 mod build;
@@ -22,17 +21,17 @@ use self::authorization::Authorization;
 use crate::settings::Connection;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-/// Registries accept schemas of a megabyte or so; with references resolved they may have more.
+/// The maximum response size. Registries accept schemas of about a megabyte, but responses with resolved references can
+/// be larger.
 const LONGEST_ANSWER: usize = 32 << 20;
 
-/// One request.
 #[derive(Clone, Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) method: Method,
-    /// The parts of the path, which may hold any characters.
+    /// The path segments, which may contain any characters.
     pub(crate) path: &'a [&'a str],
     pub(crate) query: &'a [(&'a str, &'a str)],
-    /// JSON; empty: none.
+    /// The JSON body, or an empty string for none.
     pub(crate) body: &'a str,
 }
 
@@ -47,19 +46,19 @@ impl<'a> Request<'a> {
     }
 }
 
-/// A client for all requests of a converter. Connections are shared and kept open.
+/// The client for all requests of a converter. Connections are pooled and kept alive.
 #[derive(Debug)]
 pub(crate) struct Client {
     http: reqwest::Client,
     connection: Connection,
     authorization: Authorization,
-    /// The URL that answered last.
+    /// The index of the URL that responded most recently.
     current: AtomicUsize,
 }
 
 impl Client {
     /// # Errors
-    /// `Config` when the TLS, proxy or header settings cannot be used.
+    /// `Config` if the TLS, proxy or header settings are invalid.
     pub(crate) fn new(connection: Connection) -> Result<Self> {
         let first = if connection.begins_anywhere {
             rand::rng().random_range(0..connection.urls.len().max(1))
@@ -74,11 +73,11 @@ impl Client {
         })
     }
 
-    /// Asks one address after the other until one answers, and all of them again after a wait, as often as `max.retries`
-    /// says.
+    /// Sends the request to each URL in turn until one responds. If none does, retries them all with backoff, up to
+    /// `max.retries` times.
     ///
     /// # Errors
-    /// What the last one had.
+    /// The error from the last attempt.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, Trouble> {
         let mut longest_wait = self.connection.first_wait;
         let mut tries = self.connection.max_retries;
@@ -86,7 +85,7 @@ impl Client {
         loop {
             let trouble = match self.ask_each(&request).await {
                 Err(trouble) if trouble.is_away() => trouble,
-                // The token may have ended just now, or the registry's clock is ahead.
+                // The token may have just expired, or the registry's clock may be ahead.
                 Err(trouble) if trouble.is_login() && self.authorization.is_renewed() && !has_new_token => {
                     has_new_token = true;
                     continue;
@@ -98,20 +97,21 @@ impl Client {
             }
             tries -= 1;
             let limit = longest_wait.min(self.connection.longest_wait);
-            // Many tasks lose the registry at the same moment; they should not come back at the same moment.
+            // Add jitter, because many tasks lose the registry at once and should not all retry together.
             let share = rand::rng().random_range(0.0..=1.0);
             tokio::time::sleep(limit.mul_f64(share)).await;
             longest_wait = longest_wait.saturating_mul(2).min(Duration::from_secs(86_400));
         }
     }
 
-    /// Whether this is Apicurio Registry, going by where it serves Confluent's API.
+    /// Whether the registry is Apicurio, judging by the path of its Confluent-compatible API.
     pub(crate) fn is_apicurio(&self) -> bool {
         let mut urls = self.connection.urls.iter();
         urls.all(|url| url.path().contains("/apis/ccompat/"))
     }
 
-    /// Waits before something is asked for again that should be there. `false`: `max.retries` does not allow that.
+    /// Waits before retrying a lookup that should have succeeded. Returns `false` without waiting if `max.retries` is
+    /// 0.
     pub(crate) async fn waits_again(&self) -> bool {
         let may = self.connection.max_retries > 0;
         if may {
@@ -156,7 +156,7 @@ impl Client {
         })
     }
 
-    /// Sends a request to the URL of this index, and repeats it wherever a redirect points.
+    /// Sends a request to the URL at `index` and follows redirects.
     async fn send(&self, index: usize, request: &Request<'_>) -> Result<Response, Trouble> {
         let base = &self.connection.urls[index];
         let authorization = self.authorization.of(index, &self.http).await?;
@@ -189,7 +189,7 @@ impl Client {
         )))
     }
 
-    /// 0 is Java's "no limit".
+    /// Returns the request timeout. As in Java, 0 means no limit.
     fn read_timeout(&self) -> Duration {
         match self.connection.read_timeout {
             Duration::ZERO => Duration::from_secs(86_400),
@@ -210,7 +210,7 @@ fn address(base: &Url, request: &Request<'_>) -> Result<Url, Trouble> {
     Ok(url)
 }
 
-/// The body, unless it is longer than any sensible answer.
+/// Reads the response body, failing if it exceeds the size limit.
 async fn read(base: &Url, mut response: Response) -> Result<Vec<u8>, Trouble> {
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| Trouble::of(base, error))? {

@@ -1,5 +1,4 @@
-//! What all converters with a registry have in common: the buffer of the record at hand, and calls with and without
-//! headers.
+//! Code shared by all registry converters: the output buffer, and the `Converter` methods with and without headers.
 
 use bytes::Bytes;
 use towpath_connect::error::Chain;
@@ -9,39 +8,40 @@ use towpath_connect::{
 
 use crate::registry_serde::{Payload, RegistrySerde};
 
-/// Where a value is written to.
+/// The destination of a serialized value.
 #[derive(Debug)]
 pub struct Outgoing<'a> {
     pub topic: &'a str,
-    /// Those of the record, as they go to Kafka.
+    /// The record's outgoing Kafka headers.
     pub headers: &'a mut Vec<RawHeader>,
-    /// Takes what [`RegistrySerde::begin`] writes, and then the payload.
+    /// Receives the prefix from [`RegistrySerde::begin`], followed by the payload.
     pub bytes: &'a mut Vec<u8>,
 }
 
-/// A converter's own part. Errors are those of [`Converter`].
+/// The format-specific part of a converter. Errors follow the conventions of [`Converter`].
 pub trait PayloadConverter: Send + std::fmt::Debug {
-    /// Writes a value; `false` when it is a null for Kafka.
+    /// Serializes a value. Returns `false` if the result is a Kafka null.
     ///
     /// # Errors
-    /// `Data` when the value has no such form, `Config` when no value of its schema has, `Retriable` when the registry has to be asked.
+    /// `Data` if this value cannot be serialized, `Config` if no value of its schema can, or `Retriable` if a registry
+    /// lookup is needed first.
     fn write(&mut self, to: Outgoing<'_>, schema: Option<&SchemaRef>, value: &Value) -> Result<bool>;
 
-    /// The value of a whole message.
+    /// Deserializes a complete message.
     ///
     /// # Errors
-    /// `Data` when the bytes cannot be read, `Retriable` when the registry has to be asked.
+    /// `Data` if the bytes are invalid, or `Retriable` if a registry lookup is needed first.
     fn read(&mut self, topic: &str, headers: &[RawHeader], bytes: &Bytes) -> Result<SchemaAndValue>;
 
-    /// Knows which questions are open.
+    /// Returns the registry state, which tracks the pending lookups.
     fn registry(&mut self) -> &mut RegistrySerde;
 }
 
-/// Makes a whole converter of a [`PayloadConverter`].
+/// Implements [`Converter`] on top of a [`PayloadConverter`].
 #[derive(Debug)]
 pub struct RegistryConverter<C> {
     payloads: C,
-    /// The record at hand.
+    /// The output buffer for the current record.
     out: Vec<u8>,
     blocks: Blocks,
 }
@@ -113,8 +113,8 @@ pub fn refused(error: ConnectorError, attempt: impl Fn() -> String) -> Connector
     }
 }
 
-/// An error that follows from the schema of the records, whatever their values. It has the kind `Config`, because
-/// `errors.tolerance` would otherwise skip all of them.
+/// Builds the error for a schema that prevents writing any of its records. It has the kind `Config`, because
+/// `errors.tolerance` would otherwise skip them all.
 #[cold]
 pub fn unwritable_schema(topic: &str, cause: ConnectorError) -> ConnectorError {
     ConnectorError::config(format!(
@@ -123,8 +123,8 @@ pub fn unwritable_schema(topic: &str, cause: ConnectorError) -> ConnectorError {
     .with_source(cause)
 }
 
-/// An error that follows from the schema of a message, whatever its payload. It has the kind `Config` if the schema is
-/// registered under the topic's subject. A message with the id of any other schema is just a bad record.
+/// Builds the error for a schema that prevents reading any of its messages. It has the kind `Config` if the schema is
+/// registered under the topic's subject. A message with any other schema ID is just a bad record.
 #[cold]
 pub fn unreadable_schema(topic: &str, payload: &Payload, cause: ConnectorError) -> ConnectorError {
     let kind = match payload.schema.version {

@@ -1,11 +1,11 @@
-//! The configuration keys of the registry's side, with the types and defaults that Confluent's serializers have.
+//! The schema registry configuration keys, with the same types and defaults as Confluent's serializers.
 
 mod warnings;
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap};
 
-/// TLS keys have this prefix, and the other keys of the HTTP client may have it.
+/// This prefix is required on TLS keys and optional on the other HTTP client keys.
 pub(crate) const CLIENT_PREFIX: &str = "schema.registry.";
 /// The one key whose prefixed form takes precedence, as in Confluent's client.
 const USER_INFO: &str = "basic.auth.user.info";
@@ -15,7 +15,7 @@ const ID_WRITER: &str = "io.confluent.kafka.serializers.schema.id.PrefixSchemaId
 const ID_READER: &str = "io.confluent.kafka.serializers.schema.id.DualSchemaIdDeserializer";
 pub(crate) const NO_CONTEXT: &str = "io.confluent.kafka.serializers.context.NullContextNameStrategy";
 
-/// Adds the keys that every converter with a registry has.
+/// Adds the keys shared by all registry converters.
 pub fn config_keys(def: ConfigDef) -> ConfigDef {
     let parts = [
         connection(),
@@ -52,7 +52,7 @@ fn prefixed() -> Vec<ConfigKey> {
     client_keys().into_iter().map(with_prefix).collect()
 }
 
-/// The configuration with the value of each prefixed client key under its plain name.
+/// Returns the configuration with each prefixed client key copied to its unprefixed name.
 pub(crate) fn without_prefixes(config: &ConfigMap) -> ConfigMap {
     let filled = |key: &str| config.get(key).filter(|value| !value.trim().is_empty());
     let mut plain = config.clone();
@@ -305,7 +305,7 @@ fn rules() -> Vec<ConfigKey> {
     ]
 }
 
-/// TLS keys that Java has and that mean nothing here, with their defaults.
+/// Java TLS keys that have no effect in Towpath, with their defaults.
 const TLS_WITHOUT_EFFECT: [(&str, Option<&str>); 9] = [
     ("ssl.protocol", Some("TLSv1.3")),
     ("ssl.provider", None),
@@ -375,7 +375,7 @@ fn urls(key: &str, value: &ConfigValue) -> Result<(), String> {
     if !urls.is_empty() && urls.iter().all(is_good) {
         return Ok(());
     }
-    // A URL may hold a password.
+    // A URL may contain a password.
     let hidden = ConfigValue::String("[hidden]".to_owned());
     let hint = "each URL must look like http://host:8081 or https://host:8081";
     Err(invalid(key, &hidden, hint))

@@ -1,5 +1,5 @@
-//! Speaks the schema registry's API for converters: ids, schemas, subjects, wire format. It knows no schema language: what
-//! is in a schema is up to the converters.
+//! The schema registry client for converters: IDs, schemas, subjects and the wire format. It treats schema texts as
+//! opaque and leaves their interpretation to the converters.
 
 mod api;
 mod cache;

@@ -1,4 +1,5 @@
-//! Finds answers for a record without looking at schema texts: by topic and the address of the schema, or its id.
+//! The per-record fast path. It caches lookup results by topic and by schema address or ID, without hashing schema
+//! texts.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use crate::registry::Answer;
 use crate::schema::SchemaText;
 use crate::wire::SchemaId;
 
-/// What an answer is for, beside the topic.
+/// The cache key within a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Key {
     /// The address of a schema to write.
@@ -22,13 +23,13 @@ pub(crate) enum Key {
 pub(crate) struct Kept {
     pub(crate) answer: Answer,
     pub(crate) until: Option<Instant>,
-    /// Keeps the address of the schema from being given to another one.
+    /// Keeps the schema alive, so its address cannot be reused.
     pub(crate) _schema: Option<Arc<SchemaText>>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Recent {
-    /// That of the last record, which most often is that of the next one too.
+    /// The previous record's entry, which usually matches the next record too.
     last: Option<(Arc<str>, Key, Kept)>,
     topics: HashMap<Arc<str>, HashMap<Key, Kept>>,
     count: usize,
@@ -58,7 +59,7 @@ impl Recent {
         Some(&kept.answer)
     }
 
-    /// When it is full it begins anew: everything can be found again at the cost of one look at the text.
+    /// Inserts an entry. A full cache is cleared first, since restoring an entry costs only one lookup by schema text.
     pub(crate) fn keep(&mut self, topic: Arc<str>, key: Key, kept: Kept) {
         if self.count >= self.limit {
             self.topics.clear();

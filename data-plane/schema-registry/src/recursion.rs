@@ -1,22 +1,22 @@
-//! Recursive schemas. A Connect schema is a finite tree, so a type that contains itself is expanded a limited number of
-//! times, and a placeholder stands where the expansion ends.
+//! Support for recursive schemas. A Connect schema is a finite tree, so a recursive type is expanded a limited number
+//! of times and then replaced by a placeholder.
 
 use towpath_connect::{Result, Schema, SchemaBuilder, SchemaRef, Type};
 
-/// How often a type is expanded within itself, unless the schema would become too big.
+/// How many times a type is expanded within itself, unless the schema would become too large.
 pub const MAX_RECURSION: usize = 8;
 
-/// The error for a value in the place of a [`placeholder`].
+/// The error message for a value found at a [`placeholder`].
 pub const TOO_DEEP: &str = "the value is nested deeper than its recursive schema can be expanded; \
     `org.apache.kafka.connect.converters.ByteArrayConverter` passes such messages on unchanged";
 
 const MARKER: &str = "towpath.recursion.limit";
 
-/// The schema where an expansion ends. It never has a value. It is a string because every sink has a type for that, which
-/// is not true of a struct without fields.
+/// Returns the schema that ends an expansion. It never has a value. It is a string because every sink supports strings,
+/// whereas not all support empty structs.
 ///
 /// # Errors
-/// Those of [`SchemaBuilder::build`].
+/// See [`SchemaBuilder::build`].
 pub fn placeholder(is_optional: bool) -> Result<SchemaRef> {
     let builder = SchemaBuilder::new(Type::String).parameter(MARKER, "true");
     builder.with_optional(is_optional).build()

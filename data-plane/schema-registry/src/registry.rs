@@ -1,5 +1,5 @@
-//! Answers what converters have to know: it finds the subject, asks for the schema and for those that it refers to, and
-//! says what is wrong in the registry's own words.
+//! Resolves schema lookups for converters. It determines the subject, fetches the schema and its references, and
+//! reports failures with the registry's own messages.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,29 +17,29 @@ use crate::settings::{Settings, WriteWith};
 use crate::subject::{Strategy, side};
 use crate::wire::SchemaId;
 
-/// What a conversion had to know and did not.
+/// A registry lookup that a conversion needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Question {
-    /// Which schema values of this one are written with.
+    /// Finds the registered schema to write values of `schema` with.
     Write {
         topic: Arc<str>,
         record_name: Option<Arc<str>>,
         schema: Arc<SchemaText>,
     },
-    /// Which schema a message was written with.
+    /// Finds the schema that a message was written with.
     Read { topic: Arc<str>, id: SchemaId },
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) schema: Arc<KnownSchema>,
-    /// What to read it as, if not as it was written.
+    /// The schema to read the message as, if it differs from the writer schema.
     pub(crate) reader: Option<Arc<KnownSchema>>,
-    /// For how long this holds; `None`: for ever.
+    /// How long the result may be cached. `None` means forever.
     pub(crate) holds_for: Option<Duration>,
 }
 
-/// What is wrong, and what was tried where that does not say it.
+/// A failed lookup, with a description of the attempt if the error does not include one.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) attempt: Option<String>,
@@ -51,10 +51,11 @@ pub(crate) struct Registry {
     api: Api,
     settings: Settings,
     format: Format,
-    /// Associated subjects by topic, `None` for topics without. A std mutex, as the next: never held across an await.
+    /// Associated subjects by topic, with `None` for topics that have none. This and `known` use std mutexes because
+    /// they are never held across an await.
     associated: Mutex<Cache<Arc<str>, Option<String>>>,
     has_no_associations: AtomicBool,
-    /// By id, so that the same schema is at one address.
+    /// Interned schemas by ID, so that equal schemas share one address.
     known: Mutex<Cache<i32, Vec<Arc<KnownSchema>>>>,
 }
 
@@ -70,7 +71,7 @@ impl Registry {
         }
     }
 
-    /// From now on messages are read as they were written.
+    /// Makes later reads use each message's writer schema.
     pub(crate) fn read_as_written(&mut self) {
         self.settings.read_as = None;
     }
@@ -136,13 +137,13 @@ impl Registry {
         })
     }
 
-    /// The schema that the settings choose for values of `own`.
+    /// Returns the registered schema that the settings select for values of `own`.
     async fn chosen(&self, subject: &str, own: &Arc<SchemaText>) -> Result<Arc<KnownSchema>, Trouble> {
         let normalize = self.settings.normalize;
         let (described, text, strict) = match &self.settings.write_with {
             WriteWith::Registered => {
                 let described = self.api.register(subject, own, normalize).await?;
-                // A normalized schema may have its parts in another order, which messages then refer to.
+                // Normalization may reorder a schema's definitions, and messages must refer to the new order.
                 let text = match &described.schema {
                     Some(_) if normalize => described.text()?,
                     _ => Arc::clone(own),
@@ -216,7 +217,7 @@ impl Registry {
     }
 
     async fn written_as(&self, topic: &Arc<str>, id: SchemaId) -> Result<Answer, Trouble> {
-        // A subject that is named after the record is only known afterwards.
+        // A subject that is named after the record is known only once the schema is fetched.
         let mut subject = None;
         if !self.settings.subjects.uses_record() {
             subject = self.subject_if_any(topic, None).await?;
@@ -238,7 +239,8 @@ impl Registry {
         if let Some(subject) = &subject {
             self.find_version(&mut described, subject, &text).await?;
         }
-        // A schema of the topic's own subject stands for its messages in general, any other for a stray one.
+        // If the schema belongs to the topic's subject, a failure affects its messages in general. Any other schema
+        // indicates a stray message.
         let schema = match self.known(&described, text).await {
             Err(trouble) if described.version.is_some() => Err(trouble.into_blocking()),
             outcome => outcome,
@@ -258,8 +260,8 @@ impl Registry {
         })
     }
 
-    /// Checks every version that a message passes on its way to `wanted`. A rule belongs to the later of the two versions
-    /// that it converts between. A message without a version in this subject may be as old as the first.
+    /// Fails if a migration rule applies between the `written` and `wanted` versions. A rule belongs to the later of
+    /// the two versions it converts between. A message with no version in this subject is treated as version 1.
     async fn refuse_migrations(
         &self,
         subject: &str,
@@ -278,8 +280,8 @@ impl Registry {
         Ok(())
     }
 
-    /// The version under this subject. A message may have been written under another one, say for a topic of another
-    /// name; it has no version then.
+    /// Looks up the schema's version under this subject. It has none if the message was written under another subject,
+    /// for example for a different topic.
     async fn find_version(
         &self,
         described: &mut Described,
@@ -301,7 +303,7 @@ impl Registry {
         }
     }
 
-    /// What messages are to be read as, if not as they were written.
+    /// Returns the configured reader schema, or `None` to read messages with their writer schema.
     async fn reader(&self, subject: &str) -> Result<Option<Arc<KnownSchema>>, Trouble> {
         let described = match &self.settings.read_as {
             Some(WriteWith::Latest { .. }) => self.api.latest(subject).await?,
@@ -343,7 +345,7 @@ impl Registry {
         Ok(known)
     }
 
-    /// `None` where no subject can be named, which is of no matter to a reader.
+    /// Like `subject`, but returns `None` if no subject can be determined, because reading does not require one.
     async fn subject_if_any(
         &self,
         topic: &Arc<str>,
@@ -381,10 +383,10 @@ impl Registry {
         }
         let mut subjects = match self.api.associated(topic, cluster, self.settings.role).await {
             Ok(subjects) => subjects,
-            // With another subject the record would go where nobody looks for its schema.
+            // Do not fall back to another subject, where consumers would not look for the schema.
             Err(trouble) if trouble.is_away() || trouble.is_login() => return Err(trouble),
             Err(trouble) => {
-                // Registries other than Confluent's newest have none, so it is not worth a word.
+                // Only Confluent's newest registry supports associations, so a missing endpoint is not logged.
                 if !trouble.is_missing() {
                     warn!(error = %trouble, "the schema registry does not say which subjects belong to topics");
                 }
@@ -402,7 +404,7 @@ impl Registry {
         Ok(subject)
     }
 
-    /// As Confluent's messages call it.
+    /// Returns the format's name as it appears in Confluent's messages.
     fn language(&self) -> &'static str {
         match self.format.schema_type {
             SchemaType::Avro => "Avro",

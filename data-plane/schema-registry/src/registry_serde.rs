@@ -1,4 +1,5 @@
-//! The registry's side of one converter: which schema a value is written with, and which one bytes were written with.
+//! The registry state of one converter. It resolves the schema to write a value with, and the schema that a message was
+//! written with.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,62 +20,61 @@ use crate::settings::{self, IdFrom, WriteWith};
 use crate::subject::side;
 use crate::wire::{self, Prefix};
 
-/// For how long a refusal is repeated without asking again. Somebody may have mended the subject since.
+/// How long a rejection is cached. After that the registry is asked again, since the subject may have been fixed.
 const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
-/// How many questions may be open.
+/// The maximum number of pending lookups.
 const MOST_QUESTIONS: usize = 10_000;
-/// How many requests are on their way at once.
+/// The maximum number of concurrent lookups.
 const QUESTIONS_AT_ONCE: usize = 32;
 
-/// What only the converter knows of its schema language. Each is called once for an answer of the registry, never for a
-/// record.
+/// Format-specific callbacks that a converter supplies. Each is called once per registry lookup, never per record.
 #[derive(Clone, Copy, Debug)]
 pub struct Format {
     pub schema_type: SchemaType,
-    /// The full name of the record (Avro), the first message (Protobuf) or the `title` (JSON Schema); `None` when it is
-    /// no record. Subjects are named after it with `RecordNameStrategy` and `TopicRecordNameStrategy`.
+    /// Returns the full name of the record (Avro), the first message (Protobuf) or the `title` (JSON Schema), or `None`
+    /// if the schema is not a record. `RecordNameStrategy` and `TopicRecordNameStrategy` derive subjects from it.
     pub record_name: fn(&KnownSchema) -> Option<String>,
-    /// Whether `reader` can read what is written with `writer`; if not, why. Asked with `use.latest.version` and
-    /// `latest.compatibility.strict`.
+    /// Checks that `reader` can read data written with `writer`, and explains why if not. Used with
+    /// `use.latest.version` and `latest.compatibility.strict`.
     pub can_read: fn(reader: &KnownSchema, writer: &SchemaText) -> std::result::Result<(), String>,
 }
 
-/// A message taken apart.
+/// A message split into its schema and its payload.
 #[derive(Clone, Debug)]
 pub struct Payload {
-    /// What it was written with.
+    /// The writer schema.
     pub schema: Arc<KnownSchema>,
-    /// What the configuration wants it to be read as (`use.latest.version`, `use.latest.with.metadata`); `None`: as it
-    /// was written.
+    /// The reader schema that `use.latest.version` or `use.latest.with.metadata` selects. `None` means that the writer
+    /// schema is used.
     pub reader: Option<Arc<KnownSchema>>,
-    /// What the format itself wrote.
+    /// The serialized value, without the schema ID prefix.
     pub bytes: Bytes,
     /// Protobuf only: the path of the message in its file, from the root.
     pub message_indexes: Vec<i32>,
 }
 
-/// The registry's side of one converter: subjects, ids, schemas, wire format, caches. Its methods never wait, except for
-/// the future of [`RegistrySerde::lookup`].
+/// The registry state of one converter: subjects, IDs, schemas, the wire format and caches. Its methods never block.
+/// Only the future from [`RegistrySerde::lookup`] waits.
 #[derive(Debug)]
 pub struct RegistrySerde {
     registry: Registry,
-    /// The header that names the schema.
+    /// The name of the Kafka header that holds the schema ID.
     header: Arc<str>,
     recent: Recent,
     settled: Cache<Question, Settled>,
-    /// What nobody has asked the registry yet, or what it did not answer.
+    /// Lookups that have not been sent yet or that got no response.
     open: IndexSet<Question>,
 }
 
-/// What came out of a question.
+/// The cached result of a lookup.
 #[derive(Debug)]
 struct Settled {
     outcome: Result<Answer, Refusal>,
-    /// It holds from then on, so that each outcome is used at least once.
+    /// The cache lifetime starts at this time, so every result is used at least once.
     first_used: Option<Instant>,
 }
 
-/// The registry said no.
+/// A cached lookup failure.
 #[derive(Clone, Debug)]
 struct Refusal {
     kind: ErrorKind,
@@ -83,7 +83,7 @@ struct Refusal {
 
 impl RegistrySerde {
     /// # Errors
-    /// `Config` with everything that is wrong with the keys of [`crate::config_keys`].
+    /// `Config` listing every problem with the keys of [`crate::config_keys`].
     pub fn new(config: &ConfigMap, role: ConverterRole, format: Format) -> Result<Self> {
         let (connection, settings) = settings::read(config, role)?;
         let api = Api::new(Client::new(connection)?);
@@ -96,14 +96,14 @@ impl RegistrySerde {
         })
     }
 
-    /// For converters whose configuration says with `use.latest.version` only how to write.
+    /// Always reads with the writer schema, for converters whose `use.latest.version` applies only to writing.
     #[must_use]
     pub fn reading_as_written(mut self) -> Self {
         self.registry.read_as_written();
         self
     }
 
-    /// Whether records are written with a schema that the configuration names, and have to be compatible with it.
+    /// Whether records are written with a schema that the configuration selects, and must be compatible with it.
     pub fn checks_compatibility(&self) -> bool {
         matches!(
             self.registry.settings().write_with,
@@ -111,15 +111,16 @@ impl RegistrySerde {
         )
     }
 
-    /// The schema to write with: `schema` itself, registered or looked up, or another one that the configuration names
-    /// (`use.latest.version`, `use.schema.id` and others); the payload has to be written by the one that comes back.
+    /// Returns the schema to write with. That is either `schema` itself, registered or looked up, or one that the
+    /// configuration selects (`use.latest.version`, `use.schema.id` and others). The payload must be written with the
+    /// returned schema.
     ///
-    /// Cheap when `topic` and the address of `schema` are those of the last call, so keep the `Arc`. `record_name` is
-    /// the full name of the record, `None` for anything else.
+    /// This is cheap if `topic` and the address of `schema` match the previous call, so reuse the `Arc`. `record_name`
+    /// is the record's full name, or `None` for other types.
     ///
     /// # Errors
-    /// `Retriable` when the registry has to be asked first: see [`RegistrySerde::lookup`]. `Data` or `Config` when it
-    /// refused; the message has its words.
+    /// `Retriable` if [`RegistrySerde::lookup`] must run first. `Data` or `Config`, with the registry's message, if the
+    /// registry rejected the request.
     pub fn writer_schema(
         &mut self,
         topic: &str,
@@ -138,8 +139,8 @@ impl RegistrySerde {
         self.settle(question, key).map(|answer| answer.schema)
     }
 
-    /// Writes what comes before the payload into `out`, or a header into `headers`, as configured. `message_indexes`
-    /// are for Protobuf; other formats give `None`.
+    /// Writes the schema ID, either as a prefix in `out` or as a header in `headers`, as configured. `message_indexes`
+    /// is `None` for formats other than Protobuf.
     pub fn begin(
         &self,
         known: &KnownSchema,
@@ -152,7 +153,7 @@ impl RegistrySerde {
                 let mut value = Vec::with_capacity(18);
                 wire::write_guid(guid, message_indexes, &mut value);
                 let value = Some(Bytes::from(value));
-                // A record that was read from Kafka may have it already.
+                // A record that was consumed from Kafka may already have this header.
                 if self.last_header(headers) != Some(&value) {
                     headers.push((Arc::clone(&self.header), value));
                 }
@@ -161,10 +162,10 @@ impl RegistrySerde {
         }
     }
 
-    /// The schema that a message was written with, and its payload, which is a slice of `bytes`.
+    /// Returns a message's writer schema and its payload, which is a slice of `bytes`.
     ///
     /// # Errors
-    /// As [`RegistrySerde::writer_schema`]; `Data` also when there is no schema id.
+    /// The same as [`RegistrySerde::writer_schema`], plus `Data` if the message has no schema ID.
     pub fn reader_schema(&mut self, topic: &str, headers: &[RawHeader], bytes: &Bytes) -> Result<Payload> {
         let prefix = self
             .prefix(headers, bytes)
@@ -188,8 +189,7 @@ impl RegistrySerde {
         })
     }
 
-    /// Asks the registry every question that is open, at the same time: for `Converter::lookup`. The future may be
-    /// dropped at any time.
+    /// Runs all pending lookups concurrently, for `Converter::lookup`. The future is cancel-safe.
     pub fn lookup(&mut self) -> Option<Lookup<'_>> {
         if self.open.is_empty() {
             return None;
@@ -232,7 +232,8 @@ impl RegistrySerde {
             self.settled.insert(question, settled);
         }
         match away {
-            // Records before the one that lacks an answer can go on; it asks again when its turn comes.
+            // Fail only if no lookup succeeded. Otherwise earlier records can proceed, and the unresolved lookup is
+            // retried when its record is next.
             Some(trouble) if !is_wiser => {
                 Err(ConnectorError::retriable("the schema registry does not answer").with_source(trouble))
             }
@@ -240,7 +241,7 @@ impl RegistrySerde {
         }
     }
 
-    /// The answer if there is one; otherwise the question is remembered.
+    /// Returns the cached result, or queues the lookup and returns a `Retriable` error.
     fn settle(&mut self, question: Question, key: Key) -> Result<Answer> {
         let now = Instant::now();
         if let Some(settled) = self.settled.get(&question) {
@@ -268,7 +269,7 @@ impl RegistrySerde {
                 return Ok(answer);
             }
         }
-        // Beyond this they are asked later: their records are converted again anyway.
+        // Lookups beyond the limit are queued later, when their records are converted again.
         if self.open.len() < MOST_QUESTIONS {
             self.open.insert(question);
         }
@@ -297,7 +298,7 @@ impl RegistrySerde {
         }
     }
 
-    /// The value of the last header that names a schema.
+    /// Returns the value of the last schema ID header.
     fn last_header<'a>(&self, headers: &'a [RawHeader]) -> Option<&'a Option<Bytes>> {
         let mut from_last = headers.iter().rev();
         let (_, value) = from_last.find(|(name, _)| *name == self.header)?;

@@ -1,5 +1,5 @@
-//! The rules of data contracts. They cannot be run here, and a value must not bypass them: a rule may encrypt or rename a
-//! field.
+//! Detects data contract rules. Towpath cannot run them, and values must not bypass them, because a rule may encrypt or
+//! rename a field.
 
 use serde::Deserialize;
 
@@ -22,19 +22,19 @@ struct Rule {
     disabled: Option<bool>,
 }
 
-/// What is done with a value.
+/// The operation that a rule can apply to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Write,
     Read,
-    /// It is read as a later version than it was written with.
+    /// The value is read as a later version than it was written with.
     Upgrade,
     Downgrade,
 }
 
 impl RuleSet {
     /// # Errors
-    /// When an enabled rule applies in this mode.
+    /// Fails if an enabled rule applies in this mode.
     pub(crate) fn refuse(&self, mode: Mode) -> Result<(), Trouble> {
         let of_values = [&self.domain_rules, &self.encoding_rules];
         let of_versions = [&self.migration_rules, &None];

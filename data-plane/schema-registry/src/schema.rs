@@ -1,4 +1,4 @@
-//! Schemas as their authors wrote them and as the registry knows them. What is in a text is up to the converters.
+//! Schema texts and their registry metadata. Interpreting a text is left to the converters.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub enum SchemaType {
 }
 
 impl SchemaType {
-    /// As the registry's API has it: `AVRO`, `JSON`, `PROTOBUF`.
+    /// Returns the name used in the registry's API: `AVRO`, `JSON` or `PROTOBUF`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Avro => "AVRO",
@@ -23,16 +23,16 @@ impl SchemaType {
     }
 }
 
-/// Where a schema that another one refers to is registered.
+/// A reference from one schema to another registered schema.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Reference {
-    /// As the referring schema calls it: a full name, a URL or the path of an import.
+    /// The name that the referencing schema uses: a full name, a URL or an import path.
     pub name: String,
     pub subject: String,
     pub version: i32,
 }
 
-/// A schema as its author wrote it.
+/// A schema's source text, type and references.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SchemaText {
     pub schema_type: SchemaType,
@@ -41,7 +41,7 @@ pub struct SchemaText {
 }
 
 impl SchemaText {
-    /// A schema that refers to no other.
+    /// Creates a schema without references.
     pub fn new(schema_type: SchemaType, text: impl Into<Arc<str>>) -> Self {
         Self {
             schema_type,
@@ -51,15 +51,15 @@ impl SchemaText {
     }
 }
 
-/// A schema that the registry knows. One `Arc` of it stands for one id: compiled forms can be kept by its address.
+/// A registered schema. Each one is interned in a single `Arc`, so compiled forms can be cached by its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownSchema {
     pub id: i32,
-    /// Its id in headers; older registries have none.
+    /// The GUID used in schema ID headers. Older registries have none.
     pub guid: Option<[u8; 16]>,
     pub schema: Arc<SchemaText>,
-    /// Every schema that it refers to, directly or not, by reference name, the deepest first.
+    /// All transitively referenced schemas, with their reference names, dependencies first.
     pub referenced: Vec<(String, Arc<SchemaText>)>,
-    /// The version under its subject, where the registry said it.
+    /// The schema's version under its subject, if the registry reported one.
     pub version: Option<i32>,
 }

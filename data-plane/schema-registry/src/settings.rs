@@ -1,4 +1,4 @@
-//! What a configuration says, read once into types that cannot be wrong.
+//! The registry configuration, parsed once into validated types.
 
 mod login;
 
@@ -17,13 +17,13 @@ use crate::wire::SchemaId;
 
 const SCHEMA_ID: &str = "io.confluent.kafka.serializers.schema.id.";
 
-/// How the registry is reached.
+/// Settings for connecting to the registry.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
-    /// Without user and password.
+    /// The registry URLs, with credentials removed.
     pub(crate) urls: Vec<Url>,
     pub(crate) login: Login,
-    /// Names and values of further headers; these may be secrets.
+    /// Additional request headers, whose values may be secrets.
     pub(crate) headers: Vec<(String, Password)>,
     pub(crate) begins_anywhere: bool,
     pub(crate) proxy: Option<String>,
@@ -35,12 +35,12 @@ pub(crate) struct Connection {
     pub(crate) longest_wait: Duration,
 }
 
-/// How the registry is checked, and who we are.
+/// Settings for server verification and client authentication.
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
-    /// Authorities to trust instead of the usual ones, in DER.
+    /// DER-encoded CA certificates to trust instead of the default roots.
     pub(crate) authorities: Option<Vec<Vec<u8>>>,
-    /// Our private key and certificates, in PEM.
+    /// The client's private key and certificate chain, in PEM.
     pub(crate) identity: Option<Password>,
     pub(crate) check_host_name: bool,
 }
@@ -48,11 +48,11 @@ pub(crate) struct Tls {
 /// Which schema a value is written with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum WriteWith {
-    /// Its own, which is registered if it is new.
+    /// The value's own schema, which is registered if it is new.
     Registered,
-    /// Its own, which has to be there.
+    /// The value's own schema, which must already be registered.
     Known,
-    /// This one. `strict`: only if it can read what the value's own writes.
+    /// The schema with this ID. If `strict` is set, it must be able to read data written with the value's own schema.
     Fixed {
         id: SchemaId,
         strict: bool,
@@ -60,39 +60,39 @@ pub(crate) enum WriteWith {
     Latest {
         strict: bool,
     },
-    /// The latest with these names and values in its metadata.
+    /// The latest schema whose metadata has these key-value pairs.
     LatestWith(Vec<(String, String)>),
 }
 
-/// Where a message says which schema it was written with.
+/// The source of a message's schema ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum IdFrom {
-    /// In a header, or else before the payload.
+    /// A header if present, otherwise the payload prefix.
     HeaderOrPrefix,
     Prefix,
-    /// It does not.
+    /// The configuration supplies the ID and message indexes, because messages carry none.
     Configuration(SchemaId, Vec<i32>),
 }
 
-/// Everything.
+/// The registry settings other than those of the connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) role: ConverterRole,
     pub(crate) subjects: Strategy,
     pub(crate) write_with: WriteWith,
-    /// `Latest` or `LatestWith`: read as that schema; anything else: as written.
+    /// `Latest` or `LatestWith` selects the reader schema. Otherwise messages are read with their writer schema.
     pub(crate) read_as: Option<WriteWith>,
     pub(crate) normalize: bool,
     pub(crate) id_in_header: bool,
     pub(crate) id_from: IdFrom,
-    /// How many answers are remembered.
+    /// The capacity of the lookup caches.
     pub(crate) remembered: usize,
-    /// For how long the latest schema is taken for that; `None`: for ever.
+    /// How long the latest schema is cached. `None` means forever.
     pub(crate) latest_for: Option<Duration>,
 }
 
 /// # Errors
-/// `Config` when a key cannot be followed.
+/// `Config` if a key is invalid or unsupported.
 pub(crate) fn read(config: &ConfigMap, role: ConverterRole) -> Result<(Connection, Settings)> {
     let config = &without_prefixes(config);
     let parsed = config_keys(ConfigDef::new()).parse(config)?;
@@ -140,7 +140,8 @@ fn settings(parsed: &ParsedConfig, role: ConverterRole) -> Result<Settings> {
         normalize: parsed.boolean("normalize.schemas"),
         id_in_header,
         id_from: id_from(parsed, &own("schema.id.deserializer"))?,
-        // As many subjects as Confluent's cache keeps for each; most have one or two schemas.
+        // Confluent's limit is per subject, but this cache is shared by all subjects, most of which have one or two
+        // schemas.
         remembered: parsed
             .count("max.schemas.per.subject")
             .max(parsed.count("latest.cache.size"))
@@ -170,7 +171,7 @@ fn latest(parsed: &ParsedConfig) -> Result<Option<WriteWith>> {
         .then_some(WriteWith::Latest { strict }))
 }
 
-/// In the order in which Confluent's serializers look at these keys.
+/// Selects the write schema, checking the keys in the same order as Confluent's serializers.
 fn write_with(parsed: &ParsedConfig, latest: Option<&WriteWith>) -> Result<WriteWith> {
     if parsed.boolean("auto.register.schemas") {
         return Ok(WriteWith::Registered);
@@ -182,7 +183,7 @@ fn write_with(parsed: &ParsedConfig, latest: Option<&WriteWith>) -> Result<Write
     Ok(latest.cloned().unwrap_or(WriteWith::Known))
 }
 
-/// The schema of `use.schema.id` or `use.schema.guid`.
+/// Returns the ID from `use.schema.id` or `use.schema.guid`.
 fn fixed(parsed: &ParsedConfig) -> Result<Option<SchemaId>> {
     if let Ok(id @ 0..) = i32::try_from(parsed.long("use.schema.id")) {
         return Ok(Some(SchemaId::Id(id)));
@@ -222,7 +223,7 @@ fn id_from(parsed: &ParsedConfig, key: &str) -> Result<IdFrom> {
     }
 }
 
-/// The simple name of one of Confluent's classes; anything else comes back whole.
+/// Returns the simple name of a Confluent class. Other class names are returned unchanged.
 fn class<'a>(parsed: &'a ParsedConfig, key: &str) -> &'a str {
     let class = parsed.string(key);
     class.strip_prefix(SCHEMA_ID).unwrap_or(class)
@@ -234,7 +235,7 @@ fn unknown_class(key: &str, known: &str) -> ConnectorError {
     ))
 }
 
-/// A text that is there and not empty.
+/// Returns a key's value if it is set and not empty.
 fn filled<'a>(parsed: &'a ParsedConfig, key: &str) -> Option<&'a str> {
     parsed.optional_string(key).filter(|text| !text.is_empty())
 }

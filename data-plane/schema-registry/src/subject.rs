@@ -1,4 +1,4 @@
-//! Under which subject a schema is registered.
+//! Subject name strategies.
 
 use towpath_connect::ConverterRole;
 
@@ -8,16 +8,16 @@ const PACKAGE: &str = "io.confluent.kafka.serializers.subject.";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Strategy {
     Plain(Naming),
-    /// As the registry associates it with the topic.
+    /// Uses the subject that the registry associates with the topic.
     Associated {
-        /// For topics without an association; `None`: such a topic has no subject.
+        /// The strategy for topics without an association. With `None`, such topics have no subject.
         fallback: Option<Naming>,
         /// The Kafka cluster that the topic is in, or `-` for any.
         cluster: String,
     },
 }
 
-/// A name that is made without asking.
+/// A strategy that derives the subject without a registry request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Naming {
     Topic,
@@ -25,7 +25,7 @@ pub(crate) enum Naming {
     TopicRecord,
 }
 
-/// `key` or `value`, as in subjects and in the names of keys.
+/// Returns `key` or `value`, as used in subjects and configuration keys.
 pub(crate) fn side(role: ConverterRole) -> &'static str {
     match role {
         ConverterRole::Key => "key",
@@ -34,10 +34,10 @@ pub(crate) fn side(role: ConverterRole) -> &'static str {
 }
 
 impl Strategy {
-    /// By the name of its class; `fallback` is the value of `subject.name.strategy.fallback.type`.
+    /// Parses a strategy from its class name. `fallback` is the value of `subject.name.strategy.fallback.type`.
     ///
     /// # Errors
-    /// What is wrong, without the key.
+    /// A description of the problem, to which the caller adds the configuration key.
     pub(crate) fn of(class: &str, fallback: Option<&str>, cluster: Option<&str>) -> Result<Self, String> {
         Ok(match class.strip_prefix(PACKAGE).unwrap_or(class) {
             "TopicNameStrategy" => Self::Plain(Naming::Topic),
@@ -67,7 +67,7 @@ impl Strategy {
         })
     }
 
-    /// Whether the name depends on the schema's.
+    /// Whether the subject depends on the schema's record name.
     pub(crate) fn uses_record(&self) -> bool {
         let naming = match self {
             Self::Plain(naming) => Some(naming),
@@ -79,7 +79,7 @@ impl Strategy {
 
 impl Naming {
     /// # Errors
-    /// When the name is the record's, and the schema is none of a record; in Confluent's words.
+    /// Confluent's message, if the strategy needs a record name and the schema is not a record.
     pub(crate) fn subject(
         self,
         topic: &str,

@@ -1,5 +1,5 @@
-//! For the tests of converters: conversions that ask the registry for what they lack, as the runtime has it, and schemas of
-//! somebody else.
+//! Helpers for converter tests. They run conversions with registry lookups, as the runtime does, and register
+//! third-party schemas.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use towpath_connect::{
 use crate::registry_serde::{Format, RegistrySerde};
 use crate::schema::SchemaText;
 
-/// The keys that all of Confluent's converters have, and some of their forms with a prefix.
+/// The keys shared by all of Confluent's converters, plus some of their prefixed forms.
 pub const CONFLUENT_KEYS: &str = "schema.registry.url schema.registry.url.randomize max.schemas.per.subject
     normalize.schemas auto.register.schemas propagate.schema.tags use.schema.id use.schema.guid id.compatibility.strict
     use.latest.version use.latest.with.metadata latest.compatibility.strict latest.cache.size latest.cache.ttl.sec
@@ -30,15 +30,15 @@ pub const CONFLUENT_KEYS: &str = "schema.registry.url schema.registry.url.random
     schema.registry.basic.auth.credentials.source schema.registry.basic.auth.user.info schema.registry.proxy.host
     schema.registry.bearer.auth.token schema.registry.bearer.auth.scope.claim.name schema.registry.ssl.protocol";
 
-/// A name that no earlier run gave to the same server.
+/// Returns a random topic name, so tests do not collide with earlier runs on the same server.
 pub fn new_topic(what: &str) -> String {
     format!("{what}-{:08x}", rand::random::<u32>())
 }
 
-/// The converter of this class, for values.
+/// Creates a value converter of this class.
 ///
 /// # Errors
-/// `Config` when there is none, or the configuration is wrong.
+/// `Config` if the class is unknown or the configuration is invalid.
 pub fn converter(plugins: &[Plugin], class: &str, config: &[(&str, &str)]) -> Result<Box<dyn Converter>> {
     let config: ConfigMap = config.iter().copied().collect();
     match plugins.iter().find(|plugin| plugin.class == class) {
@@ -51,7 +51,7 @@ pub fn converter(plugins: &[Plugin], class: &str, config: &[(&str, &str)]) -> Re
 }
 
 /// # Errors
-/// Those of the converter and of its lookup.
+/// Any error from the converter or its registry lookup.
 pub async fn write(
     converter: &mut dyn Converter,
     topic: &str,
@@ -67,7 +67,7 @@ pub async fn write(
 }
 
 /// # Errors
-/// Those of the converter and of its lookup.
+/// Any error from the converter or its registry lookup.
 pub async fn read(converter: &mut dyn Converter, topic: &str, bytes: &Bytes) -> Result<SchemaAndValue> {
     loop {
         match converter.to_connect(topic, Some(bytes)) {
@@ -84,10 +84,10 @@ async fn look_up(converter: &mut dyn Converter, lacking: ConnectorError) -> Resu
     }
 }
 
-/// Registers a schema for the values of `topic` and gives its id.
+/// Registers a value schema for `topic` and returns its ID.
 ///
 /// # Errors
-/// When the registry refuses it.
+/// Fails if the registry rejects the schema.
 pub async fn register(url: &str, topic: &str, schema: SchemaText) -> Result<i32> {
     let format = Format {
         schema_type: schema.schema_type,

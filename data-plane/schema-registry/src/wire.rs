@@ -1,32 +1,32 @@
-//! Confluent's wire format: which schema a message was written with stands before its payload or in a header.
+//! Confluent's wire format, in which the schema ID precedes the payload or is stored in a header.
 
 use crate::schema::SchemaType;
 
-/// Before an id of four bytes.
+/// The magic byte before a four-byte schema ID.
 const ID: u8 = 0;
-/// Before a GUID.
+/// The magic byte before a schema GUID.
 const GUID: u8 = 1;
 
-/// How a message names its schema.
+/// The schema identifier in a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SchemaId {
     Id(i32),
     Guid([u8; 16]),
 }
 
-/// What stands before a payload.
+/// The parsed prefix of a payload.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Prefix {
     pub(crate) id: SchemaId,
     /// Protobuf only.
     pub(crate) message_indexes: Vec<i32>,
-    /// Of the prefix, in bytes.
+    /// The length of the prefix, in bytes.
     pub(crate) length: usize,
 }
 
 impl Prefix {
     /// # Errors
-    /// What is wrong with the bytes.
+    /// A description of why the prefix is invalid.
     pub(crate) fn read(bytes: &[u8], schema_type: SchemaType) -> Result<Self, &'static str> {
         const CUT: &str = "the message ends within its schema id";
         let (&magic, rest) = bytes.split_first().ok_or("the message is empty")?;
@@ -70,7 +70,7 @@ pub(crate) fn write_guid(guid: [u8; 16], message_indexes: Option<&[i32]>, out: &
     write_indexes(message_indexes, out);
 }
 
-/// The first message of a file, by far the most common, is the single byte 0.
+/// Writes Protobuf message indexes. The most common case, a file's first message, is encoded as the single byte 0.
 fn write_indexes(indexes: Option<&[i32]>, out: &mut Vec<u8>) {
     match indexes {
         None => {}
@@ -89,14 +89,14 @@ fn read_indexes(bytes: &mut &[u8]) -> Result<Vec<i32>, &'static str> {
     if count == 0 {
         return Ok(vec![0]);
     }
-    // Each takes a byte at least, so that a wrong count cannot ask for more memory than the message has.
+    // Each index takes at least one byte, so a corrupt count cannot cause a large allocation.
     if count > bytes.len() {
         return Err("the message ends within its message indexes");
     }
     (0..count).map(|_| read_number(bytes)).collect()
 }
 
-/// Zig-zag: 0, -1, 1, -2… are 0, 1, 2, 3…, of which each byte holds seven bits, the lowest first.
+/// Writes a zigzag varint: 0, -1, 1, -2… map to 0, 1, 2, 3…, with seven bits per byte, least significant first.
 fn write_number(number: i32, out: &mut Vec<u8>) {
     let mut rest = ((number << 1) ^ (number >> 31)).cast_unsigned();
     loop {

@@ -1,4 +1,4 @@
-//! What requests carry in `Authorization`; for OAuth a token that is fetched when the last one is about to end.
+//! Builds the `Authorization` header. For OAuth, it fetches a new token shortly before the current one expires.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::settings::{Login, OAuth};
 #[derive(Debug)]
 pub(super) struct Authorization {
     login: Login,
-    /// Held while a token is fetched, so that questions that are asked together share it.
+    /// The lock is held while a token is fetched, so concurrent requests share one fetch.
     token: Mutex<Option<Token>>,
 }
 
@@ -24,16 +24,17 @@ struct Token {
     replaced_at: Instant,
 }
 
-/// The answer of a token endpoint (RFC 6749, 5.1).
+/// The response of a token endpoint (RFC 6749, section 5.1).
 #[derive(Deserialize)]
 struct Granted {
     access_token: String,
-    /// In seconds. A number, but some servers send it as text.
+    /// The lifetime in seconds. It should be a number, but some servers send a string.
     expires_in: Option<serde_json::Value>,
 }
 
 impl Granted {
-    /// For how long the token is used: until `buffer` before its end, or for most of its life if that is shorter.
+    /// Returns how long to use the token: until `buffer` before it expires, or for 80% of a lifetime that does not
+    /// exceed `buffer`.
     fn used_for(&self, buffer: Duration) -> Duration {
         let seconds = self
             .expires_in
@@ -55,7 +56,7 @@ impl Authorization {
         }
     }
 
-    /// For a request to the URL of this index.
+    /// Returns the header for a request to the URL at index `url`.
     pub(super) async fn of(
         &self,
         url: usize,
@@ -69,12 +70,12 @@ impl Authorization {
         header.map(|header| sensitive(&header)).transpose()
     }
 
-    /// Whether there can be a new token after one was refused.
+    /// Whether a rejected token can be replaced with a new one.
     pub(super) fn is_renewed(&self) -> bool {
         matches!(self.login, Login::OAuth(_))
     }
 
-    /// After a token was refused.
+    /// Discards the cached token after the registry rejects it.
     pub(super) async fn forget(&self) {
         *self.token.lock().await = None;
     }

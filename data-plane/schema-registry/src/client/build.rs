@@ -1,4 +1,4 @@
-//! The HTTP client that a configuration asks for.
+//! Builds the HTTP client from the connection settings.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
         .default_headers(headers(connection)?)
         // The client follows redirects itself: reqwest would turn a POST into a GET and forward custom headers.
         .redirect(reqwest::redirect::Policy::none())
-        // The environment's proxies are for the user's other programs.
+        // Ignore proxy environment variables, which are meant for the user's other programs.
         .no_proxy();
-    // 0 is Java's "no limit".
+    // As in Java, 0 means no limit.
     if connection.connect_timeout > Duration::ZERO {
         builder = builder.connect_timeout(connection.connect_timeout);
     }
@@ -42,10 +42,10 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
     })
 }
 
-/// Values of headers are often secrets, so that errors name the key only.
+/// Builds the default headers. Header values are often secrets, so errors name only the key.
 fn headers(connection: &Connection) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
-    // Without it Confluent's registry leaves out GUIDs and versions, which its old clients stumbled over.
+    // Without this header, Confluent's registry omits GUIDs and versions, which its old clients could not parse.
     headers.insert(
         "confluent-accept-unknown-properties",
         HeaderValue::from_static("true"),

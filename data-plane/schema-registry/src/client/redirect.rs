@@ -1,4 +1,4 @@
-//! Which redirects of a registry are followed.
+//! Decides which registry redirects are followed.
 
 use reqwest::Response;
 use reqwest::header::LOCATION;
@@ -7,10 +7,10 @@ use url::Url;
 
 use super::Trouble;
 
-/// Enough for a proxy in front of a registry that has moved. More is a loop.
+/// Enough for a proxy in front of a relocated registry. More redirects indicate a loop.
 pub(super) const MAX_REDIRECTS: usize = 5;
 
-/// Where the response redirects to, if it does.
+/// Returns the redirect target, if the response is a redirect.
 pub(super) fn target(response: &Response) -> Option<Url> {
     if !matches!(response.status().as_u16(), 301 | 302 | 307 | 308) {
         return None;
@@ -19,10 +19,12 @@ pub(super) fn target(response: &Response) -> Option<Url> {
     response.url().join(location).ok()
 }
 
-/// `has_secrets`: the request carries a login or configured headers.
+/// Checks that a redirect is safe to follow. `has_secrets` means that the request has credentials or configured
+/// headers.
 ///
 /// # Errors
-/// When the redirect gives up TLS, would take secrets to another server, or leads to a host that connectors may not reach.
+/// Fails if the redirect drops TLS, would send secrets to another server, or leads to a host that connectors may not
+/// reach.
 pub(super) fn check(from: &Url, to: &Url, has_secrets: bool) -> Result<(), Trouble> {
     let refuse = |problem: &str| {
         Trouble::Unusable(format!(
@@ -47,7 +49,7 @@ mod tests {
 
     #[test]
     fn a_redirect_keeps_tls_and_keeps_secrets_with_their_server() {
-        // Whether it is followed without and with secrets.
+        // `expected` says whether the redirect is followed without secrets and with secrets.
         for (from, to, expected) in [
             ("http://a:8081/x", "http://a:8081/y", [true, true]),
             ("http://a/x", "https://a/x", [true, true]),

@@ -1,4 +1,4 @@
-//! Why there is no answer, or none that helps.
+//! Errors from schema registry requests.
 
 use std::error::Error as StdError;
 
@@ -7,16 +7,16 @@ use serde::Deserialize;
 use towpath_connect::ErrorKind;
 use url::Url;
 
-/// The longest piece of an answer that is repeated in an error, in characters.
+/// The maximum number of characters of a response body to quote in an error.
 const LONGEST_WORDS: usize = 2000;
 
-/// About who asks, not about what is asked for.
+/// Statuses that concern the client's credentials instead of the requested resource.
 const LOGIN: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
 
-/// What is wrong.
+/// The reason a registry request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Trouble {
-    /// It may be back later.
+    /// The registry is unreachable or busy, and may recover.
     #[error("schema registry {address} {problem}")]
     Away {
         address: String,
@@ -24,26 +24,26 @@ pub(crate) enum Trouble {
         #[source]
         source: Option<reqwest::Error>,
     },
-    /// It understood and said no; the same question gets the same answer until somebody changes something there.
+    /// The registry rejected the request. Retrying gives the same result until something changes in the registry.
     #[error("{words}")]
     Refused {
         status: StatusCode,
         words: String,
-        /// It is about the schema or its subject. Anything else would come for every record.
+        /// Whether the rejection concerns the schema or its subject. Any other rejection would affect every record.
         is_of_schema: bool,
     },
-    /// It cannot be asked like this: a person has to look at the settings.
+    /// The request cannot succeed with the current settings, which an operator has to fix.
     #[error("the schema registry {0}")]
     Unusable(String),
-    /// It answered, and the answer cannot be used for this record.
+    /// The registry responded, but the response is unusable for this record.
     #[error("{0}")]
     Unfit(String),
-    /// It answered, and the answer stops every record with this schema until the subject or the configuration changes.
+    /// The registry's response blocks every record with this schema until the subject or the configuration changes.
     #[error("{0}")]
     Blocking(String),
 }
 
-/// As Confluent's registry words a refusal.
+/// The error response body of Confluent's registry.
 #[derive(Deserialize)]
 struct Refusal {
     error_code: i64,
@@ -51,7 +51,7 @@ struct Refusal {
 }
 
 impl Trouble {
-    /// No answer.
+    /// Classifies a request that got no response.
     pub(super) fn of(base: &Url, error: reqwest::Error) -> Self {
         let problem = if is_untrusted(&error) {
             return Self::Unusable(format!(
@@ -73,7 +73,7 @@ impl Trouble {
         }
     }
 
-    /// An answer that is none of success.
+    /// Classifies an unsuccessful response.
     pub(super) fn answered(base: &Url, status: StatusCode, body: &[u8]) -> Self {
         let refusal = serde_json::from_slice::<Refusal>(body).ok();
         let code = refusal.as_ref().map(|refusal| refusal.error_code);
@@ -86,7 +86,7 @@ impl Trouble {
                 format!("status {status}{gap}{text}")
             }
         };
-        // The same as Confluent's client tries again.
+        // Confluent's client retries the same statuses.
         if matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504) {
             return Self::Away {
                 address: base.to_string(),
@@ -106,7 +106,7 @@ impl Trouble {
         }
     }
 
-    /// With advice on the address of the registry, if that is what gave this answer.
+    /// Adds a hint to check the registry URL if the response does not look like a registry's.
     pub(super) fn of_registry(self, base: &Url) -> Self {
         match self {
             Self::Refused {
@@ -124,18 +124,18 @@ impl Trouble {
         }
     }
 
-    /// Whether it is worth waiting for.
+    /// Whether the error is transient, so the request should be retried.
     pub(crate) fn is_away(&self) -> bool {
         matches!(self, Self::Away { .. })
     }
 
-    /// Whether the thing asked for is not there.
+    /// Whether the requested resource does not exist.
     pub(crate) fn is_missing(&self) -> bool {
         const MISSING: [StatusCode; 2] = [StatusCode::NOT_FOUND, StatusCode::NO_CONTENT];
         matches!(self, Self::Refused { status, .. } if MISSING.contains(status))
     }
 
-    /// Whether the login was refused, which a token that has just ended causes too.
+    /// Whether the credentials were rejected, which also happens when a token has just expired.
     pub(crate) fn is_login(&self) -> bool {
         matches!(self, Self::Refused { status, .. } if *status == StatusCode::UNAUTHORIZED)
     }
@@ -145,7 +145,7 @@ impl Trouble {
         matches!(self, Self::Refused { status, .. } if *status == StatusCode::CONFLICT)
     }
 
-    /// The same error where it would hit every record, so that `errors.tolerance` must not skip it.
+    /// Escalates an error that would affect every record, so that `errors.tolerance` does not skip it.
     pub(crate) fn into_blocking(self) -> Self {
         match self.kind() {
             ErrorKind::Data => Self::Blocking(self.to_string()),
@@ -153,7 +153,7 @@ impl Trouble {
         }
     }
 
-    /// The kind of a record's error for it.
+    /// Returns the kind of error to report for the affected record.
     pub(crate) fn kind(&self) -> ErrorKind {
         match self {
             Self::Away { .. } => ErrorKind::Retriable,
@@ -164,7 +164,8 @@ impl Trouble {
     }
 }
 
-/// Registries say in a code of five digits what is not there. A 404 without one comes from a wrong path, or from a proxy.
+/// Whether a rejection concerns the schema or its subject. Registries identify a missing resource with a five-digit
+/// code. A 404 without one comes from a wrong path or a proxy.
 fn is_of_schema(status: StatusCode, code: Option<i64>) -> bool {
     match status.as_u16() {
         400 | 409 | 413 | 422 => true,
@@ -176,7 +177,7 @@ fn is_untrusted(error: &(dyn StdError + 'static)) -> bool {
     if let Some(tls) = error.downcast_ref::<rustls::Error>() {
         return matches!(tls, rustls::Error::InvalidCertificate(_));
     }
-    // An I/O error hides what is in it: its `source` is the source of that.
+    // `io::Error::source` skips the wrapped error and returns that error's source, so unwrap it explicitly.
     let hidden = error
         .downcast_ref::<std::io::Error>()
         .and_then(std::io::Error::get_ref);

@@ -9,10 +9,10 @@ const NO_RULES: &str = "rules of data contracts are not run, and schemas that ha
 const NO_CLAIMS: &str = "tokens are passed to the registry without a check of their claims";
 const NEGATIVE_CACHE: &str = "a refusal of the registry is cached for 5 seconds";
 
-/// Name, what happens instead, and the values that ask for just that.
+/// An ignored key: its name, an explanation of the actual behavior, and the values that match that behavior.
 type Ignored = (&'static str, &'static str, &'static [&'static str]);
 
-/// Each may have [`CLIENT_PREFIX`].
+/// Ignored keys that are also accepted with [`CLIENT_PREFIX`].
 const CLIENT_KEYS: [Ignored; 6] = [
     ("bearer.auth.scope.claim.name", NO_CLAIMS, &["scope"]),
     ("bearer.auth.sub.claim.name", NO_CLAIMS, &["sub"]),
@@ -90,14 +90,15 @@ fn filled<'c>(config: &'c ConfigMap, key: &str) -> Option<&'c str> {
     config.get(key).map(str::trim).filter(|value| !value.is_empty())
 }
 
-/// A converter that registers schemas always writes with the record's own, as Confluent's does.
+/// Warns about schema selection keys while auto-registration is on. The converter then always writes with the record's
+/// own schema, as Confluent's does.
 fn ignored_while_registering(config: &ConfigMap) -> Vec<ConfigWarning> {
     let is =
         |key, expected: &str| filled(config, key).is_some_and(|value| value.eq_ignore_ascii_case(expected));
     if is("auto.register.schemas", "false") {
         return Vec::new();
     }
-    // That deserializer takes the id of every message from these keys.
+    // `ConfigSchemaIdDeserializer` takes every message's schema ID from `use.schema.id` or `use.schema.guid`.
     let reads_by_id = ["key.schema.id.deserializer", "value.schema.id.deserializer"]
         .iter()
         .any(|key| filled(config, key).is_some_and(|class| class.ends_with("ConfigSchemaIdDeserializer")));
@@ -117,7 +118,7 @@ fn ignored_while_registering(config: &ConfigMap) -> Vec<ConfigWarning> {
     ignored.map(|(key, _)| ConfigWarning::new(key, message)).collect()
 }
 
-/// Credentials are sent only if their source is named, as with Confluent's client.
+/// Warns about unused credentials. As in Confluent's client, they are sent only if their source is also configured.
 fn credentials_without_source(config: &ConfigMap) -> Vec<ConfigWarning> {
     const BASIC: &str = "basic.auth.credentials.source";
     const BEARER: &str = "bearer.auth.credentials.source";
@@ -133,7 +134,7 @@ fn credentials_without_source(config: &ConfigMap) -> Vec<ConfigWarning> {
     let plain = without_prefixes(config);
     let mut warnings = Vec::new();
     for (name, source, values) in NEEDS {
-        // The value of a config provider is not known yet.
+        // A config provider placeholder is not resolved yet, so its value is unknown.
         if filled(&plain, source).is_some_and(|value| values.contains(&value) || value.contains("${")) {
             continue;
         }

@@ -1,4 +1,4 @@
-//! How the registry is logged in to.
+//! Authentication settings for the registry.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ const BASIC: &str = "basic.auth.credentials.source";
 const BEARER: &str = "bearer.auth.credentials.source";
 const JAAS: &str = "sasl.jaas.config";
 
-/// What requests carry in `Authorization`.
+/// The source of the `Authorization` header.
 #[derive(Clone, Debug)]
 pub(crate) enum Login {
-    /// Of each URL, if it has one.
+    /// One header per URL, for URLs that contain credentials.
     Urls(Vec<Option<Password>>),
-    /// Always this.
+    /// The same header for every request.
     Fixed(Password),
-    /// A token that is fetched and replaced before it ends.
+    /// An OAuth token, which is refreshed before it expires.
     OAuth(OAuth),
 }
 
@@ -29,23 +29,23 @@ pub(crate) enum Login {
 #[derive(Clone, Debug)]
 pub(crate) struct OAuth {
     pub(crate) endpoint: Url,
-    /// The `Authorization` of a request for a token.
+    /// The `Authorization` header for token requests.
     pub(crate) client: Password,
     pub(crate) scope: Option<String>,
-    /// A token is replaced this long before its end.
+    /// A token is refreshed this long before it expires.
     pub(crate) replaced_before: Duration,
     /// The identity pool of an inherited Kafka login.
     identity_pool: Option<String>,
 }
 
 impl Login {
-    /// `users` are those of the URLs.
+    /// `users` holds the credentials taken from each URL.
     pub(super) fn read(
         config: &ConfigMap,
         parsed: &ParsedConfig,
         users: Vec<Option<Password>>,
     ) -> Result<Self> {
-        // As in Java only a source that is set counts: both have a default.
+        // Both keys have defaults, so as in Java, only an explicitly set source counts.
         let given = |key: &str| config.get(key).map(str::trim).filter(|source| !source.is_empty());
         match (given(BASIC), given(BEARER)) {
             (Some(_), Some(_)) => Err(ConnectorError::config(format!(
@@ -101,7 +101,7 @@ fn user_info(parsed: &ParsedConfig) -> Result<Login> {
         })
 }
 
-/// `reason` says which setting needs it.
+/// Parses the inherited JAAS configuration. `reason` names the setting that requires it.
 fn kafka_login(parsed: &ParsedConfig, reason: &str) -> Result<Jaas> {
     let text = secret(parsed, JAAS).ok_or_else(|| {
         ConnectorError::config(format!(
@@ -159,15 +159,15 @@ impl OAuth {
     }
 }
 
-/// The URLs without their users and passwords, and the `Authorization` that these make. As in Java the text between `//`
-/// and `@` is taken as it is: nothing in it is decoded.
+/// Splits the credentials off each URL and turns them into an `Authorization` header. As in Java, the text between `//`
+/// and `@` is used verbatim, without percent-decoding.
 pub(super) fn take_users(urls: &[String]) -> Result<(Vec<Url>, Vec<Option<Password>>)> {
     let mut taken = (Vec::new(), Vec::new());
     for text in urls {
         let mut url = Url::parse(text).map_err(|cause| {
             ConnectorError::config("`schema.registry.url` holds something that is no URL").with_source(cause)
         })?;
-        // Both only refuse URLs that have no host, which have no user either.
+        // Both calls fail only for URLs without a host, which cannot contain credentials.
         url.set_username("").ok();
         url.set_password(None).ok();
         let after_scheme = text.split_once("://").map_or("", |(_, rest)| rest);

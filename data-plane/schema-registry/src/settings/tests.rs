@@ -1,4 +1,4 @@
-//! Configurations as users have them.
+//! Tests for parsing typical user configurations.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn error(entries: &[(&str, &str)]) -> String {
     read_value(entries).unwrap_err().to_string()
 }
 
-/// The `Authorization` of the first URL.
+/// Returns the `Authorization` header for the first URL.
 fn authorization(entries: &[(&str, &str)]) -> Option<String> {
     match read_value(entries).unwrap().0.login {
         Login::Urls(mut users) => users.swap_remove(0).map(|header| header.expose().to_owned()),

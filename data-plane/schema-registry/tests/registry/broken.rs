@@ -1,4 +1,4 @@
-//! Errors that would hit every record have the kind `Config`, so that `errors.tolerance` does not skip them.
+//! Tests that errors affecting every record have the kind `Config`, so that `errors.tolerance` does not skip them.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A converter's side: the loop that asks the registry what a conversion lacks, as the runtime does it.
+//! The test harness. It acts as a converter and runs pending registry lookups as the runtime does.
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConverterRole, ErrorKind, RawHeader, Result};
 use towpath_schema_registry::{Format, KnownSchema, Payload, RegistrySerde, SchemaText, SchemaType};
 
-/// The name of an Avro record, by its first `"name"`.
+/// Extracts an Avro record's name from the first `"name"` in its schema.
 fn record_name(schema: &KnownSchema) -> Option<String> {
     let (_, rest) = schema.schema.text.split_once("\"name\":\"")?;
     Some(rest.split('"').next()?.to_owned())
 }
 
-/// As if a longer schema could read less.
+/// A fake compatibility check that rejects a reader schema longer than the writer schema.
 fn can_read(reader: &KnownSchema, writer: &SchemaText) -> std::result::Result<(), String> {
     if reader.schema.text.len() > writer.text.len() {
         return Err("it has a field more".to_owned());
@@ -36,7 +36,7 @@ pub(crate) fn serde(url: &str, more: &[(&str, &str)]) -> RegistrySerde {
     RegistrySerde::new(&config, ConverterRole::Value, format).unwrap()
 }
 
-/// Asks until there is an answer.
+/// Resolves the schema to write with, running lookups until it is known.
 pub(crate) async fn writer(
     serde: &mut RegistrySerde,
     topic: &str,
@@ -52,7 +52,7 @@ pub(crate) async fn writer(
     }
 }
 
-/// Asks until there is an answer.
+/// Resolves a message's schema, running lookups until it is known.
 pub(crate) async fn reader(
     serde: &mut RegistrySerde,
     topic: &str,
@@ -69,7 +69,7 @@ pub(crate) async fn reader(
     }
 }
 
-/// What a converter would send.
+/// Builds a message as a converter would write it.
 pub(crate) fn message(serde: &RegistrySerde, known: &KnownSchema) -> Bytes {
     let mut out = Vec::new();
     serde.begin(known, None, &mut Vec::new(), &mut out);
@@ -77,7 +77,7 @@ pub(crate) fn message(serde: &RegistrySerde, known: &KnownSchema) -> Bytes {
     out.into()
 }
 
-/// A record with these fields.
+/// Builds an Avro record schema with these fields.
 pub(crate) fn record(name: &str, fields: &[(&str, &str)]) -> Arc<SchemaText> {
     let field = |(name, kind): &(&str, &str)| format!(r#"{{"name":"{name}","type":{kind}}}"#);
     let fields: Vec<String> = fields.iter().map(field).collect();

@@ -1,4 +1,5 @@
-//! What the real registry lacks: GUIDs, associations, logins, rules, and failing on demand.
+//! Mock-based tests for features that the real test registry lacks: GUIDs, associations, authentication, rules and
+//! injected failures.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,7 +16,7 @@ pub(crate) const STRATEGY: (&str, &str) = (
 );
 const GUID: &str = "89791762-2336-4186-9674-299b90a802e2";
 
-/// The paths without queries.
+/// Returns each request's method and path, without the query.
 fn paths(asked: &[String]) -> Vec<&str> {
     asked
         .iter()
@@ -158,7 +159,7 @@ async fn the_next_registry_is_asked_when_one_is_busy() {
     let mut serde = serde(&format!("{},{}", busy.url, ready.url), &[STRATEGY]);
     writer(&mut serde, "t", &record("A", &[])).await.unwrap();
     writer(&mut serde, "t", &record("B", &[])).await.unwrap();
-    // The one that answered is asked first from then on.
+    // The registry that responded is tried first from then on.
     assert_eq!((busy.asked().len(), ready.asked().len()), (1, 2));
 
     let retries = [STRATEGY, ("max.retries", "2"), ("retries.wait.ms", "1")];
@@ -253,7 +254,7 @@ async fn an_answer_of_something_else_is_not_taken_for_a_registrys() {
 
 #[tokio::test]
 async fn a_wrong_path_is_never_taken_for_a_missing_schema() {
-    // What Apicurio, Confluent's registry and a proxy say to a path that they do not have.
+    // The responses of Apicurio, Confluent's registry and a proxy to an unknown path.
     for answer in [
         |_: &str| (404, r#"{"title":"Could not find resource","status":404}"#),
         |_: &str| (404, r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#),

@@ -1,4 +1,4 @@
-//! Converters' questions to schema registries: a real one, and a small one for what that lacks.
+//! Integration tests for registry lookups, against a real registry and against a mock for the features it lacks.
 
 #[cfg(test)]
 mod broken;

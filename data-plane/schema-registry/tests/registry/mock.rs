@@ -1,4 +1,4 @@
-//! A small HTTP server that answers as a test says and keeps what it was asked.
+//! A mock HTTP server that returns scripted responses and records its requests.
 
 use std::sync::{Arc, Mutex};
 
@@ -6,10 +6,10 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// Gets `METHOD /path?query`; gives a status and a body. The body of a redirect is also its location.
+/// Maps `METHOD /path?query` to a status and a body. For a redirect, the body is also the `Location`.
 type Answer = fn(&str) -> (u16, &'static str);
 
-/// It ends when it is dropped.
+/// A running mock server, which stops when dropped.
 pub(crate) struct Mock {
     pub(crate) url: String,
     asked: Arc<Mutex<Vec<String>>>,
@@ -37,7 +37,7 @@ impl Mock {
                 let response = format!(
                     "HTTP/1.1 {status} x\r\n{location}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
                 );
-                // A client that has gone away is part of some tests.
+                // Some tests disconnect the client early, so write errors are ignored.
                 stream.write_all(response.as_bytes()).await.ok();
             }
         });
@@ -48,7 +48,7 @@ impl Mock {
         }
     }
 
-    /// The requests since the last call: their lines, headers in lower case, and bodies.
+    /// Returns the requests since the last call, each with its request line, lowercase headers and body.
     pub(crate) fn asked(&self) -> Vec<String> {
         std::mem::take(&mut self.asked.lock().unwrap())
     }

@@ -1,4 +1,4 @@
-//! A real registry with Confluent's API.
+//! Tests against a real registry that serves Confluent's API.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ async fn registry() -> Services {
         .unwrap()
 }
 
-/// The server may be older than this run.
+/// Returns a random name, because the server may still have subjects from earlier runs.
 fn new_name(what: &str) -> String {
     format!("{what}_{:08x}", rand::random::<u32>())
 }
@@ -46,7 +46,7 @@ async fn a_schema_that_was_registered_is_found_by_the_id_in_the_message() {
     assert_eq!(&payload.bytes[..], b"payload");
     assert_eq!(payload.schema.schema, schema);
     assert_eq!((payload.schema.id, payload.schema.version), (known.id, Some(1)));
-    // Under another subject it has no version, and can be read all the same.
+    // Under another subject the schema has no version, but the message is still readable.
     let payload = reader(&mut theirs, &new_name("copy"), &[], &message(&ours, &known))
         .await
         .unwrap();
@@ -151,7 +151,7 @@ async fn the_latest_schema_is_written_with_if_it_can_read_the_records_own() {
     let mut lenient = serde(url, &[off, latest, ("latest.compatibility.strict", "false")]);
     let known = writer(&mut lenient, &topic, &short).await.unwrap();
     assert_eq!((known.id, &known.schema), (new.id, &long));
-    // And what was written with the old one is to be read as the latest.
+    // A message written with the old schema is read as the latest one.
     let bytes = self::message(&first, &old);
     let payload = reader(&mut lenient, &topic, &[], &bytes).await.unwrap();
     assert_eq!(payload.schema.id, old.id);

@@ -1,4 +1,4 @@
-//! A registry behind a redirect.
+//! Tests for a registry behind HTTP redirects.
 
 use std::sync::OnceLock;
 
