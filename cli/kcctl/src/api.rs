@@ -10,9 +10,9 @@ mod late_body;
 mod members;
 mod model;
 mod monitoring;
-mod patience;
 mod records;
 mod rest;
+mod retry_policy;
 mod traced;
 mod warnings;
 mod workers;
@@ -41,7 +41,7 @@ pub(crate) use warnings::{ConfigWarning, WarningKind};
 pub(crate) use workers::{Worker, WorkerUnit};
 
 use crate::target::{Protocol, Target};
-use patience::Patience;
+use retry_policy::RetryPolicy;
 
 /// How long to wait for a connection; shorter than the timeout of a request.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ pub(crate) struct LevelChange<'a> {
     pub(crate) logger: &'a str,
     pub(crate) level: &'static str,
     /// Whether to change all Kafka Connect workers, not only the one that receives the request.
-    pub(crate) is_for_all: bool,
+    pub(crate) is_cluster_wide: bool,
 }
 
 /// Which tasks are restarted together with the connector.
@@ -151,9 +151,9 @@ pub(crate) trait Cluster: records::Records {
 /// # Errors
 /// When the target cannot be reached.
 pub(crate) async fn connect(target: &Target, timeout: Duration) -> Result<Box<dyn Cluster>, ApiError> {
-    let patience = Patience::new(target.shown.clone(), timeout);
+    let retry_policy = RetryPolicy::new(target.shown.clone(), timeout);
     Ok(match target.protocol {
-        Protocol::Rest => Box::new(rest::Rest::new(target, patience)?),
-        Protocol::Grpc => Box::new(grpc::Grpc::connect(target, patience).await?),
+        Protocol::Rest => Box::new(rest::Rest::new(target, retry_policy)?),
+        Protocol::Grpc => Box::new(grpc::Grpc::connect(target, retry_policy).await?),
     })
 }

@@ -15,18 +15,18 @@ pub(crate) use documents::{DocumentError, read_json};
 use crate::api::{ApiError, NewConnector};
 use crate::args::ApplyArgs;
 use crate::commands::{CONCURRENT_REQUESTS, Session, plugin_table};
-use crate::failure::{Failure, Progress};
+use crate::failure::{CommandError, Progress};
 use crate::output::Outcomes;
 use documents::Document;
 
 /// Up to this many connectors are applied sequentially. If there are more, the ones that pass validation are applied
 /// concurrently.
-const ONE_BY_ONE: usize = 16;
+const MAX_SEQUENTIAL: usize = 16;
 
-pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), Failure> {
+pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), CommandError> {
     let documents = documents::read(&args.files)?;
     if args.name.is_some() && documents.len() > 1 {
-        return Err(Failure::OneNameForMany);
+        return Err(CommandError::OneNameForMany);
     }
     if let (Some(given), Some(own)) = (
         &args.name,
@@ -49,7 +49,10 @@ pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), F
 }
 
 /// Reads the connectors in `files` the same way as `apply`. `name` is used for a configuration without a name.
-pub(crate) fn read_connectors(files: &[PathBuf], name: Option<&str>) -> Result<Vec<NewConnector>, Failure> {
+pub(crate) fn read_connectors(
+    files: &[PathBuf],
+    name: Option<&str>,
+) -> Result<Vec<NewConnector>, CommandError> {
     let mut documents = documents::read(files)?;
     for document in documents.iter_mut().filter(|document| document.name.is_none()) {
         document.name = document.config.get("name").map(str::to_owned);
@@ -58,7 +61,7 @@ pub(crate) fn read_connectors(files: &[PathBuf], name: Option<&str>) -> Result<V
 }
 
 /// Resolves the name of each document: its own name, or else `given`, which is only allowed for a single document.
-fn named(documents: Vec<Document>, given: Option<&str>) -> Result<Vec<NewConnector>, Failure> {
+fn named(documents: Vec<Document>, given: Option<&str>) -> Result<Vec<NewConnector>, CommandError> {
     let connector = |document: Document| {
         let Document {
             origin,
@@ -70,7 +73,7 @@ fn named(documents: Vec<Document>, given: Option<&str>) -> Result<Vec<NewConnect
             .or_else(|| given.map(str::to_owned))
             .or_else(|| config.get("name").map(str::to_owned));
         Ok(NewConnector {
-            name: name.ok_or(Failure::NoName { origin })?,
+            name: name.ok_or(CommandError::NoName { origin })?,
             config,
             initial_state,
         })
@@ -95,7 +98,7 @@ struct Apply<'a> {
 type Attempt = Option<Result<Applied, ApiError>>;
 
 impl<'a> Apply<'a> {
-    async fn new(session: &'a Session<'a>, connectors: &'a [NewConnector]) -> Result<Self, Failure> {
+    async fn new(session: &'a Session<'a>, connectors: &'a [NewConnector]) -> Result<Self, CommandError> {
         let existing = session.cluster.names().await?.into_iter().collect();
         Ok(Self {
             session,
@@ -104,10 +107,10 @@ impl<'a> Apply<'a> {
         })
     }
 
-    async fn all(&self, outcomes: &mut Outcomes<'_>) -> Result<(), Failure> {
+    async fn all(&self, outcomes: &mut Outcomes<'_>) -> Result<(), CommandError> {
         let mut attempts = Vec::with_capacity(self.connectors.len());
-        let side_by_side = self.side_by_side().await;
-        self.group(&mut attempts, side_by_side, CONCURRENT_REQUESTS, outcomes)
+        let concurrent_count = self.concurrent_count().await;
+        self.group(&mut attempts, concurrent_count, CONCURRENT_REQUESTS, outcomes)
             .await;
         self.group(&mut attempts, self.connectors.len(), 1, outcomes)
             .await;
@@ -116,9 +119,11 @@ impl<'a> Apply<'a> {
 
     /// Returns how many of the leading connectors can be applied concurrently: names must be unique and configurations
     /// must pass validation. The first invalid connector is applied sequentially, so that the server reports its error.
-    async fn side_by_side(&self) -> usize {
+    async fn concurrent_count(&self) -> usize {
         let mut names = HashSet::new();
-        if self.connectors.len() <= ONE_BY_ONE || !self.connectors.iter().all(|one| names.insert(&one.name)) {
+        if self.connectors.len() <= MAX_SEQUENTIAL
+            || !self.connectors.iter().all(|one| names.insert(&one.name))
+        {
             return 0;
         }
         let total = self.connectors.len();
@@ -195,7 +200,7 @@ impl<'a> Apply<'a> {
         })
     }
 
-    async fn result(&self, attempts: Vec<Attempt>) -> Result<(), Failure> {
+    async fn result(&self, attempts: Vec<Attempt>) -> Result<(), CommandError> {
         let names = |wanted: fn(&Attempt) -> bool| {
             let pairs = self
                 .connectors
@@ -222,7 +227,7 @@ impl<'a> Apply<'a> {
             return Ok(());
         };
         let source = Box::new(explained(self.session, error).await);
-        Err(Failure::NotDone {
+        Err(CommandError::NotDone {
             name,
             past: "applied",
             progress,
@@ -244,15 +249,15 @@ fn say(outcomes: &mut Outcomes<'_>, name: &str, applied: Applied) {
 }
 
 /// Adds the list of available connector classes to an unknown-class error.
-async fn explained(session: &Session<'_>, error: ApiError) -> Failure {
-    if !error.names_unknown_class() {
+async fn explained(session: &Session<'_>, error: ApiError) -> CommandError {
+    if !error.is_unknown_class() {
         return error.into();
     }
     match session.cluster.plugins().await {
         Ok(mut plugins) => {
             plugins.retain(|plugin| plugin.kind == "source" || plugin.kind == "sink");
             plugins.sort_by(|a, b| (&a.kind, &a.class).cmp(&(&b.kind, &b.class)));
-            Failure::UnknownClass {
+            CommandError::UnknownClass {
                 available: format!("\n{}\n", plugin_table(&plugins)),
             }
         }

@@ -33,7 +33,7 @@ use crate::args::{
     Cli, Command, DeleteNoun, DescribeCommand, GetCommand, GlobalArgs, MembersCommand, PatchCommand,
     ResetCommand, RestartCommand, StopCommand,
 };
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::printer::Printer;
 use crate::target::Target;
 use crate::{apply, completion};
@@ -57,7 +57,7 @@ pub(crate) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    async fn open(printer: &'a Printer, target: Target, timeout: Duration) -> Result<Self, Failure> {
+    async fn open(printer: &'a Printer, target: Target, timeout: Duration) -> Result<Self, CommandError> {
         printer.waiting_for(target.shown.clone());
         Ok(Self {
             printer,
@@ -68,7 +68,7 @@ impl<'a> Session<'a> {
     }
 }
 
-pub(crate) async fn run(printer: &Printer, cli: Cli) -> Result<(), Failure> {
+pub(crate) async fn run(printer: &Printer, cli: Cli) -> Result<(), CommandError> {
     let Cli { global, command } = cli;
     match command {
         Command::Config(command) => return config::run(printer, &global, command),
@@ -78,9 +78,9 @@ pub(crate) async fn run(printer: &Printer, cli: Cli) -> Result<(), Failure> {
             completion::print(printer, shell);
             return Ok(());
         }
-        Command::Delete(ref args) if args.noun.is_none() => return Err(Failure::DeleteWithoutNoun),
+        Command::Delete(ref args) if args.noun.is_none() => return Err(CommandError::DeleteWithoutNoun),
         Command::Cluster(MembersCommand::Restore { file }) => {
-            return Err(Failure::RestoredElsewhere { file });
+            return Err(CommandError::RestoreUnsupported { file });
         }
         _ => {}
     }
@@ -89,7 +89,11 @@ pub(crate) async fn run(printer: &Printer, cli: Cli) -> Result<(), Failure> {
     with_cluster(&session, &global, command).await
 }
 
-async fn with_cluster(session: &Session<'_>, global: &GlobalArgs, command: Command) -> Result<(), Failure> {
+async fn with_cluster(
+    session: &Session<'_>,
+    global: &GlobalArgs,
+    command: Command,
+) -> Result<(), CommandError> {
     match command {
         Command::Info(output) => get::info(session, output).await,
         Command::Get(GetCommand::Connectors(output)) => get::connectors(session, output).await,
@@ -126,7 +130,7 @@ async fn with_cluster(session: &Session<'_>, global: &GlobalArgs, command: Comma
         Command::Delete(args) => match args.noun {
             Some(DeleteNoun::Connector(noun)) => lifecycle::change(session, lifecycle::DELETE, noun).await,
             Some(DeleteNoun::Offsets(args)) => offsets::delete(session, &args).await,
-            None => Err(Failure::DeleteWithoutNoun),
+            None => Err(CommandError::DeleteWithoutNoun),
         },
         Command::ConnectorNameCompletions => names::connectors(session).await,
         Command::TaskNameCompletions => names::tasks(session).await,

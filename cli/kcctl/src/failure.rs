@@ -20,7 +20,7 @@ pub(crate) enum Exit {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum CommandError {
     #[error(transparent)]
     Api(#[from] ApiError),
     #[error(transparent)]
@@ -31,7 +31,7 @@ pub(crate) enum Failure {
     History(#[from] HistoryError),
     /// An error of `diff --exit-code`. It exits with 2, because 1 means that there is a difference.
     #[error(transparent)]
-    NotCompared(Box<Failure>),
+    NotCompared(Box<CommandError>),
     #[error("the tests in `{}` cannot be run", .file.display())]
     Test {
         file: std::path::PathBuf,
@@ -91,14 +91,14 @@ pub(crate) enum Failure {
         past: &'static str,
         progress: Option<Progress>,
         #[source]
-        source: Box<Failure>,
+        source: Box<CommandError>,
     },
     /// `left` has one line for each unit that is still on the worker.
     #[error("worker \"{name}\" is not empty: {} cannot leave or did not leave in time", .left.len())]
     NotDrained { name: String, left: Vec<String> },
     /// kcctl cannot restore a backup, because it has no data directory.
     #[error("`{}` was not restored: that is done by a node of a new control plane, at its first start", .file.display())]
-    RestoredElsewhere { file: std::path::PathBuf },
+    RestoreUnsupported { file: std::path::PathBuf },
     #[error("no offset was changed: `{}` holds none", .file.display())]
     NoOffsets { file: std::path::PathBuf },
     #[error("nothing was sent: no letter has the cause `{0}`; `kcctl get dead-letters` lists the causes")]
@@ -106,7 +106,7 @@ pub(crate) enum Failure {
     #[error(
         "nothing was sent: the worker could not read all letters in time; try again, or name the letters"
     )]
-    LettersUnread,
+    DeadLettersUnread,
     #[error(
         "the oldest {count} letters were sent, and `--cause` would send them again; the next batch failed"
     )]
@@ -142,7 +142,7 @@ pub(crate) struct Progress {
     pub(crate) left: Vec<String>,
 }
 
-impl Failure {
+impl CommandError {
     /// Creates the error for a sequence of connectors in which the one at `index` failed.
     pub(crate) fn not_done(names: &[String], index: usize, past: &'static str, source: Self) -> Self {
         let (done, left) = names.split_at(index.min(names.len()));
@@ -175,7 +175,7 @@ impl Failure {
             | Self::Test { .. }
             | Self::NotCompared(_)
             | Self::DeleteWithoutNoun
-            | Self::RestoredElsewhere { .. }
+            | Self::RestoreUnsupported { .. }
             | Self::NoOffsets { .. }
             | Self::NothingToPatch
             | Self::NoSuchColumn
@@ -231,7 +231,7 @@ Self::History(HistoryError::NotRestored { revision, .. }) => Some(format!("to tr
                  takes the drain back"
             )),
             Self::TooOld { hint, .. } => hint.map(str::to_owned),
-            Self::RestoredElsewhere { file } => Some(format!(
+            Self::RestoreUnsupported { file } => Some(format!(
                 "`towpath-control-plane --restore {} --data-dir FOLDER` begins a new group with it, in an empty folder",
                 file.display()
             )),
@@ -318,8 +318,11 @@ mod tests {
 
     #[test]
     fn a_message_is_followed_by_its_causes() {
-        let source = Box::new(Failure::Api(ApiError::refused(404, "Unknown connector orders")));
-        let failure = Failure::NotDone {
+        let source = Box::new(CommandError::Api(ApiError::refused(
+            404,
+            "Unknown connector orders",
+        )));
+        let failure = CommandError::NotDone {
             name: "orders".into(),
             past: "paused",
             progress: None,

@@ -8,13 +8,13 @@ mod completion;
 mod config;
 mod contexts;
 mod failure;
-mod foreign_text;
 mod output;
 mod printer;
 mod style;
 mod table;
 mod target;
 mod traces;
+mod untrusted_text;
 mod version;
 
 use std::process::ExitCode;
@@ -22,7 +22,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _};
 
 use args::Cli;
-use failure::{Exit, Failure};
+use failure::{CommandError, Exit};
 use printer::Printer;
 use traces::CommandTrace;
 
@@ -36,10 +36,10 @@ pub fn run() -> ExitCode {
     let printer = Printer::new(cli.global.quiet, config::no_color());
     let trace = CommandTrace::begin(&arguments, &printer);
     let result = run_command(&printer, cli, trace.as_ref());
-    let written = printer.finish().map_err(Failure::Output);
+    let written = printer.finish().map_err(CommandError::Output);
     let exit = match result.and(written) {
         Ok(()) => Exit::Success,
-        Err(Failure::Reported) => Exit::Failure,
+        Err(CommandError::Reported) => Exit::Failure,
         Err(failure) => {
             printer.error(&failure.message(), &failure.details(), failure.hint().as_deref());
             failure.exit()
@@ -51,7 +51,7 @@ pub fn run() -> ExitCode {
     ExitCode::from(exit as u8)
 }
 
-fn run_command(printer: &Printer, cli: Cli, trace: Option<&CommandTrace>) -> Result<(), Failure> {
+fn run_command(printer: &Printer, cli: Cli, trace: Option<&CommandTrace>) -> Result<(), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

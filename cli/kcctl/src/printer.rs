@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::style::Style;
 
 /// The spinner appears only after this delay.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SPINNER_DELAY: Duration = Duration::from_secs(1);
 const FRAME: Duration = Duration::from_millis(100);
 const FRAMES: [char; 4] = ['|', '/', '-', '\\'];
 const CLEAR_LINE: &str = "\r\u{1b}[K";
@@ -146,7 +146,7 @@ impl Printer {
 
 impl Live {
     fn next_frame(&mut self) {
-        if self.waiting_for.is_empty() || self.since.elapsed() < PATIENCE {
+        if self.waiting_for.is_empty() || self.since.elapsed() < SPINNER_DELAY {
             return;
         }
         self.frame = (self.frame + 1) % FRAMES.len();

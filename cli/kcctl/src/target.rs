@@ -67,10 +67,10 @@ impl Target {
             return Self::parse(DEFAULT_CLUSTER);
         }
         let context = contexts.get(contexts.name_in_use(global.context.as_deref())?)?;
-        Self::of(&context)
+        Self::from_context(&context)
     }
 
-    pub(crate) fn of(context: &Context) -> Result<Self, TargetError> {
+    pub(crate) fn from_context(context: &Context) -> Result<Self, TargetError> {
         let mut target = Self::parse(&context.cluster)?;
         if let Some(authorization) = authorization(context)? {
             target.authorization = Some(authorization);

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::api::Cluster;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version {
@@ -52,10 +52,10 @@ impl Feature {
 }
 
 /// Fails if the server is too old. A version that cannot be parsed counts as new enough.
-pub(crate) async fn require(cluster: &dyn Cluster, feature: Feature) -> Result<(), Failure> {
+pub(crate) async fn require(cluster: &dyn Cluster, feature: Feature) -> Result<(), CommandError> {
     let version = cluster.info().await?.version;
     match Version::parse(&version) {
-        Some(current) if current < feature.since => Err(Failure::TooOld {
+        Some(current) if current < feature.since => Err(CommandError::TooOld {
             what: feature.what,
             needed: feature.since,
             current,

@@ -188,7 +188,7 @@ fn issue(args: &CertsArgs, printer: &mut Printer) -> Result<(), CertsError> {
 
 async fn join(dir: &Path, args: &JoinArgs) -> Result<(), CertsError> {
     // The token is single-use, so first check that the output file can be written.
-    temporary_beside(&args.out).map_err(|source| CertsError::Write(args.out.clone(), source))?;
+    temp_file_next_to(&args.out).map_err(|source| CertsError::Write(args.out.clone(), source))?;
     let tls = PemFiles {
         authorities: Some(in_folder(dir, CA)),
         ..PemFiles::default()
@@ -220,7 +220,7 @@ fn in_folder(dir: &Path, name: &str) -> PemFile {
 /// Writes a file atomically, because running processes reload these files.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     let replace = || -> io::Result<()> {
-        let mut file = temporary_beside(path)?;
+        let mut file = temp_file_next_to(path)?;
         file.write_all(text.as_bytes())?;
         file.as_file().set_permissions(Permissions::from_mode(mode))?;
         file.as_file().sync_all()?;
@@ -230,7 +230,7 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     replace().map_err(|source| CertsError::Write(path.to_owned(), source))
 }
 
-fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
+fn temp_file_next_to(path: &Path) -> io::Result<NamedTempFile> {
     NamedTempFile::new_in(path.parent().unwrap_or(path))
 }
 

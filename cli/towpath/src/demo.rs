@@ -171,7 +171,7 @@ impl Demo<'_> {
                 () = stop.cancelled() => return self.stopped(),
             }
             self.grow()?;
-            self.look().await?;
+            self.check_progress().await?;
             let done = self.lines.seen() >= self.options.rows;
             if done || shown.is_none_or(|at| at.elapsed() >= show_every) {
                 shown = Some(Instant::now());
@@ -213,7 +213,7 @@ impl Demo<'_> {
         Ok(())
     }
 
-    async fn look(&mut self) -> Result<(), DemoError> {
+    async fn check_progress(&mut self) -> Result<(), DemoError> {
         let before = self.lines.seen();
         self.lines.follow()?;
         if self.lines.seen() > before {

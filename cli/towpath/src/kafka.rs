@@ -11,7 +11,7 @@ use towpath_runtime::clients::KafkaClients;
 use crate::demo::TopicView;
 
 /// The timeout for fetching the topic's end offset.
-const LOOK: Duration = Duration::from_secs(2);
+const END_OFFSET_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BrokerError {
@@ -62,18 +62,18 @@ impl Broker {
     }
 
     /// Returns a record counter for the demo's progress line.
-    pub(crate) fn topic_view(&self, topic: &str) -> Watched {
-        Watched(TopicWatcher::new(&self.bootstrap_servers, topic))
+    pub(crate) fn topic_view(&self, topic: &str) -> TopicCounter {
+        TopicCounter(TopicWatcher::new(&self.bootstrap_servers, topic))
     }
 }
 
 /// Counts the records of a topic.
 #[derive(Debug)]
-pub(crate) struct Watched(TopicWatcher);
+pub(crate) struct TopicCounter(TopicWatcher);
 
 #[async_trait]
-impl TopicView for Watched {
+impl TopicView for TopicCounter {
     async fn records(&self) -> Option<u64> {
-        self.0.end_offset(LOOK).await
+        self.0.end_offset(END_OFFSET_TIMEOUT).await
     }
 }

@@ -65,7 +65,7 @@ struct Entry {
     /// The key exactly as first written, because Kafka Connect compares keys byte by byte.
     key: Vec<u8>,
     /// The parsed key, or `None` if it cannot be parsed. Such an entry is preserved unchanged.
-    meaning: Option<(ConnectorName, SourcePartition)>,
+    parsed_key: Option<(ConnectorName, SourcePartition)>,
     /// `None` once the offset is deleted.
     value: Option<Vec<u8>>,
 }
@@ -75,7 +75,7 @@ pub(crate) struct OffsetFile {
     file: PathBuf,
     entries: Vec<Entry>,
     /// Whether the entries have changed since the file was last read or written.
-    is_behind: bool,
+    is_dirty: bool,
     /// Excludes other processes while the file is open. `None` if locking is not possible.
     lock: Option<File>,
 }
@@ -85,7 +85,7 @@ impl std::fmt::Debug for OffsetFile {
         f.debug_struct("OffsetFile")
             .field("file", &self.file)
             .field("entries", &self.entries.len())
-            .field("is_behind", &self.is_behind)
+            .field("is_dirty", &self.is_dirty)
             .field("lock", &self.lock)
             .finish()
     }
@@ -125,19 +125,19 @@ impl OffsetFile {
             })?
         };
         let entries = entries.into_iter().map(|(key, value)| Entry {
-            meaning: meaning_of(&key),
+            parsed_key: parse_key(&key),
             key,
             value,
         });
         let entries: Vec<Entry> = entries.collect();
-        let unknown = entries.iter().filter(|entry| entry.meaning.is_none()).count();
+        let unknown = entries.iter().filter(|entry| entry.parsed_key.is_none()).count();
         if unknown > 0 {
             tracing::warn!(file = %file.display(), unknown, "keys of the offset file name no connector and partition: ignored");
         }
         Ok(Self {
             file: file.to_owned(),
             entries,
-            is_behind: false,
+            is_dirty: false,
             lock: None,
         })
     }
@@ -149,7 +149,7 @@ impl OffsetFile {
     fn offsets(&self) -> Result<Vec<(ConnectorName, SourcePartition, SourceOffset)>, OffsetFileError> {
         let mut offsets = Vec::new();
         for entry in &self.entries {
-            let (Some((connector, partition)), Some(value)) = (&entry.meaning, &entry.value) else {
+            let (Some((connector, partition)), Some(value)) = (&entry.parsed_key, &entry.value) else {
                 continue;
             };
             let offset = offset_of(value).map_err(|source| OffsetFileError::Offset {
@@ -166,7 +166,7 @@ impl OffsetFile {
     fn put(&mut self, connector: &ConnectorName, offsets: Option<&SourceOffsets>) {
         let mut new: BTreeMap<_, _> = offsets.into_iter().flatten().collect();
         for entry in &mut self.entries {
-            let Some((_, partition)) = entry.meaning.as_ref().filter(|(name, _)| name == connector) else {
+            let Some((_, partition)) = entry.parsed_key.as_ref().filter(|(name, _)| name == connector) else {
                 continue;
             };
             // Keys with different bytes can denote the same partition. Update all of them, so that Kafka Connect finds
@@ -176,16 +176,16 @@ impl OffsetFile {
             new.remove(partition);
             if entry.value.as_deref() != value {
                 entry.value = value.map(<[u8]>::to_vec);
-                self.is_behind = true;
+                self.is_dirty = true;
             }
         }
         for (partition, offset) in new {
             self.entries.push(Entry {
                 key: key_of(connector, partition),
-                meaning: Some((connector.clone(), partition.clone())),
+                parsed_key: Some((connector.clone(), partition.clone())),
                 value: Some(offset.as_str().into()),
             });
-            self.is_behind = true;
+            self.is_dirty = true;
         }
     }
 
@@ -194,14 +194,14 @@ impl OffsetFile {
     /// # Errors
     /// When the file cannot be written. It is then left unchanged.
     fn save(&mut self) -> Result<(), OffsetFileError> {
-        if !self.is_behind {
+        if !self.is_dirty {
             return Ok(());
         }
         self.write().map_err(|source| OffsetFileError::Write {
             file: self.file.clone(),
             source,
         })?;
-        self.is_behind = false;
+        self.is_dirty = false;
         Ok(())
     }
 
@@ -222,7 +222,7 @@ impl OffsetFile {
 }
 
 /// Parses a key of the form `["connector",{partition}]`. The partition may be null.
-fn meaning_of(key: &[u8]) -> Option<(ConnectorName, SourcePartition)> {
+fn parse_key(key: &[u8]) -> Option<(ConnectorName, SourcePartition)> {
     let (connector, partition) = serde_json::from_slice::<(ConnectorName, &RawValue)>(key).ok()?;
     Some((connector, SourcePartition::parse(partition.get()).ok()?))
 }

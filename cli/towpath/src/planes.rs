@@ -11,7 +11,7 @@ use towpath_transport::{Authority, AuthorityError, Dialer, Protection, Subject};
 use towpath_worker::{RunningWorker, Worker, WorkerError, WorkerSettings};
 
 /// How long the worker may take to register.
-const REGISTRATION: Duration = Duration::from_secs(10);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlanesError {
@@ -19,7 +19,7 @@ pub(crate) enum PlanesError {
     ControlPlane(#[from] StartError),
     #[error("the worker cannot start")]
     Worker(#[from] WorkerError),
-    #[error("the worker did not register with its control plane within {} s", REGISTRATION.as_secs())]
+    #[error("the worker did not register with its control plane within {} s", REGISTRATION_TIMEOUT.as_secs())]
     NotRegistered,
     #[error("the connection between the planes cannot be secured")]
     Tls(#[from] AuthorityError),
@@ -81,7 +81,7 @@ impl Planes {
             clients: options.clients,
         };
         let mut worker = worker.start()?;
-        if tokio::time::timeout(REGISTRATION, worker.wait_registered())
+        if tokio::time::timeout(REGISTRATION_TIMEOUT, worker.wait_registered())
             .await
             .is_err()
         {

@@ -24,9 +24,9 @@ use crate::planes::{Planes, PlanesError, PlanesOptions};
 use crate::printer::Printer;
 
 /// How long a connector may take to start before it counts as failed.
-const CONNECTOR_START: Duration = Duration::from_secs(90);
+const CONNECTOR_START_TIMEOUT: Duration = Duration::from_secs(90);
 /// How often to poll the state of a starting connector.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const EXIT_NOT_BUILT: u8 = 2;
 const EXIT_NOT_STARTED: u8 = 3;
 
@@ -167,12 +167,12 @@ async fn create(
     let target = connector.initial_state.unwrap_or(TargetState::Running);
     api.create(&connector.name, (&connector.config).into(), target)
         .await?;
-    let deadline = tokio::time::Instant::now() + CONNECTOR_START;
+    let deadline = tokio::time::Instant::now() + CONNECTOR_START_TIMEOUT;
     while !api.has_started(&connector.name).await? {
         if tokio::time::Instant::now() > deadline {
-            return Err(format!("it did not start within {} s", CONNECTOR_START.as_secs()).into());
+            return Err(format!("it did not start within {} s", CONNECTOR_START_TIMEOUT.as_secs()).into());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(connector.name)
 }

@@ -18,7 +18,7 @@ const MAX_HEADER_BYTES: usize = 4_096;
 
 /// How much the revision of a restored state is raised: more changes than a cluster makes in its lifetime. All new
 /// epochs are then higher than any that the old cluster issued after the backup.
-const REVISIONS_BETWEEN_LIVES: u64 = 1 << 40;
+const RESTORE_REVISION_GAP: u64 = 1 << 40;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Header {
@@ -106,7 +106,7 @@ impl ClusterState {
     #[must_use]
     pub fn reborn(mut self) -> Self {
         let tables = &mut self.tables;
-        tables.revision = Revision(tables.revision.get().saturating_add(REVISIONS_BETWEEN_LIVES));
+        tables.revision = Revision(tables.revision.get().saturating_add(RESTORE_REVISION_GAP));
         let epoch = Epoch(tables.revision.get());
         tables.workers.clear();
         tables.leaving.clear();
@@ -119,7 +119,7 @@ impl ClusterState {
                 forget_holder(unit, epoch);
             }
         }
-        self.index = Index::of(&self.tables);
+        self.index = Index::from_tables(&self.tables);
         self
     }
 }

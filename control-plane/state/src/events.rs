@@ -20,11 +20,11 @@ pub const MAX_EVENTS_PER_CONNECTOR: usize = 100;
 pub const MAX_EVENT_BYTES: usize = 4 * 1024 * 1024;
 
 /// Identical events for tasks of one connector are merged if they occur within this window.
-const TOGETHER_MS: u64 = 10_000;
+const MERGE_WINDOW_MS: u64 = 10_000;
 /// The maximum number of tasks in one merged event, which bounds its size.
 const MAX_TASKS: usize = 100;
 /// The estimated size of an event without its strings.
-const FRAME_BYTES: usize = 200;
+const EVENT_OVERHEAD_BYTES: usize = 200;
 
 /// Metadata stored next to a command in the Raft log: when it was proposed and by whom. It is used only for events and
 /// the configuration history.
@@ -133,7 +133,7 @@ impl EventKind {
     }
 
     /// Whether this kind of event is a user action, as opposed to one that the cluster triggers.
-    fn is_asked_for(self) -> bool {
+    fn is_user_action(self) -> bool {
         match self {
             Self::Created
             | Self::Changed
@@ -220,9 +220,10 @@ impl Event {
     fn bytes(&self) -> usize {
         let caller = |by: &Arc<Caller>| [&by.user, &by.client, &by.address].map(text_bytes).iter().sum();
         let changes = self.changes.iter();
-        let changes = changes
-            .map(|one| FRAME_BYTES / 4 + one.key.len() + text_bytes(&one.before) + text_bytes(&one.after));
-        FRAME_BYTES
+        let changes = changes.map(|one| {
+            EVENT_OVERHEAD_BYTES / 4 + one.key.len() + text_bytes(&one.before) + text_bytes(&one.after)
+        });
+        EVENT_OVERHEAD_BYTES
             + self.tasks.len() * size_of::<TaskNumber>()
             + self.connector.as_ref().map_or(0, |name| name.as_str().len())
             + [&self.worker, &self.from_worker, &self.reason]
@@ -241,7 +242,7 @@ impl Event {
     }
 
     /// Whether this event repeats the `earlier` action by the same caller.
-    fn is_asked_again(&self, earlier: &Self) -> bool {
+    fn repeats_action(&self, earlier: &Self) -> bool {
         self.is_alike(earlier)
             && self.tasks == earlier.tasks
             && self.by == earlier.by
@@ -264,7 +265,7 @@ impl Event {
             // Messages often contain a time or an offset, so treat a different reason as a repeat and keep the latest.
             return Some(Follows::Again);
         }
-        let is_close = self.at_ms.saturating_sub(earlier.at_ms) <= TOGETHER_MS;
+        let is_close = self.at_ms.saturating_sub(earlier.at_ms) <= MERGE_WINDOW_MS;
         let joins = !is_known && is_same_reason && is_close && earlier.tasks.len() < MAX_TASKS;
         joins.then_some(Follows::Joins)
     }
@@ -301,8 +302,8 @@ enum Follows {
 /// The event log. Only the events are persisted; the indexes are rebuilt from them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Events {
-    asked_for: Lane,
-    by_itself: Lane,
+    user_actions: Lane,
+    automatic: Lane,
 }
 
 /// One half of the event log: either user actions or automatic events.
@@ -311,7 +312,7 @@ struct Lane {
     /// Events by number. They are in an `Arc` because the state is cloned for each snapshot.
     events: BTreeMap<u64, Arc<Event>>,
     /// The event numbers of each connector, in ascending order. The key `None` holds worker events.
-    of: BTreeMap<Option<ConnectorName>, VecDeque<u64>>,
+    by_connector: BTreeMap<Option<ConnectorName>, VecDeque<u64>>,
     bytes: usize,
 }
 
@@ -322,18 +323,18 @@ impl Events {
 
     /// Returns the number of the newest event, or 0 if there is none.
     pub(crate) fn last(&self) -> u64 {
-        self.asked_for.last().max(self.by_itself.last())
+        self.user_actions.last().max(self.automatic.last())
     }
 
     pub(crate) fn add(&mut self, mut event: Event) {
         event.number = self.last() + 1;
         // Do not merge across a user action: after one, a repeated event is reported separately.
-        let asked_last = self.asked_for.newest_of(&event.connector);
+        let asked_last = self.user_actions.newest_of(&event.connector);
         let lane = self.lane(event.kind);
-        let earlier = if event.kind.is_asked_for() {
+        let earlier = if event.kind.is_user_action() {
             let newest = asked_last.and_then(|number| lane.events.get(&number));
             newest
-                .filter(|earlier| event.is_asked_again(earlier))
+                .filter(|earlier| event.repeats_action(earlier))
                 .map(|earlier| (earlier.number, Follows::Again))
         } else {
             lane.followed_by(&event, asked_last.unwrap_or_default())
@@ -347,30 +348,34 @@ impl Events {
     }
 
     fn lane(&mut self, kind: EventKind) -> &mut Lane {
-        if kind.is_asked_for() {
-            &mut self.asked_for
+        if kind.is_user_action() {
+            &mut self.user_actions
         } else {
-            &mut self.by_itself
+            &mut self.automatic
         }
     }
 
     /// Returns all events, ordered by number.
     pub(crate) fn all(&self) -> Vec<&Arc<Event>> {
         in_order(
-            self.asked_for
+            self.user_actions
                 .events
                 .values()
-                .chain(self.by_itself.events.values()),
+                .chain(self.automatic.events.values()),
         )
     }
 
     /// Returns the events of one connector, ordered by number.
-    pub(crate) fn of(&self, connector: &ConnectorName) -> Vec<&Arc<Event>> {
+    pub(crate) fn for_connector(&self, connector: &ConnectorName) -> Vec<&Arc<Event>> {
         let connector = Some(connector.clone());
-        in_order([&self.asked_for, &self.by_itself].into_iter().flat_map(|lane| {
-            let numbers = lane.of.get(&connector).into_iter().flatten();
-            numbers.filter_map(|number| lane.events.get(number))
-        }))
+        in_order(
+            [&self.user_actions, &self.automatic]
+                .into_iter()
+                .flat_map(|lane| {
+                    let numbers = lane.by_connector.get(&connector).into_iter().flatten();
+                    numbers.filter_map(|number| lane.events.get(number))
+                }),
+        )
     }
 }
 
@@ -386,19 +391,19 @@ impl Lane {
     }
 
     fn newest_of(&self, connector: &Option<ConnectorName>) -> Option<u64> {
-        self.of.get(connector)?.back().copied()
+        self.by_connector.get(connector)?.back().copied()
     }
 
     /// Finds the connector's newest event after number `since` with which `event` can be merged.
     fn followed_by(&self, event: &Event, since: u64) -> Option<(u64, Follows)> {
-        let own = self.of.get(&event.connector)?.iter().rev();
+        let own = self.by_connector.get(&event.connector)?.iter().rev();
         own.take_while(|number| **number > since)
             .find_map(|number| Some((*number, event.follows(self.events.get(number)?)?)))
     }
 
     fn put(&mut self, event: Event) {
         self.bytes += event.bytes();
-        let own = self.of.entry(event.connector.clone()).or_default();
+        let own = self.by_connector.entry(event.connector.clone()).or_default();
         own.push_back(event.number);
         let surplus = (own.len() > MAX_EVENTS_PER_CONNECTOR / 2).then(|| own.front().copied());
         self.events.insert(event.number, Arc::new(event));
@@ -415,10 +420,10 @@ impl Lane {
     fn take(&mut self, number: u64) -> Option<Arc<Event>> {
         let event = self.events.remove(&number)?;
         self.bytes -= event.bytes();
-        if let Some(own) = self.of.get_mut(&event.connector) {
+        if let Some(own) = self.by_connector.get_mut(&event.connector) {
             own.retain(|known| *known != number);
             if own.is_empty() {
-                self.of.remove(&event.connector);
+                self.by_connector.remove(&event.connector);
             }
         }
         Some(event)
@@ -449,7 +454,12 @@ impl ClusterState {
 
     /// Returns the events of a connector, oldest first. The connector may have been deleted.
     pub fn events_of(&self, connector: &ConnectorName) -> Vec<Arc<Event>> {
-        self.tables.events.of(connector).into_iter().cloned().collect()
+        self.tables
+            .events
+            .for_connector(connector)
+            .into_iter()
+            .cloned()
+            .collect()
     }
 
     /// Returns the number of the newest event, or 0 if there is none. It can increase without a new revision.

@@ -10,12 +10,12 @@ use crate::state::Tables;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Index {
-    workers: BTreeMap<WorkerId, Shelf>,
+    workers: BTreeMap<WorkerId, WorkerUnits>,
     pub(crate) layout: Revision,
 }
 
 #[derive(Debug, Clone, Default)]
-struct Shelf {
+struct WorkerUnits {
     held: BTreeSet<UnitId>,
     leaving: BTreeSet<UnitId>,
     /// The revision at which this worker's assignment last changed.
@@ -25,7 +25,7 @@ struct Shelf {
 static NO_UNITS: BTreeSet<UnitId> = BTreeSet::new();
 
 impl Index {
-    pub(crate) fn of(tables: &Tables) -> Self {
+    pub(crate) fn from_tables(tables: &Tables) -> Self {
         let mut index = Self {
             workers: BTreeMap::new(),
             layout: tables.revision,
@@ -50,21 +50,21 @@ impl Index {
     }
 
     pub(crate) fn held(&self, worker: &WorkerId) -> &BTreeSet<UnitId> {
-        self.workers.get(worker).map_or(&NO_UNITS, |shelf| &shelf.held)
+        self.workers.get(worker).map_or(&NO_UNITS, |units| &units.held)
     }
 
     pub(crate) fn leaving(&self, worker: &WorkerId) -> &BTreeSet<UnitId> {
-        self.workers.get(worker).map_or(&NO_UNITS, |shelf| &shelf.leaving)
+        self.workers.get(worker).map_or(&NO_UNITS, |units| &units.leaving)
     }
 
     pub(crate) fn changed(&self, worker: &WorkerId) -> Revision {
         self.workers
             .get(worker)
-            .map_or(Revision(0), |shelf| shelf.changed)
+            .map_or(Revision(0), |units| units.changed)
     }
 
     pub(crate) fn touch(&mut self, worker: &WorkerId, at: Revision) {
-        self.shelf(worker, at);
+        self.units(worker, at);
     }
 
     /// Marks the assignment as changed for every worker that holds a unit of this connector.
@@ -76,33 +76,33 @@ impl Index {
     }
 
     pub(crate) fn add_held(&mut self, worker: &WorkerId, unit: UnitId, at: Revision) {
-        self.shelf(worker, at).held.insert(unit);
+        self.units(worker, at).held.insert(unit);
     }
 
     pub(crate) fn remove_held(&mut self, worker: &WorkerId, unit: &UnitId, at: Revision) {
-        self.shelf(worker, at).held.remove(unit);
+        self.units(worker, at).held.remove(unit);
     }
 
     pub(crate) fn add_leaving(&mut self, worker: &WorkerId, unit: UnitId, at: Revision) {
-        self.shelf(worker, at).leaving.insert(unit);
+        self.units(worker, at).leaving.insert(unit);
     }
 
     pub(crate) fn remove_leaving(&mut self, worker: &WorkerId, unit: &UnitId, at: Revision) {
-        self.shelf(worker, at).leaving.remove(unit);
+        self.units(worker, at).leaving.remove(unit);
     }
 
     /// Returns the units that the worker held, and those it had yet to release.
     pub(crate) fn remove_worker(&mut self, worker: &WorkerId) -> (BTreeSet<UnitId>, BTreeSet<UnitId>) {
-        let shelf = self.workers.remove(worker).unwrap_or_default();
-        (shelf.held, shelf.leaving)
+        let units = self.workers.remove(worker).unwrap_or_default();
+        (units.held, units.leaving)
     }
 
-    fn shelf(&mut self, worker: &WorkerId, at: Revision) -> &mut Shelf {
+    fn units(&mut self, worker: &WorkerId, at: Revision) -> &mut WorkerUnits {
         if !self.workers.contains_key(worker) {
-            self.workers.insert(worker.clone(), Shelf::default());
+            self.workers.insert(worker.clone(), WorkerUnits::default());
         }
-        let shelf = self.workers.get_mut(worker).expect("inserted above");
-        shelf.changed = at;
-        shelf
+        let units = self.workers.get_mut(worker).expect("inserted above");
+        units.changed = at;
+        units
     }
 }

@@ -33,7 +33,7 @@ impl KafkaOffsets {
         }
     }
 
-    pub(crate) fn are_in(&mut self, topics: &[String]) -> bool {
+    pub(crate) fn set_topics(&mut self, topics: &[String]) -> bool {
         let is_other = self.topics != topics;
         if is_other {
             self.topics = topics.to_vec();
@@ -41,7 +41,7 @@ impl KafkaOffsets {
         is_other
     }
 
-    pub(crate) fn has_task(&mut self, number: TaskNumber) -> bool {
+    pub(crate) fn record_task(&mut self, number: TaskNumber) -> bool {
         let is_more = self.tasks <= number.get();
         if is_more {
             self.tasks = number.get().saturating_add(1);
@@ -49,7 +49,7 @@ impl KafkaOffsets {
         is_more
     }
 
-    pub(crate) fn changed_here<'a>(
+    pub(crate) fn mark_newer_here<'a>(
         &mut self,
         partitions: impl Iterator<Item = &'a SourcePartition>,
         epoch: Epoch,
@@ -61,7 +61,7 @@ impl KafkaOffsets {
         changed
     }
 
-    pub(crate) fn changed_there<'a>(
+    pub(crate) fn clear_newer_here<'a>(
         &mut self,
         partitions: impl Iterator<Item = &'a SourcePartition>,
     ) -> bool {

@@ -112,7 +112,7 @@ impl ClusterState {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let tables: Tables = persisted::decode(bytes, "snapshot of the cluster state")?;
-        let index = Index::of(&tables);
+        let index = Index::from_tables(&tables);
         Ok(Self { tables, index })
     }
 

@@ -11,7 +11,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 const SHORT_WAIT: Duration = Duration::from_millis(20);
 
 /// Lets another thread run the tasks of this one while `wait` blocks.
-pub(crate) fn step_aside<T>(wait: impl FnOnce() -> T) -> T {
+pub(crate) fn run_blocking<T>(wait: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),
         _ => wait(),
@@ -52,7 +52,7 @@ fn until_ready(mut call: impl FnMut() -> io::Result<usize>) -> io::Result<usize>
         .as_ref()
         .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     {
-        outcome = step_aside(&mut call);
+        outcome = run_blocking(&mut call);
     }
     outcome
 }

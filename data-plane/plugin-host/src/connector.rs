@@ -15,12 +15,12 @@ use towpath_runtime::plugin::interned;
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{self, Frame, Link};
-use crate::messages::{Config, FromHost, ToHost, Wanted};
+use crate::messages::{Config, FromHost, PluginSpec, ToHost};
 use crate::sink::{HostedSinkTask, Sink};
 use crate::source::{HostedSourceTask, Source};
 
 /// A request to a running connector.
-enum Question {
+enum Request {
     TaskConfigs(usize, oneshot::Sender<Result<TaskConfigs>>),
     Stop(oneshot::Sender<()>),
 }
@@ -33,10 +33,10 @@ struct TaskConfigs {
 /// A proxy for a connector in the side process. `K` is [`Source`] or [`Sink`].
 pub(crate) struct HostedConnector<K> {
     plugin: HostedPlugin,
-    questions: Option<mpsc::Sender<Question>>,
+    questions: Option<mpsc::Sender<Request>>,
     /// The background task that serves the connection, because the connector can send a message at any time. Aborted on
     /// drop.
-    talk: JoinSet<()>,
+    relay: JoinSet<()>,
     task_class: OnceLock<&'static str>,
     kind: PhantomData<K>,
 }
@@ -46,7 +46,7 @@ impl<K> HostedConnector<K> {
         Self {
             plugin,
             questions: None,
-            talk: JoinSet::new(),
+            relay: JoinSet::new(),
             task_class: OnceLock::new(),
             kind: PhantomData,
         }
@@ -54,19 +54,19 @@ impl<K> HostedConnector<K> {
 
     async fn begin(&mut self, context: ConnectorContext, config: &ConfigMap) -> Result<()> {
         let name = context.name().to_owned();
-        self.plugin = self.plugin.of_connector(&name, config);
-        let wanted = Wanted::new(&self.plugin, &name, config);
+        self.plugin = self.plugin.for_connector(&name, config);
+        let wanted = PluginSpec::new(&self.plugin, &name, config);
         let mut link = self.plugin.host.open(&ToHost::StartConnector(wanted)).await?;
         loop {
             match next(&mut link).await? {
                 FromHost::Started { .. } => break,
                 FromHost::Error(thrown) => return Err(failure::thrown(thrown)),
-                event => heed(event, &context, &mut link).await,
+                event => handle_event(event, &context, &mut link).await,
             }
         }
         let (sender, questions) = mpsc::channel(1);
         self.questions = Some(sender);
-        self.talk.spawn(talk(link, questions, context));
+        self.relay.spawn(relay(link, questions, context));
         Ok(())
     }
 
@@ -74,7 +74,7 @@ impl<K> HostedConnector<K> {
         let (sender, answer) = oneshot::channel();
         let ended = || ConnectorError::retriable("the process that runs the connector has ended");
         let questions = self.questions.as_ref().ok_or_else(ended)?;
-        let question = Question::TaskConfigs(max_tasks, sender);
+        let question = Request::TaskConfigs(max_tasks, sender);
         questions.send(question).await.map_err(|_| ended())?;
         let TaskConfigs { task_class, configs } = answer.await.map_err(|_| ended())??;
         self.task_class.get_or_init(|| interned(&task_class));
@@ -84,16 +84,16 @@ impl<K> HostedConnector<K> {
     async fn end(&mut self) {
         if let Some(questions) = self.questions.take() {
             let (sender, stopped) = oneshot::channel();
-            if questions.send(Question::Stop(sender)).await.is_ok() {
+            if questions.send(Request::Stop(sender)).await.is_ok() {
                 // An error means that the process has exited, so the connector has stopped too.
                 stopped.await.ok();
             }
         }
-        self.talk.shutdown().await;
+        self.relay.shutdown().await;
     }
 
     async fn alter(&self, config: &ConfigMap, offsets: serde_json::Value) -> Result<bool> {
-        let wanted = Wanted::new(&self.plugin, &self.plugin.class, config);
+        let wanted = PluginSpec::new(&self.plugin, &self.plugin.class, config);
         match self.ask(&ToHost::AlterOffsets { wanted, offsets }).await? {
             FromHost::OffsetsAltered { done } => Ok(done),
             other => Err(failure::unexpected(&other)),
@@ -103,9 +103,9 @@ impl<K> HostedConnector<K> {
     /// Returns whether the connector supports exactly-once delivery, and whether its tasks can define transaction
     /// boundaries. The runtime calls this on a thread that may block.
     fn exactly_once(&self, config: &ConfigMap) -> Result<(Option<bool>, bool)> {
-        let wanted = Wanted::new(&self.plugin, &self.plugin.class, config);
+        let wanted = PluginSpec::new(&self.plugin, &self.plugin.class, config);
         let mut stream = self.plugin.host.open_blocking()?;
-        match link::ask(&mut stream, &ToHost::ExactlyOnce(wanted)).map_err(failure::away)? {
+        match link::ask(&mut stream, &ToHost::ExactlyOnce(wanted)).map_err(failure::unreachable)? {
             Frame::Message(FromHost::ExactlyOnce {
                 is_supported,
                 defines_transactions,
@@ -131,24 +131,24 @@ impl<K> HostedConnector<K> {
 
 /// Reads the next message from a connection that carries no records.
 async fn next(link: &mut Link) -> Result<FromHost> {
-    match link.next().await.map_err(failure::gone)? {
+    match link.next().await.map_err(failure::process_exited)? {
         Frame::Message(message) => Ok(message),
         Frame::Records(_) => Err(ConnectorError::bug("a connector has sent records")),
     }
 }
 
 /// Relays messages between the runtime and a running connector, until either side ends.
-async fn talk(mut link: Link, mut questions: mpsc::Receiver<Question>, context: ConnectorContext) {
+async fn relay(mut link: Link, mut questions: mpsc::Receiver<Request>, context: ConnectorContext) {
     let mut asked = None;
     loop {
         tokio::select! {
             question = questions.recv(), if asked.is_none() => match question {
-                Some(Question::TaskConfigs(max_tasks, answer)) => {
-                    link.say(&ToHost::TaskConfigs { max_tasks });
+                Some(Request::TaskConfigs(max_tasks, answer)) => {
+                    link.send(&ToHost::TaskConfigs { max_tasks });
                     asked = Some(answer);
                 }
-                Some(Question::Stop(stopped)) => {
-                    link.say(&ToHost::Stop);
+                Some(Request::Stop(stopped)) => {
+                    link.send(&ToHost::Stop);
                     until_stopped(&mut link, &context).await;
                     // The caller may have stopped waiting.
                     stopped.send(()).ok();
@@ -162,7 +162,7 @@ async fn talk(mut link: Link, mut questions: mpsc::Receiver<Question>, context: 
                     answer(&mut asked, Ok(TaskConfigs { task_class, configs }));
                 }
                 Ok(FromHost::Error(thrown)) => answer(&mut asked, Err(failure::thrown(thrown))),
-                Ok(event) => heed(event, &context, &mut link).await,
+                Ok(event) => handle_event(event, &context, &mut link).await,
                 Err(error) => return context.raise_error(error),
             },
         }
@@ -180,20 +180,20 @@ async fn until_stopped(link: &mut Link, context: &ConnectorContext) {
     loop {
         match next(link).await {
             Ok(FromHost::Stopped) | Err(_) => return,
-            Ok(question @ FromHost::ReadOffsets { .. }) => heed(question, context, link).await,
+            Ok(question @ FromHost::ReadOffsets { .. }) => handle_event(question, context, link).await,
             Ok(_) => {}
         }
     }
 }
 
-async fn heed(event: FromHost, context: &ConnectorContext, link: &mut Link) {
+async fn handle_event(event: FromHost, context: &ConnectorContext, link: &mut Link) {
     match event {
         FromHost::ReadOffsets { partitions } => {
             let found = match context.offset_reader() {
                 Some(reader) => reader.offsets(&partitions).await,
                 None => Err(ConnectorError::external("a sink has no source offsets")),
             };
-            link.say(&found.map_or_else(ToHost::unanswered, |offsets| ToHost::Offsets { offsets }));
+            link.send(&found.map_or_else(ToHost::unanswered, |offsets| ToHost::Offsets { offsets }));
         }
         FromHost::Reconfigure => context.request_task_reconfiguration(),
         FromHost::RaiseError { error } => context.raise_error(failure::thrown(error)),

@@ -6,7 +6,7 @@ use towpath_connect::{ConfigDef, ConfigKey, Importance, Width};
 use crate::messages::DescribedKey;
 
 /// Builds a plugin's `ConfigDef`. Values are validated in the plugin's own process.
-pub(crate) fn of(keys: Vec<DescribedKey>) -> ConfigDef {
+pub(crate) fn config_def(keys: Vec<DescribedKey>) -> ConfigDef {
     keys.into_iter()
         .map(key)
         .fold(ConfigDef::new(), ConfigDef::define)

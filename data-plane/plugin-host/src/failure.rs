@@ -75,13 +75,13 @@ fn text(cause: ThrownCause, kind: ErrorKind, place: Option<String>) -> String {
 }
 
 /// The error for a process that exited while the plugin was running. The plugin restarts from its committed offsets.
-pub(crate) fn gone(cause: LinkError) -> ConnectorError {
+pub(crate) fn process_exited(cause: LinkError) -> ConnectorError {
     ConnectorError::external("the process that runs the plugin has ended")
         .with_source(Interruption(cause.to_string()))
 }
 
 /// The retriable error for a process that cannot be reached yet.
-pub(crate) fn away(cause: impl std::error::Error + Send + Sync + 'static) -> ConnectorError {
+pub(crate) fn unreachable(cause: impl std::error::Error + Send + Sync + 'static) -> ConnectorError {
     ConnectorError::retriable("the process that runs the plugin cannot be reached").with_source(cause)
 }
 

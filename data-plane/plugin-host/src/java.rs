@@ -48,7 +48,7 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
         return hosted;
     }
     let asked = program(file, path).and_then(|program| {
-        Host::ask(program).map_err(|error| {
+        Host::discover(program).map_err(|error| {
             format!(
                 "{}. A Java runtime of version 17 or newer has to be there: install one, or name its folder with \
                  `java.home` in the worker's file. If there is one, check `java.options`; the worker's log has what \

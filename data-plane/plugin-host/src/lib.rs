@@ -95,7 +95,7 @@ impl Hosted {
             };
             match constructor(&hosted, plugin.kind) {
                 Some(constructor) => {
-                    let definition = definition::of(plugin.config);
+                    let definition = definition::config_def(plugin.config);
                     let config_def = move || definition.clone();
                     let installed =
                         InstalledPlugin::new(&plugin.class, &plugin.version, config_def, constructor);
@@ -157,9 +157,9 @@ struct HostedPlugin {
 
 impl HostedPlugin {
     /// Returns this plugin bound to the connector's host, which may be a dedicated process.
-    fn of_connector(&self, name: &str, config: &ConfigMap) -> Self {
+    fn for_connector(&self, name: &str, config: &ConfigMap) -> Self {
         Self {
-            host: self.host.of_connector(name, config),
+            host: self.host.for_connector(name, config),
             ..self.clone()
         }
     }

@@ -76,13 +76,13 @@ impl Link {
     }
 
     /// Queues a message and writes as much as the socket accepts. The rest is written while waiting for the next frame.
-    pub(crate) fn say(&mut self, message: &ToHost<'_>) {
+    pub(crate) fn send(&mut self, message: &ToHost<'_>) {
         put_message(&mut self.outgoing, message);
         self.send_some();
     }
 
-    /// Like [`Link::say`], but for a frame of records.
-    pub(crate) fn say_records(&mut self, write: impl FnOnce(&mut BytesMut)) {
+    /// Like [`Link::send`], but for a frame of records.
+    pub(crate) fn send_records(&mut self, write: impl FnOnce(&mut BytesMut)) {
         put_records(&mut self.outgoing, write);
         self.send_some();
     }

@@ -52,7 +52,7 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
         folder: Some(folder.to_owned()),
         stuck_after: None,
     };
-    match Host::ask(program) {
+    match Host::discover(program) {
         Ok((host, plugins)) => hosted.add(host, plugins, Language::Other),
         Err(error) => {
             warn!(error = %Chain(&error), folder = %shown, "the plugins of this folder cannot be used");

@@ -48,23 +48,23 @@ pub(crate) enum ToHost<'a> {
     },
     Validate {
         #[serde(flatten)]
-        wanted: Wanted<'a>,
+        wanted: PluginSpec<'a>,
         /// The prefix of the plugin's keys in the connector configuration.
         prefix: &'a str,
     },
-    ExactlyOnce(Wanted<'a>),
+    ExactlyOnce(PluginSpec<'a>),
     AlterOffsets {
         #[serde(flatten)]
-        wanted: Wanted<'a>,
+        wanted: PluginSpec<'a>,
         offsets: serde_json::Value,
     },
-    StartConnector(Wanted<'a>),
+    StartConnector(PluginSpec<'a>),
     TaskConfigs {
         max_tasks: usize,
     },
     StartSourceTask {
         #[serde(flatten)]
-        wanted: Wanted<'a>,
+        wanted: PluginSpec<'a>,
         /// Whether the task may define transaction boundaries.
         defines_transactions: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -87,13 +87,13 @@ pub(crate) enum ToHost<'a> {
     },
     StartSinkTask {
         #[serde(flatten)]
-        wanted: Wanted<'a>,
+        wanted: PluginSpec<'a>,
         reports_errors: bool,
         tolerates_errors: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
         pipeline: Option<&'a PipelineLink>,
     },
-    StartConfigProvider(Wanted<'a>),
+    StartConfigProvider(PluginSpec<'a>),
     GetValues {
         path: &'a str,
         keys: &'a BTreeSet<&'a str>,
@@ -101,13 +101,13 @@ pub(crate) enum ToHost<'a> {
     /// Starts a single transformation, predicate or converter for one task.
     StartPart {
         #[serde(flatten)]
-        wanted: Wanted<'a>,
+        wanted: PluginSpec<'a>,
         kind: HostedKind,
     },
     /// Starts all transforms and converters of one task. Only for a host that lists its plugins with `runs_stages`.
     StartStages {
         #[serde(flatten)]
-        wanted: Wanted<'a>,
+        wanted: PluginSpec<'a>,
         /// Whether the connector is a source or a sink.
         kind: HostedKind,
         pipeline: &'a PipelineLink,
@@ -163,7 +163,7 @@ impl ToHost<'_> {
 
 /// The plugin and configuration named in the first message of a connection.
 #[derive(Debug, Serialize)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct PluginSpec<'a> {
     class: &'a str,
     version: &'a str,
     /// The name to use in log lines.
@@ -171,7 +171,7 @@ pub(crate) struct Wanted<'a> {
     config: Config,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> PluginSpec<'a> {
     pub(crate) fn new(plugin: &'a crate::HostedPlugin, name: &'a str, config: &ConfigMap) -> Self {
         Self {
             class: &plugin.class,
@@ -347,7 +347,7 @@ pub(crate) struct KnownPlugin {
 }
 
 impl KnownPlugin {
-    pub(crate) fn of(plugin: &DescribedPlugin) -> Option<Self> {
+    pub(crate) fn from_described(plugin: &DescribedPlugin) -> Option<Self> {
         Some(Self {
             class: plugin.class.clone(),
             version: plugin.version.clone(),

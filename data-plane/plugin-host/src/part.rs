@@ -14,7 +14,7 @@ use towpath_connect::{
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{self, Frame, LinkError};
-use crate::messages::{FromHost, HostedKind, ToHost, Wanted};
+use crate::messages::{FromHost, HostedKind, PluginSpec, ToHost};
 use crate::records::SinkRecordWriter;
 use crate::round_trip::{RoundTrips, crashes_again, unreachable_process};
 
@@ -47,7 +47,7 @@ impl Part {
     fn run(&self) -> Result<RoundTrips> {
         let mut running = RoundTrips::open(&self.plugin.host, SinkRecordWriter::default())?;
         let first = ToHost::StartPart {
-            wanted: Wanted::new(&self.plugin, &self.plugin.class, &self.config),
+            wanted: PluginSpec::new(&self.plugin, &self.plugin.class, &self.config),
             kind: self.kind,
         };
         link::put_message(&mut running.outgoing, &first);

@@ -33,7 +33,7 @@ struct Stamp {
 
 impl Contents {
     /// Scans the path, following symbolic links and entering each directory once. Unreadable entries are skipped.
-    pub(crate) fn of(plugin_path: &str) -> Self {
+    pub(crate) fn scan(plugin_path: &str) -> Self {
         let mut waiting: BTreeSet<PathBuf> = entries(plugin_path).map(PathBuf::from).collect();
         let (mut files, mut entered) = (BTreeMap::new(), BTreeSet::new());
         while let Some(path) = waiting.pop_first() {
@@ -111,7 +111,7 @@ mod tests {
         }
         let path = ["missing", "path", "single.jar"].map(|name| at(name).display().to_string());
         assert_eq!(
-            Contents::of(&path.join(" ,, ")).jars(),
+            Contents::scan(&path.join(" ,, ")).jars(),
             ["path/a/b/c/d/e/deep.JAR", "path/link/linked.zip", "single.jar"].map(at)
         );
     }

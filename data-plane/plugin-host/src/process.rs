@@ -25,13 +25,13 @@ use tracing::{info, warn};
 pub(crate) use self::exit::Exit;
 use self::ports::PortLease;
 pub(crate) use self::ports::opens_port;
-use crate::blocking::step_aside;
+use crate::blocking::run_blocking;
 use crate::failure;
 use crate::link::{self, Frame, Link, LinkError};
 use crate::messages::{DescribedPlugin, FromHost, KnownPlugin, PROTOCOL, ToHost};
 
 /// The startup timeout, long enough to load all plugins on a busy machine.
-const START: Duration = Duration::from_secs(180);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How to start a side process.
 #[derive(Clone, Debug)]
@@ -146,9 +146,9 @@ impl Drop for SocketFolder {
 
 impl Host {
     /// Runs the program briefly to list its plugins. It is started again when a plugin is needed.
-    pub(crate) fn ask(mut program: Program) -> Result<(Self, Vec<DescribedPlugin>), HostError> {
+    pub(crate) fn discover(mut program: Program) -> Result<(Self, Vec<DescribedPlugin>), HostError> {
         let (_process, plugins) = Process::start(&program.with_options(program.quick_options))?;
-        program.known = plugins.iter().filter_map(KnownPlugin::of).collect();
+        program.known = plugins.iter().filter_map(KnownPlugin::from_described).collect();
         Ok((Self::new(program), plugins))
     }
 
@@ -161,7 +161,7 @@ impl Host {
     }
 
     /// Returns the host for a connector's units: this shared one, or a dedicated one with `java.host=own`.
-    pub(crate) fn of_connector(self: &Arc<Self>, name: &str, config: &ConfigMap) -> Arc<Self> {
+    pub(crate) fn for_connector(self: &Arc<Self>, name: &str, config: &ConfigMap) -> Arc<Self> {
         if config.get(JAVA_HOST).map(str::trim) != Some("own") {
             return Arc::clone(self);
         }
@@ -187,8 +187,8 @@ impl Host {
     pub(crate) async fn open(&self, first: &ToHost<'_>) -> Result<Link> {
         let process = self.process().await?;
         let stream = tokio::net::UnixStream::connect(process.folder.socket()).await;
-        let mut link = Link::new(stream.map_err(failure::away)?, process.exit.clone());
-        link.say(first);
+        let mut link = Link::new(stream.map_err(failure::unreachable)?, process.exit.clone());
+        link.send(first);
         Ok(link)
     }
 
@@ -201,12 +201,12 @@ impl Host {
         let process = std::thread::scope(|scope| {
             let started = scope.spawn(|| {
                 let runtime = tokio::runtime::Builder::new_current_thread().build();
-                runtime.map_err(failure::away)?.block_on(self.process())
+                runtime.map_err(failure::unreachable)?.block_on(self.process())
             });
-            step_aside(|| started.join())
+            run_blocking(|| started.join())
                 .map_err(|_panicked| ConnectorError::bug("the start of a process panicked"))?
         })?;
-        UnixStream::connect(process.folder.socket()).map_err(failure::away)
+        UnixStream::connect(process.folder.socket()).map_err(failure::unreachable)
     }
 
     async fn process(&self) -> Result<Arc<Process>> {
@@ -224,7 +224,7 @@ impl Host {
         let started = tokio::task::spawn_blocking(move || Process::start(&program)).await;
         let (mut process, _plugins) = started
             .map_err(|panicked| ConnectorError::bug(panicked.to_string()))?
-            .map_err(failure::away)?;
+            .map_err(failure::unreachable)?;
         process._ports = ports;
         info!("the process for Java plugins runs");
         let process = Arc::new(process);
@@ -285,7 +285,7 @@ impl Process {
             _ports: None,
             exit: Exit::watch(child.map_err(failed)?, output).map_err(failed)?,
         };
-        let plugins = greet(stream, program).map_err(|problem| HostError::Answer {
+        let plugins = handshake(stream, program).map_err(|problem| HostError::Answer {
             program: name.to_owned(),
             problem: process.exit.reason().unwrap_or_else(|| problem.to_string()),
         })?;
@@ -296,8 +296,8 @@ impl Process {
     }
 }
 
-fn greet(mut stream: UnixStream, program: &Program) -> Result<Vec<DescribedPlugin>, LinkError> {
-    stream.set_read_timeout(Some(START))?;
+fn handshake(mut stream: UnixStream, program: &Program) -> Result<Vec<DescribedPlugin>, LinkError> {
+    stream.set_read_timeout(Some(START_TIMEOUT))?;
     let hello = ToHost::Hello {
         protocol: PROTOCOL,
         plugin_path: &program.plugin_path,

@@ -10,7 +10,7 @@ use towpath_connect::{ConfigMap, ConnectorError, Result};
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{self, Frame};
-use crate::messages::{FromHost, ToHost, Wanted};
+use crate::messages::{FromHost, PluginSpec, ToHost};
 
 /// A config provider from the worker configuration.
 #[derive(Debug)]
@@ -37,8 +37,8 @@ impl HostedConfigProvider {
 
     fn run(&self) -> Result<UnixStream> {
         let mut stream = self.plugin.host.open_blocking()?;
-        let wanted = Wanted::new(&self.plugin, &self.plugin.class, &self.params);
-        match link::ask(&mut stream, &ToHost::StartConfigProvider(wanted)).map_err(failure::away)? {
+        let wanted = PluginSpec::new(&self.plugin, &self.plugin.class, &self.params);
+        match link::ask(&mut stream, &ToHost::StartConfigProvider(wanted)).map_err(failure::unreachable)? {
             Frame::Message(FromHost::Started { .. }) => Ok(stream),
             Frame::Message(FromHost::Error(thrown)) => Err(failure::thrown(thrown)),
             other => Err(failure::unexpected(&other)),
@@ -54,7 +54,7 @@ impl ConfigProvider for HostedConfigProvider {
             Some(Ok(answer)) => answer,
             Some(Err(_)) | None => {
                 let stream = running.insert(self.run()?);
-                link::ask(stream, &question).map_err(failure::away)?
+                link::ask(stream, &question).map_err(failure::unreachable)?
             }
         };
         match answer {

@@ -14,7 +14,7 @@ use towpath_connect::{
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{Frame, Link};
-use crate::messages::{FromHost, PartitionOffset, Thrown, ToHost, Wanted, named, partition};
+use crate::messages::{FromHost, PartitionOffset, PluginSpec, Thrown, ToHost, named, partition};
 use crate::records::{PlainWriter, SinkRecordWriter};
 use crate::stages::messages::PipelineLink;
 
@@ -68,7 +68,7 @@ impl Running {
         // own.
         let mut reported = Ok(());
         loop {
-            let message = match self.link.next().await.map_err(failure::gone)? {
+            let message = match self.link.next().await.map_err(failure::process_exited)? {
                 Frame::Message(message) => message,
                 Frame::Records(_) => return Err(ConnectorError::bug("a sink task has sent records")),
             };
@@ -92,11 +92,11 @@ impl Running {
                 FromHost::RequestCommit => self.context.request_commit(),
                 FromHost::ReadGroupMetadata => {
                     let answer = group_metadata(&self.context).await;
-                    self.link.say(&answer.unwrap_or_else(ToHost::unanswered));
+                    self.link.send(&answer.unwrap_or_else(ToHost::unanswered));
                 }
                 FromHost::ReadCommittedOffsets { partitions } => {
                     let answer = committed_offsets(&self.context, &all(partitions)).await;
-                    self.link.say(&answer.unwrap_or_else(ToHost::unanswered));
+                    self.link.send(&answer.unwrap_or_else(ToHost::unanswered));
                 }
                 FromHost::Report {
                     topic,
@@ -235,9 +235,9 @@ impl SinkTask for HostedSinkTask {
     async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
         let name = format!("{}-{}", context.connector(), context.task());
         if self.pipeline.is_none() {
-            self.plugin = self.plugin.of_connector(context.connector(), config);
+            self.plugin = self.plugin.for_connector(context.connector(), config);
         }
-        let wanted = Wanted::new(&self.plugin, &name, config);
+        let wanted = PluginSpec::new(&self.plugin, &name, config);
         let first = ToHost::StartSinkTask {
             wanted,
             pipeline: self.pipeline.as_ref(),
@@ -267,7 +267,7 @@ impl SinkTask for HostedSinkTask {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let running = self.running()?;
-        running.link.say(&ToHost::Open {
+        running.link.send(&ToHost::Open {
             partitions: partitions.iter().map(named).collect(),
         });
         running.done().await
@@ -279,12 +279,12 @@ impl SinkTask for HostedSinkTask {
         if let Some(plain) = &mut running.plain {
             let records = records.iter().map(|record| plain.record(record));
             let records = records.collect::<Result<_>>()?;
-            running.link.say(&ToHost::Put { records });
+            running.link.send(&ToHost::Put { records });
         } else {
             let writer = &mut running.records;
             running
                 .link
-                .say_records(|target| writer.write(records.iter(), target));
+                .send_records(|target| writer.write(records.iter(), target));
         }
         running.done().await
     }
@@ -292,7 +292,7 @@ impl SinkTask for HostedSinkTask {
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
         let running = self.running()?;
         running.kept_bytes = 0;
-        running.link.say(&ToHost::PreCommit {
+        running.link.send(&ToHost::PreCommit {
             offsets: listed(delivered),
         });
         match running.answer().await? {
@@ -309,7 +309,7 @@ impl SinkTask for HostedSinkTask {
 
     async fn close(&mut self, partitions: &[TopicPartition]) {
         let Ok(running) = self.running() else { return };
-        running.link.say(&ToHost::Close {
+        running.link.send(&ToHost::Close {
             partitions: partitions.iter().map(named).collect(),
         });
         if let Err(error) = running.done().await {
@@ -324,7 +324,7 @@ impl SinkTask for HostedSinkTask {
         let Some(mut running) = self.running.take() else {
             return;
         };
-        running.link.say(&ToHost::Stop);
+        running.link.send(&ToHost::Stop);
         // The task may still send requests while it stops. The host logs any exception from `stop`.
         while !matches!(running.answer().await, Ok(FromHost::Stopped) | Err(_)) {}
     }

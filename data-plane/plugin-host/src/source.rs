@@ -18,7 +18,7 @@ use self::done::DoneRecords;
 use crate::HostedPlugin;
 use crate::failure;
 use crate::link::{Frame, Link};
-use crate::messages::{End, FromHost, ToHost, Wanted};
+use crate::messages::{End, FromHost, PluginSpec, ToHost};
 use crate::records::{PlainRecords, SourceRecordReader};
 use crate::stages::messages::PipelineLink;
 
@@ -40,7 +40,7 @@ struct Running {
     records: SourceRecordReader,
     plain: PlainRecords,
     /// Whether a poll request is in flight.
-    is_asked: bool,
+    is_poll_in_flight: bool,
     polls_ahead: bool,
     /// The number of records handed to the runtime.
     taken: u64,
@@ -69,9 +69,9 @@ impl HostedSourceTask {
             .ok_or_else(|| ConnectorError::bug("a source task is used that does not run"))
     }
 
-    fn tell_of_done_records(&mut self) {
+    fn report_done_records(&mut self) {
         if let (Some(done), Some(running)) = (&self.done, &mut self.running) {
-            done.tell(&mut running.link);
+            done.send_to(&mut running.link);
         }
     }
 }
@@ -81,7 +81,7 @@ impl Running {
     async fn next(&mut self) -> Result<Frame> {
         loop {
             self.answer_question().await?;
-            let frame = self.link.next().await.map_err(failure::gone)?;
+            let frame = self.link.next().await.map_err(failure::process_exited)?;
             if let Some(frame) = self.handle(frame) {
                 return Ok(frame);
             }
@@ -121,7 +121,7 @@ impl Running {
                 .collect();
         }
         self.asked_offsets = None;
-        self.link.say(&ToHost::Offsets { offsets });
+        self.link.send(&ToHost::Offsets { offsets });
         Ok(())
     }
 
@@ -138,14 +138,14 @@ impl Running {
     }
 
     fn ask(&mut self) {
-        if !self.is_asked {
-            self.link.say(&ToHost::Poll);
-            self.is_asked = true;
+        if !self.is_poll_in_flight {
+            self.link.send(&ToHost::Poll);
+            self.is_poll_in_flight = true;
         }
     }
 
     fn take(&mut self, frame: Frame) -> Result<Vec<SourceRecord>> {
-        self.is_asked = false;
+        self.is_poll_in_flight = false;
         self.is_batch_announced = false;
         let records = match frame {
             Frame::Records(bytes) => self.records.read(bytes)?,
@@ -171,9 +171,9 @@ impl SourceTask for HostedSourceTask {
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
         let name = format!("{}-{}", context.connector(), context.task());
         if self.pipeline.is_none() {
-            self.plugin = self.plugin.of_connector(context.connector(), config);
+            self.plugin = self.plugin.for_connector(context.connector(), config);
         }
-        let wanted = Wanted::new(&self.plugin, &name, config);
+        let wanted = PluginSpec::new(&self.plugin, &name, config);
         let first = ToHost::StartSourceTask {
             wanted,
             pipeline: self.pipeline.as_ref(),
@@ -185,7 +185,7 @@ impl SourceTask for HostedSourceTask {
             context,
             records: SourceRecordReader::default(),
             plain: PlainRecords::default(),
-            is_asked: false,
+            is_poll_in_flight: false,
             polls_ahead: false,
             taken: 0,
             asked_offsets: None,
@@ -213,14 +213,14 @@ impl SourceTask for HostedSourceTask {
         let deadline = tokio::time::sleep(max_wait);
         tokio::pin!(deadline);
         loop {
-            self.tell_of_done_records();
+            self.report_done_records();
             let done = self.done.clone();
             let running = self.running()?;
             // Do not race this against the deadline: a slow offset read would be restarted forever.
             running.answer_question().await?;
             tokio::select! {
                 frame = running.link.next() => {
-                    if let Some(frame) = running.handle(frame.map_err(failure::gone)?) {
+                    if let Some(frame) = running.handle(frame.map_err(failure::process_exited)?) {
                         return running.take(frame);
                     }
                 }
@@ -232,13 +232,13 @@ impl SourceTask for HostedSourceTask {
 
     async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
         // Report the finished records first, because the commit refers to them.
-        self.tell_of_done_records();
+        self.report_done_records();
         let running = self.running()?;
         let durable = durable
             .iter()
             .map(|(partition, offset)| (key_of(partition), offset.clone()));
         running.committed.extend(durable);
-        running.link.say(&ToHost::Committed { taken: running.taken });
+        running.link.send(&ToHost::Committed { taken: running.taken });
         Ok(())
     }
 
@@ -251,11 +251,11 @@ impl SourceTask for HostedSourceTask {
     }
 
     async fn stop(&mut self) {
-        self.tell_of_done_records();
+        self.report_done_records();
         let Some(mut running) = self.running.take() else {
             return;
         };
-        running.link.say(&ToHost::Stop);
+        running.link.send(&ToHost::Stop);
         // Discard batches and errors that are still in flight, but keep answering offset requests.
         while !matches!(
             running.next().await,

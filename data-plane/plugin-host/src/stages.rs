@@ -14,7 +14,7 @@ use towpath_runtime::pipeline::hosted::{
 
 use self::messages::{DescribedStage, PipelineLink};
 use crate::link::{self, Frame, LinkError};
-use crate::messages::{FromHost, HostedKind, Thrown, ToHost, Wanted};
+use crate::messages::{FromHost, HostedKind, PluginSpec, Thrown, ToHost};
 use crate::records::SinkRecordWriter;
 use crate::round_trip::{RoundTrips, crashes_again, unreachable_process};
 use crate::sink::HostedSinkTask;
@@ -47,7 +47,7 @@ impl StageHost for HostedPlugin {
         let name = format!("{}-{}", owner.connector, owner.task);
         let mut start = BytesMut::new();
         let message = ToHost::StartStages {
-            wanted: Wanted::new(self, &name, &ConfigMap::new()),
+            wanted: PluginSpec::new(self, &name, &ConfigMap::new()),
             kind: match plan.direction {
                 Direction::Source => HostedKind::Source,
                 Direction::Sink => HostedKind::Sink,
@@ -58,7 +58,7 @@ impl StageHost for HostedPlugin {
         };
         link::put_message(&mut start, &message);
         let mut stages = JvmStages {
-            plugin: self.of_connector(owner.connector, owner.config),
+            plugin: self.for_connector(owner.connector, owner.config),
             link,
             java_task: plan.has_java_task.then_some(plan.direction),
             start,

@@ -6,18 +6,18 @@ use towpath_runtime::plugin::RemoteValidator;
 use towpath_runtime::validation::ConfigValueInfo;
 
 use crate::link::Frame;
-use crate::messages::{CheckedKey, FromHost, ToHost, Wanted};
+use crate::messages::{CheckedKey, FromHost, PluginSpec, ToHost};
 use crate::{HostedPlugin, failure};
 
 #[async_trait]
 impl RemoteValidator for HostedPlugin {
     async fn validate(&self, prefix: &str, config: &ConfigMap) -> Result<Option<Vec<ConfigValueInfo>>> {
         let question = ToHost::Validate {
-            wanted: Wanted::new(self, &self.class, config),
+            wanted: PluginSpec::new(self, &self.class, config),
             prefix,
         };
         let mut link = self.host.open(&question).await?;
-        match link.next().await.map_err(failure::gone)? {
+        match link.next().await.map_err(failure::process_exited)? {
             Frame::Message(FromHost::Validated { results, is_complete }) => {
                 let has_checked = is_complete || !results.is_empty();
                 Ok(has_checked.then(|| results.into_iter().map(value_of).collect()))

@@ -34,7 +34,7 @@ impl PluginWatch {
         for entry in plugin_path::entries(path).filter(|entry| !Path::new(entry).exists()) {
             warn!(entry, "this entry of `{PLUGIN_PATH}` does not exist");
         }
-        let scanned = Contents::of(path);
+        let scanned = Contents::scan(path);
         let hosted = java::hosted(file, &scanned);
         let watch = Self {
             file: file.clone(),
@@ -69,7 +69,7 @@ impl PluginWatch {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let path = path.to_owned();
-            let now = on_thread(move || Contents::of(&path)).await;
+            let now = on_thread(move || Contents::scan(&path)).await;
             if now == before && now.as_ref().is_some_and(|now| *now != self.scanned) {
                 return;
             }

@@ -56,7 +56,7 @@ pub(crate) struct RecordError {
 
 impl UnitDiagnostics {
     /// Whether the unit has any failure, pending restart, stall or record error to report.
-    pub(crate) fn has_news(&self) -> bool {
+    pub(crate) fn has_findings(&self) -> bool {
         !self.failures.is_empty()
             || self.next_start.is_some()
             || self.stall.is_some()

@@ -23,7 +23,7 @@ pub(crate) enum ApiError {
     #[error("the connection to {url} was lost")]
     Lost { url: String, cause: String },
     #[error("{url} does not answer as Kafka Connect does ({what})")]
-    Foreign { url: String, what: String },
+    UnexpectedResponse { url: String, what: String },
     /// The server is too old to implement the gRPC method.
     #[error("{url} does not answer as Kafka Connect does (it has no such gRPC method: {what})")]
     NoSuchMethod { url: String, what: String },
@@ -66,7 +66,7 @@ impl ApiError {
     }
 
     /// Whether the request was rejected because the cluster is rebalancing. It had no effect and is safe to retry.
-    pub(super) fn is_passing(&self) -> bool {
+    pub(super) fn is_rebalancing(&self) -> bool {
         match self {
             Self::Refused { status, message } => {
                 (*status == 409 && !self.already_exists()) || message.contains(REBALANCE)
@@ -75,7 +75,7 @@ impl ApiError {
             | Self::Unauthorized
             | Self::TimedOut { .. }
             | Self::Lost { .. }
-            | Self::Foreign { .. }
+            | Self::UnexpectedResponse { .. }
             | Self::NoSuchMethod { .. }
             | Self::StillRunning { .. }
             | Self::NeedsGrpc { .. }
@@ -84,7 +84,7 @@ impl ApiError {
     }
 
     /// Whether the error may be transient, for example during a leader change or a server restart.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Refused { status, .. } => *status >= 500,
             Self::Connect { .. } | Self::TimedOut { .. } | Self::Lost { .. } => true,
@@ -92,7 +92,7 @@ impl ApiError {
         }
     }
 
-    pub(crate) fn names_unknown_class(&self) -> bool {
+    pub(crate) fn is_unknown_class(&self) -> bool {
         matches!(self, Self::Refused { message, .. } if message.contains(UNKNOWN_CLASS))
     }
 
@@ -111,7 +111,7 @@ impl ApiError {
                  `--no-wait`"
                     .into(),
             ),
-            Self::Foreign { .. } | Self::NoSuchMethod { .. } => Some("check the URL of the cluster, `kcctl config current-context` shows it".into()),
+            Self::UnexpectedResponse { .. } | Self::NoSuchMethod { .. } => Some("check the URL of the cluster, `kcctl config current-context` shows it".into()),
             Self::NeedsGrpc { .. } => Some(
                 "use `--cluster grpc://HOST:7083` or a context with such a URL; plain Kafka Connect cannot do it".into(),
             ),
@@ -145,12 +145,12 @@ mod tests {
                 409,
                 "Cannot complete request momentarily due to no known leader URL"
             )
-            .is_passing()
+            .is_rebalancing()
         );
-        assert!(ApiError::refused(500, REBALANCE).is_passing());
-        assert!(!ApiError::refused(409, "Connector orders already exists").is_passing());
-        assert!(!ApiError::refused(500, "Request timed out").is_passing());
-        assert!(!ApiError::refused(401, "").is_passing());
+        assert!(ApiError::refused(500, REBALANCE).is_rebalancing());
+        assert!(!ApiError::refused(409, "Connector orders already exists").is_rebalancing());
+        assert!(!ApiError::refused(500, "Request timed out").is_rebalancing());
+        assert!(!ApiError::refused(401, "").is_rebalancing());
     }
 
     #[test]

@@ -23,7 +23,7 @@ use super::model::{
 use super::traced::TracedChannel;
 use super::{
     ApiError, Backup, CONNECT_TIMEOUT, Change, Cluster, ConfigWarning, Diagnostics, EventList, EventQuery,
-    LevelChange, Load, LogFeed, LogQuery, Member, MemberChange, NewConnector, Patience, RestartTasks,
+    LevelChange, Load, LogFeed, LogQuery, Member, MemberChange, NewConnector, RestartTasks, RetryPolicy,
     USER_AGENT, Worker, WorkerUnit,
 };
 use crate::target::Target;
@@ -39,11 +39,11 @@ pub(super) struct Grpc {
     cluster: ClusterClient<TracedChannel>,
     channel: TracedChannel,
     authorization: Option<MetadataValue<Ascii>>,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 }
 
 impl Grpc {
-    pub(super) async fn connect(target: &Target, patience: Patience) -> Result<Self, ApiError> {
+    pub(super) async fn connect(target: &Target, retry_policy: RetryPolicy) -> Result<Self, ApiError> {
         let broken = |cause| ApiError::Connect {
             url: target.shown.clone(),
             cause,
@@ -54,7 +54,7 @@ impl Grpc {
             .and_then(|endpoint| endpoint.user_agent(USER_AGENT))
             .map_err(|error| broken(root_cause(&error)))?
             .connect_timeout(CONNECT_TIMEOUT);
-        let channel = patience
+        let channel = retry_policy
             .run(async || {
                 let connected = dialer.connect(&endpoint).await;
                 connected
@@ -68,7 +68,7 @@ impl Grpc {
             cluster: ClusterClient::new(channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES),
             channel,
             authorization: target.authorization.as_ref().and_then(authorization),
-            patience,
+            retry_policy,
         })
     }
 
@@ -78,11 +78,11 @@ impl Grpc {
     }
 
     pub(super) fn url(&self) -> &str {
-        self.patience.url()
+        self.retry_policy.url()
     }
 
     pub(super) fn timeout(&self) -> Duration {
-        self.patience.timeout()
+        self.retry_policy.timeout()
     }
 
     /// Sends a request, retrying while the cluster rebalances.
@@ -91,7 +91,7 @@ impl Grpc {
         message: Q,
         call: impl AsyncFn(Request<Q>) -> Result<Response<A>, Status>,
     ) -> Result<A, ApiError> {
-        self.patience
+        self.retry_policy
             .run(async || {
                 let mut request = Request::new(message.clone());
                 if let Some(authorization) = &self.authorization {
@@ -108,7 +108,7 @@ impl Grpc {
     }
 
     pub(super) fn refused(&self, status: &Status) -> ApiError {
-        let url = self.patience.url().to_owned();
+        let url = self.retry_policy.url().to_owned();
         if let Some(cause) = std::error::Error::source(status) {
             return ApiError::Lost {
                 url,
@@ -138,9 +138,9 @@ impl Grpc {
         ApiError::refused(code, status.message())
     }
 
-    pub(super) fn foreign(&self, error: &serde_json::Error) -> ApiError {
-        ApiError::Foreign {
-            url: self.patience.url().to_owned(),
+    pub(super) fn unexpected_response(&self, error: &serde_json::Error) -> ApiError {
+        ApiError::UnexpectedResponse {
+            url: self.retry_policy.url().to_owned(),
             what: error.to_string(),
         }
     }
@@ -277,7 +277,9 @@ impl Cluster for Grpc {
         let answer = self
             .ask(request, async |r| self.connectors.clone().get_offsets(r).await)
             .await?;
-        answer.try_into().map_err(|error| self.foreign(&error))
+        answer
+            .try_into()
+            .map_err(|error| self.unexpected_response(&error))
     }
 
     async fn alter_offsets(&self, name: &str, offsets: &Offsets) -> Result<String, ApiError> {
@@ -406,7 +408,7 @@ impl Cluster for Grpc {
         let answer = self
             .ask(request, async |r| self.plugins.clone().describe(r).await)
             .await?;
-        serde_json::from_str(&answer.keys_json).map_err(|error| self.foreign(&error))
+        serde_json::from_str(&answer.keys_json).map_err(|error| self.unexpected_response(&error))
     }
 
     async fn validate(&self, plugin: &str, config: &ConnectorConfig) -> Result<ConfigInfos, ApiError> {
@@ -417,8 +419,8 @@ impl Cluster for Grpc {
         let answer = self
             .ask(request, async |r| self.plugins.clone().validate(r).await)
             .await?;
-        let mut infos: ConfigInfos =
-            serde_json::from_str(&answer.config_infos_json).map_err(|error| self.foreign(&error))?;
+        let mut infos: ConfigInfos = serde_json::from_str(&answer.config_infos_json)
+            .map_err(|error| self.unexpected_response(&error))?;
         infos.warnings = answer.warnings.into_iter().map(Into::into).collect();
         Ok(infos)
     }

@@ -13,14 +13,14 @@ use tokio::time::Sleep;
 /// Every server accepts a body of this size, so it is sent without delay.
 const SMALL_BYTES: usize = 1024 * 1024;
 /// How long to wait for an early rejection. curl uses the same delay.
-const ANSWER_TIME: Duration = Duration::from_secs(1);
+const EARLY_RESPONSE_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn body(bytes: Vec<u8>) -> reqwest::Body {
     if bytes.len() <= SMALL_BYTES {
         return bytes.into();
     }
     reqwest::Body::wrap(LateBody {
-        wait: Box::pin(tokio::time::sleep(ANSWER_TIME)),
+        wait: Box::pin(tokio::time::sleep(EARLY_RESPONSE_WAIT)),
         bytes: Some(bytes.into()),
     })
 }

@@ -20,7 +20,7 @@ use super::{ApiError, in_millis};
 /// How long a REST request waits for a new log line (long polling).
 const WAIT_MS: u32 = 5_000;
 /// The idle timeout of a gRPC log stream. The server sends a message, possibly empty, at least every ten seconds.
-const SILENCE: Duration = Duration::from_secs(30);
+const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Filters for reading log lines.
 #[derive(Debug, Clone)]
@@ -160,7 +160,7 @@ struct GrpcLogs<'a> {
 impl Rest {
     pub(super) async fn get_load(&self) -> Result<Load, ApiError> {
         let load = self.get("/load").await;
-        load.map_err(|error| self.unless_unknown(error, "a view of what connectors do"))
+        load.map_err(|error| self.map_unsupported(error, "a view of what connectors do"))
     }
 
     pub(super) fn read_logs(&self, query: LogQuery) -> Box<dyn LogFeed + '_> {
@@ -172,7 +172,7 @@ impl Rest {
     }
 
     /// Maps a 404 for an unknown route to `NeedsTowpath`. A 404 for an unknown connector is returned unchanged.
-    pub(super) fn unless_unknown(&self, error: ApiError, what: &'static str) -> ApiError {
+    pub(super) fn map_unsupported(&self, error: ApiError, what: &'static str) -> ApiError {
         match error {
             ApiError::Refused { status: 404, message } if message == NO_SUCH_PATH => {
                 let url = self.url().to_owned();
@@ -198,7 +198,7 @@ impl LogFeed for RestLogs<'_> {
         }
         let path = query.path(self.begun.is_some());
         let lines: Result<LogLines, _> = self.rest.get(&path).await;
-        let lines = lines.map_err(|error| self.rest.unless_unknown(error, LOG_LINES))?;
+        let lines = lines.map_err(|error| self.rest.map_unsupported(error, LOG_LINES))?;
         self.begun.get_or_insert_with(Instant::now);
         self.query.after.clone_from(&lines.after);
         Ok(Some(lines))
@@ -244,7 +244,7 @@ impl Grpc {
                     .await
             })
             .await;
-        let load = answer.map_err(|error| unless_unknown(error, "a view of what connectors do"))?;
+        let load = answer.map_err(|error| map_unsupported(error, "a view of what connectors do"))?;
         Ok(load.into())
     }
 
@@ -262,7 +262,7 @@ impl Grpc {
         });
         Ok(Box::new(GrpcLogs {
             grpc: self,
-            lines: lines.await.map_err(|error| unless_unknown(error, LOG_LINES))?,
+            lines: lines.await.map_err(|error| map_unsupported(error, LOG_LINES))?,
         }))
     }
 }
@@ -270,17 +270,17 @@ impl Grpc {
 #[async_trait(?Send)]
 impl LogFeed for GrpcLogs<'_> {
     async fn next(&mut self) -> Result<Option<LogLines>, ApiError> {
-        let next = tokio::time::timeout(SILENCE, self.lines.message()).await;
+        let next = tokio::time::timeout(STREAM_IDLE_TIMEOUT, self.lines.message()).await;
         let next = next.map_err(|_| ApiError::TimedOut {
             url: self.grpc.url().to_owned(),
-            after: SILENCE,
+            after: STREAM_IDLE_TIMEOUT,
         })?;
         let lines = next.map_err(|status| self.grpc.refused(&status))?;
         Ok(lines.map(Into::into))
     }
 }
 
-pub(super) fn unless_unknown(error: ApiError, what: &'static str) -> ApiError {
+pub(super) fn map_unsupported(error: ApiError, what: &'static str) -> ApiError {
     match error {
         ApiError::NoSuchMethod { url, .. } => ApiError::NeedsTowpath { url, what },
         other => other,

@@ -7,7 +7,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::records_client::RecordsClient;
 
 use super::grpc::{Grpc, MAX_ANSWER_BYTES};
-use super::monitoring::unless_unknown;
+use super::monitoring::map_unsupported;
 use super::rest::{Rest, connector_path};
 use super::traced::TracedChannel;
 use super::{ApiError, Offsets};
@@ -52,7 +52,7 @@ impl Records for Rest {
         let path = connector_path(&request.connector, "/dead-letters/replay");
         self.post(&path, &json!(request))
             .await
-            .map_err(|error| self.unless_unknown(error, WHAT))
+            .map_err(|error| self.map_unsupported(error, WHAT))
     }
 
     async fn find_offsets(&self, request: v1::FindOffsetsRequest) -> Result<Offsets, ApiError> {
@@ -76,7 +76,7 @@ impl Rest {
             .finish();
         self.get(&format!("{path}?{query}"))
             .await
-            .map_err(|error| self.unless_unknown(error, WHAT))
+            .map_err(|error| self.map_unsupported(error, WHAT))
     }
 }
 
@@ -88,31 +88,31 @@ fn text(number: Option<impl ToString>) -> Option<String> {
 impl Records for Grpc {
     async fn tap(&self, request: v1::TapRequest) -> Result<v1::TappedRecords, ApiError> {
         let answer = self.ask(request, async |r| self.records().tap(r).await);
-        answer.await.map_err(|error| unless_unknown(error, WHAT))
+        answer.await.map_err(|error| map_unsupported(error, WHAT))
     }
 
     async fn dead_letters(&self, request: v1::ListDeadLettersRequest) -> Result<v1::DeadLetters, ApiError> {
         let answer = self.ask(request, async |r| self.records().list_dead_letters(r).await);
-        answer.await.map_err(|error| unless_unknown(error, WHAT))
+        answer.await.map_err(|error| map_unsupported(error, WHAT))
     }
 
     async fn dead_letter(&self, request: v1::GetDeadLetterRequest) -> Result<v1::DeadLetter, ApiError> {
         let answer = self.ask(request, async |r| self.records().get_dead_letter(r).await);
-        answer.await.map_err(|error| unless_unknown(error, WHAT))
+        answer.await.map_err(|error| map_unsupported(error, WHAT))
     }
 
     async fn replay(&self, request: v1::ReplayRequest) -> Result<v1::Replayed, ApiError> {
         let answer = self.ask(request, async |r| self.records().replay(r).await);
-        answer.await.map_err(|error| unless_unknown(error, WHAT))
+        answer.await.map_err(|error| map_unsupported(error, WHAT))
     }
 
     async fn find_offsets(&self, request: v1::FindOffsetsRequest) -> Result<Offsets, ApiError> {
         let answer = self.ask(request, async |r| self.records().find_offsets(r).await);
         answer
             .await
-            .map_err(|error| unless_unknown(error, WHAT))?
+            .map_err(|error| map_unsupported(error, WHAT))?
             .try_into()
-            .map_err(|error| self.foreign(&error))
+            .map_err(|error| self.unexpected_response(&error))
     }
 }
 

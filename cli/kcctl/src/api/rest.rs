@@ -19,7 +19,7 @@ use super::model::{
 };
 use super::{
     ApiError, CONNECT_TIMEOUT, Change, Cluster, Diagnostics, EventList, EventQuery, LevelChange, Load,
-    LogFeed, LogQuery, Member, MemberChange, NewConnector, Patience, RestartTasks, USER_AGENT, Worker,
+    LogFeed, LogQuery, Member, MemberChange, NewConnector, RestartTasks, RetryPolicy, USER_AGENT, Worker,
     WorkerUnit,
 };
 use super::{Backup, ConfigWarning, late_body};
@@ -42,7 +42,7 @@ pub(super) struct Rest {
     /// The base URL, without a trailing slash.
     base: String,
     authorization: Option<http::HeaderValue>,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 }
 
 struct Answer {
@@ -73,15 +73,15 @@ struct Warnings {
 
 impl Rest {
     fn needs_grpc(&self, what: &'static str) -> ApiError {
-        let url = self.patience.url().to_owned();
+        let url = self.retry_policy.url().to_owned();
         ApiError::NeedsGrpc { url, what }
     }
 
     pub(super) fn url(&self) -> &str {
-        self.patience.url()
+        self.retry_policy.url()
     }
 
-    pub(super) fn new(target: &Target, patience: Patience) -> Result<Self, ApiError> {
+    pub(super) fn new(target: &Target, retry_policy: RetryPolicy) -> Result<Self, ApiError> {
         let base = target.url.as_str().trim_end_matches('/').to_owned();
         // Ignore proxy settings: like the Java kcctl, always connect to the cluster directly.
         let mut client = Client::builder()
@@ -99,12 +99,12 @@ impl Rest {
             client,
             base,
             authorization: target.authorization.clone(),
-            patience,
+            retry_policy,
         })
     }
 
     async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer, ApiError> {
-        self.patience
+        self.retry_policy
             .run(async || self.attempt(method.clone(), path, body).await)
             .await
     }
@@ -154,8 +154,8 @@ impl Rest {
     }
 
     fn parse<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, ApiError> {
-        serde_json::from_slice(body).map_err(|error| ApiError::Foreign {
-            url: self.patience.url().to_owned(),
+        serde_json::from_slice(body).map_err(|error| ApiError::UnexpectedResponse {
+            url: self.retry_policy.url().to_owned(),
             what: error.to_string(),
         })
     }
@@ -169,15 +169,15 @@ impl Rest {
             Err(_) if status == StatusCode::UNAUTHORIZED => ApiError::Unauthorized,
             // Jetty rejects some paths itself and answers with an HTML page.
             Err(_) if status == StatusCode::BAD_REQUEST => ApiError::refused(400, REFUSED_PATH),
-            Err(_) => ApiError::Foreign {
-                url: self.patience.url().to_owned(),
+            Err(_) => ApiError::UnexpectedResponse {
+                url: self.retry_policy.url().to_owned(),
                 what: format!("HTTP {status}"),
             },
         }
     }
 
     fn broken(&self, error: &reqwest::Error) -> ApiError {
-        let (url, cause) = (self.patience.url().to_owned(), root_cause(error));
+        let (url, cause) = (self.retry_policy.url().to_owned(), root_cause(error));
         if error.is_connect() {
             ApiError::Connect { url, cause }
         } else {
@@ -399,7 +399,11 @@ impl Cluster for Rest {
     }
 
     async fn set_log_level(&self, change: LevelChange<'_>) -> Result<Vec<String>, ApiError> {
-        let scope = if change.is_for_all { "cluster" } else { "worker" };
+        let scope = if change.is_cluster_wide {
+            "cluster"
+        } else {
+            "worker"
+        };
         let path = format!("{}?scope={scope}", logger_path(change.logger));
         let body = json!({ "level": change.level });
         let answer = self.send(Method::PUT, &path, Some(&body)).await?;

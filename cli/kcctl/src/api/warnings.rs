@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use towpath_wire::v1;
 
-use crate::foreign_text::harmless_line;
+use crate::untrusted_text::sanitize_line;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ConfigWarning {
@@ -30,7 +30,7 @@ pub(crate) enum WarningKind {
 /// One line that is safe to print on a terminal.
 impl fmt::Display for ConfigWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&harmless_line(&format!("`{}`: {}", self.key, self.message)))
+        f.write_str(&sanitize_line(&format!("`{}`: {}", self.key, self.message)))
     }
 }
 

@@ -8,7 +8,7 @@ use super::documents::Document;
 use super::explained;
 use crate::api::{ApiError, ConfigInfos, ConfigWarning, WarningKind};
 use crate::commands::{CONCURRENT_REQUESTS, Session};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::printer::Printer;
 
@@ -41,7 +41,7 @@ pub(super) async fn dry_run(
     documents: &[Document],
     given: Option<&str>,
     format: Format,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let checks = stream::iter(documents)
         .map(|document| async move { (document, findings(session, document, given).await) })
         .buffered(CONCURRENT_REQUESTS);
@@ -62,16 +62,20 @@ pub(super) async fn dry_run(
     if format != Format::Table {
         output::print(session.printer, format, &entries);
     }
-    if invalid { Err(Failure::Reported) } else { Ok(()) }
+    if invalid {
+        Err(CommandError::Reported)
+    } else {
+        Ok(())
+    }
 }
 
 async fn findings(
     session: &Session<'_>,
     document: &Document,
     given: Option<&str>,
-) -> Result<Findings, Failure> {
+) -> Result<Findings, CommandError> {
     let Some(class) = document.config.get("connector.class") else {
-        return Ok(Findings::of(
+        return Ok(Findings::from_message(
             "The configuration must contain the 'connector.class' field.",
         ));
     };
@@ -91,7 +95,7 @@ async fn findings(
                 .collect(),
         }),
         Err(error) => match error.to_string().strip_prefix(UNREADABLE) {
-            Some(message) => Ok(Findings::of(message)),
+            Some(message) => Ok(Findings::from_message(message)),
             None => Err(explained(session, error).await),
         },
     }
@@ -112,7 +116,7 @@ async fn validate(
 }
 
 impl Findings {
-    fn of(message: &str) -> Self {
+    fn from_message(message: &str) -> Self {
         Self {
             count: 1,
             by_key: vec![(None, vec![message.to_owned()])],

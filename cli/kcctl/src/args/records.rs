@@ -76,7 +76,7 @@ pub(crate) struct ReplayArgs {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Unlikely {
+enum LiteralError {
     #[error(
         "this text would not be decoded: put the bytes in a file, and use `--key-file` or `--value-file`"
     )]
@@ -89,12 +89,12 @@ enum Unlikely {
 
 /// Rejects two likely mistakes: `base64:` text pasted from kcctl's output, and an empty string from an unset shell
 /// variable.
-fn literal(text: &str) -> Result<String, Unlikely> {
+fn literal(text: &str) -> Result<String, LiteralError> {
     if text.starts_with("base64:") {
-        return Err(Unlikely::Encoded);
+        return Err(LiteralError::Encoded);
     }
     if text.is_empty() {
-        return Err(Unlikely::Empty);
+        return Err(LiteralError::Empty);
     }
     Ok(text.to_owned())
 }

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
 use super::Session;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
 /// Writes a backup to `file` atomically. Only the owner can read the file, because it contains secrets.
-pub(super) async fn save(session: &Session<'_>, file: &Path) -> Result<(), Failure> {
-    let unwritten = |source| Failure::BackupFile {
+pub(super) async fn save(session: &Session<'_>, file: &Path) -> Result<(), CommandError> {
+    let unwritten = |source| CommandError::BackupFile {
         file: file.to_owned(),
         source,
     };

@@ -5,14 +5,18 @@ use towpath_text_files::{properties, text};
 
 use crate::args::{ConfigCommand, GlobalArgs, OutputArgs, SetContextArgs};
 use crate::contexts::{Context, Contexts};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::printer::Printer;
 use crate::style::Style;
 use crate::table::{self, Column};
 use crate::target::{self, DEFAULT_CLUSTER, Target};
 
-pub(super) fn run(printer: &Printer, global: &GlobalArgs, command: ConfigCommand) -> Result<(), Failure> {
+pub(super) fn run(
+    printer: &Printer,
+    global: &GlobalArgs,
+    command: ConfigCommand,
+) -> Result<(), CommandError> {
     let contexts = Contexts::load(global.config.clone())?;
     match command {
         ConfigCommand::SetContext(args) => set_context(printer, contexts, global, *args),
@@ -27,7 +31,7 @@ pub(super) fn run(printer: &Printer, global: &GlobalArgs, command: ConfigCommand
 }
 
 /// Prints the context names on one line, for completion scripts.
-pub(super) fn print_names(printer: &Printer, global: &GlobalArgs) -> Result<(), Failure> {
+pub(super) fn print_names(printer: &Printer, global: &GlobalArgs) -> Result<(), CommandError> {
     let contexts = Contexts::load(global.config.clone())?;
     let names: Vec<&str> = contexts.list().iter().map(|(name, _)| *name).collect();
     printer.line(&names.join(" "));
@@ -39,7 +43,7 @@ fn set_context(
     mut contexts: Contexts,
     global: &GlobalArgs,
     args: SetContextArgs,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let cluster = global.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER);
     let context = Context {
         cluster: cluster.to_owned(),
@@ -54,7 +58,7 @@ fn set_context(
         client_cert: args.client_cert,
         client_key: args.client_key,
     };
-    Target::of(&context)?;
+    Target::from_context(&context)?;
     contexts.set(&args.name, &context)?;
     printer.note(&format!("Configured context {}", args.name));
     if contexts.current_name() != Some(&args.name) {
@@ -66,17 +70,17 @@ fn set_context(
     Ok(())
 }
 
-fn client_config(args: &SetContextArgs) -> Result<Vec<(String, String)>, Failure> {
+fn client_config(args: &SetContextArgs) -> Result<Vec<(String, String)>, CommandError> {
     let mut entries = Vec::new();
     if let Some(path) = &args.client_config_file {
-        let text = text::read(path).map_err(|source| Failure::PropertiesFile {
+        let text = text::read(path).map_err(|source| CommandError::PropertiesFile {
             path: path.clone(),
             source,
         })?;
-        entries.extend(properties::parse(&text).map_err(Failure::ClientConfig)?);
+        entries.extend(properties::parse(&text).map_err(CommandError::ClientConfig)?);
     }
     for setting in &args.client_config {
-        entries.extend(properties::parse(&setting.replace(',', "\n")).map_err(Failure::ClientConfig)?);
+        entries.extend(properties::parse(&setting.replace(',', "\n")).map_err(CommandError::ClientConfig)?);
     }
     Ok(entries)
 }
@@ -110,7 +114,7 @@ fn current_context(
     contexts: &Contexts,
     global: &GlobalArgs,
     output: OutputArgs,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let mut name = "";
     let mut context = Context {
         cluster: DEFAULT_CLUSTER.to_owned(),
@@ -155,23 +159,23 @@ fn current_context(
     Ok(())
 }
 
-fn use_context(printer: &Printer, mut contexts: Contexts, name: String) -> Result<(), Failure> {
+fn use_context(printer: &Printer, mut contexts: Contexts, name: String) -> Result<(), CommandError> {
     if contexts.current_name() == Some(&name) {
         printer.note(&format!("Already using context {name}"));
     } else if contexts.use_context(&name)? {
         printer.note(&format!("Using context '{name}'"));
     } else {
-        return Err(Failure::NoContextToUse(name));
+        return Err(CommandError::NoContextToUse(name));
     }
     Ok(())
 }
 
-fn remove_context(printer: &Printer, mut contexts: Contexts, name: String) -> Result<(), Failure> {
+fn remove_context(printer: &Printer, mut contexts: Contexts, name: String) -> Result<(), CommandError> {
     if contexts.current_name() == Some(&name) {
-        return Err(Failure::CurrentContext);
+        return Err(CommandError::CurrentContext);
     }
     if !contexts.remove(&name)? {
-        return Err(Failure::NoContextToRemove(name));
+        return Err(CommandError::NoContextToRemove(name));
     }
     printer.note(&format!("Removed context '{name}'"));
     Ok(())

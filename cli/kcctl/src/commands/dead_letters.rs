@@ -10,15 +10,15 @@ use super::Session;
 use super::tap::{PARTIAL, print_record, text_of};
 use crate::apply::DocumentError;
 use crate::args::{DeadLettersArgs, ReplayArgs};
-use crate::failure::Failure;
-use crate::foreign_text::harmless_line;
+use crate::failure::CommandError;
 use crate::output::{self, Format, Outcomes};
 use crate::table::{self, Column};
+use crate::untrusted_text::sanitize_line;
 
 /// The number of dead letters shown per cause in the table. `-o json` lists all.
-const SHOWN_LETTERS: usize = 3;
+const SHOWN_DEAD_LETTERS: usize = 3;
 
-pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result<(), Failure> {
+pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result<(), CommandError> {
     let (printer, format) = (session.printer, args.output.output.unwrap_or_default());
     let connector = args.name.clone();
     if let Some(letter) = args.letter.clone() {
@@ -39,7 +39,7 @@ pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result
     }
     let row = |cause: &v1::DeadLetterCause| {
         let count = cause.letters.len();
-        let newest = cause.letters[..count.min(SHOWN_LETTERS)].join(" ");
+        let newest = cause.letters[..count.min(SHOWN_DEAD_LETTERS)].join(" ");
         [
             &cause.id,
             &count.to_string(),
@@ -47,7 +47,7 @@ pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result
             &cause.stage,
             &cause.message,
         ]
-        .map(|cell| harmless_line(cell))
+        .map(|cell| sanitize_line(cell))
         .to_vec()
     };
     let columns = ["CAUSE", "LETTERS", "NEWEST", "STAGE", "MESSAGE"].map(Column::new);
@@ -56,7 +56,7 @@ pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result
     Ok(())
 }
 
-pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(), Failure> {
+pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(), CommandError> {
     let mut request = v1::ReplayRequest {
         connector: args.name.clone(),
         letters: Vec::new(),
@@ -76,7 +76,7 @@ pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(
             Err(source) if count == 0 => return Err(source.into()),
             Err(source) => {
                 outcomes.finish();
-                return Err(Failure::PartlyReplayed { count, source });
+                return Err(CommandError::PartlyReplayed { count, source });
             }
         };
         count += replayed.sent.len();
@@ -85,7 +85,7 @@ pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(
                 "Sent letter {} to {} {}:{}",
                 sent.letter, sent.topic, sent.partition, sent.offset
             );
-            outcomes.add(&harmless_line(&sentence), json!(sent));
+            outcomes.add(&sanitize_line(&sentence), json!(sent));
         }
     }
     outcomes.finish();
@@ -94,7 +94,11 @@ pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(
 
 /// Returns all dead letters with cause `id`, in batches. The oldest batch is first, so that an old value of a key
 /// cannot overwrite a newer one.
-async fn batches_of(session: &Session<'_>, args: &ReplayArgs, id: &str) -> Result<Vec<Vec<String>>, Failure> {
+async fn batches_of(
+    session: &Session<'_>,
+    args: &ReplayArgs,
+    id: &str,
+) -> Result<Vec<Vec<String>>, CommandError> {
     let mut page = v1::ListDeadLettersRequest {
         connector: args.name.clone(),
         limit: args.limit,
@@ -104,7 +108,7 @@ async fn batches_of(session: &Session<'_>, args: &ReplayArgs, id: &str) -> Resul
     loop {
         let listed = session.cluster.dead_letters(page.clone()).await?;
         if listed.is_partial {
-            return Err(Failure::LettersUnread);
+            return Err(CommandError::DeadLettersUnread);
         }
         let cause = listed.causes.into_iter().find(|cause| cause.id == id);
         batches.extend(cause.map(|cause| cause.letters));
@@ -114,13 +118,13 @@ async fn batches_of(session: &Session<'_>, args: &ReplayArgs, id: &str) -> Resul
         }
     }
     if batches.is_empty() {
-        return Err(Failure::NoSuchCause(id.to_owned()));
+        return Err(CommandError::NoSuchCause(id.to_owned()));
     }
     batches.reverse();
     Ok(batches)
 }
 
-fn replacement(text: Option<&str>, file: Option<&Path>) -> Result<Option<v1::Replacement>, Failure> {
+fn replacement(text: Option<&str>, file: Option<&Path>) -> Result<Option<v1::Replacement>, CommandError> {
     let read = |file: &Path| {
         let origin = format!("`{}`", file.display());
         std::fs::read(file).map_err(|source| DocumentError::Read { origin, source })
@@ -139,7 +143,7 @@ fn replacement(text: Option<&str>, file: Option<&Path>) -> Result<Option<v1::Rep
 async fn list(
     session: &Session<'_>,
     request: v1::ListDeadLettersRequest,
-) -> Result<v1::DeadLetters, Failure> {
+) -> Result<v1::DeadLetters, CommandError> {
     let listed = session.cluster.dead_letters(request).await?;
     if listed.is_partial {
         session.printer.warning(PARTIAL);
@@ -156,7 +160,7 @@ async fn show(
     session: &Session<'_>,
     request: v1::GetDeadLetterRequest,
     format: Format,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let letter = session.cluster.dead_letter(request).await?;
     if format != Format::Table {
         output::print(session.printer, format, &letter);
@@ -164,7 +168,7 @@ async fn show(
     }
     print_record(session.printer, &letter.record.unwrap_or_default());
     if let Some(decoded) = &letter.decoded_value {
-        session.printer.line(&harmless_line(&format!(
+        session.printer.line(&sanitize_line(&format!(
             "Decoded value: {}",
             text_of(Some(decoded))
         )));

@@ -10,11 +10,11 @@ use crate::api::{
     UnitStatus,
 };
 use crate::args::DescribeConnectorArgs;
-use crate::failure::Failure;
-use crate::foreign_text::harmless_trace;
+use crate::failure::CommandError;
 use crate::output::{Documents, Format};
 use crate::style::Style;
 use crate::table::Pairs;
+use crate::untrusted_text::sanitize_trace;
 
 /// The state shown for a newly created connector that has no status yet.
 const NO_STATE: &str = "UNASSIGNED";
@@ -32,7 +32,10 @@ struct Description {
     warnings: Vec<ConfigWarning>,
 }
 
-pub(super) async fn connectors(session: &Session<'_>, args: &DescribeConnectorArgs) -> Result<(), Failure> {
+pub(super) async fn connectors(
+    session: &Session<'_>,
+    args: &DescribeConnectorArgs,
+) -> Result<(), CommandError> {
     let names = selection::names(session, &args.selection).await?;
     let format = args.output.output.unwrap_or_default();
     describe(session, &names, args.tasks_config, format).await
@@ -44,7 +47,7 @@ pub(super) async fn describe(
     names: &[String],
     with_tasks: bool,
     format: Format,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let mut documents = Documents::new(session.printer, format);
     let requests = stream::iter(names)
         .map(|name| ask(session, name, with_tasks))
@@ -64,7 +67,7 @@ pub(super) async fn describe(
     Ok(())
 }
 
-async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Description, Failure> {
+async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Description, CommandError> {
     let cluster = session.cluster.as_ref();
     let status = async {
         match cluster.status(name).await {
@@ -126,19 +129,19 @@ async fn diagnostics(
     Ok(match session.cluster.diagnostics(name).await {
         Ok(diagnostics) => {
             let units = diagnostics.into_iter().flat_map(|diagnostics| diagnostics.units);
-            (units.filter(UnitDiagnostics::has_news).collect(), None)
+            (units.filter(UnitDiagnostics::has_findings).collect(), None)
         }
         Err(error) => (Vec::new(), Some(error)),
     })
 }
 
 /// Adds the list of existing connectors to a not-found error.
-async fn not_found(session: &Session<'_>, name: &str, error: ApiError) -> Failure {
+async fn not_found(session: &Session<'_>, name: &str, error: ApiError) -> CommandError {
     if !error.is_not_found() {
         return error.into();
     }
     match session.cluster.statuses().await {
-        Ok(statuses) => Failure::ConnectorNotFound {
+        Ok(statuses) => CommandError::ConnectorNotFound {
             name: name.to_owned(),
             available: format!("\n{}\n", connector_table(&statuses, Style::new(false))),
         },
@@ -223,7 +226,7 @@ impl Description {
         let unit = self.diagnostics.iter().find(|unit| unit.task == task);
         let lines = unit.map_or_else(Vec::new, |unit| diagnosis::lines(unit, indent));
         // Error messages can quote record contents, so sanitize them for the terminal.
-        lines.iter().map(|line| harmless_trace(line)).collect()
+        lines.iter().map(|line| sanitize_trace(line)).collect()
     }
 
     fn task_lines(&self, task: &TaskStatus, style: Style) -> Vec<String> {
@@ -263,7 +266,7 @@ fn add_trace(pairs: &mut Pairs, indent: &str, unit: &UnitStatus) {
         (Some(trace), _) => {
             pairs.add(
                 format!("{indent}Trace"),
-                harmless_trace(trace.trim_end()).replace("Caused by", "      Caused by"),
+                sanitize_trace(trace.trim_end()).replace("Caused by", "      Caused by"),
             );
         }
         (None, _) => {}

@@ -12,10 +12,10 @@ use super::{CONCURRENT_REQUESTS, Session};
 use crate::api::{KeyChange, NewConnector};
 use crate::apply::read_connectors;
 use crate::args::DiffArgs;
-use crate::failure::Failure;
-use crate::foreign_text::harmless_line;
+use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::printer::Printer;
+use crate::untrusted_text::sanitize_line;
 
 #[derive(Debug, Serialize)]
 struct Comparison {
@@ -25,9 +25,9 @@ struct Comparison {
     changes: Vec<KeyChange>,
 }
 
-pub(super) async fn run(session: &Session<'_>, args: &DiffArgs) -> Result<(), Failure> {
+pub(super) async fn run(session: &Session<'_>, args: &DiffArgs) -> Result<(), CommandError> {
     let comparisons = match compare(session, args).await {
-        Err(failure) if args.exit_code => return Err(Failure::NotCompared(Box::new(failure))),
+        Err(failure) if args.exit_code => return Err(CommandError::NotCompared(Box::new(failure))),
         compared => compared?,
     };
     match args.output.output.unwrap_or_default() {
@@ -35,7 +35,7 @@ pub(super) async fn run(session: &Session<'_>, args: &DiffArgs) -> Result<(), Fa
         format => output::print(session.printer, format, &comparisons),
     }
     if args.exit_code && comparisons.iter().any(|one| !one.changes.is_empty()) {
-        return Err(Failure::Reported);
+        return Err(CommandError::Reported);
     }
     Ok(())
 }
@@ -56,7 +56,7 @@ pub(super) fn changes(before: &ConnectorConfig, after: &ConnectorConfig) -> Vec<
         .collect()
 }
 
-async fn compare(session: &Session<'_>, args: &DiffArgs) -> Result<Vec<Comparison>, Failure> {
+async fn compare(session: &Session<'_>, args: &DiffArgs) -> Result<Vec<Comparison>, CommandError> {
     match &args.name {
         Some(name) if args.files.is_empty() => Ok(vec![between_revisions(session, name, args).await?]),
         _ => {
@@ -70,8 +70,8 @@ async fn between_revisions(
     session: &Session<'_>,
     name: &str,
     args: &DiffArgs,
-) -> Result<Comparison, Failure> {
-    let history = History::of(session, name).await?;
+) -> Result<Comparison, CommandError> {
+    let history = History::fetch(session, name).await?;
     let [from, to] = history.pair(args.from, args.to)?;
     Ok(Comparison {
         name: name.to_owned(),
@@ -81,9 +81,9 @@ async fn between_revisions(
     })
 }
 
-fn in_files(args: &DiffArgs) -> Result<Vec<NewConnector>, Failure> {
+fn in_files(args: &DiffArgs) -> Result<Vec<NewConnector>, CommandError> {
     let mut connectors = match read_connectors(&args.files, args.name.as_deref()) {
-        Err(Failure::NoName { origin }) => return Err(HistoryError::Unnamed(origin).into()),
+        Err(CommandError::NoName { origin }) => return Err(HistoryError::Unnamed(origin).into()),
         read => read?,
     };
     if let Some(name) = &args.name {
@@ -99,7 +99,7 @@ async fn with_cluster(
     session: &Session<'_>,
     wanted: NewConnector,
     args: &DiffArgs,
-) -> Result<Comparison, Failure> {
+) -> Result<Comparison, CommandError> {
     let NewConnector { name, mut config, .. } = wanted;
     let (from, current) = match session.cluster.connector(&name).await {
         Ok(connector) => ("cluster", connector.config),
@@ -128,7 +128,7 @@ async fn shown_changes(
 ) -> Vec<KeyChange> {
     let mut changes = changes(before, after);
     if !args.show_secrets && !changes.is_empty() {
-        Secrets::of(session, &[before, after])
+        Secrets::fetch(session, &[before, after])
             .await
             .hide_in_changes(&mut changes);
     }
@@ -144,7 +144,7 @@ fn print(
         changes,
     }: &Comparison,
 ) {
-    let name = harmless_line(name);
+    let name = sanitize_line(name);
     if changes.is_empty() {
         printer.note(&format!("{name}: no difference"));
         return;

@@ -7,17 +7,17 @@ use tokio::time::sleep;
 use super::Session;
 use crate::api::{Caller, Event, EventQuery, KeyChange};
 use crate::args::EventsArgs;
-use crate::failure::Failure;
-use crate::foreign_text::harmless_line;
+use crate::failure::CommandError;
 use crate::output::{self, Documents, Format};
 use crate::style::Style;
+use crate::untrusted_text::sanitize_line;
 
 /// The long-polling timeout of each request.
 const WAIT: Duration = Duration::from_secs(20);
 /// The delay before retrying after a lost connection. A new leader is elected within a second.
 const PAUSE: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(session: &Session<'_>, args: &EventsArgs) -> Result<(), Failure> {
+pub(super) async fn run(session: &Session<'_>, args: &EventsArgs) -> Result<(), CommandError> {
     let query = EventQuery {
         connector: args.name.as_deref(),
         task: args.task,
@@ -37,15 +37,19 @@ pub(super) async fn run(session: &Session<'_>, args: &EventsArgs) -> Result<(), 
 }
 
 /// Streams events until standard output is closed. Keeps retrying while the cluster is unavailable.
-async fn follow(session: &Session<'_>, mut query: EventQuery<'_>, format: Format) -> Result<(), Failure> {
+async fn follow(
+    session: &Session<'_>,
+    mut query: EventQuery<'_>,
+    format: Format,
+) -> Result<(), CommandError> {
     let (printer, mut width, mut is_lost) = (session.printer, 0, false);
     let mut documents = Documents::new(printer, format);
     while !printer.is_closed() {
         let listed = match session.cluster.events(&query).await {
             Ok(listed) => listed,
-            Err(error) if !query.wait.is_zero() && error.may_pass() => {
+            Err(error) if !query.wait.is_zero() && error.is_transient() => {
                 if !std::mem::replace(&mut is_lost, true) {
-                    let error = harmless_line(&error.to_string());
+                    let error = sanitize_line(&error.to_string());
                     printer.warning(&format!("{error}; going on as soon as it answers"));
                 }
                 sleep(PAUSE).await;
@@ -97,7 +101,7 @@ fn print_lines(session: &Session<'_>, events: &[Event], width: &mut usize) {
 /// Formats the subject of an event: `orders`, `orders/0`, `orders/0-2,5`, or a worker name.
 fn subject(event: &Event) -> String {
     let name = event.connector.as_ref().or(event.worker.as_ref());
-    let name = harmless_line(name.map_or("", String::as_str));
+    let name = sanitize_line(name.map_or("", String::as_str));
     if event.tasks.is_empty() {
         name
     } else {
@@ -130,12 +134,12 @@ fn sentence(event: &Event, style: Style) -> String {
         }
         "WORKER_DRAINING" => "worker is drained".to_owned(),
         "WORKER_UNDRAINED" => "worker takes units again".to_owned(),
-        other => harmless_line(other).to_lowercase().replace('_', " "),
+        other => sanitize_line(other).to_lowercase().replace('_', " "),
     };
     if let (Some(worker), Some(_)) = (&event.worker, &event.connector) {
         text += &match &event.from_worker {
-            Some(from) => format!(" from {} to {}", harmless_line(from), harmless_line(worker)),
-            None => format!(" on {}", harmless_line(worker)),
+            Some(from) => format!(" from {} to {}", sanitize_line(from), sanitize_line(worker)),
+            None => format!(" on {}", sanitize_line(worker)),
         };
     }
     if let Some(by) = event.by.as_ref().map(caller).filter(|by| !by.is_empty()) {
@@ -145,27 +149,27 @@ fn sentence(event: &Event, style: Style) -> String {
         text += &format!(" ({} times since {first})", event.times);
     }
     if let Some(reason) = &event.reason {
-        text += &format!(": {}", harmless_line(reason));
+        text += &format!(": {}", sanitize_line(reason));
     }
     text
 }
 
 /// Formats a caller like `alice with kcctl/0.1.0 from 10.0.0.9`, omitting unknown parts.
 pub(super) fn caller(by: &Caller) -> String {
-    let mut text = by.user.as_deref().map(harmless_line).unwrap_or_default();
+    let mut text = by.user.as_deref().map(sanitize_line).unwrap_or_default();
     for (word, part) in [("with", &by.client), ("from", &by.address)] {
         let Some(part) = part else { continue };
         if !text.is_empty() {
             text += &format!(" {word} ");
         }
-        text += &harmless_line(part);
+        text += &sanitize_line(part);
     }
     text
 }
 
 pub(super) fn difference(KeyChange { key, before, after }: &KeyChange) -> String {
-    let key = harmless_line(key);
-    let text = |value: &Option<String>| value.as_deref().map(harmless_line).unwrap_or_default();
+    let key = sanitize_line(key);
+    let text = |value: &Option<String>| value.as_deref().map(sanitize_line).unwrap_or_default();
     match (before, after) {
         (Some(_), Some(_)) => format!("~ {key}: {} → {}", text(before), text(after)),
         (None, _) => format!("+ {key}: {}", text(after)),

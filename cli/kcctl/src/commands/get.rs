@@ -3,10 +3,10 @@
 use serde_json::{Map, Value, json};
 
 use super::Session;
-use super::selection::each_once;
+use super::selection::deduplicated;
 use crate::api::{ConnectorStatus, Plugin};
 use crate::args::{OffsetsArgs, OutputArgs, PluginType, PluginsArgs};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::{self, Documents, Format};
 use crate::style::Style;
 use crate::table::{self, Column};
@@ -15,7 +15,7 @@ use crate::version::{Feature, Version, require};
 const ALL_PLUGINS: Feature = Feature::new("Listing plugins other than source and sink", Version::new(3, 2));
 const READING_OFFSETS: Feature = Feature::new("Reading connector offsets", Version::new(3, 5));
 
-pub(super) async fn info(session: &Session<'_>, output: OutputArgs) -> Result<(), Failure> {
+pub(super) async fn info(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     let info = session.cluster.info().await?;
     let format = output.output.unwrap_or_default();
     if format != Format::Table {
@@ -43,7 +43,7 @@ pub(super) async fn info(session: &Session<'_>, output: OutputArgs) -> Result<()
     Ok(())
 }
 
-pub(super) async fn connectors(session: &Session<'_>, output: OutputArgs) -> Result<(), Failure> {
+pub(super) async fn connectors(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     let mut statuses = session.cluster.statuses().await?;
     statuses.sort_by(|a, b| (&a.kind, &a.name).cmp(&(&b.kind, &b.name)));
     match output.output.unwrap_or_default() {
@@ -76,7 +76,7 @@ pub(super) fn connector_table(statuses: &[ConnectorStatus], style: Style) -> Str
     table::render(&columns, &statuses.iter().map(row).collect::<Vec<_>>(), style)
 }
 
-pub(super) async fn plugins(session: &Session<'_>, args: &PluginsArgs) -> Result<(), Failure> {
+pub(super) async fn plugins(session: &Session<'_>, args: &PluginsArgs) -> Result<(), CommandError> {
     let common = |kind: &PluginType| matches!(kind, PluginType::Source | PluginType::Sink);
     if !args.types.iter().all(common) {
         require(session.cluster.as_ref(), ALL_PLUGINS).await?;
@@ -111,12 +111,12 @@ pub(crate) fn plugin_table(plugins: &[Plugin]) -> String {
 }
 
 /// Prints offsets, as JSON by default so that the output can be sent back to the server.
-pub(super) async fn offsets(session: &Session<'_>, args: &OffsetsArgs) -> Result<(), Failure> {
+pub(super) async fn offsets(session: &Session<'_>, args: &OffsetsArgs) -> Result<(), CommandError> {
     require(session.cluster.as_ref(), READING_OFFSETS).await?;
     let format = args.output.output.unwrap_or(Format::Json);
     let mut documents = Documents::new(session.printer, format);
     let mut rows = Vec::new();
-    for name in each_once(&args.names) {
+    for name in deduplicated(&args.names) {
         let offsets = session.cluster.offsets(&name).await?;
         if format != Format::Table {
             documents.print(&offsets);

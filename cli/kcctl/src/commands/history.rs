@@ -10,10 +10,10 @@ use super::get::print_table;
 use super::secrets::Secrets;
 use crate::api::{ApiError, ConfigRevision};
 use crate::args::{HistoryArgs, RollbackArgs};
-use crate::failure::Failure;
-use crate::foreign_text::harmless_line;
+use crate::failure::CommandError;
 use crate::output::{self, Format, Outcomes};
 use crate::table::{self, Column};
+use crate::untrusted_text::sanitize_line;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HistoryError {
@@ -44,7 +44,7 @@ pub(super) struct History<'a> {
 }
 
 impl<'a> History<'a> {
-    pub(super) async fn of(session: &Session<'_>, name: &'a str) -> Result<Self, Failure> {
+    pub(super) async fn fetch(session: &Session<'_>, name: &'a str) -> Result<Self, CommandError> {
         let revisions = session.cluster.history(name).await?;
         Ok(Self { name, revisions })
     }
@@ -82,13 +82,13 @@ impl<'a> History<'a> {
     }
 }
 
-pub(super) async fn list(session: &Session<'_>, args: &HistoryArgs) -> Result<(), Failure> {
-    let mut history = History::of(session, &args.name).await?;
+pub(super) async fn list(session: &Session<'_>, args: &HistoryArgs) -> Result<(), CommandError> {
+    let mut history = History::fetch(session, &args.name).await?;
     let format = args.output.output.unwrap_or_default();
     if format != Format::Table {
         if !args.show_secrets {
             let configs: Vec<_> = history.revisions.iter().map(|kept| &kept.config).collect();
-            let secrets = Secrets::of(session, &configs).await;
+            let secrets = Secrets::fetch(session, &configs).await;
             for kept in &mut history.revisions {
                 secrets.hide_in_config(&mut kept.config);
             }
@@ -114,9 +114,9 @@ pub(super) async fn list(session: &Session<'_>, args: &HistoryArgs) -> Result<()
 }
 
 /// Submits the old configuration like any other, so that it is validated, audited and can be undone.
-pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Result<(), Failure> {
+pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Result<(), CommandError> {
     let name = &args.name;
-    let history = History::of(session, name).await?;
+    let history = History::fetch(session, name).await?;
     let [wanted, current] = history.pair(args.to, None)?;
     let revision = wanted.revision;
     // Submitting an identical configuration would restart the connector needlessly.
@@ -156,6 +156,6 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
 
 fn changed_keys(before: &ConfigRevision, after: &ConfigRevision) -> String {
     let changes = changes(&before.config, &after.config);
-    let keys: Vec<_> = changes.iter().map(|change| harmless_line(&change.key)).collect();
+    let keys: Vec<_> = changes.iter().map(|change| sanitize_line(&change.key)).collect();
     keys.join(", ")
 }

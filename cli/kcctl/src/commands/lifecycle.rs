@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::{Session, selection};
 use crate::api::{ApiError, Change, RestartTasks};
 use crate::args::{ConnectorNoun, OutputArgs, RestartArgs, RestartTaskArgs, StopArgs, Tasks};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::Outcomes;
 use crate::version::{Feature, Version, require};
 
@@ -40,7 +40,7 @@ pub(super) const DELETE: Verb = Verb {
 
 const STOPPING: Feature = Feature::new("Stopping connectors", Version::new(3, 5));
 /// How often to poll the status of a stopping connector.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const RESTARTING_TASKS: Feature = Feature {
     what: "Restarting tasks en masse",
@@ -48,7 +48,11 @@ const RESTARTING_TASKS: Feature = Feature {
     hint: Some("restart single tasks with `kcctl restart task NAME/ID`"),
 };
 
-pub(super) async fn change(session: &Session<'_>, verb: Verb, noun: ConnectorNoun) -> Result<(), Failure> {
+pub(super) async fn change(
+    session: &Session<'_>,
+    verb: Verb,
+    noun: ConnectorNoun,
+) -> Result<(), CommandError> {
     let ConnectorNoun::Connector { selection, output } = noun;
     let names = selection::names(session, &selection).await?;
     one_by_one(session, &names, verb.word, output, async |name| {
@@ -62,7 +66,7 @@ pub(super) async fn change(session: &Session<'_>, verb: Verb, noun: ConnectorNou
 }
 
 /// Sends the stop request to all connectors before waiting for any of them.
-pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), Failure> {
+pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), CommandError> {
     require(session.cluster.as_ref(), STOPPING).await?;
     let names = selection::names(session, &args.selection).await?;
     let mut stopping = names.as_slice();
@@ -70,7 +74,7 @@ pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), F
     for (index, name) in names.iter().enumerate() {
         if let Err(error) = session.cluster.change(name, Change::Stop).await {
             stopping = names.get(..index).unwrap_or_default();
-            refused = Err(Failure::not_done(&names, index, "stopped", error.into()));
+            refused = Err(CommandError::not_done(&names, index, "stopped", error.into()));
             break;
         }
     }
@@ -102,13 +106,13 @@ pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(
             (0, "STOPPED" | "FAILED") => break,
             // No worker runs the connector; the trace has the reason.
             (0, "UNASSIGNED") if connector.trace.is_some() => return Ok(()),
-            (tasks, _) if Instant::now() + LOOK_EVERY > end => {
+            (tasks, _) if Instant::now() + POLL_INTERVAL > end => {
                 return Err(ApiError::StillRunning {
                     tasks,
                     after: session.timeout,
                 });
             }
-            _ => sleep(LOOK_EVERY).await,
+            _ => sleep(POLL_INTERVAL).await,
         }
     }
     // Towpath can report no tasks while the last ones are still committing. It answers an offsets request only after
@@ -116,7 +120,7 @@ pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(
     session.cluster.offsets(name).await.map(drop)
 }
 
-pub(super) async fn restart(session: &Session<'_>, args: &RestartArgs) -> Result<(), Failure> {
+pub(super) async fn restart(session: &Session<'_>, args: &RestartArgs) -> Result<(), CommandError> {
     let tasks = match args.tasks {
         None => RestartTasks::None,
         Some(Tasks::All) => RestartTasks::All,
@@ -149,7 +153,7 @@ pub(super) async fn restart(session: &Session<'_>, args: &RestartArgs) -> Result
     .await
 }
 
-pub(super) async fn restart_tasks(session: &Session<'_>, args: &RestartTaskArgs) -> Result<(), Failure> {
+pub(super) async fn restart_tasks(session: &Session<'_>, args: &RestartTaskArgs) -> Result<(), CommandError> {
     let mut outcomes = Outcomes::new(session.printer, args.output.output.unwrap_or_default());
     let mut result = Ok(());
     for task in &args.tasks {
@@ -175,14 +179,14 @@ async fn one_by_one(
     word: &'static str,
     output: OutputArgs,
     act: impl AsyncFn(&str) -> Result<Done, ApiError>,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let mut outcomes = Outcomes::new(session.printer, output.output.unwrap_or_default());
     for (index, name) in names.iter().enumerate() {
         match act(name).await {
             Ok((sentence, outcome)) => outcomes.add(&sentence, outcome),
             Err(error) => {
                 outcomes.finish();
-                return Err(Failure::not_done(names, index, word, error.into()));
+                return Err(CommandError::not_done(names, index, word, error.into()));
             }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Session, get};
 use crate::api::{LevelChange, Logger};
 use crate::args::{LoggerArgs, LoggerScope, OutputArgs, PatchLoggerArgs};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::table::{self, Column};
 use crate::version::{Feature, Version, require};
@@ -14,12 +14,12 @@ use crate::version::{Feature, Version, require};
 const ALL: &str = "ALL";
 const CLUSTER_SCOPE: Feature = Feature::new("Cluster-wide logging adjustments", Version::new(3, 7));
 
-pub(super) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), Failure> {
+pub(super) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     show(session, output, &session.cluster.loggers().await?);
     Ok(())
 }
 
-pub(super) async fn one(session: &Session<'_>, args: &LoggerArgs) -> Result<(), Failure> {
+pub(super) async fn one(session: &Session<'_>, args: &LoggerArgs) -> Result<(), CommandError> {
     if args.name.eq_ignore_ascii_case(ALL) {
         return list(session, args.output).await;
     }
@@ -32,13 +32,13 @@ pub(super) async fn one(session: &Session<'_>, args: &LoggerArgs) -> Result<(), 
     Ok(())
 }
 
-pub(super) async fn patch(session: &Session<'_>, args: &PatchLoggerArgs) -> Result<(), Failure> {
+pub(super) async fn patch(session: &Session<'_>, args: &PatchLoggerArgs) -> Result<(), CommandError> {
     let change = LevelChange {
         logger: &args.name,
         level: args.level.word(),
-        is_for_all: args.scope == LoggerScope::Cluster,
+        is_cluster_wide: args.scope == LoggerScope::Cluster,
     };
-    if change.is_for_all {
+    if change.is_cluster_wide {
         require(session.cluster.as_ref(), CLUSTER_SCOPE).await?;
     }
     let changed = session.cluster.set_log_level(change).await?;
@@ -49,7 +49,7 @@ pub(super) async fn patch(session: &Session<'_>, args: &PatchLoggerArgs) -> Resu
             (name, Logger { level, last_modified })
         };
         show(session, args.output, &changed.into_iter().map(logger).collect());
-    } else if change.is_for_all {
+    } else if change.is_cluster_wide {
         session.printer.note("Updated log level");
     } else if changed.is_empty() {
         let said = format!(

@@ -8,10 +8,10 @@ use tokio::time::{Instant, sleep};
 use super::Session;
 use crate::api::{ApiError, LogLine, LogLines, LogQuery};
 use crate::args::LogsArgs;
-use crate::failure::Failure;
-use crate::foreign_text::{harmless, harmless_line};
+use crate::failure::CommandError;
 use crate::output::{Documents, Format};
 use crate::style::Style;
+use crate::untrusted_text::{sanitize, sanitize_line};
 
 /// The delay before reconnecting after a lost connection. A new leader is elected within a second.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -29,7 +29,7 @@ struct Progress<'a> {
     warned: HashMap<String, String>,
 }
 
-pub(super) async fn run(session: &Session<'_>, args: &LogsArgs) -> Result<(), Failure> {
+pub(super) async fn run(session: &Session<'_>, args: &LogsArgs) -> Result<(), CommandError> {
     let mut progress = Progress {
         session,
         args,
@@ -45,11 +45,11 @@ pub(super) async fn run(session: &Session<'_>, args: &LogsArgs) -> Result<(), Fa
             Ok(()) => break,
             Err(error) => error,
         };
-        if !args.follow || !progress.is_begun || !error.may_pass() {
+        if !args.follow || !progress.is_begun || !error.is_transient() {
             return Err(error.into());
         }
         if !std::mem::replace(&mut is_lost, true) {
-            let reason = harmless_line(&error.to_string());
+            let reason = sanitize_line(&error.to_string());
             let warning = format!("{}; going on as soon as it answers", reason.trim_end_matches('.'));
             session.printer.warning(&warning);
         }
@@ -58,7 +58,7 @@ pub(super) async fn run(session: &Session<'_>, args: &LogsArgs) -> Result<(), Fa
     if !progress.has_lines && !args.follow {
         let warning = format!(
             "no worker has such lines of connector \"{}\"",
-            harmless_line(&args.name)
+            sanitize_line(&args.name)
         );
         session.printer.warning(&warning);
     }
@@ -90,7 +90,7 @@ impl Progress<'_> {
 
     fn query(&self) -> LogQuery {
         // When resuming, read everything that a worker without a cursor has logged since the command started.
-        let goes_on = !self.after.is_empty();
+        let is_resuming = !self.after.is_empty();
         let LogsArgs {
             name,
             task,
@@ -102,8 +102,8 @@ impl Progress<'_> {
         LogQuery {
             connector: name.clone(),
             task: *task,
-            tail: tail.filter(|_| !goes_on),
-            max_age: if goes_on {
+            tail: tail.filter(|_| !is_resuming),
+            max_age: if is_resuming {
                 Some(self.begun.elapsed())
             } else {
                 *since
@@ -116,8 +116,8 @@ impl Progress<'_> {
     fn show(&mut self, answer: LogLines) {
         let printer = self.session.printer;
         for missing in answer.missing {
-            let reason = harmless_line(&missing.reason);
-            let worker = harmless_line(&missing.worker);
+            let reason = sanitize_line(&missing.reason);
+            let worker = sanitize_line(&missing.worker);
             if self.warned.get(&worker) != Some(&reason) {
                 printer.warning(&format!("lines of worker {worker} are missing: {reason}"));
                 self.warned.insert(worker, reason);
@@ -160,14 +160,14 @@ fn text(line: &LogLine, connector: &str, style: Style) -> String {
     let mut text = format!(
         "{time} {} {} {} {}: {}",
         style.level(&line.level),
-        harmless_line(&line.worker),
-        harmless_line(&unit),
-        harmless_line(&line.target),
-        harmless(&line.message)
+        sanitize_line(&line.worker),
+        sanitize_line(&unit),
+        sanitize_line(&line.target),
+        sanitize(&line.message)
     );
     for (name, value) in &line.fields {
-        let value = value.as_str().map_or_else(|| value.to_string(), harmless);
-        text.push_str(&format!(" {}={value}", harmless_line(name)));
+        let value = value.as_str().map_or_else(|| value.to_string(), sanitize);
+        text.push_str(&format!(" {}={value}", sanitize_line(name)));
     }
     text
 }

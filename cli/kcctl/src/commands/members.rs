@@ -4,12 +4,12 @@ use super::get::print_table;
 use super::{Session, backup};
 use crate::api::{Identity, Member, MemberChange};
 use crate::args::{AddArgs, IdentityArgs, MembersCommand, OutputArgs};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::style::Style;
 use crate::table::{self, Column};
 
-pub(super) async fn run(session: &Session<'_>, command: MembersCommand) -> Result<(), Failure> {
+pub(super) async fn run(session: &Session<'_>, command: MembersCommand) -> Result<(), CommandError> {
     match command {
         MembersCommand::Members(output) => list(session, output).await,
         MembersCommand::Add(args) => add(session, args).await,
@@ -34,7 +34,7 @@ pub(super) async fn run(session: &Session<'_>, command: MembersCommand) -> Resul
     }
 }
 
-async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), Failure> {
+async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     let members = session.cluster.members().await?;
     match output.output.unwrap_or_default() {
         Format::Table => print_table(session, &member_table(&members, session.printer.style())),
@@ -67,7 +67,7 @@ fn member_table(members: &[Member], style: Style) -> String {
     table::render(&columns, &members.iter().map(row).collect::<Vec<_>>(), style)
 }
 
-async fn add(session: &Session<'_>, args: AddArgs) -> Result<(), Failure> {
+async fn add(session: &Session<'_>, args: AddArgs) -> Result<(), CommandError> {
     let AddArgs {
         node,
         peer_address,
@@ -86,7 +86,7 @@ async fn add(session: &Session<'_>, args: AddArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn identity(session: &Session<'_>, args: IdentityArgs) -> Result<(), Failure> {
+async fn identity(session: &Session<'_>, args: IdentityArgs) -> Result<(), CommandError> {
     let change = Identity {
         group_id: args.group_id,
         kafka_cluster_id: args.kafka_cluster_id,

@@ -11,10 +11,10 @@ mod sides;
 mod watch;
 
 use super::Session;
-use super::selection::each_once;
+use super::selection::deduplicated;
 use crate::args::{GlobalArgs, MigrateCommand, MoveArgs};
-use crate::failure::Failure;
-use crate::foreign_text::{harmless, harmless_line};
+use crate::failure::CommandError;
+use crate::untrusted_text::{sanitize, sanitize_line};
 use handover::Handover;
 use journal::Journal;
 use sides::{Side, Sides};
@@ -25,7 +25,7 @@ pub(super) async fn run(
     towpath: &Session<'_>,
     global: &GlobalArgs,
     command: MigrateCommand,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let (args, to) = match command {
         MigrateCommand::Plan { scope, output } => {
             let sides = Sides::open(towpath, global, &scope.connect).await?;
@@ -41,31 +41,31 @@ pub(super) async fn run(
         moved = move_all(&sides, &args, to) => moved,
         Ok(()) = tokio::signal::ctrl_c() => {
             towpath.printer.warning("interrupted; a connector may be stopped in both clusters until you repeat this command");
-            Err(Failure::Reported)
+            Err(CommandError::Reported)
         }
     }
 }
 
 /// Checks every name first, so that a typo does not end the command halfway.
-async fn names(sides: &Sides<'_>, given: &[String]) -> Result<Vec<String>, Failure> {
+async fn names(sides: &Sides<'_>, given: &[String]) -> Result<Vec<String>, CommandError> {
     let mut known = sides.connect.cluster.names().await?;
     known.sort();
     match given.iter().find(|name| !known.contains(name)) {
         Some(unknown) => Err(MigrateError::Unknown(unknown.clone()).into()),
         None if given.is_empty() => Ok(known),
-        None => Ok(each_once(given)),
+        None => Ok(deduplicated(given)),
     }
 }
 
-async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), Failure> {
+async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), CommandError> {
     let printer = sides.towpath.printer;
     let mut names = names(sides, &args.scope.names).await?;
     let _lock = journal::lock(&args.scope.journal)?;
     let mut journal = Journal::read(&args.scope.journal, sides)?;
     // An interrupted move comes first: its connector may be running nowhere.
     names.sort_by_key(|name| journal.unfinished(name).is_none());
-    let report = |name: &str, what: &str, failure: Failure| {
-        let message = harmless(&format!("connector \"{name}\" {what}: {}", failure.message()));
+    let report = |name: &str, what: &str, failure: CommandError| {
+        let message = sanitize(&format!("connector \"{name}\" {what}: {}", failure.message()));
         printer.error(&message, &[], failure.hint().as_deref());
     };
     let mut moved = 0;
@@ -100,12 +100,12 @@ async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), Fa
         printer.warning(&format!(
             "the move of connector \"{}\" is unfinished, so it may not be running; finish it with `kcctl migrate run` \
              or `kcctl migrate rollback`",
-            harmless_line(name)
+            sanitize_line(name)
         ));
     }
     if moved == names.len() {
         Ok(())
     } else {
-        Err(Failure::Reported)
+        Err(CommandError::Reported)
     }
 }

@@ -1,15 +1,15 @@
 //! Names on one line, for completion scripts.
 
 use super::Session;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
-pub(super) async fn connectors(session: &Session<'_>) -> Result<(), Failure> {
+pub(super) async fn connectors(session: &Session<'_>) -> Result<(), CommandError> {
     let names = session.cluster.names().await?;
     session.printer.line(&names.join(" "));
     Ok(())
 }
 
-pub(super) async fn tasks(session: &Session<'_>) -> Result<(), Failure> {
+pub(super) async fn tasks(session: &Session<'_>) -> Result<(), CommandError> {
     let statuses = session.cluster.statuses().await?;
     let tasks = statuses.iter().flat_map(|status| {
         status
@@ -21,21 +21,21 @@ pub(super) async fn tasks(session: &Session<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn plugins(session: &Session<'_>) -> Result<(), Failure> {
+pub(super) async fn plugins(session: &Session<'_>) -> Result<(), CommandError> {
     let plugins = session.cluster.plugins().await?;
     let classes: Vec<&str> = plugins.iter().map(|plugin| plugin.class.as_str()).collect();
     session.printer.line(&classes.join(" "));
     Ok(())
 }
 
-pub(super) async fn workers(session: &Session<'_>) -> Result<(), Failure> {
+pub(super) async fn workers(session: &Session<'_>) -> Result<(), CommandError> {
     let workers = session.cluster.workers().await?;
     let names: Vec<&str> = workers.iter().map(|worker| worker.name.as_str()).collect();
     session.printer.line(&names.join(" "));
     Ok(())
 }
 
-pub(super) async fn loggers(session: &Session<'_>) -> Result<(), Failure> {
+pub(super) async fn loggers(session: &Session<'_>) -> Result<(), CommandError> {
     let loggers = session.cluster.loggers().await?;
     let names: Vec<&str> = loggers.keys().map(String::as_str).collect();
     session.printer.line(&names.join(" "));

@@ -4,18 +4,18 @@ use serde_json::json;
 use towpath_wire::v1::FindOffsetsRequest;
 
 use super::Session;
-use super::selection::each_once;
+use super::selection::deduplicated;
 use crate::api::{Offset, Offsets};
 use crate::apply;
 use crate::args::{PatchOffsetsArgs, ResetOffsetsArgs};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::Outcomes;
 use crate::version::{Feature, Version, require};
 
 const PATCHING_OFFSETS: Feature = Feature::new("Patching connector offsets", Version::new(3, 6));
 const DELETING_OFFSETS: Feature = Feature::new("Deleting connector offsets", Version::new(3, 6));
 
-pub(super) async fn patch(session: &Session<'_>, args: &PatchOffsetsArgs) -> Result<(), Failure> {
+pub(super) async fn patch(session: &Session<'_>, args: &PatchOffsetsArgs) -> Result<(), CommandError> {
     let offsets = match args.to_time {
         Some(time_ms) => {
             let connector = args.name.clone();
@@ -30,7 +30,7 @@ pub(super) async fn patch(session: &Session<'_>, args: &PatchOffsetsArgs) -> Res
     let name = &args.name;
     let names = std::slice::from_ref(name);
     let altered = session.cluster.alter_offsets(name, &offsets).await;
-    let message = altered.map_err(|error| Failure::not_done(names, 0, "altered", error.into()))?;
+    let message = altered.map_err(|error| CommandError::not_done(names, 0, "altered", error.into()))?;
     let mut outcomes = Outcomes::new(session.printer, args.output.output.unwrap_or_default());
     outcomes.add(
         &message,
@@ -42,11 +42,11 @@ pub(super) async fn patch(session: &Session<'_>, args: &PatchOffsetsArgs) -> Res
 
 /// Builds the offsets from the arguments: a file, the complete set of sink options, or the complete set of source
 /// options.
-fn new_offsets(args: &PatchOffsetsArgs) -> Result<Offsets, Failure> {
+fn new_offsets(args: &PatchOffsetsArgs) -> Result<Offsets, CommandError> {
     if let Some(file) = &args.file {
         let offsets: Offsets = apply::read_json(file)?;
         return if offsets.offsets.is_empty() {
-            Err(Failure::NoOffsets { file: file.clone() })
+            Err(CommandError::NoOffsets { file: file.clone() })
         } else {
             Ok(offsets)
         };
@@ -66,12 +66,12 @@ fn new_offsets(args: &PatchOffsetsArgs) -> Result<Offsets, Failure> {
     })
 }
 
-pub(super) async fn reset(session: &Session<'_>, args: &ResetOffsetsArgs) -> Result<(), Failure> {
+pub(super) async fn reset(session: &Session<'_>, args: &ResetOffsetsArgs) -> Result<(), CommandError> {
     remove(session, args, |name, message| format!("{name}: {message}")).await
 }
 
 /// Like `reset`, but prints only the server's message, as the Java kcctl does.
-pub(super) async fn delete(session: &Session<'_>, args: &ResetOffsetsArgs) -> Result<(), Failure> {
+pub(super) async fn delete(session: &Session<'_>, args: &ResetOffsetsArgs) -> Result<(), CommandError> {
     remove(session, args, |_, message| message.to_owned()).await
 }
 
@@ -79,9 +79,9 @@ async fn remove(
     session: &Session<'_>,
     args: &ResetOffsetsArgs,
     sentence: impl Fn(&str, &str) -> String,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     require(session.cluster.as_ref(), DELETING_OFFSETS).await?;
-    let names = each_once(&args.names);
+    let names = deduplicated(&args.names);
     let mut outcomes = Outcomes::new(session.printer, args.output.output.unwrap_or_default());
     for (index, name) in names.iter().enumerate() {
         match session.cluster.reset_offsets(name).await {
@@ -91,7 +91,7 @@ async fn remove(
             ),
             Err(error) => {
                 outcomes.finish();
-                return Err(Failure::not_done(&names, index, "reset", error.into()));
+                return Err(CommandError::not_done(&names, index, "reset", error.into()));
             }
         }
     }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::Session;
 use crate::args::DescribePluginArgs;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::style::Style;
 use crate::table::Pairs;
@@ -23,7 +23,7 @@ struct Search<'a> {
     documentation: bool,
 }
 
-pub(super) async fn describe(session: &Session<'_>, args: &DescribePluginArgs) -> Result<(), Failure> {
+pub(super) async fn describe(session: &Session<'_>, args: &DescribePluginArgs) -> Result<(), CommandError> {
     require(session.cluster.as_ref(), PLUGIN_KEYS).await?;
     let mut keys = session.cluster.plugin_keys(&args.name).await?;
     let search = search(args);

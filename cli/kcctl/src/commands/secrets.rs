@@ -8,14 +8,14 @@ use towpath_types::secrets::{HIDDEN, is_secret};
 
 use super::Session;
 use crate::api::KeyChange;
-use crate::foreign_text::harmless_line;
+use crate::untrusted_text::sanitize_line;
 
 pub(super) struct Secrets(BTreeSet<String>);
 
 impl Secrets {
     /// Collects the keys that the connector class declares as passwords, and those that look like secrets in any of
     /// `configs`.
-    pub(super) async fn of(session: &Session<'_>, configs: &[&ConnectorConfig]) -> Self {
+    pub(super) async fn fetch(session: &Session<'_>, configs: &[&ConnectorConfig]) -> Self {
         let entries = || configs.iter().flat_map(|config| config.iter());
         let guessed = entries().filter(|(key, value)| is_secret(key, value.unwrap_or_default()));
         let mut keys: BTreeSet<String> = guessed.map(|(key, _)| key.to_owned()).collect();
@@ -27,7 +27,7 @@ impl Secrets {
             let Ok(described) = session.cluster.plugin_keys(class.trim()).await else {
                 session.printer.warning(&format!(
                     "all values are hidden, because the cluster does not describe `{}`; `--show-secrets` shows them",
-                    harmless_line(class)
+                    sanitize_line(class)
                 ));
                 return Self(entries().map(|(key, _)| key.to_owned()).collect());
             };

@@ -4,13 +4,13 @@ use fancy_regex::Regex;
 
 use super::Session;
 use crate::args::Selection;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
 /// Returns the selected names without duplicates: the given names, or all connectors whose whole name matches a
 /// pattern.
-pub(super) async fn names(session: &Session<'_>, selection: &Selection) -> Result<Vec<String>, Failure> {
+pub(super) async fn names(session: &Session<'_>, selection: &Selection) -> Result<Vec<String>, CommandError> {
     if !selection.patterns {
-        return Ok(each_once(&selection.names));
+        return Ok(deduplicated(&selection.names));
     }
     let patterns = selection
         .names
@@ -34,13 +34,13 @@ pub(super) async fn names(session: &Session<'_>, selection: &Selection) -> Resul
     Ok(names)
 }
 
-pub(super) fn each_once(names: &[String]) -> Vec<String> {
+pub(super) fn deduplicated(names: &[String]) -> Vec<String> {
     let mut seen = std::collections::HashSet::new();
     names.iter().filter(|name| seen.insert(*name)).cloned().collect()
 }
 
-fn whole(pattern: &str) -> Result<Regex, Failure> {
-    Regex::new(&format!(r"\A(?:{pattern})\z")).map_err(|source| Failure::Pattern {
+fn whole(pattern: &str) -> Result<Regex, CommandError> {
+    Regex::new(&format!(r"\A(?:{pattern})\z")).map_err(|source| CommandError::Pattern {
         pattern: pattern.to_owned(),
         source: Box::new(source),
     })
@@ -57,12 +57,12 @@ mod tests {
         assert!(pattern.is_match("other").unwrap());
         assert!(!pattern.is_match("nomatch-1-test").unwrap());
         assert!(!pattern.is_match("others").unwrap());
-        assert!(matches!(whole("("), Err(Failure::Pattern { .. })));
+        assert!(matches!(whole("("), Err(CommandError::Pattern { .. })));
     }
 
     #[test]
     fn a_name_given_twice_counts_once_and_the_order_stays() {
         let names = ["b", "a", "b"].map(str::to_owned);
-        assert_eq!(each_once(&names), ["b", "a"]);
+        assert_eq!(deduplicated(&names), ["b", "a"]);
     }
 }

@@ -7,10 +7,10 @@ use towpath_wire::v1;
 
 use super::Session;
 use crate::args::TapArgs;
-use crate::failure::Failure;
-use crate::foreign_text::{harmless, harmless_line};
+use crate::failure::CommandError;
 use crate::output::{Documents, Format};
 use crate::printer::Printer;
+use crate::untrusted_text::{sanitize, sanitize_line};
 
 /// The polling interval. Each request makes a worker open a new Kafka connection.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ const FOLLOWED_RECORDS: u32 = 500;
 pub(super) const PARTIAL: &str =
     "the worker ran out of time or room, so some are missing: try a lower `--limit`";
 
-pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), Failure> {
+pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), CommandError> {
     let (printer, format) = (session.printer, args.output.output.unwrap_or_default());
     let mut documents = Documents::new(printer, format);
     let mut request = v1::TapRequest {
@@ -58,14 +58,14 @@ pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), Fai
 }
 
 /// Fetches the next records, retrying while the cluster is unavailable.
-async fn next(session: &Session<'_>, request: &v1::TapRequest) -> Result<v1::TappedRecords, Failure> {
+async fn next(session: &Session<'_>, request: &v1::TapRequest) -> Result<v1::TappedRecords, CommandError> {
     let mut has_warned = false;
     loop {
         tokio::time::sleep(PAUSE).await;
         match session.cluster.tap(request.clone()).await {
-            Err(error) if error.may_pass() => {
+            Err(error) if error.is_transient() => {
                 if !std::mem::replace(&mut has_warned, true) {
-                    session.printer.warning(&harmless_line(&format!(
+                    session.printer.warning(&sanitize_line(&format!(
                         "{error}; going on as soon as it answers"
                     )));
                 }
@@ -87,18 +87,18 @@ pub(super) fn print_record(printer: &Printer, record: &v1::ShownRecord) {
         ..
     } = record;
     let (key, value) = (text_of(record.key.as_ref()), text_of(record.value.as_ref()));
-    printer.line(&harmless(&format!(
+    printer.line(&sanitize(&format!(
         "{time}  {topic} {partition}:{offset}  {key}  {value}"
     )));
     for header in &record.headers {
-        printer.line(&harmless(&format!(
+        printer.line(&sanitize(&format!(
             "  {}: {}",
             header.name,
             text_of(header.value.as_ref())
         )));
     }
     for problem in &record.problems {
-        printer.line(&harmless(&format!("  ! {problem}")));
+        printer.line(&sanitize(&format!("  ! {problem}")));
     }
 }
 

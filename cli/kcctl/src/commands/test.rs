@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use towpath_text_files::properties::PropertiesError;
 
 use crate::args::TestArgs;
-use crate::failure::Failure;
-use crate::foreign_text::harmless_line;
+use crate::failure::CommandError;
 use crate::printer::Printer;
+use crate::untrusted_text::sanitize_line;
 use file::TestFile;
 
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(crate) enum TestError {
     #[error(transparent)]
     Yaml(#[from] serde_yaml_ng::Error),
     #[error(transparent)]
-    Connector(Box<Failure>),
+    Connector(Box<CommandError>),
     #[error("`connector` must be a file with one connector, but it has {0}")]
     SeveralConnectors(usize),
     #[error("`cases` is empty; add one with `in` and `out`")]
@@ -46,21 +46,21 @@ struct Tally {
     failed: usize,
 }
 
-pub(super) fn run(printer: &Printer, args: &TestArgs) -> Result<(), Failure> {
+pub(super) fn run(printer: &Printer, args: &TestArgs) -> Result<(), CommandError> {
     let program = args
         .worker_program
         .clone()
         .unwrap_or_else(worker::default_program);
     let mut tally = Tally::default();
     for file in &args.files {
-        run_file(printer, &program, file, &mut tally).map_err(|error| Failure::Test {
+        run_file(printer, &program, file, &mut tally).map_err(|error| CommandError::Test {
             file: file.clone(),
             source: Box::new(error),
         })?;
     }
     printer.note(&format!("{} passed, {} failed", tally.passed, tally.failed));
     if tally.failed > 0 {
-        return Err(Failure::Reported);
+        return Err(CommandError::Reported);
     }
     Ok(())
 }
@@ -69,11 +69,11 @@ fn run_file(printer: &Printer, program: &Path, path: &Path, tally: &mut Tally) -
     let file = TestFile::read(path)?;
     let answer = worker::ask(program, &file.request(path.parent().unwrap_or(path))?)?;
     for warning in &answer.warnings {
-        printer.warning(&harmless_line(&format!("{}: {warning}", path.display())));
+        printer.warning(&sanitize_line(&format!("{}: {warning}", path.display())));
     }
     for (number, (case, outcome)) in (1..).zip(file.cases.iter().zip(&answer.outcomes)) {
         let name = case.name.clone().unwrap_or_else(|| format!("case {number}"));
-        let label = harmless_line(&format!("{}: {name}", path.display()));
+        let label = sanitize_line(&format!("{}: {name}", path.display()));
         let problems = compare::problems(case, outcome, answer.kind);
         if problems.is_empty() {
             tally.passed += 1;
@@ -83,7 +83,7 @@ fn run_file(printer: &Printer, program: &Path, path: &Path, tally: &mut Tally) -
         tally.failed += 1;
         printer.line(&format!("{}  {label}", printer.style().red("FAILED")));
         for problem in problems {
-            printer.line(&format!("    {}", harmless_line(&problem)));
+            printer.line(&format!("    {}", sanitize_line(&problem)));
         }
     }
     Ok(())

@@ -19,26 +19,26 @@ use self::view::View;
 use super::Session;
 use crate::api::{ApiError, Load};
 use crate::args::{SortBy, TopArgs};
-use crate::failure::Failure;
-use crate::foreign_text::harmless_line;
+use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::style::Style;
+use crate::untrusted_text::sanitize_line;
 
 /// Lines above the rows: the cluster summary, a blank line and the column headers.
 const LINES_ABOVE: usize = 3;
 /// Lines below the rows: a blank line and the key help.
 const LINES_BELOW: usize = 2;
 /// The interval between the two samples from which a one-off table computes its rates.
-const BETWEEN_LOOKS: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Failure> {
+pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), CommandError> {
     let view = match (args.tasks, args.workers) {
         (true, _) => View::Tasks,
         (_, true) => View::Workers,
         _ => View::Connectors,
     };
     if !view.orders().any(|order| order == args.sort) {
-        return Err(Failure::NoSuchColumn);
+        return Err(CommandError::NoSuchColumn);
     }
     let load = session.cluster.load().await?;
     check_names(view, &load, &args.names)?;
@@ -46,7 +46,7 @@ pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Fai
     if args.once || format.is_some() || !io::stdout().is_terminal() {
         // Take a second sample. The rates in a single response are one-minute averages, which are too low after a start
         // and above zero after a stall.
-        tokio::time::sleep(BETWEEN_LOOKS).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
         let now = session.cluster.load().await?;
         let mut table = view.table(&now, Some(&load), &args.names);
         table.sort(args.sort);
@@ -66,10 +66,12 @@ pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Fai
         first_line: 0,
         style: session.printer.style(),
     };
-    live.run(session, args.interval).await.map_err(Failure::Terminal)
+    live.run(session, args.interval)
+        .await
+        .map_err(CommandError::Terminal)
 }
 
-fn check_names(view: View, load: &Load, names: &[String]) -> Result<(), Failure> {
+fn check_names(view: View, load: &Load, names: &[String]) -> Result<(), CommandError> {
     let is_known = |name: &&String| match view {
         View::Connectors | View::Tasks => load.connectors.iter().any(|connector| connector.name == **name),
         View::Workers => load.workers.iter().any(|worker| worker.name == **name),
@@ -131,7 +133,7 @@ impl Live {
             tokio::select! {
                 event = events.next() => match event {
                     Some(Ok(Event::Key(key))) if key.kind != KeyEventKind::Release => {
-                        if self.is_last(key) {
+                        if self.handle_key(key) {
                             return Ok(());
                         }
                     }
@@ -155,12 +157,12 @@ impl Live {
                 self.before = Some(std::mem::replace(&mut self.load, load));
                 self.problem = None;
             }
-            Err(error) => self.problem = Some(harmless_line(&error.to_string())),
+            Err(error) => self.problem = Some(sanitize_line(&error.to_string())),
         }
     }
 
     /// Handles a key press. Returns `true` if the user wants to quit.
-    fn is_last(&mut self, key: KeyEvent) -> bool {
+    fn handle_key(&mut self, key: KeyEvent) -> bool {
         let page = Screen::size().1.saturating_sub(LINES_ABOVE + LINES_BELOW).max(1);
         match key.code {
             KeyCode::Char('q') | KeyCode::Esc => return true,

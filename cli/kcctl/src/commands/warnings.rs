@@ -2,7 +2,7 @@
 
 use super::Session;
 use crate::api::ConfigWarning;
-use crate::foreign_text::harmless_line;
+use crate::untrusted_text::sanitize_line;
 
 impl Session<'_> {
     /// Fetches the warnings of a stored connector. A failed request is printed as a warning and does not fail the
@@ -10,7 +10,7 @@ impl Session<'_> {
     pub(crate) async fn warnings_of(&self, name: &str) -> Vec<ConfigWarning> {
         self.cluster.warnings(name).await.unwrap_or_else(|error| {
             let text = format!("could not check the settings of connector \"{name}\": {error}");
-            self.printer.warning(&harmless_line(&text));
+            self.printer.warning(&sanitize_line(&text));
             Vec::new()
         })
     }
@@ -18,7 +18,7 @@ impl Session<'_> {
     pub(crate) fn print_warnings(&self, name: &str, warnings: &[ConfigWarning]) {
         for warning in warnings {
             self.printer
-                .warning(&format!("{}: {warning}", harmless_line(name)));
+                .warning(&format!("{}: {warning}", sanitize_line(name)));
         }
     }
 }

@@ -7,18 +7,18 @@ use tokio::time::{Instant, sleep};
 
 use super::Session;
 use super::get::print_table;
-use super::selection::each_once;
+use super::selection::deduplicated;
 use crate::api::{Worker, WorkerUnit};
 use crate::args::{DescribeWorkerArgs, DrainArgs, OutputArgs, WorkerCommand};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::output::{self, Documents, Format};
 use crate::style::Style;
 use crate::table::{self, Column, Pairs};
 
 /// How often to poll a draining worker.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), Failure> {
+pub(super) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     let workers = session.cluster.workers().await?;
     match output.output.unwrap_or_default() {
         Format::Table => print_table(session, &worker_table(&workers, session.printer.style())),
@@ -56,10 +56,10 @@ fn labels(worker: &Worker) -> String {
     labels.collect::<Vec<_>>().join(",")
 }
 
-pub(super) async fn describe(session: &Session<'_>, args: &DescribeWorkerArgs) -> Result<(), Failure> {
+pub(super) async fn describe(session: &Session<'_>, args: &DescribeWorkerArgs) -> Result<(), CommandError> {
     let format = args.output.output.unwrap_or_default();
     let mut documents = Documents::new(session.printer, format);
-    for name in each_once(&args.names) {
+    for name in deduplicated(&args.names) {
         let (worker, units) = session.cluster.worker(&name).await?;
         if format == Format::Table {
             lines(&worker, &units, session.printer.style())
@@ -102,7 +102,7 @@ fn lines(worker: &Worker, units: &[WorkerUnit], style: Style) -> Vec<String> {
     lines
 }
 
-pub(super) async fn run(session: &Session<'_>, command: WorkerCommand) -> Result<(), Failure> {
+pub(super) async fn run(session: &Session<'_>, command: WorkerCommand) -> Result<(), CommandError> {
     match command {
         WorkerCommand::Drain(args) => drain(session, &args).await,
         WorkerCommand::Undrain(worker) => {
@@ -115,7 +115,7 @@ pub(super) async fn run(session: &Session<'_>, command: WorkerCommand) -> Result
     }
 }
 
-async fn drain(session: &Session<'_>, args: &DrainArgs) -> Result<(), Failure> {
+async fn drain(session: &Session<'_>, args: &DrainArgs) -> Result<(), CommandError> {
     let name = &args.worker.name;
     session.cluster.set_draining(name, true).await?;
     if args.no_wait {
@@ -144,10 +144,10 @@ async fn drain(session: &Session<'_>, args: &DrainArgs) -> Result<(), Failure> {
                 .printer
                 .waiting_for(format!("{} to leave worker {name}", units(left.len())));
         }
-        if left.iter().all(|unit| unit.obstacle.is_some()) || Instant::now() + LOOK_EVERY > end {
-            return Err(Failure::not_drained(name, &left));
+        if left.iter().all(|unit| unit.obstacle.is_some()) || Instant::now() + POLL_INTERVAL > end {
+            return Err(CommandError::not_drained(name, &left));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

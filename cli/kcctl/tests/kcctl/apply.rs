@@ -30,7 +30,7 @@ fn bodies(server: &RestServer, request: &str) -> Vec<Value> {
 fn a_connector_is_created_once_and_updated_after_that() {
     let server = RestServer::golden(&[2, 38, 123]);
     server.answer("GET /connectors", 200, r#"["src"]"#);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
         "src.json",
         r#"{"name":"src","config":{"connector.class":"X","tasks.max":2},"initial_state":"STOPPED"}"#,
@@ -50,7 +50,7 @@ fn a_connector_is_created_once_and_updated_after_that() {
 #[test]
 fn files_directories_and_standard_input_are_applied_in_their_order() {
     let server = empty_server();
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let first = kcctl.write("first.json", &document("first"));
     kcctl.write(
         "directory/b.yaml",
@@ -72,7 +72,7 @@ fn files_directories_and_standard_input_are_applied_in_their_order() {
 #[test]
 fn a_configuration_alone_needs_a_name() {
     let server = empty_server();
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("bare.yml", "connector.class: X\nversion: 1.50\n");
     kcctl
         .run(&["apply", "-f", &file, "-n", "given"])
@@ -96,7 +96,7 @@ fn a_configuration_alone_needs_a_name() {
 #[test]
 fn one_name_is_not_for_several_documents() {
     let server = empty_server();
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let (a, b) = (
         kcctl.write("a.json", &document("a")),
         kcctl.write("b.json", &document("b")),
@@ -112,7 +112,7 @@ fn one_name_is_not_for_several_documents() {
 #[test]
 fn a_name_that_is_not_used_is_warned_about() {
     let server = empty_server();
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("a.json", &document("a"));
     let output = kcctl.run(&["apply", "-f", &file, "-n", "b"]);
     assert_eq!(
@@ -128,7 +128,7 @@ fn a_name_that_is_not_used_is_warned_about() {
 #[test]
 fn nothing_is_applied_when_a_file_cannot_be_read() {
     let server = empty_server();
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let good = kcctl.write("good.json", &document("good"));
     let bad = kcctl.write("bad.json", "{bad json");
     kcctl
@@ -157,7 +157,7 @@ fn the_first_failure_stops_and_says_what_was_applied() {
     let server = RestServer::golden(&[2]);
     server.answer("POST /connectors", 201, "{}");
     server.answer("POST /connectors", 400, &recorded(53).2.to_string());
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("all.json", &["a", "b", "c", "d"].map(document).concat());
     let output = kcctl.run(&["apply", "-f", &file]);
     assert_eq!(
@@ -176,7 +176,7 @@ fn the_first_failure_stops_and_says_what_was_applied() {
 #[test]
 fn an_unknown_class_is_answered_with_those_that_there_are() {
     let server = RestServer::golden(&[2, 7, 52]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
         "x.json",
         r#"{"name":"x","config":{"connector.class":"nope.Nope"}}"#,
@@ -197,7 +197,7 @@ fn an_unknown_class_is_answered_with_those_that_there_are() {
 #[test]
 fn a_connector_that_somebody_else_made_meanwhile_is_updated() {
     let server = RestServer::golden(&[2, 39, 123]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("src.json", &document("src"));
     kcctl
         .run(&["apply", "-f", &file])
@@ -218,7 +218,7 @@ fn a_thousand_connectors_are_applied_side_by_side_and_told_in_order() {
         r#"{"error_count":0,"configs":[]}"#,
     );
     server.gate(8);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let documents: String = (0..1000).map(|number| document(&format!("c{number}"))).collect();
     let file = kcctl.write("all.json", &documents);
     let lines: String = (0..1000)
@@ -242,7 +242,7 @@ fn one_invalid_of_forty(server: &RestServer, invalid: usize) -> (Kcctl, Output) 
         200,
         r#"{"error_count":1}"#,
     );
-    let kcctl = Kcctl::of(server);
+    let kcctl = Kcctl::for_server(server);
     let config = |number| if number == invalid { "Bad" } else { "X" };
     let document = |number| {
         json!({"name": format!("c{number}"), "config": {"connector.class": config(number)}}).to_string()
@@ -292,7 +292,7 @@ fn an_invalid_connector_that_the_server_takes_all_the_same_stops_nothing() {
 fn the_same_name_twice_is_applied_one_after_the_other() {
     let server = empty_server();
     server.answer("PUT /connectors/c0/config", 200, "{}");
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let names = (0..40)
         .map(|number| format!("c{number}"))
         .chain(["c0".to_owned()]);
@@ -311,7 +311,7 @@ fn the_same_name_twice_is_applied_one_after_the_other() {
 #[test]
 fn a_dry_run_changes_nothing_and_lists_what_is_wrong() {
     let server = RestServer::golden(&[20, 28]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let good = kcctl.write(
         "good.json",
         r#"{"name":"g","config":{"connector.class":"a.b.FileStreamSource"}}"#,
@@ -359,7 +359,7 @@ Errors
 #[test]
 fn a_dry_run_as_json_has_the_errors_by_key() {
     let server = RestServer::golden(&[19]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
         "x.json",
         r#"{"name":"x","config":{"connector.class":"FileStreamSource"}}"#,
@@ -386,7 +386,7 @@ fn a_dry_run_of_what_cannot_be_validated_says_why() {
         500,
         &recorded(25).2.to_string(),
     );
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let file = |name: &str, config: &str| kcctl.write(name, config);
     let output = kcctl.run(&[
         "apply",

@@ -6,7 +6,7 @@ use crate::rest_server::RestServer;
 #[test]
 fn connectors_are_paused_resumed_stopped_and_deleted() {
     let server = RestServer::golden(&[135, 140, 143, 159, 181, 220]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["pause", "connector", "src"])
         .succeeds("Paused connector src\n");
@@ -32,7 +32,7 @@ fn connectors_are_paused_resumed_stopped_and_deleted() {
 #[test]
 fn a_connector_is_stopped_when_its_tasks_are_gone_and_its_offsets_can_be_read() {
     let server = RestServer::golden(&[159, 95, 160, 98]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["stop", "connector", "src"])
         .succeeds("Stopped connector src\n");
@@ -50,7 +50,7 @@ fn a_connector_is_stopped_when_its_tasks_are_gone_and_its_offsets_can_be_read() 
 #[test]
 fn a_task_that_does_not_stop_is_waited_for_as_long_as_the_timeout_says() {
     let server = RestServer::golden(&[159, 95]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["stop", "connector", "src", "--timeout", "300ms"]);
     assert_eq!(output.code, 1);
     let expected = "error: connector \"src\" was not stopped: it was told to stop, but has not stopped within 300ms \
@@ -64,7 +64,7 @@ fn a_task_that_does_not_stop_is_waited_for_as_long_as_the_timeout_says() {
 #[test]
 fn patterns_choose_what_is_deleted() {
     let server = RestServer::golden(&[87, 219, 220]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["delete", "connectors", "--reg-exp", "s..", "snk"])
         .succeeds("Deleted connector snk\nDeleted connector src\n");
@@ -78,7 +78,7 @@ fn patterns_choose_what_is_deleted() {
 #[test]
 fn names_are_encoded_in_the_path() {
     let server = RestServer::golden(&[64]);
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["delete", "connector", "with space"])
         .succeeds("Deleted connector with space\n");
 }
@@ -86,7 +86,7 @@ fn names_are_encoded_in_the_path() {
 #[test]
 fn a_name_that_plain_connect_cannot_take_is_explained() {
     let server = RestServer::golden(&[67]);
-    let output = Kcctl::of(&server).run(&["delete", "connector", "with/slash"]);
+    let output = Kcctl::for_server(&server).run(&["delete", "connector", "with/slash"]);
     assert_eq!(output.code, 1);
     assert!(
         output.stderr.contains("takes no `/`, `%` or `\\` in a name"),
@@ -98,7 +98,7 @@ fn a_name_that_plain_connect_cannot_take_is_explained() {
 #[test]
 fn the_first_failure_ends_the_command_and_the_rest_is_named() {
     let server = RestServer::golden(&[140, 145]);
-    let output = Kcctl::of(&server).run(&["pause", "connectors", "src", "nope", "snk"]);
+    let output = Kcctl::for_server(&server).run(&["pause", "connectors", "src", "nope", "snk"]);
     assert_eq!(
         (output.code, output.stdout.as_str()),
         (1, "Paused connector src\n")
@@ -118,7 +118,7 @@ fn the_first_failure_ends_the_command_and_the_rest_is_named() {
 #[test]
 fn an_unknown_connector_is_not_deleted() {
     let server = RestServer::golden(&[136]);
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["delete", "connector", "brandnew"])
         .fails(
             1,
@@ -150,7 +150,7 @@ fn restarts_count_the_tasks_they_took_along() {
         202,
         &nothing_failed,
     );
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["restart", "connector", "src"])
         .succeeds("Restarted connector src\n");
@@ -168,7 +168,7 @@ fn restarts_count_the_tasks_they_took_along() {
 #[test]
 fn unknown_tasks_and_odd_names_of_tasks_are_refused() {
     let server = RestServer::golden(&[150]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["restart", "task", "src/9"])
         .fails(1, "error: Unknown task: src-9\n");
@@ -184,7 +184,7 @@ fn unknown_tasks_and_odd_names_of_tasks_are_refused() {
 #[test]
 fn a_patch_is_sent_as_one_and_the_new_connector_is_described() {
     let server = RestServer::golden(&[93, 95, 97, 128]);
-    let output = Kcctl::of(&server).run(&[
+    let output = Kcctl::for_server(&server).run(&[
         "patch",
         "connector",
         "src",
@@ -219,7 +219,8 @@ fn a_server_without_patch_gets_the_whole_configuration() {
         405,
         r#"{"error_code":405,"message":"HTTP 405 Method Not Allowed"}"#,
     );
-    let output = Kcctl::of(&server).run(&["patch", "connector", "src", "-s", "file=/x", "-r", "topic"]);
+    let output =
+        Kcctl::for_server(&server).run(&["patch", "connector", "src", "-s", "file=/x", "-r", "topic"]);
     assert_eq!(output.code, 0, "{output:?}");
     let put = server
         .asked()
@@ -244,7 +245,7 @@ fn a_patch_without_a_change_is_a_usage_error() {
 #[test]
 fn outcomes_come_as_one_json_list_also_when_something_failed() {
     let server = RestServer::golden(&[140, 145]);
-    let output = Kcctl::of(&server).run(&["pause", "connectors", "src", "nope", "-o", "json"]);
+    let output = Kcctl::for_server(&server).run(&["pause", "connectors", "src", "nope", "-o", "json"]);
     assert_eq!(output.code, 1);
     assert_eq!(
         output.stdout,
@@ -260,7 +261,7 @@ fn outcomes_come_as_one_json_list_also_when_something_failed() {
 #[test]
 fn quiet_says_nothing_when_all_is_well() {
     let server = RestServer::golden(&[88, 140]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl.run(&["-q", "pause", "connector", "src"]).succeeds("");
     assert!(
         kcctl

@@ -25,10 +25,10 @@ Topics:
 #[test]
 fn a_connector_is_described_with_sorted_config_tasks_and_topics() {
     let server = RestServer::golden(&[93, 95, 97]);
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["describe", "connector", "src"])
         .succeeds(SRC);
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["describe", "connectors", "src", "--output-format", "text"])
         .succeeds(SRC);
 }
@@ -36,7 +36,7 @@ fn a_connector_is_described_with_sorted_config_tasks_and_topics() {
 #[test]
 fn several_connectors_are_described_in_the_given_order() {
     let server = RestServer::golden(&[93, 95, 97, 103, 105, 107]);
-    let output = Kcctl::of(&server).run(&["describe", "connectors", "snk", "src"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connectors", "snk", "src"]);
     assert!(
         output.stdout.starts_with("Name:       snk\n") && output.stdout.ends_with(SRC),
         "{}",
@@ -47,7 +47,7 @@ fn several_connectors_are_described_in_the_given_order() {
 #[test]
 fn patterns_choose_connectors_by_their_whole_names() {
     let server = RestServer::golden(&[87, 93, 95, 97]);
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["describe", "connectors", "-e", "s.c", "ead"])
         .succeeds(SRC);
 }
@@ -55,7 +55,7 @@ fn patterns_choose_connectors_by_their_whole_names() {
 #[test]
 fn configurations_of_tasks_are_shown_when_asked_for() {
     let server = RestServer::golden(&[93, 95, 96, 97]);
-    let output = Kcctl::of(&server).run(&["describe", "connector", "src", "--tasks-config"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "src", "--tasks-config"]);
     let tasks = output.stdout.split_once("Tasks:\n").unwrap().1;
     assert_eq!(
         tasks,
@@ -81,7 +81,7 @@ Topics:
 #[test]
 fn json_begins_with_what_the_java_client_prints() {
     let server = RestServer::golden(&[93, 95, 97]);
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["describe", "connector", "src", "-o", "json"])
         .succeeds(
             r#"{
@@ -126,7 +126,7 @@ fn a_trace_cannot_do_anything_to_the_terminal() {
         "connector":{"state":"FAILED","worker_id":"w1","trace":"a.B: x\u001b[2J"}}"#;
     server.answer("GET /connectors/a", 200, info);
     server.answer("GET /connectors/a/status", 200, status);
-    let output = Kcctl::of(&server).run(&["describe", "connector", "a"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "a"]);
     assert!(output.stdout.contains("a.B: x\\u{1b}[2J"), "{output:?}");
 }
 
@@ -143,7 +143,7 @@ fn a_failed_task_shows_its_trace() {
         403,
         r#"{"error_code":403,"message":"Topic tracking is disabled."}"#,
     );
-    let output = Kcctl::of(&server).run(&["describe", "connector", "bad-sink"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "bad-sink"]);
     assert_eq!(output.code, 0, "{output:?}");
     let trace = "    Trace:      org.apache.kafka.connect.errors.ConnectException: Couldn't find or create file \
                  '/no/such/dir/out.txt' for FileStreamSinkTask\n";
@@ -170,7 +170,7 @@ fn a_unit_that_waits_shows_what_for_whatever_its_state() {
             {"id":1,"state":"RESTARTING","worker_id":"w:1","trace":"a.B: the disk is full\n"},
             {"id":2,"state":"RUNNING","worker_id":"w:1"}],"type":"source"}"#,
     );
-    let output = Kcctl::of(&server).run(&["describe", "connector", "src"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "src"]);
     let connector = "State:      RUNNING\nWorker ID:  w:1\nTrace:      a.B: no answer\nConfig:\n";
     assert!(output.stdout.contains(connector), "{output:?}");
     let tasks = "Tasks:
@@ -194,7 +194,7 @@ Topics:
 #[test]
 fn a_connector_made_a_moment_ago_is_unassigned() {
     let server = RestServer::golden(&[93, 97]);
-    let output = Kcctl::of(&server).run(&["describe", "connector", "src"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "src"]);
     assert!(
         output
             .stdout
@@ -206,7 +206,7 @@ fn a_connector_made_a_moment_ago_is_unassigned() {
 #[test]
 fn an_unknown_connector_is_answered_with_those_that_there_are() {
     let server = RestServer::golden(&[88, 113, 115, 117]);
-    let output = Kcctl::of(&server).run(&["describe", "connector", "nope"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "nope"]);
     assert_eq!((output.code, output.stdout.as_str()), (1, ""));
     let expected =
         "error: Connector nope not found. The following connector(s) are available:\n\n NAME           TYPE";
@@ -221,7 +221,7 @@ fn an_unknown_connector_is_answered_with_those_that_there_are() {
 #[test]
 fn the_keys_of_a_plugin_are_described() {
     let server = RestServer::golden(&[9]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["describe", "plugin", "FileStreamSource"]);
     let file = "\nName:           file\nType:           STRING\nRequired:       false\nDefault:        null\n\
                 Documentation:  …\n\nName:           topic\n";
@@ -261,7 +261,7 @@ fn the_keys_of_a_plugin_are_described() {
 fn a_plugin_with_a_dollar_is_found_and_an_unknown_one_is_not() {
     let server = RestServer::golden(&[15]);
     server.answer("GET /connector-plugins/a.Cast%24Value/config", 200, "[]");
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl.run(&["describe", "plugin", "a.Cast$Value"]).succeeds("\n");
     kcctl
         .run(&["describe", "plugin", "nope.Nope"])

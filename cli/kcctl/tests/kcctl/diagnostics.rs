@@ -62,7 +62,7 @@ pub(crate) fn units() -> Vec<v1::UnitDiagnostics> {
 fn a_task_shows_its_restarts_its_stall_and_its_newest_bad_records() {
     let server = RestServer::golden(&[103, 105, 107]);
     server.answer("GET /connectors/snk/diagnostics", 200, REST);
-    let output = Kcctl::of(&server).run(&["describe", "connector", "snk"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "snk"]);
     let expected = "
     Failures:  1, the last 2023-11-14T22:13:20.123Z: the engine is away; next start 2023-11-14T22:14:20.000Z
     Stalled:  since 2023-11-14T22:13:20.000Z: the disk is full
@@ -80,7 +80,7 @@ fn a_connector_is_described_though_its_workers_do_not_answer() {
     let server = RestServer::golden(&[103, 105, 107]);
     let busy = r#"{"error_code":500,"message":"Request timed out"}"#;
     server.answer("GET /connectors/snk/diagnostics", 500, busy);
-    let output = Kcctl::of(&server).run(&["describe", "connector", "snk"]);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "snk"]);
     assert_eq!(output.code, 0);
     assert!(output.stdout.contains("Topics:"), "{}", output.stdout);
     assert!(output.stderr.contains("Request timed out"), "{}", output.stderr);

@@ -6,7 +6,7 @@ use crate::rest_server::RestServer;
 const OLD: &str = r#"{"version":"2.8.1","commit":"c","kafka_cluster_id":"k"}"#;
 
 /// Returns a URL on which nothing is listening.
-fn nobody(scheme: &str) -> String {
+fn unused_url(scheme: &str) -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("{scheme}://{}", listener.local_addr().unwrap())
 }
@@ -14,7 +14,7 @@ fn nobody(scheme: &str) -> String {
 #[test]
 fn a_cluster_that_is_not_there_is_named() {
     for scheme in ["http", "grpc"] {
-        let output = Kcctl::at(&nobody(scheme)).run(&["info"]);
+        let output = Kcctl::at(&unused_url(scheme)).run(&["info"]);
         assert_eq!((output.code, output.stdout.as_str()), (1, ""));
         let expected =
             "error: Couldn't connect to Kafka Connect API at http://CLUSTER.\nhint: Connection refused";
@@ -26,7 +26,7 @@ fn a_cluster_that_is_not_there_is_named() {
 fn a_user_who_is_not_let_in_is_told_so() {
     let server = RestServer::start();
     server.answer("GET /", 401, "User cannot access the resource.");
-    let output = Kcctl::of(&server).run(&["info"]);
+    let output = Kcctl::for_server(&server).run(&["info"]);
     assert_eq!(output.code, 1);
     assert!(
         output
@@ -45,7 +45,7 @@ fn a_rebalance_is_waited_for() {
     server.answer("PUT /connectors/src/pause", 409, conflict);
     server.answer("PUT /connectors/src/pause", 500, expected);
     server.answer("PUT /connectors/src/pause", 202, "");
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["pause", "connector", "src"])
         .succeeds("Paused connector src\n");
     assert_eq!(server.changes().len(), 3);
@@ -59,7 +59,7 @@ fn a_rebalance_that_does_not_end_is_reported_when_the_time_is_over() {
         409,
         r#"{"error_code":409,"message":"no leader"}"#,
     );
-    let output = Kcctl::of(&server).run(&["pause", "connector", "src", "--timeout", "1s"]);
+    let output = Kcctl::for_server(&server).run(&["pause", "connector", "src", "--timeout", "1s"]);
     output.fails(1, "error: connector \"src\" was not paused: no leader\n");
     assert!(server.changes().len() > 1);
 }
@@ -83,7 +83,7 @@ fn a_server_that_is_no_kafka_connect_is_recognized() {
         404,
         "<html>no</html>",
     );
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     for command in [&["info"][..], &["get", "connectors"]] {
         let output = kcctl.run(command);
         assert_eq!(output.code, 1);
@@ -100,7 +100,7 @@ fn a_server_that_is_no_kafka_connect_is_recognized() {
 fn what_an_old_server_cannot_do_is_refused_before_it_is_asked() {
     let server = RestServer::start();
     server.answer("GET /", 200, OLD);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let refused: [(&[&str], &str); 8] = [
         (
             &["stop", "connector", "a"],
@@ -249,7 +249,7 @@ fn the_reader_of_the_output_may_leave_early() {
 #[test]
 fn an_answer_that_comes_before_a_large_body_was_sent_is_shown() {
     let server = RestServer::golden(&[87]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let value = "x".repeat(11_000_000);
     let file = kcctl.write(
         "large.json",

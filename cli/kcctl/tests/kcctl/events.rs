@@ -81,7 +81,7 @@ impl Events for Fake {
 fn events_say_what_happened_who_did_it_and_what_has_changed() {
     let server = RestServer::start();
     server.answer("GET /events?after=0&wait_ms=0", 200, REST);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl.run(&["events"]).succeeds(TEXT);
     let json = kcctl.run(&["events", "-o", "json"]);
     let shown: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
@@ -116,7 +116,7 @@ fn events_are_followed_until_the_cluster_is_gone() {
 #[test]
 fn kafka_connect_has_no_events_and_kcctl_says_so() {
     let server = RestServer::start();
-    let output = Kcctl::of(&server).run(&["events"]);
+    let output = Kcctl::for_server(&server).run(&["events"]);
     assert!(
         output.code != 0 && output.stderr.contains("with Towpath only"),
         "{output:?}"

@@ -6,7 +6,7 @@ use crate::rest_server::RestServer;
 #[test]
 fn info_shows_versions_and_ids() {
     let server = RestServer::golden(&[]);
-    Kcctl::of(&server).run(&["info"]).succeeds(
+    Kcctl::for_server(&server).run(&["info"]).succeeds(
         "URL:               http://CLUSTER\n\
          Version:           4.3.1\n\
          Commit:            26b251a451ce941d\n\
@@ -22,13 +22,13 @@ fn the_own_version_of_towpath_is_shown_if_there_is_one() {
         200,
         r#"{"version":"4.3.1","commit":"c","kafka_cluster_id":"k","towpath_version":"0.1.0"}"#,
     );
-    let output = Kcctl::of(&server).run(&["info"]);
+    let output = Kcctl::for_server(&server).run(&["info"]);
     assert!(
         output.stdout.ends_with("Towpath Version:   0.1.0\n"),
         "{}",
         output.stdout
     );
-    Kcctl::of(&server).run(&["info", "-o", "yaml"]).succeeds(
+    Kcctl::for_server(&server).run(&["info", "-o", "yaml"]).succeeds(
         "url: http://CLUSTER\nversion: 4.3.1\ncommit: c\nkafka_cluster_id: k\ntowpath_version: 0.1.0\n",
     );
 }
@@ -36,7 +36,7 @@ fn the_own_version_of_towpath_is_shown_if_there_is_one() {
 #[test]
 fn connectors_are_sorted_by_type_and_name() {
     let server = RestServer::golden(&[88]);
-    Kcctl::of(&server).run(&["get", "connectors"]).succeeds(
+    Kcctl::for_server(&server).run(&["get", "connectors"]).succeeds(
         "\n NAME           TYPE     STATE     TASKS\n \
          snk            sink     RUNNING   0: RUNNING, 1: RUNNING\n \
          lead           source   RUNNING   0: RUNNING\n \
@@ -50,7 +50,7 @@ fn connectors_are_sorted_by_type_and_name() {
 fn no_connectors_are_a_header_alone() {
     let server = RestServer::golden(&[]);
     server.answer("GET /connectors?expand=status", 200, "{}");
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["get", "connectors"])
         .succeeds("\n NAME   TYPE   STATE   TASKS\n\n");
@@ -66,7 +66,7 @@ fn connectors_as_json_are_the_statuses_of_the_rest_api() {
         r#"{"a":{"status":{"name":"a","connector":{"state":"RUNNING","worker_id":"w:1","version":null},
             "tasks":[{"id":0,"state":"FAILED","worker_id":"w:1","trace":"t"}],"type":"sink","new":1}},"gone":{}}"#,
     );
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["get", "connectors", "--output=json"])
         .succeeds(
             r#"[ {
@@ -90,7 +90,7 @@ fn connectors_as_json_are_the_statuses_of_the_rest_api() {
 #[test]
 fn plugins_of_some_types_are_sorted_and_an_unknown_version_is_said() {
     let server = RestServer::golden(&[7]);
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["get", "plugins", "--types=SOURCE,sink"])
         .succeeds(
             "\n TYPE     CLASS                                                       VERSION\n \
@@ -106,21 +106,21 @@ fn plugins_of_some_types_are_sorted_and_an_unknown_version_is_said() {
         200,
         r#"[{"class":"x.Y","type":"predicate"}]"#,
     );
-    let output = Kcctl::of(&server).run(&["get", "plugins", "-t", "predicate"]);
+    let output = Kcctl::for_server(&server).run(&["get", "plugins", "-t", "predicate"]);
     output.succeeds("\n TYPE        CLASS   VERSION\n predicate   x.Y     n/a\n\n");
 }
 
 #[test]
 fn all_plugins_come_without_a_type() {
     let server = RestServer::golden(&[7]);
-    let output = Kcctl::of(&server).run(&["get", "plugins"]);
+    let output = Kcctl::for_server(&server).run(&["get", "plugins"]);
     assert_eq!((output.code, output.stdout.lines().count()), (0, 53 + 3));
 }
 
 #[test]
 fn offsets_are_json_that_can_be_sent_back() {
     let server = RestServer::golden(&[98, 180]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let source = r#"{
   "offsets" : [ {
     "partition" : {
@@ -154,7 +154,7 @@ fn offsets_are_json_that_can_be_sent_back() {
 #[test]
 fn names_for_completions_are_on_one_line() {
     let server = RestServer::golden(&[87, 88, 7]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["connector-name-completions"])
         .succeeds("snk with/slash src lead with%percent\n");

@@ -62,7 +62,10 @@ fn grpc_and_rest_print_the_same() {
     );
     for command in commands {
         let args: Vec<&str> = command.split(' ').collect();
-        let (over_grpc, over_rest) = (Kcctl::at(&grpc.url()).run(&args), Kcctl::of(&rest).run(&args));
+        let (over_grpc, over_rest) = (
+            Kcctl::at(&grpc.url()).run(&args),
+            Kcctl::for_server(&rest).run(&args),
+        );
         assert!(
             !over_rest.stdout.is_empty() || !over_rest.stderr.is_empty(),
             "{command}: {over_rest:?}"

@@ -30,7 +30,7 @@ impl Kcctl {
         }
     }
 
-    pub(crate) fn of(server: &RestServer) -> Self {
+    pub(crate) fn for_server(server: &RestServer) -> Self {
         Self::at(&server.url())
     }
 

@@ -14,7 +14,7 @@ fn the_levels_of_kafka_connect_are_shown() {
         200,
         r#"{"level":"WARN","last_modified":null}"#,
     );
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let all = "\n LOGGER     LEVEL\n org.acme   DEBUG\n root       WARN\n\n";
     kcctl.run(&["get", "loggers"]).succeeds(all);
     kcctl.run(&["get", "logger", "all"]).succeeds(all);
@@ -35,7 +35,7 @@ fn a_level_is_changed_on_one_worker_or_on_all() {
         .answer("PUT /admin/loggers/root?scope=worker", 200, "[]")
         .answer("GET /", 200, r#"{"version":"3.7.0"}"#)
         .answer("PUT /admin/loggers/org?scope=cluster", 204, "");
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["patch", "logger", "org", "-l", "debug"])
         .succeeds("org.acme\norg.other\n");

@@ -57,7 +57,7 @@ fn nodes_are_added_and_removed() {
 #[test]
 fn plain_kafka_connect_has_no_members() {
     let server = RestServer::golden(&[]);
-    let output = Kcctl::of(&server).run(&["cluster", "members"]);
+    let output = Kcctl::for_server(&server).run(&["cluster", "members"]);
     assert_eq!(output.code, 1);
     assert!(output.stderr.contains("needs Towpath's gRPC API"), "{output:?}");
 }

@@ -35,7 +35,7 @@ impl Clusters {
         );
         towpath.answer(VALIDATE, 200, &keys(json!([key("batch", "2")])));
         Self {
-            kcctl: Kcctl::of(&towpath),
+            kcctl: Kcctl::for_server(&towpath),
             connect,
             towpath,
         }
@@ -49,7 +49,7 @@ impl Clusters {
         connect.answer(VALIDATE, 200, &there.to_string());
         towpath.answer(VALIDATE, 200, &here.to_string());
         Self {
-            kcctl: Kcctl::of(&towpath),
+            kcctl: Kcctl::for_server(&towpath),
             connect,
             towpath,
         }
@@ -234,10 +234,10 @@ fn a_wrong_name_journal_or_cluster_changes_nothing() {
     let lock = std::fs::File::open(clusters.kcctl.home("journal.lock")).unwrap();
     lock.lock().unwrap();
     clusters.refuses(&["run"], "another `kcctl migrate`");
-    clusters.kcctl = Kcctl::of(&clusters.connect);
+    clusters.kcctl = Kcctl::for_server(&clusters.connect);
     clusters.refuses(&["run"], "is not Towpath");
     clusters.connect = RestServer::golden(&[]);
-    clusters.kcctl = Kcctl::of(&clusters.towpath);
+    clusters.kcctl = Kcctl::for_server(&clusters.towpath);
     clusters.refuses(&["run"], "but Towpath uses \"k\"");
 }
 

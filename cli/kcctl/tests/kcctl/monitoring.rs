@@ -78,7 +78,7 @@ fn the_rest_api_has_the_same_lines() {
         "target":"towpath_jdbc","message":"connector started","fields":{"retry_ms":"500"}}],
         "after":["f00.1.w1:8083"],"missing":[]}"#;
     server.answer("GET /connectors/a%2Fb/logs?tail=3", 200, body);
-    let output = Kcctl::of(&server).run(&["logs", "a/b", "--tail", "3"]);
+    let output = Kcctl::for_server(&server).run(&["logs", "a/b", "--tail", "3"]);
     output.succeeds(&FIRST.replace(" orders ", " a/b "));
 }
 
@@ -91,7 +91,7 @@ fn plain_kafka_connect_is_said_to_have_neither() {
         &["top"],
         &["top", "--workers"],
     ] {
-        let output = Kcctl::of(&server).run(args);
+        let output = Kcctl::for_server(&server).run(args);
         assert_eq!(output.code, 1, "{args:?}");
         let wanted = "is there with Towpath only, but http://CLUSTER is plain Kafka Connect or an older Towpath\nhint: ";
         assert!(output.stderr.contains(wanted), "{args:?}: {}", output.stderr);
@@ -132,7 +132,7 @@ fn one_table_has_the_rates_of_now_and_not_those_of_the_last_minute() {
                          "process": {"uptime_ms": uptime_ms, "memory_bytes": null, "cpu_ms": null}}]});
         server.answer("GET /load", 200, &load.to_string());
     }
-    let output = Kcctl::of(&server).run(&["top", "-o", "json"]);
+    let output = Kcctl::for_server(&server).run(&["top", "-o", "json"]);
     let rows: Value = serde_json::from_str(&output.stdout).unwrap();
     assert_eq!(rows[0]["out_per_second"], json!(100.0));
 }

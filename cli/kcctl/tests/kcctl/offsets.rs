@@ -9,7 +9,7 @@ const ONE: &str = r#"{"offsets":[{"partition":{"filename":"/data/in.txt"},"offse
 #[test]
 fn offsets_are_changed_with_what_get_offsets_prints() {
     let server = RestServer::golden(&[98, 163, 172]);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let shown = kcctl.run(&["get", "offsets", "src"]).stdout.replace("14", "4");
     let file = kcctl.write("offsets.json", &shown);
     kcctl
@@ -60,7 +60,7 @@ fn single_offsets_are_changed_with_the_options_of_the_original() {
 #[test]
 fn offsets_are_deleted_as_with_the_original() {
     let server = RestServer::golden(&[98, 172]);
-    Kcctl::of(&server)
+    Kcctl::for_server(&server)
         .run(&["delete", "offsets", "src"])
         .succeeds("The offsets for this connector have been reset successfully\n");
     assert_eq!(server.changes(), ["DELETE /connectors/src/offsets"]);
@@ -101,7 +101,7 @@ fn grpc_is_told_the_same() {
 #[test]
 fn a_connector_that_is_not_stopped_is_named_with_the_servers_reason() {
     let server = RestServer::golden(&[158]);
-    let output = Kcctl::of(&server).run(&["reset", "offsets", "src", "snk"]);
+    let output = Kcctl::for_server(&server).run(&["reset", "offsets", "src", "snk"]);
     assert_eq!(output.code, 1);
     let expected = "error: connector \"src\" was not reset: Connectors must be in the STOPPED state";
     assert!(output.stderr.starts_with(expected), "{}", output.stderr);

@@ -27,7 +27,7 @@ fn file(kcctl: &Kcctl) -> String {
 fn apply_patch_and_describe_print_warnings_and_the_same_output() {
     let (silent, warning_server) = (server(), server());
     warning_server.answer(WARNINGS, 200, &json!({"warnings": [warning()]}).to_string());
-    let (before, after) = (Kcctl::of(&silent), Kcctl::of(&warning_server));
+    let (before, after) = (Kcctl::for_server(&silent), Kcctl::for_server(&warning_server));
     let file = file(&before);
     for command in [
         &["apply", "-f", &file][..],
@@ -56,7 +56,7 @@ fn a_dry_run_prints_the_connectors_warnings_and_not_the_workers() {
         200,
         &answer.to_string(),
     );
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["apply", "-f", &file(&kcctl), "--dry-run"]);
     assert_eq!(
         (output.code, output.stdout.as_str(), output.stderr.as_str()),
@@ -68,7 +68,7 @@ fn a_dry_run_prints_the_connectors_warnings_and_not_the_workers() {
 fn a_connector_counts_as_applied_if_its_warnings_cannot_be_read() {
     let server = server();
     server.answer(WARNINGS, 500, r#"{"message": "Request timed out"}"#);
-    let kcctl = Kcctl::of(&server);
+    let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["apply", "-f", &file(&kcctl)]);
     assert_eq!(
         (output.code, output.stdout.as_str()),

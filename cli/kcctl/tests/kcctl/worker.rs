@@ -88,7 +88,7 @@ fn over_rest_workers_are_refused_with_what_to_do() {
         "worker undrain w",
     ] {
         let args: Vec<&str> = command.split(' ').collect();
-        let output = Kcctl::of(&rest).run(&args);
+        let output = Kcctl::for_server(&rest).run(&args);
         assert_eq!(output.code, 1, "{command}");
         assert!(
             output.stderr.contains("needs Towpath's gRPC API, but http://CLUSTER is a REST API\nhint: use `--cluster grpc://HOST:7083`"),

@@ -17,11 +17,11 @@ use super::{OffsetFile, OffsetFileError};
 #[derive(Debug)]
 pub(crate) struct OffsetFileStore {
     /// Shared with the write in progress, which continues even if its caller is cancelled.
-    kept: Arc<Kept>,
+    shared: Arc<Shared>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct Shared {
     memory: MemoryStore,
     /// A std mutex, held during file writes on blocking threads.
     file: Mutex<OffsetFile>,
@@ -34,18 +34,18 @@ impl OffsetFileStore {
     /// When an offset in the file cannot be parsed.
     pub(crate) fn new(file: OffsetFile) -> Result<Self, OffsetFileError> {
         let state = ClusterState::with_source_offsets(file.offsets()?);
-        let kept = Arc::new(Kept {
+        let shared = Arc::new(Shared {
             memory: MemoryStore::new(state),
             file: Mutex::new(file),
         });
-        Ok(Self { kept })
+        Ok(Self { shared })
     }
 
     async fn write(&self, command: Command, origin: Option<Origin>) -> Result<Outcome, StoreError> {
         let concerned: BTreeSet<ConnectorName> = command.changes_offsets_of().into_iter().cloned().collect();
         let outcome = match origin {
-            Some(origin) => self.kept.memory.propose_from(command, origin).await?,
-            None => self.kept.memory.propose(command).await?,
+            Some(origin) => self.shared.memory.propose_from(command, origin).await?,
+            None => self.shared.memory.propose(command).await?,
         };
         if outcome.is_ok() && !concerned.is_empty() {
             // Save even if the state did not change: this may be the retry of a change whose write failed.
@@ -56,8 +56,8 @@ impl OffsetFileStore {
     }
 
     async fn save(&self, connectors: BTreeSet<ConnectorName>) -> Result<(), StoreError> {
-        let kept = Arc::clone(&self.kept);
-        match tokio::task::spawn_blocking(move || kept.save(&connectors)).await {
+        let shared = Arc::clone(&self.shared);
+        match tokio::task::spawn_blocking(move || shared.save(&connectors)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(not_durable(&error)),
             Err(error) => Err(not_durable(&error)),
@@ -65,7 +65,7 @@ impl OffsetFileStore {
     }
 }
 
-impl Kept {
+impl Shared {
     fn save(&self, connectors: &BTreeSet<ConnectorName>) -> Result<(), OffsetFileError> {
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         // Read the state while holding the file lock, so that older offsets are never written after newer ones.
@@ -97,23 +97,23 @@ impl ClusterStore for OffsetFileStore {
     }
 
     async fn ensure_linearizable(&self) -> Result<(), StoreError> {
-        self.kept.memory.ensure_linearizable().await
+        self.shared.memory.ensure_linearizable().await
     }
 
     fn with_state(&self, look: &mut dyn FnMut(&ClusterState)) {
-        self.kept.memory.with_state(look);
+        self.shared.memory.with_state(look);
     }
 
     fn subscribe(&self) -> watch::Receiver<Revision> {
-        self.kept.memory.subscribe()
+        self.shared.memory.subscribe()
     }
 
     fn metrics(&self) -> watch::Receiver<StoreMetrics> {
-        self.kept.memory.metrics()
+        self.shared.memory.metrics()
     }
 
     async fn shutdown(&self) {
-        self.kept.memory.shutdown().await;
+        self.shared.memory.shutdown().await;
         if let Err(error) = self.save(BTreeSet::new()).await {
             tracing::error!(error = %Chain(&error), "the newest source offsets are lost: what was read since is read again");
         }

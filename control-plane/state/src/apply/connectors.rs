@@ -8,7 +8,7 @@ use towpath_types::{
 };
 
 use super::events::Happened;
-use super::units::start_anew;
+use super::units::request_restart;
 use super::{Effect, Handled};
 use crate::history::History;
 use crate::{ClusterState, Connector, Detail, Expect, Origin, Refusal, RestartFilter, RestartScope, Unit};
@@ -81,7 +81,7 @@ impl ClusterState {
         connector.implementation = submitted.implementation;
         // Restart the instance even for an equal configuration, as Kafka Connect does. Tasks restart only if their own
         // configurations change.
-        start_anew(&mut connector.unit, epoch);
+        request_restart(&mut connector.unit, epoch);
         self.index.touch_holders(connector, revision);
         Effect::LAYOUT.with(Detail::Updated).after(replaced)
     }
@@ -92,13 +92,13 @@ impl ClusterState {
                 connector: name.clone(),
             });
         };
-        self.dismiss(
+        self.revoke(
             UnitId::Connector(name.clone()),
             connector.unit.holder,
             connector.unit.epoch,
         );
         for (number, task) in (0..).zip(connector.tasks) {
-            self.dismiss(UnitId::task(name, number), task.unit.holder, task.unit.epoch);
+            self.revoke(UnitId::task(name, number), task.unit.holder, task.unit.epoch);
         }
         Ok(Effect::LAYOUT)
     }
@@ -116,7 +116,7 @@ impl ClusterState {
             TargetState::Running | TargetState::Paused => Vec::new(),
         };
         for (number, task) in (0..).zip(tasks) {
-            self.dismiss(UnitId::task(name, number), task.unit.holder, task.unit.epoch);
+            self.revoke(UnitId::task(name, number), task.unit.holder, task.unit.epoch);
         }
         self.index.touch_holders(&self.tables.connectors[name], revision);
         Ok(Effect::LAYOUT)
@@ -162,7 +162,7 @@ impl ClusterState {
         let (revision, epoch) = self.next();
         for id in &chosen {
             let unit = self.tables.unit_mut(id).expect("the caller found it");
-            start_anew(unit, epoch);
+            request_restart(unit, epoch);
             if let Some(holder) = &unit.holder {
                 self.index.touch(&holder.worker, revision);
             }

@@ -36,7 +36,7 @@ pub(super) enum Happened {
 
 impl ClusterState {
     /// Records the events for a command. Call this after the command has been applied.
-    pub(super) fn keep_events(&mut self, command: &Command, effect: &Effect, origin: &Origin) {
+    pub(super) fn record_events(&mut self, command: &Command, effect: &Effect, origin: &Origin) {
         if let Some(event) =
             about_connector(command, effect, origin).or_else(|| about_worker(command, effect, origin))
         {
@@ -80,7 +80,7 @@ impl ClusterState {
                 match elsewhere {
                     Some(before) => Some(Event {
                         from_worker: Some(before.worker_id.clone()),
-                        reason: self.why_from(&before.worker_id),
+                        reason: self.move_reason(&before.worker_id),
                         ..event(EventKind::Moved)
                     }),
                     None if matches!(was, Some(UnitState::Running | UnitState::Paused)) => None,
@@ -92,7 +92,7 @@ impl ClusterState {
     }
 
     /// Returns why a unit moved off the worker at `address`, or `None` if it was ordinary rebalancing.
-    fn why_from(&self, address: &Arc<str>) -> Option<Arc<str>> {
+    fn move_reason(&self, address: &Arc<str>) -> Option<Arc<str>> {
         let worker = self
             .tables
             .workers

@@ -72,7 +72,7 @@ impl ClusterState {
     pub fn apply_from(&mut self, command: &Command, origin: Option<&Origin>) -> Outcome {
         let effect = self.handle(command, origin)?;
         if let Some(origin) = origin {
-            self.keep_events(command, &effect, origin);
+            self.record_events(command, &effect, origin);
         }
         let (next, _) = self.next();
         match effect.changed {

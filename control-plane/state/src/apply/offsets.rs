@@ -35,7 +35,7 @@ impl ClusterState {
         self.check_offsets_can_change(name)?;
         // Earlier runs have a lower epoch, later ones a higher one.
         let (_, epoch) = self.next();
-        let noted = self.note_where(name, epoch, changes, in_kafka);
+        let noted = self.track_offset_location(name, epoch, changes, in_kafka);
         Ok(if self.store_offsets(name, changes) | noted {
             Effect::FACTS
         } else {
@@ -49,10 +49,10 @@ impl ClusterState {
         let noted = if in_kafka.is_empty() {
             let (_, epoch) = self.next();
             let marks = self.tables.in_kafka.get_mut(name);
-            marks.is_some_and(|marks| marks.changed_here(kept.keys(), epoch))
+            marks.is_some_and(|marks| marks.mark_newer_here(kept.keys(), epoch))
         } else {
             let marks = self.tables.in_kafka.entry(name.clone()).or_default();
-            marks.are_in(in_kafka) | !std::mem::take(&mut marks.newer_here).is_empty()
+            marks.set_topics(in_kafka) | !std::mem::take(&mut marks.newer_here).is_empty()
         };
         Ok(if noted || !kept.is_empty() {
             Effect::FACTS
@@ -63,20 +63,20 @@ impl ClusterState {
 
     fn store_commit(&mut self, commit: &OffsetCommit) -> bool {
         let name = commit.unit.connector_name();
-        let mut changed = self.note_where(name, commit.epoch, &commit.offsets, &commit.in_kafka);
+        let mut changed = self.track_offset_location(name, commit.epoch, &commit.offsets, &commit.in_kafka);
         if !commit.in_kafka.is_empty()
             && !commit.without_transactions
             && let (Some(marks), Some(number)) =
                 (self.tables.in_kafka.get_mut(name), commit.unit.task_number())
         {
-            changed |= marks.has_task(number);
+            changed |= marks.record_task(number);
         }
         self.store_offsets(name, &commit.offsets) | changed
     }
 
     /// Records whether Kafka has these offsets too. Call this before storing them: when a connector first commits to
     /// Kafka, the offsets stored up to then are marked as existing only here.
-    fn note_where(
+    fn track_offset_location(
         &mut self,
         name: &ConnectorName,
         epoch: Epoch,
@@ -86,7 +86,7 @@ impl ClusterState {
         let partitions = changes.iter().map(|change| &change.partition);
         if in_kafka.is_empty() {
             let marks = self.tables.in_kafka.get_mut(name);
-            return marks.is_some_and(|marks| marks.changed_here(partitions, epoch));
+            return marks.is_some_and(|marks| marks.mark_newer_here(partitions, epoch));
         }
         let kept = self.tables.offsets.get(name);
         let marks = self
@@ -94,7 +94,7 @@ impl ClusterState {
             .in_kafka
             .entry(name.clone())
             .or_insert_with(|| KafkaOffsets::begin(kept.into_iter().flat_map(|kept| kept.keys())));
-        marks.are_in(in_kafka) | marks.changed_there(partitions)
+        marks.set_topics(in_kafka) | marks.clear_newer_here(partitions)
     }
 
     fn store_offsets(&mut self, name: &ConnectorName, changes: &[OffsetChange]) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use towpath_types::{ConnectorConfig, ConnectorName, Epoch, TargetState, UnitId};
 
-use super::units::{is_of, start_anew};
+use super::units::{is_same_session, request_restart};
 use super::{Effect, Handled};
 use crate::{ClusterState, Connector, Detail, Refusal, Reporter, Task, Unit};
 
@@ -22,7 +22,7 @@ impl ClusterState {
             .unit
             .holder
             .as_ref()
-            .is_some_and(|holder| is_of(holder, from));
+            .is_some_and(|holder| is_same_session(holder, from));
         if !is_holder || connector.unit.epoch != epoch {
             let unit = UnitId::Connector(name.clone());
             return Err(Refusal::EpochOver {
@@ -60,7 +60,7 @@ impl ClusterState {
         let first_surplus = connector.tasks.len();
         for (task, config) in connector.tasks.iter_mut().zip(configs) {
             task.config = config.clone();
-            start_anew(&mut task.unit, epoch);
+            request_restart(&mut task.unit, epoch);
         }
         let added = configs.iter().skip(first_surplus);
         connector.tasks.extend(added.map(|config| Task {
@@ -70,7 +70,7 @@ impl ClusterState {
         self.index.touch_holders(connector, revision);
         for (number, task) in (0..).zip(surplus) {
             let number = number + u32::try_from(first_surplus).expect("task numbers are 32 bits wide");
-            self.dismiss(UnitId::task(name, number), task.unit.holder, task.unit.epoch);
+            self.revoke(UnitId::task(name, number), task.unit.holder, task.unit.epoch);
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Requests a restart by giving the unit a new epoch. The status keeps its trace and version until the new run reports.
-pub(super) fn start_anew(unit: &mut Unit, epoch: Epoch) {
+pub(super) fn request_restart(unit: &mut Unit, epoch: Epoch) {
     unit.epoch = epoch;
     if let (Some(_), Some(status)) = (&unit.holder, &mut unit.status) {
         status.state = UnitState::Restarting;
@@ -100,14 +100,14 @@ impl ClusterState {
             let holder = unit.holder.take();
             // Bump the epoch, so that the old holder's run no longer matches if it reconnects and reports it.
             let last_run = std::mem::replace(&mut unit.epoch, epoch);
-            self.dismiss(id.clone(), holder, last_run);
+            self.revoke(id.clone(), holder, last_run);
             effect = Effect::LAYOUT;
         }
         effect
     }
 
     /// Revokes a unit. Its holder must stop it and confirm before another worker can get it.
-    pub(super) fn dismiss(&mut self, id: UnitId, holder: Option<Holder>, last_run: Epoch) {
+    pub(super) fn revoke(&mut self, id: UnitId, holder: Option<Holder>, last_run: Epoch) {
         let (revision, epoch) = self.next();
         let Some(Holder {
             worker,
@@ -132,7 +132,7 @@ impl ClusterState {
     }
 
     /// Completes a revocation: the previous holder has stopped the unit.
-    pub(super) fn let_go(&mut self, id: &UnitId) {
+    pub(super) fn complete_release(&mut self, id: &UnitId) {
         let (revision, _) = self.next();
         if let Some(leaving) = self.tables.leaving.remove(id) {
             self.index.remove_leaving(&leaving.worker, id, revision);
@@ -177,14 +177,17 @@ impl ClusterState {
                 && report.epoch >= leaving.last_run
         });
         if confirmed && report.state == UnitState::Unassigned {
-            self.let_go(&report.unit);
+            self.complete_release(&report.unit);
             return Ok(Changed::Layout);
         }
         let (revision, _) = self.next();
         let Some(unit) = self.tables.unit_mut(&report.unit) else {
             return Err(stale(report, None));
         };
-        let is_holder = unit.holder.as_ref().is_some_and(|holder| is_of(holder, from));
+        let is_holder = unit
+            .holder
+            .as_ref()
+            .is_some_and(|holder| is_same_session(holder, from));
         if !is_holder || unit.epoch != report.epoch {
             return Err(stale(report, Some(unit.epoch)));
         }
@@ -216,7 +219,10 @@ impl ClusterState {
     pub(super) fn check_run(&self, from: &Reporter, id: &UnitId, epoch: Epoch) -> Result<(), Stale> {
         let unit = self.tables.unit(id);
         let holds = unit.is_some_and(|unit| {
-            let holder = unit.holder.as_ref().filter(|holder| is_of(holder, from));
+            let holder = unit
+                .holder
+                .as_ref()
+                .filter(|holder| is_same_session(holder, from));
             holder.is_some_and(|holder| (holder.fence..=unit.epoch).contains(&epoch))
         });
         let leaves = self.tables.leaving.get(id).is_some_and(|leaving| {
@@ -236,7 +242,7 @@ impl ClusterState {
     }
 }
 
-pub(super) fn is_of(holder: &Holder, from: &Reporter) -> bool {
+pub(super) fn is_same_session(holder: &Holder, from: &Reporter) -> bool {
     holder.worker == from.worker && holder.session == from.session
 }
 

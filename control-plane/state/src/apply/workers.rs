@@ -36,7 +36,7 @@ impl ClusterState {
             version: registration.version.clone(),
             labels: registration.labels.clone(),
             plugins: registration.plugins.clone(),
-            draining: self.goes_on_draining(registration),
+            draining: self.stays_draining(registration),
             settled: known.is_some_and(|known| {
                 // With different plugins or labels, the worker may be eligible for units that it could not run before.
                 known.settled && known.plugins == registration.plugins && known.labels == registration.labels
@@ -67,7 +67,7 @@ impl ClusterState {
     }
 
     /// Whether the worker stays draining. A reconnecting process does; a new process does not.
-    fn goes_on_draining(&self, registration: &Registration) -> bool {
+    fn stays_draining(&self, registration: &Registration) -> bool {
         let process = registration.process.as_ref();
         match self.tables.workers.get(&registration.worker) {
             Some(known) => {
@@ -113,7 +113,7 @@ impl ClusterState {
                     .expect("the index names units that are leaving");
                 leaving.session = registration.session.clone();
             } else {
-                self.let_go(&id);
+                self.complete_release(&id);
             }
         }
     }

@@ -17,7 +17,7 @@ pub(super) enum Kind {
 
 /// A unit placed on the board. `rank` is the index of its connector in name order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Piece {
+pub(super) struct PlacedUnit {
     pub(super) rank: usize,
     pub(super) task: Option<TaskNumber>,
     pub(super) class: usize,
@@ -48,19 +48,19 @@ pub(super) struct Wanted<'a> {
 
 /// The unassigned units of one connector.
 #[derive(Debug)]
-pub(super) struct Homeless<'a> {
+pub(super) struct Unassigned<'a> {
     pub(super) units: Vec<Wanted<'a>>,
     /// The worker index of each task of this connector that is already placed.
     pub(super) siblings: Vec<usize>,
 }
 
 #[derive(Debug, Default)]
-struct Hand {
-    connectors: Vec<Piece>,
-    tasks: Vec<Piece>,
+struct PlacedUnits {
+    connectors: Vec<PlacedUnit>,
+    tasks: Vec<PlacedUnit>,
 }
 
-impl Hand {
+impl PlacedUnits {
     fn len(&self) -> usize {
         self.connectors.len() + self.tasks.len()
     }
@@ -71,7 +71,7 @@ pub(super) struct Board<'a> {
     names: Vec<&'a ConnectorName>,
     /// The live workers that accept units, sorted by id.
     workers: Vec<&'a WorkerId>,
-    hands: Vec<Hand>,
+    placed: Vec<PlacedUnits>,
     numbers: BTreeMap<&'a WorkerId, usize>,
     /// Placement class numbers, by plugin class, selector and whether it runs in Java.
     classes: BTreeMap<(&'a str, &'a str, bool), usize>,
@@ -89,7 +89,7 @@ impl<'a> Board<'a> {
         let workers: Vec<&WorkerId> = takes_units.map(|(id, _)| id).collect();
         Self {
             names: state.list().collect(),
-            hands: workers.iter().map(|_| Hand::default()).collect(),
+            placed: workers.iter().map(|_| PlacedUnits::default()).collect(),
             numbers: workers
                 .iter()
                 .enumerate()
@@ -108,7 +108,7 @@ impl<'a> Board<'a> {
         if let Some(number) = self.classes.get(&class) {
             return *number;
         }
-        let needs = Needs::of(connector);
+        let needs = Needs::for_connector(connector);
         let workers = self.workers.iter().map(|id| &self.state.workers()[*id]);
         self.can_run
             .push(workers.map(|worker| needs.are_met_by(worker)).collect());
@@ -139,33 +139,33 @@ impl<'a> Board<'a> {
     }
 
     /// Returns the units placed on a worker, sorted by rank and task number.
-    pub(super) fn pieces(&self, worker: usize, kind: Kind) -> &[Piece] {
+    pub(super) fn placed_units(&self, worker: usize, kind: Kind) -> &[PlacedUnit] {
         match kind {
-            Kind::Connector => &self.hands[worker].connectors,
-            Kind::Task => &self.hands[worker].tasks,
+            Kind::Connector => &self.placed[worker].connectors,
+            Kind::Task => &self.placed[worker].tasks,
         }
     }
 
     pub(super) fn load(&self, worker: usize, kind: Kind) -> usize {
-        self.pieces(worker, kind).len()
+        self.placed_units(worker, kind).len()
     }
 
-    pub(super) fn lay(&mut self, worker: usize, piece: Piece) {
-        let pieces = self.pieces_mut(worker, piece.kind());
+    pub(super) fn place(&mut self, worker: usize, placed_unit: PlacedUnit) {
+        let placed_units = self.placed_units_mut(worker, placed_unit.kind());
         // Fast path: the survey adds units in sorted order.
-        if pieces.last().is_none_or(|last| *last < piece) {
-            pieces.push(piece);
+        if placed_units.last().is_none_or(|last| *last < placed_unit) {
+            placed_units.push(placed_unit);
         } else {
-            let at = pieces.partition_point(|other| *other < piece);
-            pieces.insert(at, piece);
+            let at = placed_units.partition_point(|other| *other < placed_unit);
+            placed_units.insert(at, placed_unit);
         }
     }
 
-    pub(super) fn take(&mut self, worker: usize, kind: Kind, at: usize) -> Piece {
-        self.pieces_mut(worker, kind).remove(at)
+    pub(super) fn take(&mut self, worker: usize, kind: Kind, at: usize) -> PlacedUnit {
+        self.placed_units_mut(worker, kind).remove(at)
     }
 
-    pub(super) fn place_homeless(&mut self, group: &Homeless<'a>) {
+    pub(super) fn place_unassigned(&mut self, group: &Unassigned<'a>) {
         let mut siblings = vec![0; self.workers.len()];
         for worker in &group.siblings {
             siblings[*worker] += 1;
@@ -174,7 +174,7 @@ impl<'a> Board<'a> {
             let Some(to) = self.choose(wanted, &siblings) else {
                 continue;
             };
-            self.lay(to, wanted.piece(Origin::Fresh));
+            self.place(to, wanted.placed_unit(Origin::Fresh));
             if wanted.task.is_some() {
                 siblings[to] += 1;
             }
@@ -185,15 +185,15 @@ impl<'a> Board<'a> {
     pub(super) fn place_coming(&mut self, wanted: &Wanted<'a>) -> Option<usize> {
         let siblings: Vec<usize> = (0..self.workers.len())
             .map(|worker| {
-                let tasks = self.pieces(worker, Kind::Task);
-                tasks[tasks.partition_point(|piece| piece.rank < wanted.rank)..]
+                let tasks = self.placed_units(worker, Kind::Task);
+                tasks[tasks.partition_point(|placed_unit| placed_unit.rank < wanted.rank)..]
                     .iter()
-                    .take_while(|piece| piece.rank == wanted.rank)
+                    .take_while(|placed_unit| placed_unit.rank == wanted.rank)
                     .count()
             })
             .collect();
         let to = self.choose(wanted, &siblings)?;
-        self.lay(to, wanted.piece(Origin::Coming));
+        self.place(to, wanted.placed_unit(Origin::Coming));
         Some(to)
     }
 
@@ -207,7 +207,7 @@ impl<'a> Board<'a> {
         let able = (0..self.workers.len()).filter(|worker| can_run[*worker]);
         // Compare lazily: with many workers and units, this is the planner's hot spot.
         able.min_by(|one, two| {
-            let (here, there) = (&self.hands[*one], &self.hands[*two]);
+            let (here, there) = (&self.placed[*one], &self.placed[*two]);
             match wanted.task {
                 None => here.connectors.len().cmp(&there.connectors.len()),
                 Some(_) => here
@@ -231,9 +231,9 @@ impl<'a> Board<'a> {
         }
     }
 
-    pub(super) fn move_of(&self, piece: &Piece, from: usize, to: usize) -> Revocation {
+    pub(super) fn move_of(&self, placed_unit: &PlacedUnit, from: usize, to: usize) -> Revocation {
         Revocation {
-            unit: self.unit_id(piece.rank, piece.task),
+            unit: self.unit_id(placed_unit.rank, placed_unit.task),
             worker: self.workers[from].clone(),
             to: Some(self.workers[to].clone()),
         }
@@ -242,11 +242,11 @@ impl<'a> Board<'a> {
     /// Returns the assignments of the units that were free.
     pub(super) fn into_assignments(self) -> Vec<Assignment> {
         let mut assignments = Vec::new();
-        for (hand, worker) in self.hands.iter().zip(&self.workers) {
-            let pieces = hand.connectors.iter().chain(&hand.tasks);
-            let fresh = pieces.filter(|piece| piece.origin == Origin::Fresh);
-            assignments.extend(fresh.map(|piece| Assignment {
-                unit: self.unit_id(piece.rank, piece.task),
+        for (on_worker, worker) in self.placed.iter().zip(&self.workers) {
+            let placed_units = on_worker.connectors.iter().chain(&on_worker.tasks);
+            let fresh = placed_units.filter(|placed_unit| placed_unit.origin == Origin::Fresh);
+            assignments.extend(fresh.map(|placed_unit| Assignment {
+                unit: self.unit_id(placed_unit.rank, placed_unit.task),
                 worker: (*worker).clone(),
             }));
         }
@@ -261,15 +261,15 @@ impl<'a> Board<'a> {
         }
     }
 
-    fn pieces_mut(&mut self, worker: usize, kind: Kind) -> &mut Vec<Piece> {
+    fn placed_units_mut(&mut self, worker: usize, kind: Kind) -> &mut Vec<PlacedUnit> {
         match kind {
-            Kind::Connector => &mut self.hands[worker].connectors,
-            Kind::Task => &mut self.hands[worker].tasks,
+            Kind::Connector => &mut self.placed[worker].connectors,
+            Kind::Task => &mut self.placed[worker].tasks,
         }
     }
 }
 
-impl Piece {
+impl PlacedUnit {
     fn kind(&self) -> Kind {
         if self.task.is_some() {
             Kind::Task
@@ -280,8 +280,8 @@ impl Piece {
 }
 
 impl Wanted<'_> {
-    pub(super) fn piece(&self, origin: Origin) -> Piece {
-        Piece {
+    pub(super) fn placed_unit(&self, origin: Origin) -> PlacedUnit {
+        PlacedUnit {
             rank: self.rank,
             task: self.task,
             class: self.class,

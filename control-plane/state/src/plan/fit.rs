@@ -12,16 +12,16 @@ pub type WithoutKafka = BTreeMap<WorkerId, String>;
 /// Why no worker can run a unit, and how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    #[error("no worker takes units{}: start one", beside(.draining))]
+    #[error("no worker takes units{}: start one", draining_note(.draining))]
     NoWorker { draining: usize },
-    #[error("no worker has the plugin `{class}`{}: start one that has it", beside(.draining))]
+    #[error("no worker has the plugin `{class}`{}: start one that has it", draining_note(.draining))]
     NoPlugin { class: String, draining: usize },
-    #[error("no worker can run `{class}` in Java{}: one needs Java, and the jars on its `plugin.path`", beside(.draining))]
+    #[error("no worker can run `{class}` in Java{}: one needs Java, and the jars on its `plugin.path`", draining_note(.draining))]
     NoJar { class: String, draining: usize },
     #[error(
         "no worker with the plugin `{class}` meets `{requirement}` of `worker.selector`{}: start one whose \
          `worker.labels` do, or change the selector",
-        beside(.draining)
+        draining_note(.draining)
     )]
     Unmet {
         class: String,
@@ -31,7 +31,7 @@ pub enum Obstacle {
     #[error(
         "no worker with the plugin `{class}` meets all of `worker.selector` (`{selector}`) at once{}: start one whose \
          `worker.labels` do, or change the selector",
-        beside(.draining)
+        draining_note(.draining)
     )]
     UnmetTogether {
         class: String,
@@ -47,7 +47,7 @@ pub enum Obstacle {
     NoKafka { worker: WorkerId, reason: String },
 }
 
-fn beside(draining: &usize) -> String {
+fn draining_note(draining: &usize) -> String {
     match draining {
         0 => String::new(),
         1 => " (1 is draining)".to_owned(),
@@ -65,7 +65,7 @@ pub(super) struct Needs<'a> {
 }
 
 impl<'a> Needs<'a> {
-    pub(super) fn of(connector: &'a Connector) -> Self {
+    pub(super) fn for_connector(connector: &'a Connector) -> Self {
         Self {
             class: connector.class(),
             runs_in_java: connector.runs_in_java(),
@@ -102,7 +102,7 @@ impl ClusterState {
         without_kafka: &WithoutKafka,
     ) -> Option<Obstacle> {
         self.obstacle(connector, leaving).or_else(|| {
-            let needs = Needs::of(connector);
+            let needs = Needs::for_connector(connector);
             let mut candidates = self
                 .workers()
                 .iter()
@@ -124,7 +124,7 @@ fn obstacle(
     connector: &Connector,
     leaving: Option<&WorkerId>,
 ) -> Option<Obstacle> {
-    let needs = Needs::of(connector);
+    let needs = Needs::for_connector(connector);
     let others = || {
         workers
             .iter()

@@ -49,8 +49,8 @@ impl FromIterator<WorkerId> for LiveWorkers {
 pub fn plan(state: &ClusterState, live: &LiveWorkers) -> Vec<Command> {
     let mut board = Board::new(state, live);
     let survey = survey::survey(state, live, &mut board);
-    for group in &survey.homeless {
-        board.place_homeless(group);
+    for group in &survey.unassigned {
+        board.place_unassigned(group);
     }
     let mut budget = MAX_MOVES_IN_FLIGHT.saturating_sub(survey.in_flight);
     let mut revocations = Vec::new();

@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
-use super::board::{Board, Kind, Origin, Piece};
+use super::board::{Board, Kind, Origin, PlacedUnit};
 use crate::Revocation;
 
 /// Between settled workers, running units move only if one has more than twice as many as the other plus this margin.
 /// Smaller imbalances are left to new units, which go to the least loaded worker.
-const TOLERATED: usize = 8;
+const TOLERATED_IMBALANCE: usize = 8;
 
 /// Plans up to `budget` moves of running units. Every move reduces the sum of the squared loads, so this terminates and
 /// repeated planning does not oscillate.
@@ -15,13 +15,13 @@ pub(super) fn rebalance(board: &mut Board<'_>, mut budget: usize) -> Vec<Revocat
     let mut revocations = Vec::new();
     for kind in [Kind::Task, Kind::Connector] {
         while let Some(Move { from, to, at }) = best_move(board, kind, budget) {
-            let mut piece = board.take(from, kind, at);
-            if piece.origin == Origin::Held {
-                revocations.push(board.move_of(&piece, from, to));
-                piece.origin = Origin::Coming;
+            let mut placed_unit = board.take(from, kind, at);
+            if placed_unit.origin == Origin::Held {
+                revocations.push(board.move_of(&placed_unit, from, to));
+                placed_unit.origin = Origin::Coming;
                 budget -= 1;
             }
-            board.lay(to, piece);
+            board.place(to, placed_unit);
         }
     }
     revocations
@@ -30,7 +30,7 @@ pub(super) fn rebalance(board: &mut Board<'_>, mut budget: usize) -> Vec<Revocat
 struct Move {
     from: usize,
     to: usize,
-    /// The index of the unit among the pieces of `from`.
+    /// The index of the unit among those placed on `from`.
     at: usize,
 }
 
@@ -43,9 +43,9 @@ fn best_move(board: &Board<'_>, kind: Kind, budget: usize) -> Option<Move> {
             if more < less + 2 {
                 break;
             }
-            let is_worth_a_pause = !board.is_settled(to) || more > 2 * less + TOLERATED;
+            let is_worth_a_pause = !board.is_settled(to) || more > 2 * less + TOLERATED_IMBALANCE;
             let may_stop = is_worth_a_pause && budget > 0;
-            if let Some(at) = best_piece(board, kind, (from, to), may_stop) {
+            if let Some(at) = best_unit(board, kind, (from, to), may_stop) {
                 return Some(Move { from, to, at });
             }
         }
@@ -55,23 +55,25 @@ fn best_move(board: &Board<'_>, kind: Kind, budget: usize) -> Option<Move> {
 
 /// Picks the unit whose connector has the most tasks on `from` relative to `to`, so that moves spread each connector
 /// across workers.
-fn best_piece(board: &Board<'_>, kind: Kind, (from, to): (usize, usize), may_stop: bool) -> Option<usize> {
-    let there = board.pieces(to, kind);
+fn best_unit(board: &Board<'_>, kind: Kind, (from, to): (usize, usize), may_stop: bool) -> Option<usize> {
+    let there = board.placed_units(to, kind);
     let mut there_at = 0;
     let mut best: Option<(isize, usize)> = None;
     let mut at = 0;
     for here in board
-        .pieces(from, kind)
+        .placed_units(from, kind)
         .chunk_by(|one, next| one.rank == next.rank)
     {
         let rank = here[0].rank;
-        there_at += there[there_at..].partition_point(|piece| piece.rank < rank);
+        there_at += there[there_at..].partition_point(|placed_unit| placed_unit.rank < rank);
         let there_count = there[there_at..]
             .iter()
-            .take_while(|piece| piece.rank == rank)
+            .take_while(|placed_unit| placed_unit.rank == rank)
             .count();
         let gain = here.len().cast_signed() - there_count.cast_signed();
-        let movable = here.iter().position(|piece| may_move(board, piece, to, may_stop));
+        let movable = here
+            .iter()
+            .position(|placed_unit| may_move(board, placed_unit, to, may_stop));
         if let Some(offset) = movable
             && best.is_none_or(|(best_gain, _)| gain > best_gain)
         {
@@ -82,11 +84,11 @@ fn best_piece(board: &Board<'_>, kind: Kind, (from, to): (usize, usize), may_sto
     best.map(|(_, at)| at)
 }
 
-fn may_move(board: &Board<'_>, piece: &Piece, to: usize, may_stop: bool) -> bool {
-    let is_movable = match piece.origin {
+fn may_move(board: &Board<'_>, placed_unit: &PlacedUnit, to: usize, may_stop: bool) -> bool {
+    let is_movable = match placed_unit.origin {
         Origin::Held => may_stop,
         Origin::Coming => false,
         Origin::Fresh => true,
     };
-    is_movable && board.can_run(piece.class, to)
+    is_movable && board.can_run(placed_unit.class, to)
 }

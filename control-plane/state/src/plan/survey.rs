@@ -3,13 +3,13 @@
 use towpath_types::{ConnectorName, TaskNumber, UnitId};
 
 use super::LiveWorkers;
-use super::board::{Board, Homeless, Origin, Wanted};
+use super::board::{Board, Origin, Unassigned, Wanted};
 use crate::{ClusterState, Connector, Unit};
 
 #[derive(Debug, Default)]
 pub(super) struct Survey<'a> {
     /// Unassigned units, grouped by connector.
-    pub(super) homeless: Vec<Homeless<'a>>,
+    pub(super) unassigned: Vec<Unassigned<'a>>,
     /// Units held by a worker that cannot run them.
     pub(super) misplaced: Vec<Wanted<'a>>,
     /// Units held by a draining worker.
@@ -31,7 +31,7 @@ pub(super) fn survey<'a>(
             live,
             board,
             name,
-            homeless: Vec::new(),
+            unassigned: Vec::new(),
             siblings: Vec::new(),
         };
         for (task, unit) in units(connector) {
@@ -45,12 +45,12 @@ pub(super) fn survey<'a>(
             visit.unit(wanted, &mut survey);
         }
         let Visit {
-            homeless: units,
+            unassigned: units,
             siblings,
             ..
         } = visit;
         if !units.is_empty() {
-            survey.homeless.push(Homeless { units, siblings });
+            survey.unassigned.push(Unassigned { units, siblings });
         }
     }
     survey
@@ -69,7 +69,7 @@ struct Visit<'b, 'a> {
     live: &'a LiveWorkers,
     board: &'b mut Board<'a>,
     name: &'a ConnectorName,
-    homeless: Vec<Wanted<'a>>,
+    unassigned: Vec<Wanted<'a>>,
     siblings: Vec<usize>,
 }
 
@@ -80,7 +80,7 @@ impl<'a> Visit<'_, 'a> {
         };
         match self.board.number_of(holder) {
             Some(worker) if self.board.can_run(wanted.class, worker) => {
-                self.lay(worker, wanted, Origin::Held);
+                self.place(worker, wanted, Origin::Held);
             }
             Some(_) => survey.misplaced.push(wanted),
             None if self.live.contains(holder) => survey.draining.push(wanted),
@@ -91,7 +91,7 @@ impl<'a> Visit<'_, 'a> {
 
     fn unheld(&mut self, wanted: Wanted<'a>, survey: &mut Survey<'a>) {
         if !self.is_leaving(wanted.task) {
-            self.homeless.push(wanted);
+            self.unassigned.push(wanted);
             return;
         }
         survey.in_flight += 1;
@@ -99,12 +99,12 @@ impl<'a> Visit<'_, 'a> {
         if let Some(worker) = noted
             && self.board.can_run(wanted.class, worker)
         {
-            self.lay(worker, wanted, Origin::Coming);
+            self.place(worker, wanted, Origin::Coming);
         }
     }
 
-    fn lay(&mut self, worker: usize, wanted: Wanted<'a>, origin: Origin) {
-        self.board.lay(worker, wanted.piece(origin));
+    fn place(&mut self, worker: usize, wanted: Wanted<'a>, origin: Origin) {
+        self.board.place(worker, wanted.placed_unit(origin));
         if wanted.task.is_some() {
             self.siblings.push(worker);
         }

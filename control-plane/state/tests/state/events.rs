@@ -48,7 +48,7 @@ impl Cluster {
         self.report(&worker, vec![running]).unwrap();
     }
 
-    fn told(&self, connector: &str) -> Vec<String> {
+    fn event_lines(&self, connector: &str) -> Vec<String> {
         let events = self.state.events_of(&name(connector));
         events.iter().map(|event| shown(event)).collect()
     }
@@ -113,7 +113,7 @@ fn a_connector_leaves_its_story_also_when_it_is_gone() {
     cluster.settle();
     cluster.asked(Command::DeleteConnector { name: name("orders") }, None);
     assert_eq!(
-        cluster.told("orders"),
+        cluster.event_lines("orders"),
         [
             "CREATED",
             "STARTED on w1:8083",
@@ -126,7 +126,7 @@ fn a_connector_leaves_its_story_also_when_it_is_gone() {
             "DELETED by alice",
         ]
     );
-    assert_eq!(cluster.told("other"), [""; 0]);
+    assert_eq!(cluster.event_lines("other"), [""; 0]);
 }
 
 #[test]
@@ -165,15 +165,18 @@ fn a_task_that_fails_again_and_again_has_one_event_until_somebody_does_something
         cluster.fail(0, &format!("attempt {attempt}"));
         cluster.run_again(0);
     }
-    let told = cluster.told("orders");
-    assert_eq!(told.len(), 4, "{told:?}");
-    assert_eq!(told[2], "FAILED 0 on w1:8083 ×1000: org.example.E: attempt 999");
-    assert_eq!(told[3], "STARTED 0,1 on w1:8083 ×1001");
+    let event_lines = cluster.event_lines("orders");
+    assert_eq!(event_lines.len(), 4, "{event_lines:?}");
+    assert_eq!(
+        event_lines[2],
+        "FAILED 0 on w1:8083 ×1000: org.example.E: attempt 999"
+    );
+    assert_eq!(event_lines[3], "STARTED 0,1 on w1:8083 ×1001");
     cluster.asked(restart(), None);
     cluster.fail(0, "still");
-    let told = cluster.told("orders");
+    let event_lines = cluster.event_lines("orders");
     assert_eq!(
-        told[4..],
+        event_lines[4..],
         [
             "RESTARTED 0,1 by alice",
             "FAILED 0 on w1:8083: org.example.E: still"
@@ -190,7 +193,7 @@ fn tasks_that_fail_together_share_an_event_and_others_do_not() {
     }
     cluster.fail(3, "the disk is full");
     assert_eq!(
-        cluster.told("orders")[3..],
+        cluster.event_lines("orders")[3..],
         [
             "FAILED 0,1,2 on w1:8083: org.example.E: the engine is away",
             "FAILED 3 on w1:8083: org.example.E: the disk is full"
@@ -211,9 +214,9 @@ fn a_unit_that_moves_says_from_where_and_why() {
     cluster.settle();
     let moved = format!("MOVED 0 from {from}:8083 on {to}:8083: that worker is gone");
     assert!(
-        cluster.told("orders").contains(&moved),
+        cluster.event_lines("orders").contains(&moved),
         "{:?}",
-        cluster.told("orders")
+        cluster.event_lines("orders")
     );
     let all: Vec<String> = cluster.state.events().iter().map(|event| shown(event)).collect();
     assert!(all.contains(&format!("WORKER_LOST on {from}")), "{all:?}");
@@ -268,8 +271,8 @@ fn all_events_together_take_no_more_than_their_limit() {
     }
     let bytes = cluster.state.encode().len();
     assert!(bytes < MAX_EVENT_BYTES, "{bytes}");
-    assert_eq!(cluster.told("connector-0"), [""; 0]);
-    assert_eq!(cluster.told("connector-1499").len(), 2);
+    assert_eq!(cluster.event_lines("connector-0"), [""; 0]);
+    assert_eq!(cluster.event_lines("connector-1499").len(), 2);
 }
 
 #[test]
@@ -282,9 +285,9 @@ fn a_failure_has_the_cause_and_not_what_is_said_around_each() {
         "Caused by: org.example.D: no number",
     ];
     cluster.fail(0, &lines.join("\n"));
-    let told = cluster.told("orders");
+    let event_lines = cluster.event_lines("orders");
     assert_eq!(
-        told.last().unwrap(),
+        event_lines.last().unwrap(),
         "FAILED 0 on w1:8083: org.example.D: no number"
     );
 }

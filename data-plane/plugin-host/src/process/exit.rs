@@ -27,13 +27,13 @@ impl Exit {
         };
         let watched = exit.clone();
         let watch = move || {
-            let last_words = log::pass_on(output);
+            let exit_reason = log::forward(output);
             let status = watched
                 .child
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .wait();
-            watched.set(match (last_words, status) {
+            watched.set(match (exit_reason, status) {
                 (Some(cause), _) if cause.contains("OutOfMemoryError") => format!(
                     "the JVM ran out of memory ({cause}). Raise its limit with `java.options`, for example `-Xmx2g`. \
                      `java.host=own` gives a connector a JVM and a limit of its own"

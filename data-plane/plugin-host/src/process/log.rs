@@ -12,7 +12,7 @@ use super::monitor::JAVA_LOG;
 /// The maximum size of one log entry. Longer entries are truncated.
 const MAX_BYTES: usize = 16 * 1024;
 /// The prefix of the exit reason that a JVM prints.
-const LAST_WORDS: &str = "Terminating due to ";
+const EXIT_REASON_PREFIX: &str = "Terminating due to ";
 
 #[derive(Deserialize)]
 struct JavaLine {
@@ -49,8 +49,8 @@ struct Entry {
 }
 
 /// Logs `output` until it is closed. Returns the exit reason if the process printed one.
-pub(super) fn pass_on(output: impl Read) -> Option<String> {
-    let mut last_words = None;
+pub(super) fn forward(output: impl Read) -> Option<String> {
+    let mut exit_reason = None;
     let mut reader = BufReader::new(output);
     let mut last: Option<Entry> = None;
     let mut line = Vec::new();
@@ -58,7 +58,7 @@ pub(super) fn pass_on(output: impl Read) -> Option<String> {
         line.clear();
         match reader.read_until(b'\n', &mut line) {
             Ok(1..) => {}
-            Ok(0) | Err(_) => return last_words,
+            Ok(0) | Err(_) => return exit_reason,
         }
         let text = String::from_utf8_lossy(&line);
         let text = text.trim_end();
@@ -67,8 +67,8 @@ pub(super) fn pass_on(output: impl Read) -> Option<String> {
             line.write();
             continue;
         }
-        if let Some((_, reason)) = text.split_once(LAST_WORDS) {
-            last_words = Some(reason.to_owned());
+        if let Some((_, reason)) = text.split_once(EXIT_REASON_PREFIX) {
+            exit_reason = Some(reason.to_owned());
         }
         match (entry(text), &mut last) {
             (Some(next), _) => {

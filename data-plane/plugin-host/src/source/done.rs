@@ -26,14 +26,14 @@ struct Ranges {
 }
 
 impl DoneRecords {
-    pub(super) fn tell(&self, link: &mut Link) {
+    pub(super) fn send_to(&self, link: &mut Link) {
         let Ranges {
             written,
             positions,
             left_out,
         } = std::mem::take(&mut *self.ranges());
         if !written.is_empty() || !left_out.is_empty() {
-            link.say(&ToHost::RecordsDone {
+            link.send(&ToHost::RecordsDone {
                 written,
                 positions,
                 left_out,

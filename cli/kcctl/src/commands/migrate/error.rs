@@ -33,7 +33,7 @@ pub(crate) enum MigrateError {
     #[error("no worker of {0} has it, so it is unknown whether it should run")]
     Unassigned(Side),
     #[error("both clusters have a connector of this name, with different configurations")]
-    Namesake,
+    NameConflict,
     #[error("its stopped copy in {0} was edited, and a move would undo that")]
     Edited(Side),
     #[error("it was deleted in Towpath, which still has its newest offsets")]
@@ -44,8 +44,8 @@ pub(crate) enum MigrateError {
     Hidden(Side),
     #[error("{}", .0.join("\n"))]
     Unfit(Vec<String>),
-    #[error("in {side}, {trouble}")]
-    Unhealthy { side: Side, trouble: String },
+    #[error("in {side}, {reason}")]
+    Unhealthy { side: Side, reason: String },
 }
 
 impl MigrateError {
@@ -64,7 +64,7 @@ impl MigrateError {
             Self::ActiveTwice => "stop it in one of them with `kcctl stop connector`",
             Self::NoOwner => "name the earlier journal with `--journal FILE`, or resume it where it ran last",
             Self::Unassigned(_) => "check the workers, and try again when it is assigned",
-            Self::Namesake => {
+            Self::NameConflict => {
                 "make the configurations equal, or delete the one in Towpath if it is not needed"
             }
             Self::Edited(_) => "give it the same configuration in both clusters",

@@ -6,7 +6,7 @@ use super::MigrateError;
 use super::sides::Sides;
 use crate::api::{ApiError, ConfigInfos, ConfigWarning, WarningKind};
 use crate::args::AcceptedRisks;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
 const JAVA_HOST: &str = "java.host";
 const NO_JAVA: &str = "none";
@@ -24,12 +24,12 @@ pub(super) async fn check(
     sides: &Sides<'_>,
     config: &ConnectorConfig,
     accepted: AcceptedRisks,
-) -> Result<Fit, Failure> {
+) -> Result<Fit, CommandError> {
     let class = config.get("connector.class").unwrap_or_default();
     let unfit = |problems| Err(MigrateError::Unfit(problems).into());
     let here = match sides.towpath.cluster.validate(class, config).await {
         Ok(here) => here,
-        Err(error) if error.names_unknown_class() => {
+        Err(error) if error.is_unknown_class() => {
             return unfit(vec![format!(
                 "class `{class}` is missing: put its jars on `plugin.path` of Towpath's workers"
             )]);

@@ -11,8 +11,8 @@ use super::{fit, offsets, place, watch};
 use crate::api::{Change, NewConnector};
 use crate::args::{AcceptedRisks, OffsetsFrom};
 use crate::commands::lifecycle::await_stopped;
-use crate::failure::Failure;
-use crate::foreign_text::harmless_line;
+use crate::failure::CommandError;
+use crate::untrusted_text::sanitize_line;
 
 pub(super) struct Handover<'a> {
     pub(super) sides: &'a Sides<'a>,
@@ -26,7 +26,7 @@ pub(super) struct Handover<'a> {
 }
 
 impl Handover<'_> {
-    pub(super) async fn move_to(&mut self, to: Side) -> Result<(), Failure> {
+    pub(super) async fn move_to(&mut self, to: Side) -> Result<(), CommandError> {
         let recorded = self.journal.get(self.name);
         let mut entry = place::locate(self.sides, self.name, recorded).await?;
         // The connector may have been moved manually since the journal entry was written.
@@ -60,7 +60,7 @@ impl Handover<'_> {
     }
 
     /// Undoes a failed move to `to`. A rollback that has reached Kafka Connect stays there: the user wants to leave Towpath.
-    pub(super) async fn recover(&mut self, mut entry: Entry, to: Side) -> Result<(), Failure> {
+    pub(super) async fn recover(&mut self, mut entry: Entry, to: Side) -> Result<(), CommandError> {
         if entry.owner == Side::Connect && to == Side::Connect {
             return Ok(());
         }
@@ -76,7 +76,7 @@ impl Handover<'_> {
 
     /// Creates or updates a stopped copy of the connector on the other side while the owner is still running. Returns
     /// the checksum of the configuration.
-    async fn prepare(&mut self, entry: Entry) -> Result<u32, Failure> {
+    async fn prepare(&mut self, entry: Entry) -> Result<u32, CommandError> {
         let to = entry.owner.other();
         let configs = place::configs(self.sides, self.name, entry.owner, self.journal.get(self.name)).await?;
         if to == Side::Towpath {
@@ -88,7 +88,7 @@ impl Handover<'_> {
             }
         }
         self.journal.record(self.name, entry)?;
-        let cluster = &self.sides.of(to).cluster;
+        let cluster = &self.sides.session(to).cluster;
         let shared = checksum(configs.current.iter());
         let Some(other) = configs.other else {
             let connector = NewConnector {
@@ -108,7 +108,7 @@ impl Handover<'_> {
         Ok(shared)
     }
 
-    async fn change_owner(&mut self, mut entry: Entry) -> Result<Entry, Failure> {
+    async fn change_owner(&mut self, mut entry: Entry) -> Result<Entry, CommandError> {
         entry.is_finished = false;
         self.journal.record(self.name, entry)?;
         self.say(&format!("stopping in {}", entry.owner));
@@ -120,14 +120,14 @@ impl Handover<'_> {
         Ok(entry)
     }
 
-    async fn stop(&self, side: Side) -> Result<(), Failure> {
-        let session = self.sides.of(side);
+    async fn stop(&self, side: Side) -> Result<(), CommandError> {
+        let session = self.sides.session(side);
         session.cluster.change(self.name, Change::Stop).await?;
         Ok(await_stopped(session, self.name).await?)
     }
 
-    async fn start(&mut self, entry: Entry) -> Result<(), Failure> {
-        let session = self.sides.of(entry.owner);
+    async fn start(&mut self, entry: Entry) -> Result<(), CommandError> {
+        let session = self.sides.session(entry.owner);
         let change = match entry.state {
             TargetState::Running => Some(Change::Resume),
             TargetState::Paused => Some(Change::Pause),
@@ -155,7 +155,7 @@ impl Handover<'_> {
 
     /// Warns about record errors. With `errors.tolerance=all`, a task that skips every record still looks healthy.
     async fn warn_of_record_errors(&self, side: Side) {
-        match self.sides.of(side).cluster.diagnostics(self.name).await {
+        match self.sides.session(side).cluster.diagnostics(self.name).await {
             Ok(found) => {
                 let units = found.iter().flat_map(|found| &found.units);
                 let count: u64 = units.map(|unit| unit.record_error_count).sum();
@@ -170,7 +170,7 @@ impl Handover<'_> {
     }
 
     fn say(&self, text: &str) {
-        let (printer, name) = (self.sides.towpath.printer, harmless_line(self.name));
+        let (printer, name) = (self.sides.towpath.printer, sanitize_line(self.name));
         printer.note(&format!("{name}: {text}"));
         printer.waiting_for(name);
     }
@@ -179,6 +179,6 @@ impl Handover<'_> {
         self.sides
             .towpath
             .printer
-            .warning(&harmless_line(&format!("{}: {text}", self.name)));
+            .warning(&sanitize_line(&format!("{}: {text}", self.name)));
     }
 }

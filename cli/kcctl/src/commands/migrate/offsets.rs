@@ -8,8 +8,8 @@ use super::journal::{Entry, checksum};
 use super::sides::{Side, Sides};
 use crate::api::{Offset, Offsets};
 use crate::args::OffsetsFrom;
-use crate::failure::Failure;
-use crate::foreign_text::harmless_line;
+use crate::failure::CommandError;
+use crate::untrusted_text::sanitize_line;
 
 /// Copies the offsets to the entry's owner. Returns their checksum, for detecting later changes, or `None` for a sink
 /// and when the owner's offsets are kept.
@@ -18,9 +18,9 @@ pub(super) async fn copy(
     name: &str,
     entry: Entry,
     chosen: Option<OffsetsFrom>,
-) -> Result<Option<u32>, Failure> {
+) -> Result<Option<u32>, CommandError> {
     let to = entry.owner;
-    let (origin, destination) = (&sides.of(to.other()).cluster, &sides.of(to).cluster);
+    let (origin, destination) = (&sides.session(to.other()).cluster, &sides.session(to).cluster);
     // A sink has the same consumer group on both sides.
     if origin.connector(name).await?.kind == "sink" {
         return Ok(None);
@@ -37,7 +37,7 @@ pub(super) async fn copy(
         }
         sides.towpath.printer.note(&format!(
             "{}: the offsets in Kafka Connect have advanced since the move, and are kept",
-            harmless_line(name)
+            sanitize_line(name)
         ));
         return Ok(None);
     }
@@ -54,7 +54,7 @@ pub(super) async fn copy(
     if to == Side::Connect && !changes.is_empty() {
         sides.towpath.printer.warning(&format!(
             "{}: Kafka Connect keeps {} offset(s) that Towpath does not have",
-            harmless_line(name),
+            sanitize_line(name),
             changes.len()
         ));
         changes.clear();

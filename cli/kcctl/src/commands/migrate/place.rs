@@ -7,7 +7,7 @@ use super::MigrateError;
 use super::journal::{Entry, checksum};
 use super::sides::{Side, Sides};
 use crate::api::{ApiError, ConnectorStatus};
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
 /// The placeholder that replaces configuration values for a user who may not edit the connector.
 const HIDDEN: &str = "[hidden]";
@@ -18,7 +18,11 @@ pub(super) struct Configs {
     pub(super) other: Option<ConnectorConfig>,
 }
 
-pub(super) async fn locate(sides: &Sides<'_>, name: &str, recorded: Option<Entry>) -> Result<Entry, Failure> {
+pub(super) async fn locate(
+    sides: &Sides<'_>,
+    name: &str,
+    recorded: Option<Entry>,
+) -> Result<Entry, CommandError> {
     let connect = if_found(sides.connect.cluster.status(name).await)?;
     let towpath = if_found(sides.towpath.cluster.status(name).await)?;
     let owner = match [&connect, &towpath].map(|status| status.as_ref().is_some_and(is_active)) {
@@ -67,14 +71,14 @@ pub(super) async fn configs(
     name: &str,
     owner: Side,
     recorded: Option<Entry>,
-) -> Result<Configs, Failure> {
-    let current = sides.of(owner).cluster.connector(name).await?.config;
+) -> Result<Configs, CommandError> {
+    let current = sides.session(owner).cluster.connector(name).await?.config;
     if current.iter().any(|(_, value)| value == Some(HIDDEN)) {
         return Err(MigrateError::Hidden(owner).into());
     }
     let other = config(sides, owner.other(), name).await?;
     if recorded.is_none() && other.as_ref().is_some_and(|other| *other != current) {
-        return Err(MigrateError::Namesake.into());
+        return Err(MigrateError::NameConflict.into());
     }
     if let (Some(shared), Some(other)) = (recorded.and_then(|entry| entry.config), &other)
         && *other != current
@@ -86,7 +90,7 @@ pub(super) async fn configs(
 }
 
 async fn config(sides: &Sides<'_>, side: Side, name: &str) -> Result<Option<ConnectorConfig>, ApiError> {
-    Ok(if_found(sides.of(side).cluster.connector(name).await)?.map(|connector| connector.config))
+    Ok(if_found(sides.session(side).cluster.connector(name).await)?.map(|connector| connector.config))
 }
 
 fn is_active(status: &ConnectorStatus) -> bool {

@@ -7,10 +7,10 @@ use super::journal::Journal;
 use super::sides::{Side, Sides};
 use super::{MigrateError, fit, place};
 use crate::args::{AcceptedRisks, OutputArgs};
-use crate::failure::Failure;
-use crate::foreign_text::{harmless, harmless_line};
+use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::table::{self, Column};
+use crate::untrusted_text::{sanitize, sanitize_line};
 
 const COLUMNS: [Column; 4] = [
     Column::new("NAME"),
@@ -37,11 +37,11 @@ pub(super) async fn print(
     names: &[String],
     accepted: AcceptedRisks,
     output: OutputArgs,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let printer = sides.towpath.printer;
     let mut lines = Vec::new();
     for name in names {
-        printer.waiting_for(format!("the validation of {}", harmless_line(name)));
+        printer.waiting_for(format!("the validation of {}", sanitize_line(name)));
         let mut line = Line {
             name,
             unfinished: journal.unfinished(name).is_some(),
@@ -49,8 +49,8 @@ pub(super) async fn print(
         };
         line.problems = match line.fill(sides, journal, accepted).await {
             Ok(()) => Vec::new(),
-            Err(Failure::Migrate(MigrateError::Unfit(problems))) => problems,
-            Err(Failure::Migrate(error)) => vec![format!("{error}; {}", error.hint())],
+            Err(CommandError::Migrate(MigrateError::Unfit(problems))) => problems,
+            Err(CommandError::Migrate(error)) => vec![format!("{error}; {}", error.hint())],
             Err(failure) => return Err(failure),
         };
         lines.push(line);
@@ -61,7 +61,7 @@ pub(super) async fn print(
         printer.line(&table::render(&COLUMNS, &rows, printer.style()));
         for line in &lines {
             for remark in line.problems.iter().chain(&line.differences) {
-                printer.line(&harmless(&format!("{}: {remark}", line.name)));
+                printer.line(&sanitize(&format!("{}: {remark}", line.name)));
             }
         }
     } else {
@@ -70,7 +70,7 @@ pub(super) async fn print(
     if lines.iter().all(|line| line.problems.is_empty()) {
         Ok(())
     } else {
-        Err(Failure::Reported)
+        Err(CommandError::Reported)
     }
 }
 
@@ -80,7 +80,7 @@ impl Line<'_> {
         sides: &Sides<'_>,
         journal: &Journal,
         accepted: AcceptedRisks,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let recorded = journal.get(self.name);
         let entry = place::locate(sides, self.name, recorded).await?;
         self.cluster = Some(entry.owner);
@@ -107,7 +107,7 @@ impl Line<'_> {
             None => "moved",
         };
         vec![
-            harmless_line(self.name),
+            sanitize_line(self.name),
             self.cluster.map(|side| side.to_string()).unwrap_or_default(),
             self.target_state
                 .map(|state| state.to_string())

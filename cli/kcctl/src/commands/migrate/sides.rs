@@ -8,7 +8,7 @@ use super::MigrateError;
 use crate::args::GlobalArgs;
 use crate::commands::Session;
 use crate::contexts::Contexts;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 use crate::target::Target;
 use crate::version::{Feature, Version, require};
 
@@ -54,16 +54,16 @@ impl<'a> Sides<'a> {
         towpath: &'a Session<'a>,
         global: &GlobalArgs,
         connect: &str,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CommandError> {
         let target = if connect.contains(':') {
             Target::parse(connect)?
         } else {
-            Target::of(&Contexts::load(global.config.clone())?.get(connect)?)?
+            Target::from_context(&Contexts::load(global.config.clone())?.get(connect)?)?
         };
         let connect = Session::open(towpath.printer, target, global.timeout).await?;
         let sides = Self { connect, towpath };
-        let connect = sides.kafka_of(Side::Connect).await?;
-        let towpath = sides.kafka_of(Side::Towpath).await?;
+        let connect = sides.kafka_cluster_id(Side::Connect).await?;
+        let towpath = sides.kafka_cluster_id(Side::Towpath).await?;
         // Without workers, Towpath may not know its Kafka cluster id. A rollback must still work then.
         if connect != towpath && !towpath.is_empty() {
             return Err(MigrateError::OtherKafka { connect, towpath }.into());
@@ -72,7 +72,7 @@ impl<'a> Sides<'a> {
         Ok(sides)
     }
 
-    pub(super) fn of(&self, side: Side) -> &Session<'a> {
+    pub(super) fn session(&self, side: Side) -> &Session<'a> {
         match side {
             Side::Connect => &self.connect,
             Side::Towpath => self.towpath,
@@ -80,8 +80,8 @@ impl<'a> Sides<'a> {
     }
 
     /// Returns the Kafka cluster id of a side. Fails if Kafka Connect answers where Towpath is expected, or vice versa.
-    async fn kafka_of(&self, expected: Side) -> Result<String, Failure> {
-        let session = self.of(expected);
+    async fn kafka_cluster_id(&self, expected: Side) -> Result<String, CommandError> {
+        let session = self.session(expected);
         let info = session.cluster.info().await?;
         if info.towpath_version.is_some() != (expected == Side::Towpath) {
             return Err(MigrateError::WrongSide {

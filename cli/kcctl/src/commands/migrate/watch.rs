@@ -9,9 +9,9 @@ use super::MigrateError;
 use super::journal::Entry;
 use crate::api::{ConnectorStatus, UnitStatus};
 use crate::commands::Session;
-use crate::failure::Failure;
+use crate::failure::CommandError;
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 enum Health {
     Good,
@@ -28,13 +28,13 @@ pub(super) async fn until_steady(
     name: &str,
     entry: Entry,
     period: Duration,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let began = Instant::now();
     let mut good_since = None;
     loop {
         let health = match session.cluster.status(name).await {
             Ok(status) => health(&status, entry),
-            Err(error) if error.may_pass() || error.is_not_found() => {
+            Err(error) if error.is_transient() || error.is_not_found() => {
                 Health::NotYet(format!("its status cannot be read: {error}"))
             }
             Err(error) => return Err(error.into()),
@@ -47,15 +47,15 @@ pub(super) async fn until_steady(
                 }
             }
             Health::NotYet(_) if began.elapsed() < session.timeout => good_since = None,
-            Health::NotYet(trouble) | Health::Failed(trouble) => {
+            Health::NotYet(reason) | Health::Failed(reason) => {
                 return Err(MigrateError::Unhealthy {
                     side: entry.owner,
-                    trouble,
+                    reason,
                 }
                 .into());
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -68,12 +68,12 @@ fn health(status: &ConnectorStatus, entry: Entry) -> Health {
             .map(|task| (format!("task {}", task.id), &task.status)),
     );
     if let Some((what, unit)) = units.iter().find(|(_, unit)| unit.state == "FAILED") {
-        return Health::Failed(trouble(what, unit));
+        return Health::Failed(describe_unit(what, unit));
     }
     // A task that waits for a database is RUNNING, with the reason in its trace.
     let is_good = |unit: &UnitStatus| unit.state == entry.state.as_str() && unit.trace.is_none();
     if let Some((what, unit)) = units.iter().find(|(_, unit)| !is_good(unit)) {
-        return Health::NotYet(trouble(what, unit));
+        return Health::NotYet(describe_unit(what, unit));
     }
     if entry.state == TargetState::Running && entry.had_tasks && status.tasks.is_empty() {
         return Health::NotYet("it has no tasks".to_owned());
@@ -82,7 +82,7 @@ fn health(status: &ConnectorStatus, entry: Entry) -> Health {
 }
 
 /// Describes a unit's state, with the messages of its trace but without the stack frames.
-fn trouble(what: &str, unit: &UnitStatus) -> String {
+fn describe_unit(what: &str, unit: &UnitStatus) -> String {
     let lines = unit.trace.iter().flat_map(|trace| trace.lines());
     lines
         .filter(|line| !line.starts_with('\t'))

@@ -133,19 +133,19 @@ fn the_screen_shows_what_fits_and_moves_with_the_keys() {
     );
     assert!(lines[6].starts_with(" 1-2 of 3, by name"), "{lines:?}");
     for _ in 0..5 {
-        assert!(!live.is_last(KeyCode::Down.into()));
+        assert!(!live.handle_key(KeyCode::Down.into()));
     }
     let lines = live.lines((30, 7));
     assert!(lines[4].starts_with(" orders/1"), "{lines:?}");
-    live.is_last(KeyCode::Char('w').into());
-    live.is_last(KeyCode::Char('s').into());
+    live.handle_key(KeyCode::Char('w').into());
+    live.handle_key(KeyCode::Char('s').into());
     assert!(
         live.lines((100, 24))
             .last()
             .unwrap()
             .starts_with(" 1-2 of 2, by state")
     );
-    assert!(live.is_last(KeyCode::Char('q').into()));
-    assert!(live.is_last(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL)));
+    assert!(live.handle_key(KeyCode::Char('q').into()));
+    assert!(live.handle_key(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL)));
     assert!(live.lines((2, 1)).len() == 1, "a terminal of one line");
 }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::api::{ConnectorTask, Load, ProcessLoad, TaskLoad, WorkerLoad};
 use crate::args::SortBy;
-use crate::foreign_text::harmless_line;
+use crate::untrusted_text::sanitize_line;
 
 /// Samples closer together than this do not give a meaningful rate.
 const MIN_BETWEEN_MS: u64 = 500;
@@ -116,11 +116,11 @@ impl View {
                     for task in &connector.tasks {
                         *states.entry(task.shown_state().to_owned()).or_default() += 1;
                     }
-                    let mut sum = Sum::of(
+                    let mut sum = Sum::from_loads(
                         connector
                             .tasks
                             .iter()
-                            .map(|task| numbers.of(&connector.name, task)),
+                            .map(|task| numbers.task_load(&connector.name, task)),
                     );
                     sum.lag = connector.committed_lag.or(sum.lag);
                     let mut row = vec![
@@ -141,7 +141,7 @@ impl View {
                         text(task.shown_state()),
                         text(&task.worker),
                     ];
-                    row.extend(Sum::of([numbers.of(name, task)]).cells());
+                    row.extend(Sum::from_loads([numbers.task_load(name, task)]).cells());
                     row
                 })
                 .collect(),
@@ -160,9 +160,9 @@ impl View {
 fn worker_row(load: &Load, numbers: &Numbers<'_>, worker: &WorkerLoad) -> Vec<Cell> {
     let tasks = load.connectors.iter().flat_map(|connector| {
         let own = connector.tasks.iter().filter(|task| task.worker == worker.name);
-        own.map(|task| numbers.of(&connector.name, task))
+        own.map(|task| numbers.task_load(&connector.name, task))
     });
-    let sum = Sum::of(tasks);
+    let sum = Sum::from_loads(tasks);
     // A worker that responded but runs no tasks has a rate of 0, not an unknown rate.
     let idle = worker.process.is_some().then_some(0.0);
     vec![
@@ -214,7 +214,7 @@ impl<'a> Numbers<'a> {
     }
 
     /// Returns a task's load, with rates since the previous sample if that sample has the same run of the task.
-    fn of(&self, connector: &str, task: &ConnectorTask) -> Option<TaskLoad> {
+    fn task_load(&self, connector: &str, task: &ConnectorTask) -> Option<TaskLoad> {
         let now = task.load?;
         let since = || {
             let (worker, before) = self.earlier_tasks.get(&(connector, task.task))?;
@@ -266,7 +266,7 @@ struct Sum {
 }
 
 impl Sum {
-    fn of(loads: impl IntoIterator<Item = Option<TaskLoad>>) -> Self {
+    fn from_loads(loads: impl IntoIterator<Item = Option<TaskLoad>>) -> Self {
         let mut sum = Self::default();
         for load in loads.into_iter().flatten() {
             *sum.in_per_second.get_or_insert(0.0) += load.in_per_second;
@@ -392,7 +392,7 @@ impl Cell {
         const UNKNOWN: &str = "-";
         let or_unknown = |text: Option<String>| text.unwrap_or_else(|| UNKNOWN.to_owned());
         match self {
-            Self::Text(text) => harmless_line(text),
+            Self::Text(text) => sanitize_line(text),
             Self::States(states) => {
                 let states = states.iter().map(|(state, count)| format!("{count} {state}"));
                 states.collect::<Vec<_>>().join(", ")

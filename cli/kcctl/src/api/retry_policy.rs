@@ -11,12 +11,12 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 const RETRY_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-pub(super) struct Patience {
+pub(super) struct RetryPolicy {
     url: String,
     timeout: Duration,
 }
 
-impl Patience {
+impl RetryPolicy {
     pub(super) fn new(url: String, timeout: Duration) -> Self {
         Self { url, timeout }
     }
@@ -41,7 +41,8 @@ impl Patience {
             };
             match result {
                 Err(error)
-                    if error.is_passing() && start.elapsed() + RETRY_EVERY < RETRY_FOR.min(self.timeout) =>
+                    if error.is_rebalancing()
+                        && start.elapsed() + RETRY_EVERY < RETRY_FOR.min(self.timeout) =>
                 {
                     sleep(RETRY_EVERY).await;
                 }
@@ -57,8 +58,8 @@ mod tests {
 
     use super::*;
 
-    fn patience(seconds: u64) -> Patience {
-        Patience::new("http://localhost:8083".into(), Duration::from_secs(seconds))
+    fn retry_policy(seconds: u64) -> RetryPolicy {
+        RetryPolicy::new("http://localhost:8083".into(), Duration::from_secs(seconds))
     }
 
     fn rebalance() -> ApiError {
@@ -71,7 +72,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_rebalance_is_waited_for_thirty_seconds_and_no_longer() {
         let attempts = Cell::new(0);
-        let result = patience(90)
+        let result = retry_policy(90)
             .run(async || -> Result<(), ApiError> {
                 attempts.set(attempts.get() + 1);
                 Err(rebalance())
@@ -92,12 +93,12 @@ mod tests {
                 Ok(attempts.get())
             }
         };
-        assert_eq!(patience(90).run(attempt).await.unwrap(), 4);
+        assert_eq!(retry_policy(90).run(attempt).await.unwrap(), 4);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_request_without_an_answer_ends_with_the_timeout() {
-        let result = patience(2)
+        let result = retry_policy(2)
             .run(async || std::future::pending::<Result<(), ApiError>>().await)
             .await;
         assert_eq!(

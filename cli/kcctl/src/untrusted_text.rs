@@ -1,22 +1,22 @@
 //! Sanitizes untrusted text for the terminal, so that it cannot move the cursor, change colours or imitate other lines.
 
 /// Escapes control characters and indents continuation lines.
-pub(crate) fn harmless(text: &str) -> String {
-    harmless_trace(text.trim_end())
+pub(crate) fn sanitize(text: &str) -> String {
+    sanitize_trace(text.trim_end())
         .replace('\t', "    ")
         .replace('\n', "\n    ")
 }
 
 /// Escapes control characters and joins all lines into one.
-pub(crate) fn harmless_line(text: &str) -> String {
-    harmless(&text.replace(['\n', '\t'], " "))
+pub(crate) fn sanitize_line(text: &str) -> String {
+    sanitize(&text.replace(['\n', '\t'], " "))
 }
 
 /// Escapes control characters, but keeps the newlines and tabs of a stack trace.
-pub(crate) fn harmless_trace(text: &str) -> String {
+pub(crate) fn sanitize_trace(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars().filter(|c| *c != '\r') {
-        if (c.is_control() && !matches!(c, '\n' | '\t')) || turns_text_around(c) {
+        if (c.is_control() && !matches!(c, '\n' | '\t')) || is_bidi_control(c) {
             out.extend(c.escape_unicode());
         } else {
             out.push(c);
@@ -26,7 +26,7 @@ pub(crate) fn harmless_trace(text: &str) -> String {
 }
 
 /// Whether `c` is a bidirectional control character, which changes the display order of text.
-fn turns_text_around(c: char) -> bool {
+fn is_bidi_control(c: char) -> bool {
     matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
@@ -36,13 +36,13 @@ mod tests {
 
     #[test]
     fn control_characters_are_spelled_out_and_lines_stay_apart() {
-        assert_eq!(harmless("größe 😀"), "größe 😀");
+        assert_eq!(sanitize("größe 😀"), "größe 😀");
         assert_eq!(
-            harmless("\u{1b}[2Jgone\u{7}\u{9b}"),
+            sanitize("\u{1b}[2Jgone\u{7}\u{9b}"),
             "\\u{1b}[2Jgone\\u{7}\\u{9b}"
         );
-        assert_eq!(harmless("a.B: no\r\n\tat x\n"), "a.B: no\n        at x");
-        assert_eq!(harmless("\u{202e}txt"), "\\u{202e}txt");
-        assert_eq!(harmless_line("a\nb"), "a b");
+        assert_eq!(sanitize("a.B: no\r\n\tat x\n"), "a.B: no\n        at x");
+        assert_eq!(sanitize("\u{202e}txt"), "\\u{202e}txt");
+        assert_eq!(sanitize_line("a\nb"), "a b");
     }
 }
