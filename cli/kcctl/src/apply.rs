@@ -33,9 +33,9 @@ pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), C
         documents.first().and_then(|document| document.name.as_ref()),
     ) && given != own
     {
-        session
-            .printer
-            .warning(&format!("--name is not used: the document itself says \"{own}\""));
+        session.printer.warning(&format!(
+            "--name is ignored: the document already has the name \"{own}\""
+        ));
     }
     let format = args.output.output.unwrap_or_default();
     if args.dry_run {

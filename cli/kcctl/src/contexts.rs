@@ -9,21 +9,21 @@ const CURRENT: &str = "currentContext";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ContextsError {
-    #[error("the home directory is not known, so there is no file with contexts")]
+    #[error("cannot locate the contexts file: the home directory is unknown")]
     NoHome,
-    #[error("the file with the contexts, `{}`, cannot be read", .path.display())]
+    #[error("the contexts file `{}` cannot be read", .path.display())]
     Read {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("the file with the contexts, `{}`, is not a JSON object", .path.display())]
+    #[error("the contexts file `{}` is not a JSON object", .path.display())]
     Parse {
         path: PathBuf,
         #[source]
         source: serde_json::Error,
     },
-    #[error("the file with the contexts, `{}`, cannot be written", .path.display())]
+    #[error("the contexts file `{}` cannot be written", .path.display())]
     Write {
         path: PathBuf,
         #[source]
@@ -38,12 +38,12 @@ pub(crate) enum ContextsError {
 impl ContextsError {
     pub(crate) fn hint(&self) -> Option<&'static str> {
         match self {
-            Self::Unknown { .. } => Some("`kcctl config get-contexts` lists those that there are"),
+            Self::Unknown { .. } => Some("`kcctl config get-contexts` lists the available contexts"),
             Self::NoneInUse { .. } => {
                 Some("choose one with `kcctl config use-context NAME` or `--context NAME`")
             }
             Self::Parse { .. } => Some(
-                "move the file away and make a new one with `kcctl config set-context NAME --cluster URL`",
+                "rename the file and create a new one with `kcctl config set-context NAME --cluster URL`",
             ),
             Self::NoHome => Some("name a file with `--config FILE`"),
             Self::Read { .. } | Self::Write { .. } => None,

@@ -94,21 +94,23 @@ pub(crate) enum CommandError {
         source: Box<CommandError>,
     },
     /// `left` has one line for each unit that is still on the worker.
-    #[error("worker \"{name}\" is not empty: {} cannot leave or did not leave in time", .left.len())]
+    #[error("worker \"{name}\" is not empty: {} unit(s) cannot move or did not move in time", .left.len())]
     NotDrained { name: String, left: Vec<String> },
     /// kcctl cannot restore a backup, because it has no data directory.
-    #[error("`{}` was not restored: that is done by a node of a new control plane, at its first start", .file.display())]
+    #[error("`{}` was not restored: a backup is restored by a new control plane node on its first start", .file.display())]
     RestoreUnsupported { file: std::path::PathBuf },
     #[error("no offset was changed: `{}` holds none", .file.display())]
     NoOffsets { file: std::path::PathBuf },
-    #[error("nothing was sent: no letter has the cause `{0}`; `kcctl get dead-letters` lists the causes")]
+    #[error(
+        "nothing was sent: no dead letter has the cause `{0}`; `kcctl get dead-letters` lists the causes"
+    )]
     NoSuchCause(String),
     #[error(
-        "nothing was sent: the worker could not read all letters in time; try again, or name the letters"
+        "nothing was sent: the worker could not read all dead letters in time; try again, or name them individually"
     )]
     DeadLettersUnread,
     #[error(
-        "the oldest {count} letters were sent, and `--cause` would send them again; the next batch failed"
+        "the oldest {count} dead letters were sent, and `--cause` would send them again; the next batch failed"
     )]
     PartlyReplayed {
         count: usize,
@@ -123,7 +125,7 @@ pub(crate) enum CommandError {
     },
     /// The columns that `top` can sort by depend on the view.
     #[error(
-        "there is no such column to sort by: memory and cpu are there with `--workers`, lag and retries without"
+        "cannot sort by this column: memory and cpu need `--workers`, and lag and retries are not available with it"
     )]
     NoSuchColumn,
     #[error("the terminal cannot be used")]
@@ -227,12 +229,13 @@ Self::NotCompared(failure) => failure.hint(),
 Self::History(HistoryError::NotRestored { revision, .. }) => Some(format!("to try again, pass `--to {revision}`: if this attempt did take effect, a plain `rollback` would undo it")),
             Self::ClientConfig(_) => Some("write `-o KEY=VALUE,KEY=VALUE`".into()),
             Self::NotDrained { name, .. } => Some(format!(
-                "what is left goes on running there, and moves when somebody can take it; `kcctl worker undrain {name}` \
-                 takes the drain back"
+                "the remaining units keep running there and move when another worker can take them; \
+                 `kcctl worker undrain {name}` cancels the drain"
             )),
             Self::TooOld { hint, .. } => hint.map(str::to_owned),
             Self::RestoreUnsupported { file } => Some(format!(
-                "`towpath-control-plane --restore {} --data-dir FOLDER` begins a new group with it, in an empty folder",
+                "`towpath-control-plane --restore {} --data-dir FOLDER` starts a new control plane from the backup; \
+                 the folder must be empty",
                 file.display()
             )),
             Self::NoOffsets { .. } => Some(
@@ -240,11 +243,11 @@ Self::History(HistoryError::NotRestored { revision, .. }) => Some(format!("to tr
                     .into(),
             ),
             Self::NoName { origin } => Some(format!(
-                "{origin} holds a configuration alone; write {{\"name\": …, \"config\": …}}, or say `--name NAME`"
+                "{origin} has only a configuration; write {{\"name\": …, \"config\": …}}, or pass `--name NAME`"
             )),
             Self::NotDone { source, .. } => source.hint().or_else(|| match source.as_ref() {
                 Self::Api(error) if error.is_not_found() => {
-                    Some("`kcctl get connectors` lists those that there are".into())
+                    Some("`kcctl get connectors` lists the available connectors".into())
                 }
                 _ => None,
             }),
@@ -334,7 +337,7 @@ mod tests {
         );
         assert_eq!(
             failure.hint().unwrap(),
-            "`kcctl get connectors` lists those that there are"
+            "`kcctl get connectors` lists the available connectors"
         );
     }
 }

@@ -115,7 +115,7 @@ impl Target {
             "grpc" | "grpcs" => Protocol::Grpc,
             other => {
                 return Err(wrong(&format!(
-                    "the scheme `{other}` is none of http, https, grpc, grpcs"
+                    "the scheme `{other}` is not one of http, https, grpc, grpcs"
                 )));
             }
         };

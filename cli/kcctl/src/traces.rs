@@ -42,7 +42,7 @@ impl CommandTrace {
         match Traces::start(&program) {
             Ok(traces) => {
                 for ignored in traces.ignored() {
-                    printer.warning(&format!("{ignored}; it counts as not set"));
+                    printer.warning(&format!("{ignored}; it is ignored"));
                 }
                 Some(Self {
                     traces,

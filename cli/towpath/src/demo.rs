@@ -41,13 +41,13 @@ pub(crate) struct DemoOptions {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DemoError {
-    #[error("`{}` is there already, from an earlier demo: remove it, or name another `--folder`", file.display())]
+    #[error("`{}` already exists from an earlier demo: remove it, or name another `--folder`", file.display())]
     Used { file: PathBuf },
     #[error("the demo's table cannot be written")]
     Table(#[from] rusqlite::Error),
-    #[error("the sink file is not what it should be")]
+    #[error("verification of the sink file failed")]
     Lines(#[from] LinesError),
-    #[error("a demo connector could not be created or asked")]
+    #[error("a demo connector could not be created or queried")]
     Api(#[from] ApiError),
     #[error("the demo made no progress for {} s with {done} of {rows} rows done: {reason}", STALLED_AFTER.as_secs())]
     Stalled { done: u64, rows: u64, reason: String },
@@ -273,7 +273,7 @@ mod tests {
         check().unwrap();
         std::fs::write(&files[1], "").unwrap();
         let text = check().unwrap_err().to_string();
-        assert!(text.contains("articles.jsonl` is there already"), "{text}");
+        assert!(text.contains("articles.jsonl` already exists"), "{text}");
         assert!(text.contains("another `--folder`"), "{text}");
     }
 }

@@ -55,15 +55,15 @@ enum DevError {
     Broker(#[from] BrokerError),
     #[error(transparent)]
     Planes(#[from] PlanesError),
-    #[error("the demo cannot begin")]
+    #[error("the demo cannot start")]
     Api(#[from] ApiError),
     #[error("`--datagen` cannot be used")]
     Datagen(#[source] ApiError),
-    #[error("the demo's folder cannot be made")]
+    #[error("the demo's folder cannot be created")]
     Folder(#[source] std::io::Error),
-    #[error("the demo did not end well")]
+    #[error("the demo failed")]
     Demo(#[from] DemoError),
-    #[error("the control plane did not end well")]
+    #[error("the control plane did not shut down cleanly")]
     Stop(#[from] towpath_server::RunError),
 }
 

@@ -35,7 +35,7 @@ pub(crate) enum OffsetFileError {
         #[source]
         source: std::io::Error,
     },
-    #[error("the offset file {} is damaged; restore it, or remove it to start over from the begin", file.display())]
+    #[error("the offset file {} is damaged; restore it, or remove it to start over from the beginning", file.display())]
     Damaged {
         file: PathBuf,
         #[source]
@@ -43,7 +43,7 @@ pub(crate) enum OffsetFileError {
     },
     #[error(
         "the offset file {} holds an offset of connector \"{connector}\" that cannot be read; restore it, or remove it \
-         to start over from the begin",
+         to start over from the beginning",
         file.display()
     )]
     Offset {
@@ -132,7 +132,7 @@ impl OffsetFile {
         let entries: Vec<Entry> = entries.collect();
         let unknown = entries.iter().filter(|entry| entry.parsed_key.is_none()).count();
         if unknown > 0 {
-            tracing::warn!(file = %file.display(), unknown, "keys of the offset file name no connector and partition: ignored");
+            tracing::warn!(file = %file.display(), unknown, "ignoring keys in the offset file that do not name a connector and partition");
         }
         Ok(Self {
             file: file.to_owned(),

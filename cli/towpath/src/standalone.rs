@@ -64,7 +64,7 @@ enum StandaloneError {
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    #[error("the control plane did not end well")]
+    #[error("the control plane did not shut down cleanly")]
     Stop(#[from] towpath_server::RunError),
 }
 

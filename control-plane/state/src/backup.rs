@@ -38,9 +38,7 @@ struct AnyHeader {
 /// Why a file cannot be restored as a backup by this build.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    #[error(
-        "it is not a backup: its first line is not that of a file which `kcctl cluster backup` has written"
-    )]
+    #[error("it is not a backup: it lacks the header line that `kcctl cluster backup` writes")]
     NotABackup,
     #[error(
         "it was written by a newer version (format {found}, this build reads up to {BACKUP_VERSION}): restore it with \
@@ -51,9 +49,7 @@ pub enum BackupError {
     CutOff { found: u64, wanted: u64 },
     #[error("it is damaged: more follows after its {wanted} bytes; copy it again, or take another backup")]
     TooLong { wanted: u64 },
-    #[error(
-        "it is damaged: its checksum is not the one in its first line; copy it again, or take another backup"
-    )]
+    #[error("it is damaged: its checksum does not match its header; copy it again, or take another backup")]
     Damaged,
     #[error("the state in it cannot be used")]
     State(#[source] DecodeError),

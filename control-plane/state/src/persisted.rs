@@ -15,8 +15,8 @@ pub const FORMAT_VERSION: u32 = 1;
 #[error(
     "could not read the {what}: it is damaged, or was written by a newer version; \
      run the newer version, or replace this node: start one with an empty data directory under a new number with \
-     `--join`, then take the old number out with `kcctl cluster remove`; if the whole group is lost, begin a new one from a \
-     backup with `--restore`"
+     `--join`, then remove the old number with `kcctl cluster remove`; if the whole group is lost, start a new one \
+     from a backup with `--restore`"
 )]
 pub struct DecodeError {
     what: &'static str,

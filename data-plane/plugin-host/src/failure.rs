@@ -88,7 +88,7 @@ pub(crate) fn unreachable(cause: impl std::error::Error + Send + Sync + 'static)
 /// The error for a message that violates the protocol.
 pub(crate) fn unexpected(message: &impl std::fmt::Debug) -> ConnectorError {
     ConnectorError::bug(format!(
-        "the process that runs the plugin has given an answer that makes no sense here: {message:?}"
+        "the process that runs the plugin sent an unexpected message: {message:?}"
     ))
 }
 

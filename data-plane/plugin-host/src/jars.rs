@@ -65,7 +65,7 @@ fn list_of_entries(file: &mut File) -> io::Result<Vec<u8>> {
     let tail = bytes(file, tail_start, size - tail_start)?;
     let end = tail.windows(END.len()).rposition(|window| window == END);
     let end = end.and_then(|end| tail.get(end..)).filter(|end| end.len() >= 20);
-    let end = end.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is no jar"))?;
+    let end = end.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not a jar"))?;
     bytes(file, number32(end, 16).into(), number32(end, 12).into())
 }
 

@@ -50,9 +50,8 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
     let asked = program(file, path).and_then(|program| {
         Host::discover(program).map_err(|error| {
             format!(
-                "{}. A Java runtime of version 17 or newer has to be there: install one, or name its folder with \
-                 `java.home` in the worker's file. If there is one, check `java.options`; the worker's log has what \
-                 Java printed",
+                "{}. Java 17 or newer is required: install it, or set `java.home` in the worker configuration. If \
+                 it is installed, check `java.options`; the worker's log has the JVM's output",
                 Chain(&error)
             )
         })
@@ -130,7 +129,7 @@ fn host_folder(file: &ConfigMap) -> Result<PathBuf, String> {
     let is_host = |folder: &PathBuf| folder.join("lib").is_dir();
     if let Some(folder) = file.get("java.host.path").map(str::trim).map(PathBuf::from) {
         return Some(folder).filter(is_host).ok_or_else(|| {
-            "`java.host.path` of the worker's file does not name a folder that `data-plane/java-host/build` has made"
+            "`java.host.path` in the worker configuration does not name a folder created by `data-plane/java-host/build`"
                 .to_owned()
         });
     }
@@ -139,8 +138,8 @@ fn host_folder(file: &ConfigMap) -> Result<PathBuf, String> {
     let built = std::env::var_os("HOME").map(|home| Path::new(&home).join(BUILT_HOST));
     let mut folders = built.into_iter().chain(packaged);
     folders.find(is_host).ok_or_else(|| {
-        "the program that runs Java plugins is missing: `data-plane/java-host/build` makes it. If it is in another folder \
-         than that takes by itself, name it with `java.host.path` in the worker's file"
+        "the program that runs Java plugins is missing: build it with `data-plane/java-host/build`. If it is not in \
+         the default folder, set `java.host.path` in the worker configuration"
             .to_owned()
     })
 }

@@ -38,7 +38,7 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
     let command = match serde_json::from_slice::<Manifest>(manifest) {
         Ok(manifest) => manifest.command,
         Err(error) => {
-            warn!(%error, folder = %shown, "`{FILE}` has to be like {{\"command\": [\"python3\", \"plugin.py\"]}}");
+            warn!(%error, folder = %shown, "`{FILE}` must have the form {{\"command\": [\"python3\", \"plugin.py\"]}}");
             return;
         }
     };

@@ -90,10 +90,10 @@ pub(crate) enum HostError {
         source: io::Error,
     },
     /// The socket for the process could not be created.
-    #[error("no socket can be made in the folder for temporary files, which `TMPDIR` names")]
+    #[error("cannot create a socket in the temporary directory (`TMPDIR`)")]
     Socket(#[source] io::Error),
     /// The process exited or sent an invalid response during the handshake.
-    #[error("`{program}` does not say which plugins it has: {problem}")]
+    #[error("`{program}` did not list its plugins: {problem}")]
     Answer { program: String, problem: String },
 }
 
@@ -213,7 +213,7 @@ impl Host {
         let mut running = self.running.lock().await;
         if let Some(process) = &*running {
             match process.exit.reason() {
-                Some(how) => warn!(how, "the process for Java plugins has ended; another is started"),
+                Some(how) => warn!(how, "the process for Java plugins has ended; starting a new one"),
                 None if process.folder.socket().exists() => return Ok(Arc::clone(process)),
                 None => warn!("the socket for Java plugins was deleted; their process is replaced"),
             }
@@ -308,6 +308,8 @@ fn handshake(mut stream: UnixStream, program: &Program) -> Result<Vec<DescribedP
         Frame::Message(FromHost::Error(thrown)) => {
             Err(LinkError::Malformed(failure::thrown(thrown).to_string()))
         }
-        _ => Err(LinkError::Malformed("something else than its plugins".to_owned())),
+        _ => Err(LinkError::Malformed(
+            "something other than its plugin list".to_owned(),
+        )),
     }
 }

@@ -50,5 +50,6 @@ pub(crate) fn unreachable_process(cause: &(dyn std::error::Error + Send + Sync +
 
 /// The error for a new process that exited on the same request as the previous one.
 pub(crate) fn crashes_again(cause: LinkError) -> ConnectorError {
-    ConnectorError::bug("the process that runs the plugin ends with every record").with_source(cause)
+    ConnectorError::bug("the process that runs the plugin exited twice on the same request")
+        .with_source(cause)
 }

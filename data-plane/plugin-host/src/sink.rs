@@ -57,7 +57,7 @@ impl HostedSinkTask {
     fn running(&mut self) -> Result<&mut Running> {
         self.running
             .as_mut()
-            .ok_or_else(|| ConnectorError::bug("a sink task is used that does not run"))
+            .ok_or_else(|| ConnectorError::bug("a sink task was called while it is not running"))
     }
 }
 
@@ -313,7 +313,7 @@ impl SinkTask for HostedSinkTask {
             partitions: partitions.iter().map(named).collect(),
         });
         if let Err(error) = running.done().await {
-            tracing::warn!(error = %towpath_connect::error::Chain(&error), "partitions were not closed well");
+            tracing::warn!(error = %towpath_connect::error::Chain(&error), "the task failed to close its partitions");
         }
         for partition in partitions {
             running.originals.remove(partition);

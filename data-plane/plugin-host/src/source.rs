@@ -66,7 +66,7 @@ impl HostedSourceTask {
     fn running(&mut self) -> Result<&mut Running> {
         self.running
             .as_mut()
-            .ok_or_else(|| ConnectorError::bug("a source task is used that does not run"))
+            .ok_or_else(|| ConnectorError::bug("a source task was called while it is not running"))
     }
 
     fn report_done_records(&mut self) {

@@ -22,18 +22,18 @@ pub(crate) enum ApiError {
     TimedOut { url: String, after: Duration },
     #[error("the connection to {url} was lost")]
     Lost { url: String, cause: String },
-    #[error("{url} does not answer as Kafka Connect does ({what})")]
+    #[error("{url} did not respond like a Kafka Connect API ({what})")]
     UnexpectedResponse { url: String, what: String },
     /// The server is too old to implement the gRPC method.
-    #[error("{url} does not answer as Kafka Connect does (it has no such gRPC method: {what})")]
+    #[error("{url} did not respond like a Kafka Connect API (it has no such gRPC method: {what})")]
     NoSuchMethod { url: String, what: String },
-    #[error("it was told to stop, but has not stopped within {} ({tasks} task(s) left)", show_duration(*.after))]
+    #[error("it did not stop within {} ({tasks} task(s) left)", show_duration(*.after))]
     StillRunning { tasks: usize, after: Duration },
     /// The operation is not available over REST.
     #[error("{what} needs Towpath's gRPC API, but {url} is a REST API")]
     NeedsGrpc { url: String, what: &'static str },
     /// The feature exists only in Towpath, not in Kafka Connect.
-    #[error("{what} is there with Towpath only, but {url} is plain Kafka Connect or an older Towpath")]
+    #[error("{what} is only available in Towpath, but {url} is plain Kafka Connect or an older Towpath")]
     NeedsTowpath { url: String, what: &'static str },
 }
 
@@ -107,8 +107,8 @@ impl ApiError {
             Self::TimedOut { .. } => Some("give it more time with `--timeout`, for example `--timeout 5m`".into()),
             Self::Lost { cause, .. } => Some(format!("{cause}; try again, and check the URL of the cluster if that does not help")),
             Self::StillRunning { .. } => Some(
-                "`kcctl describe connector` shows what its tasks do; wait longer with `--timeout`, or not at all with \
-                 `--no-wait`"
+                "`kcctl describe connector` shows the state of its tasks; wait longer with `--timeout`, or not at \
+                 all with `--no-wait`"
                     .into(),
             ),
             Self::UnexpectedResponse { .. } | Self::NoSuchMethod { .. } => Some("check the URL of the cluster, `kcctl config current-context` shows it".into()),

@@ -160,7 +160,7 @@ struct GrpcLogs<'a> {
 impl Rest {
     pub(super) async fn get_load(&self) -> Result<Load, ApiError> {
         let load = self.get("/load").await;
-        load.map_err(|error| self.map_unsupported(error, "a view of what connectors do"))
+        load.map_err(|error| self.map_unsupported(error, "connector activity data"))
     }
 
     pub(super) fn read_logs(&self, query: LogQuery) -> Box<dyn LogFeed + '_> {
@@ -244,7 +244,7 @@ impl Grpc {
                     .await
             })
             .await;
-        let load = answer.map_err(|error| map_unsupported(error, "a view of what connectors do"))?;
+        let load = answer.map_err(|error| map_unsupported(error, "connector activity data"))?;
         Ok(load.into())
     }
 

@@ -42,17 +42,17 @@ pub(crate) enum DocumentError {
         #[source]
         source: serde_json::Error,
     },
-    #[error("{origin} is not valid YAML, or a value of a configuration is neither text, number nor boolean")]
+    #[error("{origin} is not valid YAML, or a configuration value is not a string, number or boolean")]
     Yaml {
         origin: String,
         #[source]
         source: serde_yaml_ng::Error,
     },
     #[error(
-        "{origin} is no connector: it must be an object with `name` and `config`, or a configuration alone"
+        "{origin} is not a connector: it must be an object with `name` and `config`, or a plain configuration"
     )]
     Shape { origin: String },
-    #[error("{origin}: the value of `{key}` must be a text, a number or a boolean")]
+    #[error("{origin}: the value of `{key}` must be a string, a number or a boolean")]
     Value { origin: String, key: String },
     #[error("{origin}: the `initial_state` cannot be used")]
     State {

@@ -82,7 +82,8 @@ enum LiteralError {
     )]
     Encoded,
     #[error(
-        "a sink may take an empty text for a delete; if you mean it, name an empty file with `--key-file` or `--value-file`"
+        "a sink may mistake an empty value for a delete; if that is intended, pass an empty file with \
+         `--key-file` or `--value-file`"
     )]
     Empty,
 }

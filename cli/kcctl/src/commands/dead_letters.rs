@@ -150,7 +150,7 @@ async fn list(
     }
     if let Some(before) = listed.before {
         session.printer.warning(&format!(
-            "older letters are left out: continue with `--before {before}`"
+            "older dead letters are not shown: continue with `--before {before}`"
         ));
     }
     Ok(listed)

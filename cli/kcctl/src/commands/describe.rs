@@ -103,8 +103,7 @@ async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Desc
     ) {
         Ok((info, status, task_configs, topics, (diagnostics, unasked))) => {
             if let Some(error) = unasked {
-                let warning =
-                    format!("what went wrong lately with connector \"{name}\" is not known: {error}");
+                let warning = format!("could not get the diagnostics of connector \"{name}\": {error}");
                 session.printer.warning(&warning);
             }
             Ok(Description {

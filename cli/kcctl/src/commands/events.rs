@@ -50,7 +50,7 @@ async fn follow(
             Err(error) if !query.wait.is_zero() && error.is_transient() => {
                 if !std::mem::replace(&mut is_lost, true) {
                     let error = sanitize_line(&error.to_string());
-                    printer.warning(&format!("{error}; going on as soon as it answers"));
+                    printer.warning(&format!("{error}; retrying until the cluster is available"));
                 }
                 sleep(PAUSE).await;
                 continue;

@@ -21,7 +21,7 @@ pub(crate) enum HistoryError {
     NoSuchRevision { name: String, kept: Vec<u64> },
     #[error("connector \"{name}\" has no configuration from before revision {revision}")]
     NothingEarlier { name: String, revision: u64 },
-    #[error("the files have no connector \"{0}\"; leave the name out to compare all that they have")]
+    #[error("the files have no connector \"{0}\"; omit the name to compare all connectors in them")]
     NotInFiles(String),
     #[error("{0} does not name its connector; write `kcctl diff NAME -f FILE`")]
     Unnamed(String),
@@ -139,7 +139,9 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
             source: Box::new(error),
         })?;
         if patch.entry("java.host") == Some(None) {
-            session.printer.warning("without `java.host` the implementation is chosen afresh; `kcctl describe connector` shows it");
+            session.printer.warning(
+                "without `java.host` the implementation is chosen again; `kcctl describe connector` shows it",
+            );
         }
         session.print_warnings(name, &session.warnings_of(name).await);
         let keys = changed_keys(current, wanted);

@@ -50,14 +50,17 @@ pub(super) async fn run(session: &Session<'_>, args: &LogsArgs) -> Result<(), Co
         }
         if !std::mem::replace(&mut is_lost, true) {
             let reason = sanitize_line(&error.to_string());
-            let warning = format!("{}; going on as soon as it answers", reason.trim_end_matches('.'));
+            let warning = format!(
+                "{}; retrying until the cluster is available",
+                reason.trim_end_matches('.')
+            );
             session.printer.warning(&warning);
         }
         sleep(PAUSE).await;
     }
     if !progress.has_lines && !args.follow {
         let warning = format!(
-            "no worker has such lines of connector \"{}\"",
+            "no matching log lines were found for connector \"{}\"",
             sanitize_line(&args.name)
         );
         session.printer.warning(&warning);

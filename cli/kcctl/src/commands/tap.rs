@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const FOLLOWED_RECORDS: u32 = 500;
 
 pub(super) const PARTIAL: &str =
-    "the worker ran out of time or room, so some are missing: try a lower `--limit`";
+    "the result is incomplete because the worker reached its time or size limit: try a lower `--limit`";
 
 pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), CommandError> {
     let (printer, format) = (session.printer, args.output.output.unwrap_or_default());
@@ -66,7 +66,7 @@ async fn next(session: &Session<'_>, request: &v1::TapRequest) -> Result<v1::Tap
             Err(error) if error.is_transient() => {
                 if !std::mem::replace(&mut has_warned, true) {
                     session.printer.warning(&sanitize_line(&format!(
-                        "{error}; going on as soon as it answers"
+                        "{error}; retrying until the cluster is available"
                     )));
                 }
             }

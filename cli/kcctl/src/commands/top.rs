@@ -211,7 +211,7 @@ impl Live {
         lines.push(String::new());
         let sort = format!("{:?}", self.sort).to_lowercase();
         lines.push(format!(
-            " {}-{last} of {rows}, by {sort}   q ends  c connectors  t tasks  w workers  s sorts  arrows move",
+            " {}-{last} of {rows}, by {sort}   q quit  c connectors  t tasks  w workers  s sort  arrows scroll",
             rows.min(self.first_line + 1)
         ));
         let fitting = |line: &String| self.style.states(&line.chars().take(columns).collect::<String>());
@@ -220,7 +220,7 @@ impl Live {
 
     fn summary(&self) -> String {
         if let Some(problem) = &self.problem {
-            return format!(" NO ANSWER, what is shown is old: {problem}");
+            return format!(" NO ANSWER, showing stale data: {problem}");
         }
         let load = &self.load;
         let tasks = load.connectors.iter().flat_map(|connector| &connector.tasks);

@@ -121,7 +121,7 @@ fn a_name_that_is_not_used_is_warned_about() {
     );
     assert_eq!(
         output.stderr,
-        "warning: --name is not used: the document itself says \"a\"\n"
+        "warning: --name is ignored: the document already has the name \"a\"\n"
     );
 }
 

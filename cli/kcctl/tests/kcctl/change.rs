@@ -53,7 +53,7 @@ fn a_task_that_does_not_stop_is_waited_for_as_long_as_the_timeout_says() {
     let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["stop", "connector", "src", "--timeout", "300ms"]);
     assert_eq!(output.code, 1);
-    let expected = "error: connector \"src\" was not stopped: it was told to stop, but has not stopped within 300ms \
+    let expected = "error: connector \"src\" was not stopped: it did not stop within 300ms \
                     (1 task(s) left)\n";
     assert!(output.stderr.starts_with(expected), "{}", output.stderr);
     kcctl
@@ -107,7 +107,7 @@ fn the_first_failure_ends_the_command_and_the_rest_is_named() {
         output.stderr,
         "error: connector \"nope\" was not paused: Unknown connector nope\n\
          paused: 1 (src); not paused: 2 (nope, snk)\n\
-         hint: `kcctl get connectors` lists those that there are\n"
+         hint: `kcctl get connectors` lists the available connectors\n"
     );
     assert_eq!(
         server.changes(),
@@ -123,7 +123,7 @@ fn an_unknown_connector_is_not_deleted() {
         .fails(
             1,
             "error: connector \"brandnew\" was not deleted: Connector brandnew not found\n\
-         hint: `kcctl get connectors` lists those that there are\n",
+         hint: `kcctl get connectors` lists the available connectors\n",
         );
 }
 

@@ -189,7 +189,7 @@ fn contexts_that_are_not_there_and_the_current_one_are_refused() {
         .succeeds(" NAME     KAFKA CONNECT URI\n local*   http://localhost:8083\n");
     let output = kcctl.run(&["--context", "none", "info"]);
     let expected =
-        "error: there is no context \"none\" in `HOME/.kcctl`\nhint: `kcctl config get-contexts` lists those";
+        "error: there is no context \"none\" in `HOME/.kcctl`\nhint: `kcctl config get-contexts` lists the";
     assert!(
         output.code == 1 && output.stderr.starts_with(expected),
         "{output:?}"
@@ -244,12 +244,12 @@ fn a_file_that_is_not_json_is_left_alone() {
     let output = kcctl.run(&["config", "set-context", "local"]);
     assert_eq!(output.code, 1);
     assert!(
-        output.stderr.contains("`HOME/.kcctl`, is not a JSON object"),
+        output.stderr.contains("`HOME/.kcctl` is not a JSON object"),
         "{}",
         output.stderr
     );
     assert!(
-        output.stderr.contains("hint: move the file away"),
+        output.stderr.contains("hint: rename the file"),
         "{}",
         output.stderr
     );

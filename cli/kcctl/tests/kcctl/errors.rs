@@ -90,7 +90,7 @@ fn a_server_that_is_no_kafka_connect_is_recognized() {
         assert!(
             output
                 .stderr
-                .starts_with("error: http://CLUSTER does not answer as Kafka Connect does ("),
+                .starts_with("error: http://CLUSTER did not respond like a Kafka Connect API ("),
             "{output:?}"
         );
     }

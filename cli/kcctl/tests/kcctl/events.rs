@@ -118,7 +118,7 @@ fn kafka_connect_has_no_events_and_kcctl_says_so() {
     let server = RestServer::start();
     let output = Kcctl::for_server(&server).run(&["events"]);
     assert!(
-        output.code != 0 && output.stderr.contains("with Towpath only"),
+        output.code != 0 && output.stderr.contains("only available in Towpath"),
         "{output:?}"
     );
 }

@@ -93,7 +93,8 @@ fn plain_kafka_connect_is_said_to_have_neither() {
     ] {
         let output = Kcctl::for_server(&server).run(args);
         assert_eq!(output.code, 1, "{args:?}");
-        let wanted = "is there with Towpath only, but http://CLUSTER is plain Kafka Connect or an older Towpath\nhint: ";
+        let wanted = "is only available in Towpath, but http://CLUSTER is plain Kafka Connect or an older \
+        Towpath\nhint: ";
         assert!(output.stderr.contains(wanted), "{args:?}: {}", output.stderr);
     }
 }
@@ -147,9 +148,7 @@ fn what_top_cannot_show_is_an_error() {
     let output = kcctl.run(&["top", "--sort", "memory"]);
     assert_eq!(output.code, 2);
     assert!(
-        output
-            .stderr
-            .contains("memory and cpu are there with `--workers`"),
+        output.stderr.contains("memory and cpu need `--workers`"),
         "{}",
         output.stderr
     );

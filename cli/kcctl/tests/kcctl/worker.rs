@@ -72,9 +72,9 @@ fn units_that_cannot_go_anywhere_fail_the_drain_with_the_reason() {
     assert_eq!(output.stdout, "1 unit left on worker w2:8083\n");
     assert_eq!(
         output.stderr,
-        "error: worker \"w2:8083\" is not empty: 1 cannot leave or did not leave in time\n  files/3: no worker has the \
-         plugin `F`: start one that has it\nhint: what is left goes on running there, and moves when somebody can take it; \
-         `kcctl worker undrain w2:8083` takes the drain back\n"
+        "error: worker \"w2:8083\" is not empty: 1 unit(s) cannot move or did not move in time\n  files/3: no \
+         worker has the plugin `F`: start one that has it\nhint: the remaining units keep running there and move \
+         when another worker can take them; `kcctl worker undrain w2:8083` cancels the drain\n"
     );
 }
 

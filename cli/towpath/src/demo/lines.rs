@@ -13,7 +13,7 @@ pub(crate) enum LinesError {
         #[source]
         source: io::Error,
     },
-    #[error("line {line} of the sink file is no JSON object with an `id`")]
+    #[error("line {line} of the sink file is not a JSON object with an `id`")]
     NoId { line: u64 },
     #[error("line {line} of the sink file holds row {found}, but row {line} should be there: {problem}")]
     Order {
@@ -132,7 +132,7 @@ mod tests {
         let (_, twice) = follow("{\"id\":1}\n{\"id\":1}\n");
         assert!(twice.unwrap_err().to_string().contains("came twice"));
         let (_, other) = follow("Struct{id=1}\n");
-        assert!(other.unwrap_err().to_string().contains("no JSON object"));
+        assert!(other.unwrap_err().to_string().contains("not a JSON object"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ pub(super) type Entry = (Vec<u8>, Option<Vec<u8>>);
 pub(crate) enum JavaMapError {
     #[error("the file ends in the middle of an entry")]
     Truncated,
-    #[error("the file is no serialized java.util.HashMap of byte arrays (at byte {at})")]
+    #[error("the file is not a serialized java.util.HashMap of byte arrays (at byte {at})")]
     Unexpected { at: usize },
 }
 

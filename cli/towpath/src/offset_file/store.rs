@@ -115,7 +115,7 @@ impl ClusterStore for OffsetFileStore {
     async fn shutdown(&self) {
         self.shared.memory.shutdown().await;
         if let Err(error) = self.save(BTreeSet::new()).await {
-            tracing::error!(error = %Chain(&error), "the newest source offsets are lost: what was read since is read again");
+            tracing::error!(error = %Chain(&error), "the newest source offsets could not be saved; records since the last saved offsets will be read again");
         }
     }
 }

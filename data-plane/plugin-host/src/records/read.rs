@@ -188,7 +188,7 @@ impl SourceRecordReader {
     fn value(&self, input: &mut Input, depth: usize) -> Result<Value> {
         if depth > MAX_DEPTH {
             return Err(ConnectorError::data(format!(
-                "a record has more than {MAX_DEPTH} values within each other"
+                "a record has more than {MAX_DEPTH} levels of nested values"
             )));
         }
         Ok(match input.byte()? {

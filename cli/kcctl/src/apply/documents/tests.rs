@@ -129,6 +129,6 @@ fn what_is_no_connector_is_refused_with_the_reason() {
     let nested = error(r#"{"name":"a","config":{"nested":{"a":1}}}"#, false);
     assert_eq!(
         nested.to_string(),
-        "file `x`: the value of `nested` must be a text, a number or a boolean"
+        "file `x`: the value of `nested` must be a string, a number or a boolean"
     );
 }
