@@ -11,7 +11,8 @@ use crate::naming::Name;
 use crate::spool::{Rows, Spool, frame, next_frame};
 use crate::stamp::{Content, Stamp};
 
-/// How many names (`…`, `…_1`, `…_2`) one call tries. The library reports every conflict as a taken name.
+/// The number of object names (`…`, `…_1`, `…_2`) that one call tries. `object_store` reports every conflict as a name
+/// that is already taken.
 const NAMES_AT_ONCE: usize = 10;
 
 /// What to do if an object with other content already has the name.

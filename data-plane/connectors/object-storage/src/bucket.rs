@@ -45,7 +45,7 @@ pub(crate) struct Bucket {
     unreadable: Once,
 }
 
-/// What the bucket has under a name.
+/// The result of looking up an object by name.
 pub(crate) enum Lookup {
     Missing,
     /// The sink may not read the object. S3 also answers this for a missing one, unless the sink may list the bucket.
@@ -53,7 +53,7 @@ pub(crate) enum Lookup {
     Found(Option<Stamp>),
 }
 
-/// What every cloud's client is built from.
+/// The settings that every cloud's client is built from.
 struct Connection<'a> {
     bucket: &'a str,
     endpoint: Option<Url>,
@@ -260,7 +260,7 @@ pub(crate) fn unused_keys(values: &Values<'_>) -> Vec<String> {
     [own, transport::unused_keys(values)].concat()
 }
 
-/// A name that becomes part of a URL, and must not change where that leads.
+/// Reads a name that becomes part of a URL, rejecting characters that could change the URL's target.
 fn label<'a>(values: &'a Values<'_>, key: &str) -> Result<&'a str, Problem> {
     Some(values.text(key))
         .filter(|name| name.starts_with(char::is_alphanumeric) && name.len() <= 255)
@@ -292,7 +292,7 @@ fn check_host(key: &str, url: &Url) -> Result<(), Problem> {
     hosts::check(url.host_str(), url.port_or_known_default()).map_err(|error| Problem::new(key, error))
 }
 
-/// Google's and Azure's tokens work for whoever receives them, so the worker's own go only to the cloud.
+/// Google and Azure tokens are bearer tokens, so the worker's own credentials are only ever sent to the cloud provider.
 fn needs_own_credentials(key: &str) -> Problem {
     Problem::new(
         key,

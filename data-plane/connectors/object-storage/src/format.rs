@@ -56,7 +56,7 @@ enum Content {
 /// Values, keys and headers, each in objects of their own.
 struct Parts {
     values: Encoder,
-    /// Which versions are projected to that of the open object.
+    /// The schema versions (older or newer) that are projected onto the schema of the open object.
     projected: Option<Ordering>,
     keys: Option<Encoder>,
     headers: Option<Headers>,

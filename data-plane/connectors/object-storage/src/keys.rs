@@ -5,7 +5,7 @@ use towpath_connect::{ConfigDef, ConfigKey};
 
 use crate::{bucket, format, naming, rotation, warnings};
 
-/// Whose keys and defaults apply: those of one of Confluent's three sinks, or of Aiven's sink for S3.
+/// The connector whose keys and defaults apply: one of Confluent's three sinks, or Aiven's S3 sink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flavour {
     S3,
@@ -14,7 +14,7 @@ pub(crate) enum Flavour {
     Aiven,
 }
 
-/// Names separated by spaces, and why they do nothing here.
+/// Space-separated key names, and the reason why they have no effect in Towpath.
 type Inert = (&'static str, &'static str);
 
 const RETRIES: &str = "a failed upload is retried with the worker's backoff until it succeeds";
@@ -101,7 +101,7 @@ impl Flavour {
         }
     }
 
-    /// Ignoring a provider class would write with the worker's own identity.
+    /// A custom provider class blocks the connector: ignoring it would write with the worker's own identity.
     fn credentials_providers(self) -> Vec<UnsupportedKey> {
         let provider = |prefix: &str, defaults: &[&str], keys: &str| {
             let advice = format!("set {keys} instead, or use the Java connector on `plugin.path`");
@@ -170,7 +170,7 @@ pub(crate) fn number(name: &str, default: &str, least: i64, doc: &str) -> Config
         .doc(doc)
 }
 
-/// The first word is the default.
+/// A key with a fixed set of values. The first value is the default.
 pub(crate) fn choice(name: &str, words: &'static [&'static str], doc: &str) -> ConfigKey {
     text(name, words[0], doc).valid(Validator::OneOfIgnoreCase(words))
 }

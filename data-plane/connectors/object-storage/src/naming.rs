@@ -33,7 +33,7 @@ enum Scheme {
     Aiven(Template),
 }
 
-/// The text around an object's first offset.
+/// An object name, stored as the text before and after its first offset.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
     before: String,
@@ -63,7 +63,7 @@ impl Naming {
         })
     }
 
-    /// Those of a time-based partitioner.
+    /// The timestamp extractor, if the partitioner is time-based.
     pub(crate) fn timestamps(&self) -> Option<&Timestamps> {
         match &self.scheme {
             Scheme::Confluent(partitioner) => partitioner.timestamps(),
@@ -79,7 +79,7 @@ impl Naming {
         }
     }
 
-    /// Finds a name that the store would refuse while it is still the problem of a single record.
+    /// Rejects a name that the store would refuse, so that one record fails instead of the whole upload.
     pub(crate) fn check(&self, name: &Name) -> Result<()> {
         let path = name.path(0, 0, "")?;
         let too_long = |what: &str, limit: usize| {

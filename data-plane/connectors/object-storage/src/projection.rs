@@ -12,7 +12,8 @@ const ENUM_MARKERS: [&str; 3] = [
     "org.apache.kafka.connect.data.Enum",
 ];
 
-/// `None` if the value needs an object of its own. `wanted` is how its version must compare to the target's.
+/// Projects `value` onto the schema `to`, or returns `None` if it needs a separate object. `wanted` is how the version
+/// of `from` must compare to that of `to`.
 pub(crate) fn to_version(value: &Value, from: &SchemaRef, to: &SchemaRef, wanted: Ordering) -> Option<Value> {
     (from.version()?.cmp(&to.version()?) == wanted).then(|| project(value, from, to))?
 }

@@ -20,7 +20,8 @@ pub(crate) struct Rotation {
     on_directory_change: bool,
     schedule: Option<(i64, Zone)>,
     pub(crate) on_commit: bool,
-    /// A stale task's batch that the clock closed can be shorter than the stored one, so it must not replace it.
+    /// Whether an upload may replace an existing object. With clock-based rotation it must not, because a stale task's
+    /// batch can be shorter than the stored one.
     pub(crate) existing: Existing,
 }
 

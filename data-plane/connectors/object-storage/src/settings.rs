@@ -18,16 +18,16 @@ pub(crate) struct Settings {
     pub(crate) rotation: Rotation,
 }
 
-/// A configuration whose single values are valid. A key that only another flavour has reads as empty.
+/// A configuration whose individual values have been validated. Keys of other flavours read as empty.
 pub(crate) struct Values<'a> {
     pub(crate) flavour: Flavour,
     given: &'a ConfigMap,
     parsed: ParsedConfig,
-    /// A key that is set but never read has no effect, and the user is told so.
+    /// The keys read so far. A key that is set but never read has no effect, which produces a warning.
     read: RefCell<HashSet<String>>,
 }
 
-/// What is wrong with a key. The message never has the value, which may be a secret.
+/// An invalid setting. The message never includes the value, which may be a secret.
 #[derive(Debug)]
 pub(crate) struct Problem {
     pub(crate) key: String,
@@ -35,7 +35,7 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    /// `rest` continues a sentence that begins with the key.
+    /// The message is the key's name followed by `rest`.
     pub(crate) fn new(key: &str, rest: impl std::fmt::Display) -> Self {
         Self {
             key: key.to_owned(),
@@ -140,13 +140,13 @@ impl<'a> Values<'a> {
         Some(self.text(key)).filter(|text| !text.is_empty())
     }
 
-    /// One of the words of a choice, in lower case.
+    /// The value of a choice key, in lower case.
     pub(crate) fn word(&self, key: &str) -> String {
         self.text(key).to_ascii_lowercase()
     }
 
-    /// A class name without its package. Unless it is Confluent's or Amazon's, the package stays: such a class may do
-    /// something else under a familiar name.
+    /// Returns a class name, stripping the package only if it is Confluent's or Amazon's. A class from any other
+    /// package may behave differently despite a familiar name.
     pub(crate) fn class(&self, key: &str) -> &str {
         let name = self.text(key);
         let is_known = ["io.confluent.connect.", "com.amazonaws.", "software.amazon."]

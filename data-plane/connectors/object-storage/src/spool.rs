@@ -64,7 +64,7 @@ impl Spool {
     }
 }
 
-/// Appends the bytes with their length before them.
+/// Appends `bytes` with a length prefix.
 pub(crate) fn frame(out: &mut Vec<u8>, bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).expect("a record is smaller than 4 GB");
     out.extend_from_slice(&length.to_le_bytes());

@@ -1,7 +1,7 @@
-//! The metadata by which a task recognizes an object that it, or an earlier task, has already stored.
+//! The object metadata that lets a task recognize an object that it, or an earlier task, has already stored.
 //!
-//! The clock ends a batch at an arbitrary record. The stamp names that record, so a task that reads the same records again
-//! can end its batch there too, and then finds its objects already stored.
+//! Clock-based rotation ends a batch at an arbitrary record. The stamp records that offset, so a task that replays the
+//! same records can end its batch at the same place and find that its objects already exist.
 
 use std::fmt;
 

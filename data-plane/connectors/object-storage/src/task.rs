@@ -17,17 +17,19 @@ use crate::keys::Flavour;
 use crate::settings::{Settings, Values};
 use crate::zone;
 
-/// More bytes of rows than this go to temporary files, however many partitions and objects there are.
+/// Rows beyond this total spill to temporary files, regardless of the number of partitions and objects.
 const MAX_BYTES_IN_MEMORY: usize = 8 << 20;
 /// Short, so that a closed batch does not wait for more records.
 const UPLOAD_DELAY: Duration = Duration::from_millis(1);
-/// Uploads ask for a commit, so that a crash repeats few of them, but not more often than this.
+/// The minimum interval between the offset commits that uploads request. Frequent commits mean that few uploads are
+/// repeated after a crash.
 const COMMIT_PAUSE: Duration = Duration::from_secs(1);
-/// One call starts no upload after this long, so that the runtime can commit, rebalance and stop in between.
+/// A call starts no new upload after this time, so that the runtime can commit, rebalance and stop between calls.
 const TURN: Duration = Duration::from_secs(1);
 /// A commit may be the task's last, so it continues a partly stored batch for this long. Rebalances wait meanwhile.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long batches wait for the remaining records of their stored counterparts, which may no longer be in the topic.
+/// How long a replayed batch waits for the rest of the records of its stored copy, which may have been deleted from the
+/// topic.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct StorageSinkTask {
@@ -44,19 +46,20 @@ struct Running {
     caught_up: BTreeSet<TopicPartition>,
     /// The partition whose new batch must be looked up in the bucket before it takes another record.
     unchecked: Option<TopicPartition>,
-    /// Delivered records that wait for a failed lookup. At most those of one `put`.
+    /// Records that were delivered but are waiting for a failed lookup to be retried. Holds at most one `put`'s
+    /// records.
     waiting: VecDeque<SinkRecord>,
-    /// When a repeated batch last took a record, or the store last kept the task from reading.
+    /// The last time that a replayed batch received a record, or that consumption was held up by the store.
     replay_progress_at: Instant,
     commit_at: Option<Instant>,
     assigned: Vec<TopicPartition>,
     is_paused: bool,
-    /// Then only `put` tries again, and commits do not wait for the store.
+    /// While set, only `put` retries the upload, and commits do not wait for the store.
     has_upload_failed: bool,
-    /// Set when a record ends the task. The delivered offsets may then lie inside a stored batch, and starting there
-    /// would store part of it twice.
+    /// The offsets to commit after a record has failed the task. The delivered offsets may lie inside a stored batch,
+    /// and restarting from there would store part of that batch twice.
     last_commit: Option<TopicPartitionOffsets>,
-    /// Kept for `put` to return: an error from `pre_commit` would only make the records come again.
+    /// An error saved for `put` to return, because an error from `pre_commit` would only cause redelivery.
     failure: Option<ConnectorError>,
 }
 
@@ -105,7 +108,7 @@ impl SinkTask for StorageSinkTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let task = self.running();
         task.failure.take().map_or(Ok(()), Err)?;
-        // The steps before `take` may return a retriable error, which makes all these records come again.
+        // The steps before `take` may return a retriable error, in which case all of these records are redelivered.
         task.take_waiting().await?;
         let now = zone::now();
         task.close_batches(|batch| batch.deadline.is_some_and(|deadline| deadline <= now));
@@ -154,7 +157,8 @@ impl SinkTask for StorageSinkTask {
 }
 
 impl Running {
-    /// Takes all records: those after a failed lookup wait for the next `put`, which reports the failure.
+    /// Accepts all records. If a lookup fails, the remaining records wait for the next `put`, which reports the
+    /// failure.
     async fn take(&mut self, records: &[SinkRecord]) -> Result<()> {
         let now = zone::now();
         for (index, record) in records.iter().enumerate() {
@@ -211,7 +215,7 @@ impl Running {
         Ok(())
     }
 
-    /// A record that is refused changes no batch.
+    /// Adds a record to its batch. A rejected record leaves every batch unchanged.
     fn add(&mut self, record: &SinkRecord, now: i64) -> Result<()> {
         if record.record.value.is_null() && !self.takes_tombstone(record)? {
             return Ok(());
@@ -233,7 +237,7 @@ impl Running {
         let mut rows = encoders.encode(record, group.map(Group::first_layout))?;
         let is_schema_change = group.is_some_and(|group| !group.accepts(&rows));
         if is_schema_change {
-            // Not projected, just as a task that started at this record would write it.
+            // Encode without projection, exactly as a task that started at this record would.
             rows = encoders.encode(record, None)?;
         }
         if group.is_none() {
@@ -281,7 +285,7 @@ impl Running {
         }
     }
 
-    /// Closes the batches that the clock ends. A repeated batch waits for its remaining records instead.
+    /// Closes the batches that are due by the clock. A replayed batch waits for its remaining records instead.
     fn close_batches(&mut self, is_due: impl Fn(&Batch) -> bool) {
         if self.is_paused || self.has_upload_failed {
             self.replay_progress_at = Instant::now();
@@ -298,13 +302,14 @@ impl Running {
             self.check_new_batch().await?;
             self.close_batches(|_| true);
         }
-        // Without a clock, the next task simply replaces the objects of a partly stored batch.
+        // Without clock-based rotation, the next task simply overwrites the objects of a partly stored batch.
         let depends_on_clock = self.settings.rotation.depends_on_clock();
         self.upload(if depends_on_clock { FINISH_TIMEOUT } else { TURN })
             .await
     }
 
-    /// Begins no batch after [`TURN`], and continues none after `finish_timeout`.
+    /// Uploads closed batches. Starts no new batch after [`TURN`], and stops a partly stored one after
+    /// `finish_timeout`.
     async fn upload(&mut self, finish_timeout: Duration) -> Result<()> {
         let Settings { bucket, rotation, .. } = &self.settings;
         let began = Instant::now();
@@ -366,7 +371,7 @@ impl Running {
         self.is_paused = is_behind;
     }
 
-    /// The largest first, so that quiet partitions need no file.
+    /// Spills the largest batches first, so that quiet partitions need no temporary file.
     async fn spill(&mut self) -> Result<()> {
         while self
             .open

@@ -60,7 +60,8 @@ fn unread_keys(values: &Values<'_>) -> Option<Vec<String>> {
     Some(names.filter(|name| !values.was_read(name)).collect())
 }
 
-/// The storage library has no names with an empty directory, which the Java connectors create from these settings.
+/// Warns about leading or trailing slashes. The Java connectors turn them into empty directory names, which
+/// `object_store` does not support.
 fn removed_slashes(values: &Values<'_>) -> Vec<ConfigWarning> {
     let has_pattern = values.class("partitioner.class") == "TimeBasedPartitioner";
     let has_prefix = values.optional("aws.s3.prefix").is_some();

@@ -36,7 +36,7 @@ impl Zone {
             .or_else(|| fixed().map(Self::Fixed))
     }
 
-    /// This reading of a wall clock with the zone's offset: the earlier one if the clock shows it twice.
+    /// Attaches the zone's offset to a local time. An ambiguous local time resolves to the earlier instant.
     pub(crate) fn at_local(self, local: NaiveDateTime) -> Option<DateTime<FixedOffset>> {
         let offset = match self {
             Self::Named(zone) => {
@@ -50,7 +50,7 @@ impl Zone {
         offset.from_local_datetime(&local).single()
     }
 
-    /// What a wall clock in this zone shows at that time.
+    /// Converts a UTC timestamp to local time in this zone.
     pub(crate) fn local(self, time: i64) -> i64 {
         let offset = match self {
             Self::Named(zone) => DateTime::from_timestamp_millis(time)

@@ -1,5 +1,5 @@
-//! `connector.allowed.hosts`. A test program of its own, because the list holds for the whole process. Only validation runs,
-//! which sends nothing.
+//! Tests `connector.allowed.hosts`. This is a separate test binary because the list applies to the whole process. Only
+//! validation runs, so nothing is sent.
 
 use towpath_connect::ConfigMap;
 use towpath_connect::hosts::{ALLOWED_HOSTS, AllowedHosts};

@@ -49,7 +49,7 @@ pub(super) struct Credentials {
 #[derive(Debug)]
 struct Cached {
     credential: aws::Credential,
-    /// Until then it is used without asking its source, unless it expires.
+    /// Until this instant the credential is reused without a refresh, unless it expires first.
     fresh_until: Instant,
 }
 
@@ -57,11 +57,11 @@ struct Cached {
 #[derive(Debug)]
 struct DefaultChain {
     configured: aws::DefaultCredentialProvider,
-    /// A chain logs the error of a machine that is no instance, and finds nothing.
+    /// Wrapped in a chain so that, outside EC2, the lookup error is logged and treated as "no credentials".
     instance: ProvideCredentialChain<aws::Credential>,
 }
 
-/// The files and `credential_process` programs that the worker's own AWS profile names.
+/// Reads the files and runs the `credential_process` programs that the worker's AWS profile refers to.
 #[derive(Debug)]
 struct Machine;
 

@@ -99,7 +99,7 @@ pub(super) fn store(
     if values.flag("s3.send.digest") {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
-    // Nothing but the encryption keys is left for the library to refuse.
+    // The encryption keys are the only settings that `object_store` can still reject here.
     let store = encrypted(builder, values)?
         .build()
         .map_err(|_| match values.optional(CUSTOMER_KEY) {

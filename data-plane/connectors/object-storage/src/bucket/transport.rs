@@ -28,7 +28,7 @@ const MAX_ERROR_CHARS: usize = 1000;
 #[derive(Clone, Debug)]
 pub(super) struct Transport(Client);
 
-/// The failed requests that the library would not tell apart from others.
+/// Request failures that `object_store` does not distinguish from other errors.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequestError {
     #[error("{0}")]
@@ -202,12 +202,13 @@ impl reqsign_core::HttpSend for Transport {
     }
 }
 
-/// Without the URL, which may have a token.
+/// Formats the error without its URL, which may contain a token.
 fn described(cause: reqwest::Error) -> String {
     Chain(&cause.without_url()).to_string()
 }
 
-/// After its message, an error may repeat the request's headers, with tokens and encryption keys.
+/// Truncates an error response after its message. The rest may echo request headers, including tokens and encryption
+/// keys.
 fn summary(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
     text.split_inclusive("</Message>")
@@ -217,7 +218,7 @@ fn summary(body: &[u8]) -> String {
         .collect()
 }
 
-/// A proxy can open TLS connections if the configuration also chooses whom to trust.
+/// Whether the configuration sets both a proxy and a trust store, which would let the proxy intercept TLS.
 pub(super) fn is_open_to_proxy(values: &Values<'_>) -> bool {
     values.optional(&key(values.flavour, "proxy.url")).is_some()
         && values.optional("ssl.truststore.location").is_some()
@@ -239,7 +240,7 @@ fn proxy(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Option<Proxy>, P
             .and_then(|()| url.set_password(Some(&password.replace('%', "%25"))))
             .expect("an http URL can have a login");
     }
-    // Other plain HTTP goes to the machine's own source of credentials, which a proxy cannot reach.
+    // Any other plain HTTP request goes to the machine's local credentials endpoint, which a proxy cannot reach.
     let host = endpoint.and_then(Url::host_str).map(str::to_owned);
     Ok(Some(Proxy::custom(move |target| {
         let is_store = host

@@ -35,7 +35,7 @@ pub(crate) struct Offsets {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outcome {
-    /// By this upload, or by an earlier one of the same content.
+    /// The object was stored by this upload, or by an earlier upload of the same content.
     Stored,
     NameTaken,
 }
@@ -158,7 +158,7 @@ impl<'a> Upload<'a> {
 
     async fn complete(&mut self) -> Result<Outcome> {
         self.send_part().await?;
-        // The library cannot make this request conditional, so look at the last moment.
+        // `object_store` cannot complete a multipart upload conditionally, so check for an existing object just before.
         if self.object.stamp.is_some()
             && let Lookup::Found(stamp) = self.bucket.look_up(&self.object.path).await?
         {
@@ -184,7 +184,7 @@ impl<'a> Upload<'a> {
         }
     }
 
-    /// For the requests that carry the tags.
+    /// Converts the error of a request that creates the object. Only these requests carry the tags.
     fn creation_failed(&mut self, cause: &Error) -> ConnectorError {
         let may_be_tags = matches!(cause, Error::PermissionDenied { .. })
             || matches!(RequestError::find(cause), Some(RequestError::Tagging(_)));

@@ -33,7 +33,8 @@ pub(crate) struct Row {
 /// A format with a schema. Rows can share an object if their layouts are equal.
 pub(crate) struct Layout {
     pub(crate) extension: String,
-    /// What tells equal rows of different layouts apart: the names and types of fields. Stored checksums depend on it.
+    /// The field names and types, which distinguish identical row bytes under different layouts. Stored checksums
+    /// depend on this text.
     pub(crate) outline: String,
     pub(super) schema: Option<SchemaRef>,
     pub(super) file: File,

@@ -24,13 +24,13 @@ use crate::spool::{frame, next_frame};
 
 /// A row group is held in memory until it is complete.
 const ROW_GROUP_BYTES: usize = 16 << 20;
-/// Decoded cells take several times the room, so only about this many exist at once.
+/// Decoded cells take several times as much memory, so only about this many are decoded at a time.
 const CELLS_AT_ONCE: usize = 1024;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
     pub(super) codec: Compression,
-    /// For decimals whose schema has none.
+    /// The precision of decimals whose schema does not declare one.
     pub(super) precision: i32,
 }
 
@@ -84,7 +84,7 @@ impl Column {
     }
 }
 
-/// The codec, and what stands for it in the names of objects.
+/// Returns the codec and its extension in object names.
 pub(super) fn codec(name: &str) -> (Compression, &'static str) {
     match name {
         "snappy" => (Compression::SNAPPY, ".snappy"),

@@ -18,7 +18,7 @@ enum Part {
 }
 
 impl PathFormat {
-    /// An error continues a sentence that begins with the key.
+    /// Parses a pattern. The error text is meant to follow the key's name in a message.
     pub(super) fn parse(pattern: &str) -> Result<Self, String> {
         let mut format = Self {
             parts: Vec::new(),

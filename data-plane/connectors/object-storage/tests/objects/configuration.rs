@@ -120,7 +120,7 @@ fn every_key_of_the_originals_is_known() {
 async fn a_setting_without_the_expected_effect_gets_a_warning() {
     let default_provider =
         "gcs.credentials.provider.class=io.confluent.connect.gcs.auth.DefaultSinkCredentialsProvider";
-    // Whether the first key gets a warning, and whether that refuses a new connector.
+    // Each case says whether the first key gets a warning, and whether that warning blocks a new connector.
     for (store, keys, expected) in [
         (Store::S3, "s3.region=us-east-1", None),
         (Store::S3, "rotate.interval.ms=1000", Some(false)),

@@ -62,7 +62,7 @@ impl Sink {
         SinkRun::start(&self.plugin(), &self.config, &[]).await.unwrap()
     }
 
-    /// A new task stores all these records. Returns the offsets of those that it reported instead.
+    /// Starts a new task and stores these records. Returns the offsets of the records that it reported as errors.
     pub(crate) async fn deliver(&self, records: &[SinkRecord]) -> Vec<i64> {
         let mut run = self.start().await;
         run.put(records).await.unwrap();
@@ -75,7 +75,7 @@ impl Sink {
             .collect()
     }
 
-    /// `{name: rows}`.
+    /// Returns the stored rows as `{object name: rows}`.
     pub(crate) async fn rows(&self, field: Option<&str>) -> Json {
         let objects = self.directory.read(field).await.unwrap();
         objects
@@ -85,7 +85,7 @@ impl Sink {
     }
 }
 
-/// From partition 0 of topic `t`. The schema is in `JsonConverter`'s form, or null.
+/// Builds a record from partition 0 of topic `t`. `schema` is in `JsonConverter`'s format, or null.
 pub(crate) fn record(schema: &Json, payload: &Json, offset: i64) -> SinkRecord {
     let mut converter = JsonConverter::new(&ConfigMap::new(), ConverterRole::Value).unwrap();
     let message = json!({"schema": schema, "payload": payload}).to_string().into();
@@ -112,7 +112,7 @@ pub(crate) fn schemaless(payloads: &Json) -> Vec<SinkRecord> {
     records(&Json::Null, payloads)
 }
 
-/// 100 kB each.
+/// Builds records of 100 kB each.
 pub(crate) fn large_records(count: i64) -> Vec<SinkRecord> {
     let schema = json!({"type": "struct", "fields": [{"field": "n", "type": "int64"}, {"field": "text", "type": "string"}]});
     let large = |n| {

@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_millis(50);
 const SCHEDULE: &str = "flush.size=999 rotate.schedule.interval.ms=50 timezone=UTC";
 const BY_FIELD: &str = "partitioner.class=FieldPartitioner partition.field.name=to";
 
-/// Spread over three directories, of which the first record's does not sort first.
+/// Builds records spread over three directories. The first record's directory does not sort first.
 fn numbered(offsets: Range<i64>) -> Vec<SinkRecord> {
     let numbered = |n| record(&Json::Null, &json!({"n": n, "to": (n + 2) % 3}), n);
     offsets.map(numbered).collect()
@@ -77,7 +77,8 @@ async fn records_that_are_read_again_end_their_batches_where_the_stored_ones_do(
         for offsets in [0..7, 7..8, 8..12] {
             sink.deliver(&numbered(offsets)).await;
         }
-        // After an offset reset the records arrive in other portions, and the clock strikes inside a stored batch.
+        // After an offset reset the records arrive in different batches, and the rotation deadline falls inside a
+        // stored batch.
         let mut run = sink.start().await;
         run.put(&numbered(0..4)).await.unwrap();
         tokio::time::sleep(PERIOD).await;

@@ -24,7 +24,7 @@ async fn a_large_object_goes_in_parts_and_is_the_same_however_its_records_arrive
         let sink = Sink::new(store, &keys)
             .await
             .with("s3.object.tagging=true s3.send.digest=true");
-        // In small batches they pass through a temporary file.
+        // Small batches make the rows spill to a temporary file.
         let mut run = sink.start().await;
         for batch in records.chunks(5) {
             run.put(batch).await.unwrap();

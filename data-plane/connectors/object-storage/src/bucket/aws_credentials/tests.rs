@@ -8,7 +8,7 @@ use towpath_connect::ConfigMap;
 
 use super::*;
 
-/// Its first session is about to expire.
+/// A mock STS. The first session that it issues is about to expire.
 #[derive(Clone, Debug, Default)]
 struct Sts(Arc<Mutex<Vec<http::Request<Bytes>>>>);
 

@@ -16,7 +16,7 @@ pub(super) enum Scalar {
         scale: i32,
         precision: i32,
     },
-    /// The unscaled bytes of a decimal whose scale no reader's decimal type has room for.
+    /// The unscaled bytes of a decimal whose scale does not fit the decimal type of any Parquet reader.
     Unscaled {
         scale: i32,
     },

@@ -11,7 +11,7 @@ use super::Options;
 use super::scalar::{Scalar, mismatch};
 use crate::spool::frame;
 
-/// Each step down adds at most two to a level, which has to fit in a byte.
+/// Each nesting step adds at most two to a repetition or definition level, which must fit in a byte.
 const MAX_DEPTH: u8 = 100;
 
 pub(crate) struct Table {
