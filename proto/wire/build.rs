@@ -29,7 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(&files, [root])?;
     let out = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     std::fs::write(out.join("towpath.bin"), descriptors.encode_to_vec())?;
-    // REST has the connector in the path.
+    // In the REST API the connector name is in the path, not the body.
     let mut builder = tonic_prost_build::configure()
         .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]");
     let derive = "#[derive(serde::Serialize, serde::Deserialize)]";

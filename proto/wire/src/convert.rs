@@ -1,4 +1,4 @@
-//! Between wire and domain types. What comes from the wire is checked here, once.
+//! Conversions between wire and domain types. Values from the wire are validated once, here.
 
 use towpath_types::{
     ConnectorConfig, ConnectorKind, ConnectorName, NameError, TargetState, TaskNumber, UnitId, UnitState,
@@ -6,7 +6,7 @@ use towpath_types::{
 
 use crate::v1;
 
-/// A message that is no value of the domain.
+/// A message that cannot be converted to a domain value.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
     #[error("the connector name `{name}` cannot be used")]
@@ -61,10 +61,10 @@ impl TryFrom<v1::UnitId> for UnitId {
     }
 }
 
-/// Checks a connector name from the wire.
+/// Validates a connector name from the wire.
 ///
 /// # Errors
-/// When it is empty or holds control characters.
+/// If the name is empty or contains control characters.
 pub fn connector_name(name: &str) -> Result<ConnectorName, WireError> {
     ConnectorName::new(name).map_err(|source| WireError::Name {
         name: name.to_owned(),
@@ -72,10 +72,10 @@ pub fn connector_name(name: &str) -> Result<ConnectorName, WireError> {
     })
 }
 
-/// A unit that must be there.
+/// Converts a required unit field.
 ///
 /// # Errors
-/// When it is absent or its name is none.
+/// If the unit is absent or its connector name is invalid.
 pub fn required_unit(unit: Option<v1::UnitId>) -> Result<UnitId, WireError> {
     unit.ok_or(WireError::Missing { member: "unit" })?.try_into()
 }

@@ -1,13 +1,13 @@
-//! Keeps what is known of a connector with very many tasks in a message that clients take.
+//! Trims the diagnostics of a connector with very many tasks so that they fit in one gRPC message.
 
 use crate::v1::{Failure, RecordError, UnitDiagnostics};
 
-/// The most that failures and record errors take together: clients take messages of 4 MB as a rule.
+/// The size limit for all failures and record errors together. Clients usually accept messages of up to 4 MB.
 const MAX_BYTES: usize = 3 * 1024 * 1024;
-/// What times and numbers take beside the texts, roughly.
+/// The approximate size of an entry's timestamps and numbers, in addition to its text.
 const FRAME_BYTES: usize = 50;
 
-/// Leaves out the oldest failures and record errors, of all units alike, if all of them would be too long.
+/// Drops the oldest failures and record errors, evenly across units, until the rest fit the size limit.
 pub fn shorten(units: &mut [UnitDiagnostics]) {
     let longest = units
         .iter()

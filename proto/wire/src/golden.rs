@@ -1,5 +1,5 @@
-//! What older processes know of the schema: a field that one of them reads or writes keeps its number and its type, and a
-//! method its place. Nodes and workers of two versions talk to each other during an upgrade.
+//! Checks that the schema stays backward compatible: existing fields keep their number and type, and existing methods
+//! their signature. Nodes and workers of two versions communicate during a rolling upgrade.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -45,7 +45,7 @@ fn lines(text: &str) -> BTreeSet<&str> {
     text.lines().collect()
 }
 
-/// A line for each method, field and value of an enumeration.
+/// Renders the schema with one line per method, field and enum value.
 fn schema() -> String {
     let set = FileDescriptorSet::decode(crate::FILE_DESCRIPTOR_SET).unwrap();
     let mut out = String::new();

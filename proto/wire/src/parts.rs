@@ -1,9 +1,9 @@
-//! Splits what is long into messages of limited size, so that heartbeats do not wait behind it.
+//! Splits large payloads into messages of limited size, so that they do not delay heartbeats.
 
-/// About how long a message of a session, or an entry of the log, is at most. One item that is longer goes alone.
+/// The approximate size limit of a session message or a Raft log entry. A single larger item is sent on its own.
 pub const PART_BYTES: usize = 192 * 1024;
 
-/// Splits a list, in its order, into parts of at most [`PART_BYTES`]. An item that is longer has a part of its own.
+/// Splits a list into parts of at most [`PART_BYTES`], preserving order. A larger item gets a part of its own.
 pub fn parts<T>(items: impl IntoIterator<Item = T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut parts = Vec::new();
     let (mut part, mut part_bytes) = (Vec::new(), 0);
