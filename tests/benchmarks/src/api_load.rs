@@ -1,4 +1,4 @@
-//! Many clients of the REST API, some of them misbehaving, beside a source that runs at full speed.
+//! Loads the REST API with many clients, some of them misbehaving, while a source runs at full speed.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use crate::systems::Towpath;
 
 const CLIENTS: u32 = 200;
 const REQUESTS_EACH: u32 = 50;
-/// Between two requests of a client.
+/// The pause between a client's requests.
 const PAUSE: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(60);
 const PATHS: [&str; 3] = [
@@ -69,7 +69,7 @@ pub(crate) async fn run() -> Outcome<()> {
     towpath.stop().await
 }
 
-/// The worker's records per CPU-second while `work` goes on.
+/// Measures the worker's records per CPU-second while `work` runs.
 async fn rate_during<T>(
     work: impl Future<Output = T>,
     towpath: &Towpath,
@@ -87,7 +87,8 @@ async fn rate_during<T>(
     ))
 }
 
-/// Returns how long its good requests took. A fifth are malformed, two never end, and one is too large.
+/// Runs one client and returns the latencies of its valid requests. A fifth of its requests are malformed, two never
+/// finish, and one is too large.
 async fn client(base: String, number: u32) -> Result<Vec<Duration>, Failure> {
     let (http, mut paths) = (reqwest::Client::new(), PATHS.iter().cycle());
     let (mut times, mut stalled) = (Vec::new(), Vec::new());

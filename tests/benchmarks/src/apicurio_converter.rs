@@ -1,4 +1,4 @@
-//! Apicurio's Avro converter for the Java runtime: its jars, and `java/` compiled beside them.
+//! Builds Apicurio's Avro converter plugin for the Java runtime from its jars and the sources in `java/`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,7 +8,7 @@ use towpath_testkit::repository_root;
 use crate::Outcome;
 use crate::java_process::CommandLine;
 
-/// Puts the converter among the runtime's plugins, which it looks at when it starts.
+/// Installs the converter on the runtime's plugin path, which is only scanned at startup.
 pub(crate) fn install(java: &CommandLine) -> Outcome<()> {
     let folder = java.plugin_path()?.join("apicurio");
     let sources = repository_root().join("tests/benchmarks/java");

@@ -1,4 +1,4 @@
-//! The cases: which connector, which converters.
+//! The throughput benchmark cases, with the connector and converters that each one uses.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::structured::Structured;
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 pub(crate) const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 
-/// What the command is asked for.
+/// The benchmark selected on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Case {
     SourceFile,
@@ -21,7 +21,7 @@ pub(crate) enum Case {
     JdbcSink,
 }
 
-/// One measured kind of work.
+/// One measured workload within a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Variant {
     SourceFile,
@@ -84,7 +84,8 @@ impl Variant {
         }
     }
 
-    /// Bytes that a 100-byte line has in Kafka, without fields that are added: what the ceiling is measured with.
+    /// The size in Kafka of a line of `line_bytes`, excluding added fields. The librdkafka baseline is measured with
+    /// this size.
     pub(crate) fn value_bytes(self, line_bytes: usize) -> usize {
         match self {
             Self::SourceFile
@@ -100,7 +101,7 @@ impl Variant {
         }
     }
 
-    /// The keys of the file connector that does the work.
+    /// The configuration of the file connector for this workload.
     pub(crate) fn file_config(self, topic: &str, file: &str) -> Value {
         if self.is_sink() {
             json!({ "connector.class": "FileStreamSink", "topics": topic, "file": file, "consumer.override.max.poll.records": "5000" })
@@ -126,7 +127,7 @@ impl Variant {
     }
 }
 
-/// Adds the members of one object to another.
+/// Adds the members of the JSON object `more` to `config`.
 pub(crate) fn merge(config: &mut Value, more: Value) {
     if let (Value::Object(config), Value::Object(more)) = (config, more) {
         config.extend(more);

@@ -1,5 +1,5 @@
-//! `tests/bench control-plane`: what writes cost with one, three and five real nodes and simulated workers, and what
-//! planning costs as a cluster grows. Needs no Kafka.
+//! `tests/bench control-plane`: measures write performance with one, three and five real nodes and simulated workers,
+//! and planning time as a cluster grows. Does not need Kafka.
 
 mod planning;
 mod table;

@@ -1,4 +1,5 @@
-//! How long records and the API wait when a process goes, by Towpath and by the Java runtime. Real processes, real Kafka.
+//! Measures how long records and API requests are delayed when a process fails, for Towpath and for the Java runtime.
+//! Uses real processes and a real Kafka broker.
 
 mod figures;
 mod java;
@@ -21,21 +22,21 @@ use crate::Outcome;
 use crate::flow::Flow;
 use crate::report::note;
 
-/// Sources, and as many sinks: more than workers, so that each worker has some of both.
+/// The number of sources, and also of sinks. It exceeds the number of workers so that each worker runs some of both.
 const PAIRS: usize = 6;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// One JSON object a line instead of a table
+    /// Print one JSON object per line instead of a table
     #[arg(long)]
     json: bool,
-    /// Trials of each case by Towpath
+    /// Number of trials per case for Towpath
     #[arg(long, default_value_t = 20)]
     trials: usize,
-    /// Trials of each case by the Java runtime, which takes five minutes for one with its defaults
+    /// Number of trials per case for the Java runtime, where one trial takes five minutes with default settings
     #[arg(long, default_value_t = 3)]
     java_trials: usize,
-    /// Cases to measure; the Java runtime has the first two
+    /// Cases to measure; the Java runtime supports only the first two
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Case::ALL)]
     cases: Vec<Case>,
     /// Systems to measure
@@ -45,13 +46,13 @@ pub(crate) struct Args {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Case {
-    /// SIGKILL of a worker, until all its tasks process records elsewhere
+    /// SIGKILL a worker: time until all of its tasks process records elsewhere
     WorkerKill,
-    /// SIGTERM of a worker: the longest time without a record, and what is processed twice
+    /// SIGTERM a worker: longest gap between records, and number of duplicates
     WorkerStop,
-    /// SIGKILL of the leader of the control plane, until the next write to the API succeeds
+    /// SIGKILL the control plane leader: time until the next API write succeeds
     LeaderKill,
-    /// SIGKILL of a follower: requests that fail, and the longest that one takes
+    /// SIGKILL a follower: number of failed requests, and longest request latency
     FollowerKill,
 }
 
@@ -153,7 +154,7 @@ async fn measure_java(
             let line = match case {
                 Case::WorkerKill => workers::kill(&mut java, &flow, (trial, figures)).await?,
                 Case::WorkerStop => workers::stop(&mut java, &flow, (trial, figures)).await?,
-                // It has no control plane.
+                // The Java runtime has no control plane.
                 Case::LeaderKill | Case::FollowerKill => continue,
             };
             note(&format!("{system} {case} trial {trial}: {line}"));
@@ -169,7 +170,7 @@ async fn begin_flow(services: &Services, folder: &Folder, rest: &crate::rest::Re
     Ok(flow)
 }
 
-/// Logs and data. They stay when the measurement fails, to be looked at.
+/// A directory for logs and data. It is kept for inspection if the benchmark fails.
 struct Folder {
     inner: TempDir,
 }

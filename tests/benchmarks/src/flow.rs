@@ -1,6 +1,6 @@
-//! Numbers that go through connectors while something is done to the processes: when each was written, and when each
-//! arrived. Half of the connectors are sources, which read a file that grows; the others are sinks, which read a topic
-//! that grows.
+//! Sends sequence numbers through connectors while processes are disrupted, and records when each number was written
+//! and when it arrived. Half of the connectors are sources that read a growing file; the rest are sinks that read a
+//! growing topic.
 
 use std::collections::HashSet;
 use std::fs::{File, OpenOptions};
@@ -21,11 +21,11 @@ use towpath_testkit::wait_until;
 use crate::Outcome;
 use crate::rest::Rest;
 
-/// A light load: each connector gets a number so often.
+/// The interval at which each connector gets a number. This is a light load.
 const PACE: Duration = Duration::from_millis(10);
-/// How often the sinks' files are looked at.
+/// How often the sinks' output files are polled.
 const LOOK: Duration = Duration::from_millis(2);
-/// How long the reader of the sources' topics waits in one call.
+/// The poll timeout of the consumer that reads the sources' topics.
 const READ_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ struct Record {
 pub(crate) struct Stream {
     pub(crate) connector: String,
     pub(crate) kind: Kind,
-    /// The source's or the sink's.
+    /// The source's input file or the sink's output file.
     file: PathBuf,
     topic: String,
     record: Arc<Mutex<Record>>,
@@ -97,7 +97,7 @@ impl Stream {
     }
 
     fn arrived(&self, text: &[u8]) {
-        // The last line of a process that was killed may be half a line.
+        // A killed process may leave a partial last line.
         let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
         if let Some(number) = number {
             let at = Instant::now();
@@ -105,11 +105,11 @@ impl Stream {
         }
     }
 
-    /// When the first number arrived that was written after this.
+    /// The earliest arrival of a number that was written after `since`.
     pub(crate) fn passed_since(&self, since: Instant) -> Option<Instant> {
         let record = self.lock();
         let is_later = |arrival: &&Arrival| record.written.get(arrival.number).is_some_and(|at| *at > since);
-        // Newest first, as far as needed: the record of a long run is long.
+        // Search from the newest and stop early, because a long run has many arrivals.
         let recent = record
             .arrived
             .iter()
@@ -118,7 +118,7 @@ impl Stream {
         recent.filter(is_later).map(|arrival| arrival.at).min()
     }
 
-    /// The longest time without an arrival that ended after this.
+    /// The longest gap between arrivals that ended after `since`.
     pub(crate) fn longest_gap(&self, since: Instant) -> Duration {
         let record = self.lock();
         let pairs = record
@@ -131,14 +131,14 @@ impl Stream {
         gaps.max().unwrap_or_default()
     }
 
-    /// How many arrivals were repetitions so far.
+    /// The number of duplicate arrivals so far.
     pub(crate) fn repeated(&self) -> usize {
         let record = self.lock();
         let distinct: HashSet<usize> = record.arrived.iter().map(|arrival| arrival.number).collect();
         record.arrived.len() - distinct.len()
     }
 
-    /// How many of the first numbers have not arrived.
+    /// How many of the first `count` numbers have not arrived.
     fn missing(&self, count: usize) -> usize {
         let record = self.lock();
         let here: HashSet<usize> = record.arrived.iter().map(|arrival| arrival.number).collect();
@@ -146,14 +146,14 @@ impl Stream {
     }
 }
 
-/// All streams, written and watched until it is dropped.
+/// Writes to and monitors all streams until it is dropped.
 pub(crate) struct Flow {
     pub(crate) streams: Vec<Stream>,
     _running: JoinSet<()>,
 }
 
 impl Flow {
-    /// As many sources and as many sinks as `pairs`. Nothing flows before their connectors are created.
+    /// Starts `pairs` source streams and `pairs` sink streams. No records flow until their connectors are created.
     pub(crate) async fn start(kafka: &str, folder: &Path, pairs: usize) -> Outcome<Self> {
         std::fs::create_dir_all(folder)?;
         let kinds = [Kind::Source, Kind::Sink];
@@ -193,7 +193,7 @@ impl Flow {
         Ok(())
     }
 
-    /// Waits until everything that was written before has arrived; says how many numbers have not.
+    /// Waits until every stream has caught up with the present, and returns how many earlier numbers are missing.
     pub(crate) async fn catch_up(&self, patience: Duration) -> Outcome<usize> {
         let counts: Vec<usize> = self
             .streams
@@ -227,7 +227,7 @@ async fn write(
     loop {
         pace.tick().await;
         for (stream, file) in &mut sources {
-            // A disk that refuses this shows as numbers that are lost.
+            // A failed write shows up as lost numbers.
             let _written = file.write_all(format!("{}\n", stream.next()).as_bytes());
         }
         let records: Vec<OutgoingRecord> = sinks.iter().map(record).collect();

@@ -1,4 +1,4 @@
-//! A control plane and some workers, if any, each a process of its own.
+//! A control plane and optional workers, each in its own process.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,23 +10,23 @@ use towpath_testkit::{Process, binary, free_port, wait_until};
 use crate::Outcome;
 use crate::rest::Rest;
 
-/// How long a process may take to be ready.
+/// How long a process may take to become ready.
 const READY: Duration = Duration::from_secs(60);
 
 pub(crate) struct Node {
     pub(crate) rest: Rest,
-    /// REST, gRPC, peers.
+    /// The REST, gRPC and peer ports.
     ports: [u16; 3],
-    /// `None` while it is down.
+    /// `None` while the node is down.
     pub(crate) process: Option<Process>,
 }
 
-/// The processes. Dropping it kills them.
+/// The cluster's processes, which are killed when this is dropped.
 pub(crate) struct Group {
     pub(crate) nodes: Vec<Node>,
-    /// `None` while one is down.
+    /// An entry is `None` while that worker is down.
     pub(crate) workers: Vec<Option<Process>>,
-    /// One for each worker.
+    /// The admin port of each worker.
     admin_ports: Vec<u16>,
     folder: PathBuf,
     kafka: String,
@@ -116,7 +116,7 @@ impl Group {
         )?)
     }
 
-    /// Until the node answers from a state that knows the workers, if there are any.
+    /// Waits until the node responds and, if there are workers, its state includes them.
     async fn wait_ready(&self, node: usize) -> Outcome<()> {
         let rest = &self.nodes[node].rest;
         if self.workers.is_empty() {
@@ -130,7 +130,7 @@ impl Group {
         Ok(wait_until("the node to answer", READY, knows_plugins).await?)
     }
 
-    /// Until the group knows the worker.
+    /// Waits until the control plane lists the worker as LIVE.
     async fn wait_registered(&self, worker: usize) -> Outcome<()> {
         let id = worker_id(worker);
         let is_known = || async {
@@ -143,24 +143,24 @@ impl Group {
         Ok(wait_until("the worker to be registered", READY, is_known).await?)
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL.
     pub(crate) fn kill_node(&mut self, node: usize) -> Outcome<()> {
         self.nodes[node].process = None;
         Ok(())
     }
 
-    /// The same node again on its data.
+    /// Restarts the node with its existing data.
     pub(crate) async fn start_node(&mut self, node: usize) -> Outcome<()> {
         self.spawn_node(node)?;
         self.wait_ready(node).await
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL.
     pub(crate) fn kill_worker(&mut self, worker: usize) {
         self.workers[worker] = None;
     }
 
-    /// SIGTERM. Returns when it has ended.
+    /// Sends SIGTERM and waits for the worker to exit.
     pub(crate) async fn stop_worker(&mut self, worker: usize) -> Outcome<()> {
         let process = self.workers[worker].as_mut().ok_or("the worker runs")?;
         process.terminate(READY).await?;
@@ -178,7 +178,7 @@ impl Group {
         self.nodes.iter().filter(|node| node.process.is_some())
     }
 
-    /// Which node leads, as the first that answers sees it.
+    /// The index of the leader, according to the first node that responds.
     pub(crate) fn leader(&self) -> Outcome<usize> {
         let text = self
             .ask("cluster members -o json")
@@ -192,7 +192,7 @@ impl Group {
         Ok(usize::try_from(number)? - 1)
     }
 
-    /// What kcctl prints, asked of one node after another until one answers.
+    /// Runs kcctl against each node in turn, and returns the output of the first successful run.
     fn ask(&self, arguments: &str) -> Option<String> {
         let program = binary("kcctl").ok()?;
         self.up().find_map(|node| {
@@ -221,7 +221,7 @@ impl Group {
         format!("grpc://127.0.0.1:{}", self.nodes[node].ports[1])
     }
 
-    /// How many lines of all workers' logs hold this text and not the other.
+    /// Counts the lines in all worker logs that contain `text` but not `without`.
     pub(crate) fn logged(&self, text: &str, without: &str) -> Outcome<usize> {
         let mut count = 0;
         for worker in 0..self.workers.len() {
@@ -235,7 +235,7 @@ impl Group {
     }
 }
 
-/// As statuses show it.
+/// The worker's ID, as it appears in statuses.
 pub(crate) fn worker_id(worker: usize) -> String {
     format!("worker-{worker}:8083")
 }

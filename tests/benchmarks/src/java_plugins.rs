@@ -18,7 +18,7 @@ pub(crate) async fn install(services: &Services, java: &CommandLine) -> Outcome<
     link(services, DEBEZIUM, &java.plugin_path()?).await
 }
 
-/// The lines of a worker's file that give it the connectors, which are linked into `folder`.
+/// Links the connectors into `folder` and returns the worker configuration lines that load them.
 pub(crate) async fn worker_lines(services: &Services, folder: &Path) -> Outcome<String> {
     std::fs::create_dir(folder)?;
     for plugin in [DEBEZIUM, "file"] {
@@ -45,7 +45,7 @@ pub(crate) async fn fill_table(services: &Services, rows: u64) -> Outcome<()> {
     Ok(())
 }
 
-/// Where the connector of this name writes the table's rows.
+/// The topic to which the named connector writes the table's rows.
 pub(crate) fn snapshot_topic(connector: &str) -> String {
     format!("{connector}.{TABLE}")
 }

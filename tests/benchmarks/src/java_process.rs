@@ -1,4 +1,4 @@
-//! The Java runtime that `tests/services` has started, as a process of this machine.
+//! Finds the local process of the Java runtime that `tests/services` started.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,7 +7,7 @@ use towpath_testkit::repository_root;
 
 use crate::Outcome;
 
-/// The process of the Java runtime that listens at an address, and how it was started.
+/// The process ID and command line of the Java runtime that listens at an address.
 pub(crate) struct CommandLine {
     pub(crate) pid: u32,
     arguments: Vec<String>,
@@ -66,7 +66,7 @@ impl CommandLine {
         Ok(path.ok_or("the Java runtime has no `plugin.path`")?.into())
     }
 
-    /// A program of the same JDK.
+    /// Returns a command for a tool from the same JDK.
     pub(crate) fn tool(&self, name: &str) -> Outcome<Command> {
         let java = self.arguments.first().ok_or("the process has no command line")?;
         Ok(Command::new(Path::new(java).with_file_name(name)))
@@ -78,7 +78,7 @@ impl CommandLine {
         Ok(path)
     }
 
-    /// The same with another file of settings.
+    /// Returns the same command line with a different properties file.
     pub(crate) fn with_properties(&self, properties: &Path) -> Command {
         let mut arguments = self.arguments.iter().enumerate();
         let program = arguments.next().map_or("java", |(_, program)| program);

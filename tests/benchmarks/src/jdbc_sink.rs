@@ -1,4 +1,4 @@
-//! Upserts into a database, by the native JDBC sink and by Debezium's.
+//! Benchmarks upserts into a database with the native JDBC sink and with Debezium's.
 
 use std::path::Path;
 
@@ -16,7 +16,8 @@ pub(crate) enum Database {
     MariaDb,
 }
 
-/// Puts Debezium's sink among Kafka Connect's plugins, without its own Jackson: that clashes with a module of Kafka 4.
+/// Installs Debezium's sink as a Kafka Connect plugin, without its bundled Jackson, which conflicts with a Kafka 4
+/// module.
 pub(crate) async fn install(services: &Services, plugin_path: &Path) -> Outcome<()> {
     const PLUGIN: &str = "debezium-jdbc";
     let fetched = services.tool(Service::JavaPlugins, &["plugins", PLUGIN]).await?;
@@ -38,13 +39,15 @@ impl Database {
         self.sql(services, statements).await.map(drop)
     }
 
-    /// Rows arrive in the order of their ids, and counting them would slow the database down.
+    /// Derives the row count from the highest ID. Rows arrive in ID order, and counting them would slow the database
+    /// down.
     pub(crate) async fn rows(self, services: &Services) -> Outcome<u64> {
         let query = format!("SELECT coalesce(max(id) - {FIRST_ID} + 1, 0) FROM bench.orders");
         Ok(self.sql(services, &query).await?.trim().parse()?)
     }
 
-    /// Both get batches of the same size, and the Java drivers their fastest way to send one.
+    /// The sink configuration. Both sinks use the same batch size, and the Java drivers use their fastest batching
+    /// mode.
     pub(crate) fn config(self, services: &Services, system: System, topic: &str) -> Value {
         let (server, scheme, name, table, batching) = match self {
             Self::Postgres => (

@@ -1,6 +1,9 @@
-//! `tests/bench`. Throughput: the same work on the same real broker in one run, by Towpath's worker, by librdkafka's own
-//! batch calls (the ceiling) and by the Java runtime after a warm-up. Fail-over: how long records and the API wait when a
-//! process goes. Scale: what a thousand connectors take.
+//! `tests/bench`: the benchmarks.
+//!
+//! - Throughput: the same workload against the same real broker, run by Towpath's worker, by librdkafka's own batch
+//!   calls (the upper bound) and by the Java runtime after a warm-up.
+//! - Failover: how long records and API requests are delayed when a process fails.
+//! - Scale: the resources that a thousand connectors need.
 
 mod api_load;
 mod apicurio_converter;
@@ -30,7 +33,7 @@ use crate::report::{Report, note};
 use crate::systems::System;
 use crate::work::Bench;
 
-/// What went wrong, with what was tried.
+/// A result with a boxed error.
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// Compares Towpath, librdkafka and Kafka Connect on this machine
@@ -43,49 +46,49 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// A file into a topic, as text
+    /// Copy a file into a topic, as text
     SourceFile(Throughput),
-    /// A topic into a file, as text
+    /// Copy a topic into a file, as text
     SinkFile(Throughput),
-    /// A file into a topic, as JSON without and with schemas
+    /// Copy a file into a topic, as JSON with and without schemas
     Json(Throughput),
-    /// Records with fields through JSON and Avro converters and five transforms
+    /// Pass structured records through the JSON and Avro converters and five transforms
     Converters(Throughput),
-    /// Kafka's file source and a snapshot by Debezium, from the same jars in both runtimes
+    /// Run Kafka's file source and a Debezium snapshot, from the same jars in both runtimes
     JavaPlugins(Throughput),
-    /// Upserts into PostgreSQL and MariaDB, beside Debezium's JDBC sink
+    /// Upsert into PostgreSQL and MariaDB, compared with Debezium's JDBC sink
     JdbcSink(Throughput),
-    /// 10,000 REST requests from 200 clients, some malformed, slow or too large, beside a running source
+    /// Send 10,000 REST requests from 200 clients, some malformed, slow or too large, while a source runs
     ApiLoad,
-    /// Instructions for a record without and with traces; needs valgrind
+    /// Count instructions per record with and without tracing; needs valgrind
     Tracing,
-    /// A worker or a node of the control plane is killed or stopped
+    /// Kill or stop a worker or a control plane node and measure the failover
     Failover(failover::Args),
-    /// A thousand connectors with three thousand tasks
+    /// Run a thousand connectors with three thousand tasks
     Scale(scale::Args),
-    /// Writes of one, three and five nodes of the control plane, and planning of clusters of several sizes
+    /// Measure writes with one, three and five control plane nodes, and planning time for several cluster sizes
     ControlPlane(ControlPlane),
 }
 
 #[derive(Debug, clap::Args)]
 struct ControlPlane {
-    /// One JSON object a line instead of a table
+    /// Print one JSON object per line instead of a table
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, clap::Args)]
 struct Throughput {
-    /// One JSON object a line instead of a table
+    /// Print one JSON object per line instead of a table
     #[arg(long)]
     json: bool,
-    /// Records of each run
+    /// Number of records per run
     #[arg(long, default_value_t = 3_000_000)]
     records: u64,
-    /// Runs of each system; the median counts
+    /// Number of runs per system; the median is reported
     #[arg(long, default_value_t = 3)]
     runs: usize,
-    /// Only these cases, by the names in the table
+    /// Run only these cases, as named in the results table
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Systems to measure. librdkafka has neither converters nor plugins
@@ -135,7 +138,7 @@ async fn measure(case: Case, args: &Throughput) -> Outcome<()> {
             }
         }
         for run in 1..=args.runs {
-            // Side by side: what disturbs the machine disturbs all of them.
+            // Interleave the systems so that background noise affects all of them equally.
             for &system in &systems {
                 quiet::wait().await?;
                 let figures = bench.measure(system, &prepared).await?;

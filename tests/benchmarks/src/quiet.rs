@@ -1,5 +1,5 @@
-//! Waits until the machine is quiet, so that what one system leaves behind (files to be written back, code to be compiled)
-//! is not charged to the next: two processors are often two halves of one core.
+//! Waits until the machine is idle, so that one system's leftover work (file writeback, JIT compilation) is not charged
+//! to the next. Two CPUs are often two hardware threads of one core.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 use crate::Outcome;
 use crate::report::note;
 
-/// One look.
+/// The length of one sample.
 const WINDOW: Duration = Duration::from_millis(500);
-/// Looks in a row.
+/// The number of consecutive idle samples required.
 const WINDOWS: u32 = 3;
-/// Busy time of all processors that counts as quiet, in percent.
+/// The CPU utilization, in percent, below which the machine counts as idle.
 const QUIET_PERCENT: u64 = 10;
-/// A machine that has other work is measured all the same, and a note says so.
+/// After this time a busy machine is measured anyway, with a note.
 const LIMIT: Duration = Duration::from_secs(30);
-/// Such a machine is not waited for again.
+/// Set once the wait has timed out, so that later runs do not wait again.
 static HAS_OTHER_WORK: AtomicBool = AtomicBool::new(false);
 
-/// Sums since the machine's start, in ticks of all processors.
+/// CPU ticks since boot, summed over all CPUs.
 struct Ticks {
     busy: u64,
     all: u64,

@@ -1,4 +1,4 @@
-//! What was measured, and how it is printed. Progress goes to standard error, figures to standard output.
+//! Collects and prints measurements. Progress goes to standard error and results to standard output.
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -14,7 +14,7 @@ use crate::Outcome;
 use crate::case::Variant;
 use crate::systems::System;
 
-/// One run.
+/// The measurements of one run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Figures {
     pub(crate) seconds: f64,
@@ -47,7 +47,7 @@ struct Line {
     peak_rss_mb: f64,
 }
 
-/// Everything of this run of the command.
+/// All measurements of this invocation.
 pub(crate) struct Report {
     json: bool,
     figures: BTreeMap<(Variant, System), Vec<Figures>>,
@@ -115,17 +115,17 @@ fn median(runs: &[Figures], figure: impl Fn(&Figures) -> f64) -> f64 {
     all.get(all.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// A line of the answer.
+/// Prints a line of results.
 pub(crate) fn print_line(text: &str) {
     println!("{text}");
 }
 
-/// Progress.
+/// Prints a progress message.
 pub(crate) fn note(text: &str) {
     eprintln!("{text}");
 }
 
-/// An error with its causes.
+/// Prints an error with its causes.
 pub(crate) fn complain(error: &dyn std::error::Error) {
     let mut text = format!("error: {error}");
     let mut cause = error.source();

@@ -1,4 +1,4 @@
-//! The REST API that both systems have.
+//! A client for the REST API that Towpath and Kafka Connect share.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use crate::Outcome;
 
-/// A request that takes longer has gone wrong; the API itself answers or refuses sooner.
+/// The request timeout. A working API responds or rejects the request sooner.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A REST API of Kafka Connect.
+/// A Kafka Connect REST API endpoint.
 #[derive(Clone)]
 pub(crate) struct Rest {
     client: reqwest::Client,
@@ -25,7 +25,7 @@ impl Rest {
         }
     }
 
-    /// A request and its answer; a body that is no JSON is null.
+    /// Sends a request and returns the status and body. A body that is not JSON is returned as null.
     pub(crate) async fn call(
         &self,
         method: Method,

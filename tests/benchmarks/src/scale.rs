@@ -1,4 +1,4 @@
-//! What a thousand connectors take: to create them, to show them, to move them, in memory and processor time.
+//! Measures the time, memory and CPU needed to create, list and move a thousand connectors.
 
 mod processes;
 
@@ -18,36 +18,36 @@ use crate::rest::Rest;
 
 const NODES: usize = 3;
 const WORKERS: usize = 3;
-/// Tables of the database that all sources read: a connector has a task for each.
+/// The tables that all sources read. Each connector has one task per table.
 const TABLES: [&str; 3] = ["first", "second", "third"];
-/// A light load: each task asks for new rows so often, and gets one.
+/// The poll interval. Each poll finds one new row, which is a light load.
 const POLL: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(300);
-/// How long the load is watched for what it takes.
+/// How long resource usage is measured under load.
 const WATCH: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_millis(250);
-/// Requests for the status of everything.
+/// The number of requests for the status of all connectors.
 const STATUSES: usize = 20;
-/// Requests for the metrics of a worker.
+/// The number of times that a worker's metrics are scraped.
 const SCRAPES: usize = 20;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// One JSON object a line instead of a table
+    /// Print one JSON object per line instead of a table
     #[arg(long)]
     json: bool,
-    /// Connectors, each with three tasks
+    /// Number of connectors, each with three tasks
     #[arg(long, default_value_t = 1_000)]
     connectors: usize,
-    /// File sources with a task each in one worker, which have nothing to read
+    /// Number of idle single-task file sources to run on one worker
     #[arg(long, default_value_t = 1_000)]
     idle: usize,
-    /// Connectors, each with three tasks, in one worker whose metrics are scraped
+    /// Number of connectors, each with three tasks, on the worker whose metrics are scraped
     #[arg(long, default_value_t = 500)]
     scraped: usize,
 }
 
-/// One figure, and what it should be at most.
+/// One measurement and its target maximum.
 #[derive(Debug, Serialize)]
 struct Figure<'a> {
     case: &'a str,
@@ -111,7 +111,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     Ok(())
 }
 
-/// Connectors with three tasks each on three workers.
+/// Measures connectors with three tasks each, on three workers.
 async fn loaded(connectors: usize, (kafka, folder): (&str, &Path), printer: &Printer) -> Outcome<()> {
     let folder = folder.join("loaded");
     std::fs::create_dir(&folder)?;
@@ -145,7 +145,7 @@ async fn loaded(connectors: usize, (kafka, folder): (&str, &Path), printer: &Pri
     let killed = Instant::now();
     group.kill_worker(0);
     let meter = Meter::start(&group)?;
-    // Not before the lease is over: until then the tasks are shown where they were.
+    // The API shows the tasks on the killed worker until its lease expires.
     let elsewhere = || async { count_of(&rest, &worker_id(0)).await == Some(0) };
     wait_until("the tasks of the killed worker to leave it", PATIENCE, elsewhere).await?;
     wait_running(&rest, tasks).await?;
@@ -159,7 +159,7 @@ async fn loaded(connectors: usize, (kafka, folder): (&str, &Path), printer: &Pri
     Ok(())
 }
 
-/// File sources with nothing to read in one worker.
+/// Measures idle file sources on one worker.
 async fn idle(connectors: usize, (kafka, folder): (&str, &Path), printer: &Printer) -> Outcome<()> {
     let folder = folder.join("idle");
     std::fs::create_dir(&folder)?;
@@ -187,7 +187,7 @@ async fn idle(connectors: usize, (kafka, folder): (&str, &Path), printer: &Print
     meter.stop(&group, "idle", printer)
 }
 
-/// What `/metrics` takes in a worker that runs all tasks.
+/// Measures the cost of `/metrics` on a worker that runs all tasks.
 async fn scraped(connectors: usize, (kafka, folder): (&str, &Path), printer: &Printer) -> Outcome<()> {
     let folder = folder.join("scraped");
     std::fs::create_dir(&folder)?;
@@ -284,7 +284,7 @@ async fn show(group: &Group, printer: &Printer) -> Outcome<()> {
     Ok(())
 }
 
-/// Every task as its worker and its state.
+/// Returns the worker and state of every task.
 async fn tasks_of(rest: &Rest) -> Option<Vec<(String, String)>> {
     let all = rest.get("/connectors?expand=status").await?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -341,7 +341,7 @@ impl Database {
         })
     }
 
-    /// One row more in each table, as often as sources look, for this long.
+    /// Inserts one row into each table per poll interval, for the duration `during`.
     async fn load(&self, during: Duration) -> Outcome<()> {
         let begun = Instant::now();
         while begun.elapsed() < during {

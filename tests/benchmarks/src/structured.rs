@@ -1,4 +1,4 @@
-//! Records with fields, as converters and transforms get them: what is in the topics, and how connectors are configured.
+//! Structured records for the converter and transform benchmarks: the topic contents and the connector configurations.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::Outcome;
 use crate::case::{JSON, merge};
 use crate::rest::Rest;
 
-/// Records that are handed to the producer at once.
+/// The number of records passed to the producer at once.
 const BATCH: u64 = 2000;
 pub(crate) const FIRST_ID: u64 = 1_000_000_000;
 const AVRO_SCHEMA: &str = r#"{"type":"record","name":"Order","namespace":"shop","fields":[
@@ -20,7 +20,7 @@ const AVRO_SCHEMA: &str = r#"{"type":"record","name":"Order","namespace":"shop",
     {"name":"quantity","type":"int"},{"name":"price","type":"double"},{"name":"gift","type":"boolean"},
     {"name":"note","type":["null","string"],"default":null},{"name":"created","type":"long"}]}"#;
 
-/// Which converter works in which direction. Reading goes on into a file, as the text of the whole record.
+/// The converter and its direction. The read cases write each whole record to a file as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Structured {
     JsonRead,
@@ -28,7 +28,7 @@ pub(crate) enum Structured {
     JsonSchemasWrite,
     AvroRead,
     AvroWrite,
-    /// What `AvroRead` does, and five transforms.
+    /// `AvroRead` plus five transforms.
     Transforms,
 }
 
@@ -57,7 +57,7 @@ impl Structured {
                 "value.converter": "io.apicurio.registry.utils.converter.AvroConverter",
                 "value.converter.apicurio.registry.url": registry,
                 "value.converter.apicurio.registry.auto-register": "true",
-                // For Java alone, see the class.
+                // Only the Java runtime uses this key; see the class's documentation.
                 "value.converter.apicurio.registry.schema-resolver": "towpath.benchmarks.RememberedSchemas",
             }),
         };
@@ -69,7 +69,7 @@ impl Structured {
         config
     }
 
-    /// Writes the topic that is read, and says how long each value is.
+    /// Fills the input topic and returns the size of each value.
     pub(crate) async fn fill(
         self,
         (kafka, registry): (&str, &str),
@@ -90,7 +90,7 @@ impl Structured {
     }
 }
 
-/// A file source has only text, so it becomes one of four fields.
+/// Transforms that wrap each line of the file source in a struct of four fields.
 fn fields_of_a_line() -> Value {
     let class = "org.apache.kafka.connect.transforms";
     json!({
@@ -128,7 +128,7 @@ fn five_transforms() -> Value {
     })
 }
 
-/// All numbers have as many digits in each record, so that all lines of the sink's file are as long.
+/// A test record. Each number has a fixed digit count, so that all lines in the sink's file have the same length.
 struct Order {
     id: u64,
     customer: String,

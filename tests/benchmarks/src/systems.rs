@@ -1,4 +1,4 @@
-//! The systems that are compared, and the processes that are theirs.
+//! The systems that are compared, and their processes.
 
 use std::fmt;
 use std::path::Path;
@@ -51,7 +51,7 @@ impl Towpath {
         Self::start_with(worker, services, folder, worker_lines).await
     }
 
-    /// `worker` is the command of the worker, without its file.
+    /// `worker` is the command that runs the worker, without the configuration file argument.
     pub(crate) async fn start_with(
         mut worker: Command,
         services: &Services,

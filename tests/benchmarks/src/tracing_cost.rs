@@ -1,5 +1,5 @@
-//! What traces of records cost, in instructions: callgrind counts those of all threads of a worker that copies a file into a
-//! topic and the topic into a file, and sends its spans to a real collector.
+//! Measures the cost of record tracing in instructions. callgrind counts them across all threads of a worker that
+//! copies a file into a topic and the topic into a file, and sends its spans to a real collector.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -14,13 +14,13 @@ use crate::Outcome;
 use crate::report::print_line;
 use crate::systems::Towpath;
 
-/// These start the tasks, and are not counted.
+/// Warm-up records that start the tasks and are not counted.
 const FIRST_RECORDS: u32 = 20_000;
 const RECORDS: u32 = 1_000_000;
 const PATIENCE: Duration = Duration::from_secs(900);
 const RATIOS: [&str; 2] = ["0.001", "0.01"];
 
-/// What is copied.
+/// The kind of records that are copied.
 struct Records {
     name: &'static str,
     converter: &'static str,
@@ -55,7 +55,7 @@ pub(crate) async fn run() -> Outcome<()> {
     Ok(())
 }
 
-/// For one record.
+/// Returns the number of instructions per record.
 async fn instructions(services: &Services, records: &Records, ratio: Option<&str>) -> Outcome<f64> {
     let folder = tempfile::tempdir()?;
     let [input, output, counts] = ["in", "out", "counts"].map(|name| folder.path().join(name));

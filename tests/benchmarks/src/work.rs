@@ -1,4 +1,4 @@
-//! The work itself: prepared once a case, then done by each system.
+//! The throughput workload, which is prepared once per case and then run by each system.
 
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -25,24 +25,24 @@ use crate::systems::{System, Towpath};
 
 /// Length of a record's value.
 const LINE_BYTES: usize = 100;
-/// A run that takes longer has gone wrong.
+/// The timeout for one run.
 const LIMIT: Duration = Duration::from_secs(600);
-/// How often progress is looked at: fine enough for runs of a second.
+/// How often progress is checked. This is fine enough for runs of one second.
 const LOOK: Duration = Duration::from_millis(10);
-/// Each query of a database starts its client.
+/// The pause between database queries, each of which starts a client process.
 const QUERY_PAUSE: Duration = Duration::from_millis(400);
-/// How often the task is asked whether it has failed: seldom enough to cost nothing.
+/// How often the task is checked for failure. This is rare enough not to affect the measurement.
 const ASK: Duration = Duration::from_secs(10);
 
 /// The servers and the input.
 pub(crate) struct Bench {
     services: Services,
-    /// Its address, if the case needs one.
+    /// The schema registry's URL, if the case needs one.
     registry: String,
     folder: TempDir,
     records: u64,
     java: Option<(Rest, u32)>,
-    /// What the worker's file needs, if the case runs Java connectors.
+    /// Extra worker configuration, if the case runs Java connectors.
     plugin_lines: Option<String>,
     names: AtomicU32,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Prepared {
     /// The file to read, or the topic to read.
     input: PathBuf,
     topic: String,
-    /// Of a record's value.
+    /// The size of a record's value.
     bytes: usize,
 }
 
@@ -156,7 +156,7 @@ impl Bench {
                 let lines = self.plugin_lines.as_deref().unwrap_or_default();
                 let towpath = Towpath::start(&self.services, self.folder.path(), lines).await?;
                 if self.plugin_lines.is_some() {
-                    // Its JVM gets a warm-up, like Kafka Connect's.
+                    // Warm up the plugin host's JVM, as is done for Kafka Connect.
                     self.connector(system, &towpath.rest, towpath.worker.id(), prepared)
                         .await?;
                 }
@@ -173,7 +173,7 @@ impl Bench {
         }
     }
 
-    /// One connector from its creation until all records are through.
+    /// Measures one connector from its creation until it has processed all records.
     async fn connector(
         &self,
         system: System,
@@ -251,7 +251,7 @@ impl Bench {
         }
     }
 
-    /// librdkafka's own calls, in a process of their own.
+    /// Measures plain librdkafka calls in a separate process.
     fn librdkafka(&self, case: &str, bytes: usize, topic: &str) -> Outcome<Figures> {
         let program = std::env::current_exe()?
             .with_file_name("examples")
@@ -323,7 +323,7 @@ fn usage(pid: u32) -> Outcome<Usage> {
     Usage::with_children(pid).map_err(|what| format!("process {pid} cannot be measured: {what}").into())
 }
 
-/// How many lines a file has in which all are as long as the first.
+/// Counts the lines of a file, assuming that all are as long as the first.
 fn lines(file: &Path) -> std::io::Result<u64> {
     let file = std::fs::File::open(file)?;
     let (written, mut first) = (file.metadata()?.len(), Vec::new());

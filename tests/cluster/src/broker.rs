@@ -1,4 +1,4 @@
-//! The Kafka broker of a run, in its own namespace, by way of `tests/services`.
+//! The Kafka broker of a run, started by `tests/services` in its own network namespace.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use crate::shell::{self, ShellError};
 
 const NAME: &str = "kafka";
 
-/// Dropping it ends it and deletes its data.
+/// Dropping it stops the broker and deletes its data.
 #[derive(Debug)]
 pub struct Broker {
     enter: Vec<String>,
@@ -19,10 +19,10 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Starts it and waits until it answers.
+    /// Starts the broker and waits until it responds.
     ///
     /// # Errors
-    /// As all that follow: when `tests/services` does not succeed.
+    /// If `tests/services` fails. The same applies to the methods below.
     pub async fn start(
         enter: Vec<String>,
         host: String,
@@ -35,7 +35,7 @@ impl Broker {
             folder,
             partitions,
         };
-        // From outside its network, which leads nowhere.
+        // Download from outside the broker's namespace, which has no external network.
         shell::output_of(broker.with_environment(Command::new(launcher()), &["fetch", NAME])).await?;
         shell::output_of(broker.command(&["up", NAME])).await?;
         Ok(broker)
@@ -49,7 +49,7 @@ impl Broker {
         shell::output_of(self.command(&["stop", NAME])).await.map(drop)
     }
 
-    /// After it was killed or stopped.
+    /// Restarts the broker after it was killed or stopped.
     pub async fn start_again(&self) -> Result<(), ShellError> {
         shell::output_of(self.command(&["start", NAME])).await.map(drop)
     }
@@ -62,21 +62,21 @@ impl Broker {
         self.signal("-CONT").await
     }
 
-    /// What one of Kafka's own tools prints.
+    /// Runs one of Kafka's command-line tools and returns its output.
     pub async fn tool(&self, arguments: &[&str]) -> Result<String, ShellError> {
         let command = format!("{NAME}-tool");
         shell::output_of(self.command(&[&[command.as_str()], arguments].concat())).await
     }
 
-    /// Its data and its log go with it.
+    /// Copies the broker's log into `folder`, because the original is deleted along with the broker's data.
     ///
     /// # Errors
-    /// When the log cannot be read or written.
+    /// If the log cannot be read or written.
     pub fn keep_log(&self, folder: &Path) -> std::io::Result<()> {
         std::fs::copy(self.folder.join(NAME).join("log"), folder.join("broker.log")).map(drop)
     }
 
-    /// Where clients find it.
+    /// The bootstrap address for clients.
     pub fn bootstrap(&self) -> String {
         let addresses = std::fs::read_to_string(self.folder.join(NAME).join("env")).unwrap_or_default();
         let own = addresses
@@ -99,7 +99,7 @@ impl Broker {
     }
 
     fn with_environment(&self, mut command: Command, arguments: &[&str]) -> Command {
-        // Records of workers whose clock is days ahead are not refused: other systems are not what is tested here.
+        // Accept records from workers whose clock is days ahead. The broker's timestamp check is not under test.
         let configuration = format!(
             "num.partitions={}\nlog.message.timestamp.after.max.ms={}",
             self.partitions,
@@ -118,7 +118,7 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // The command says by itself what goes wrong; removing the namespace ends what it leaves.
+        // The command reports its own errors, and removing the namespace kills any process that it leaves behind.
         std::process::Command::new(launcher())
             .arg("down")
             .env("TOWPATH_SERVICES_DIR", &self.folder)

@@ -1,4 +1,4 @@
-//! Users of the API: they write and read through any node, all at once, and keep what they asked and were told.
+//! API clients that concurrently read and write through any node, and record their requests and responses.
 
 mod grpc;
 mod rest;
@@ -19,21 +19,20 @@ use crate::plan::NODES;
 pub use grpc::Grpc;
 pub use rest::Rest;
 
-/// Users that use REST, and as many that use gRPC.
+/// The number of REST clients, and also of gRPC clients.
 const USERS: u64 = 2;
-/// Connectors that are created, changed and deleted.
+/// The number of connectors that are created, changed and deleted.
 const CONTESTED: u64 = 3;
-/// Connectors that are there from the begin to the end; what is wanted of them changes.
+/// The number of connectors that exist for the whole run. Only their target state changes.
 const STEADY: u64 = 2;
-/// Between two requests of a user.
+/// The pause between a client's requests.
 const PAUSE_MS: std::ops::Range<u64> = 100..700;
-/// A user that has no answer by then never gets one.
+/// The request timeout, after which the outcome counts as unknown.
 const PATIENCE: Duration = Duration::from_secs(12);
-/// The key by which a configuration is told from others.
+/// The key whose value distinguishes one configuration from another.
 pub const VALUE: &str = "value";
 const TARGETS: [&str; 3] = ["RUNNING", "PAUSED", "STOPPED"];
 
-/// One request.
 #[derive(Debug, Clone)]
 pub struct Request {
     pub connector: String,
@@ -52,15 +51,15 @@ pub enum Change {
     ReadTarget,
 }
 
-/// An answer that no fault explains, or what it says.
+/// The outcome of a request. `Err` is a response that no injected fault can explain.
 pub type Told = Result<Answer<String>, String>;
 
-/// The nodes of a run, by REST and by gRPC.
+/// REST and gRPC clients for the nodes of a run.
 #[derive(Debug, Clone)]
 pub struct Api {
     pub rest: Vec<Rest>,
     pub grpc: Vec<Grpc>,
-    /// What connectors that come and go are, but for their value.
+    /// The configuration of the contested connectors, apart from [`VALUE`].
     pub template: Vec<(String, String)>,
 }
 
@@ -70,7 +69,8 @@ struct Kept {
     wrong: Vec<String>,
 }
 
-/// What all users have asked and been told. The key of a target state is the name of its connector and `/target`.
+/// The clients and the history of their requests and responses. The history key for a target state is the connector's
+/// name followed by `/target`.
 #[derive(Debug)]
 pub struct Users {
     api: Api,
@@ -92,12 +92,12 @@ impl Users {
         &self.api
     }
 
-    /// The connectors whose target state changes: somebody has to create them before.
+    /// The connectors whose target state changes. The caller must create them first.
     pub fn steady() -> impl Iterator<Item = String> {
         (0..STEADY).map(|number| format!("steady-{number}"))
     }
 
-    /// The steady connectors are there and wanted RUNNING.
+    /// Records in the history that the steady connectors exist with the target state RUNNING.
     pub fn steady_were_created(&self) {
         let mut all = self.kept();
         for name in Self::steady() {
@@ -118,7 +118,7 @@ impl Users {
         (0..CONTESTED).map(|number| format!("contested-{number}"))
     }
 
-    /// They go on until they are stopped.
+    /// Starts the clients, which run until `stop` is cancelled.
     pub fn begin(self: &Arc<Self>, seed: u64, stop: &CancellationToken) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for user in 0..2 * USERS {
@@ -139,7 +139,7 @@ impl Users {
         tasks
     }
 
-    /// Reads everything through each node, when nothing is broken any more.
+    /// Reads every connector through each node. Called once all faults have ended.
     pub async fn read_all(&self) {
         for node in 0..NODES {
             for connector in Self::contested() {
@@ -153,7 +153,7 @@ impl Users {
         }
     }
 
-    /// The history, and the answers that no fault explains.
+    /// Returns the history, and the responses that no injected fault can explain.
     pub fn told(&self) -> (History<String>, Vec<String>) {
         let told = self.kept();
         (told.history.clone(), told.wrong.clone())
@@ -162,7 +162,7 @@ impl Users {
     async fn ask(&self, node: usize, by_rest: bool, request: Request) {
         let invoked = self.now_us();
         let asked = async {
-            // Target states are shown by gRPC only.
+            // Only the gRPC API exposes target states.
             if by_rest && !matches!(request.change, Change::ReadTarget) {
                 self.api.rest[node].ask(&request, &self.api.template).await
             } else {
@@ -223,7 +223,7 @@ impl Change {
     }
 }
 
-/// No two requests of a run write the same value, but for target states.
+/// Draws a random request. Except for target states, no two requests in a run write the same value.
 fn draw(rng: &mut StdRng, value: &str) -> Request {
     let value = value.to_owned();
     let contested = format!("contested-{}", rng.random_range(0..CONTESTED));
@@ -243,13 +243,13 @@ fn draw(rng: &mut StdRng, value: &str) -> Request {
     Request { connector, change }
 }
 
-/// Answers that promise that nothing was changed.
+/// Whether the error message guarantees that nothing was changed.
 fn had_no_effect(message: &str) -> bool {
     let promises = ["is not the leader", "No worker is connected", "is gone or busy"];
     promises.iter().any(|promise| message.contains(promise))
 }
 
-/// A whole configuration.
+/// Builds a complete configuration from the template.
 fn configuration(template: &[(String, String)], value: &str) -> BTreeMap<String, String> {
     let value = (VALUE.to_owned(), value.to_owned());
     template.iter().cloned().chain([value]).collect()

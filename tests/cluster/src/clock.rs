@@ -1,12 +1,12 @@
-//! A wall clock that can be set, for one process: libraries that are loaded before its own.
+//! Makes the wall clock of one process adjustable, using preloaded libraries.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Where Debian has the library that makes clocks wrong, below the folder of the architecture.
+/// The path of libfaketime on Debian, relative to the architecture's library directory.
 const FAKE_CLOCK: &str = "faketime/libfaketimeMT.so.1";
 const LIBRARIES: &str = "/usr/lib";
-/// What that one leaves out.
+/// The source of a shim for the wait calls that libfaketime does not cover.
 const WAITS: &str = include_str!("waits.c");
 
 #[derive(Debug, thiserror::Error)]
@@ -23,10 +23,10 @@ pub enum ClockError {
     Compiler { file: PathBuf, output: String },
 }
 
-/// What goes into `LD_PRELOAD`.
+/// Returns the value for `LD_PRELOAD`.
 ///
 /// # Errors
-/// When a library is missing, or cannot be compiled into this folder.
+/// If a library is missing or cannot be compiled into `folder`.
 pub fn libraries(folder: &Path) -> Result<String, ClockError> {
     let folders = std::fs::read_dir(LIBRARIES).into_iter().flatten().flatten();
     let mut found = folders

@@ -1,4 +1,4 @@
-//! All processes of a run, each in its network: three nodes, three workers, a broker.
+//! The processes of a run, each in its own network namespace: three nodes, three workers and a broker.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -49,13 +49,13 @@ pub enum ClusterError {
     Clock(#[from] ClockError),
 }
 
-/// Dropping it ends and removes everything, in this order.
+/// Dropping it stops and removes everything, in field order.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Locked for as long as a fault of the process lasts.
+    /// A program is locked for the duration of any fault that affects its process.
     pub programs: BTreeMap<Place, Mutex<Program>>,
     pub broker: Mutex<Broker>,
-    /// Of the nodes whose disk gets full.
+    /// The disks of the nodes that get a full-disk fault.
     pub disks: BTreeMap<usize, Disk>,
     pub network: Network,
 }
@@ -68,10 +68,10 @@ struct Setting<'a> {
 }
 
 impl Cluster {
-    /// Starts everything; only the broker is waited for.
+    /// Starts all processes, but waits only for the broker.
     ///
     /// # Errors
-    /// When something cannot be made or started.
+    /// If something cannot be created or started.
     pub async fn start(plan: &Plan, folder: &Path, watch: &Arc<Watch>) -> Result<Self, ClusterError> {
         let network = Network::create().await?;
         let setting = Setting {
@@ -122,14 +122,14 @@ impl Cluster {
     }
 }
 
-/// A file source, and where it writes.
+/// The configuration of a file source that writes to `topic`.
 pub fn source(file: &Path, topic: &str) -> Vec<(String, String)> {
     let pairs = [
         ("connector.class", "FileStreamSource"),
         ("tasks.max", "1"),
         ("file", &file.to_string_lossy()),
         ("topic", topic),
-        // Small, so that there is much to be in the middle of.
+        // Small batches make it more likely that a fault interrupts work in progress.
         ("batch.size", "20"),
     ];
     pairs

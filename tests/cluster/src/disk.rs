@@ -1,4 +1,4 @@
-//! A small disk in memory, which can be full.
+//! A small in-memory disk that can be filled up.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use crate::shell::{self, ShellError};
 
-/// More than the log of a run, and filled in no time.
+/// Large enough for the Raft log of a run, and small enough to fill quickly.
 const SIZE: &str = "size=64m";
 const FILLER: &str = "filler";
 static BLOCK: [u8; 64 * 1024] = [0; 64 * 1024];
@@ -23,7 +23,7 @@ pub enum DiskError {
     },
 }
 
-/// Dropping it unmounts it.
+/// Unmounted when dropped.
 #[derive(Debug)]
 pub struct Disk {
     folder: PathBuf,
@@ -42,10 +42,10 @@ impl Disk {
         Ok(Self { folder })
     }
 
-    /// Until no byte is free.
+    /// Fills the disk completely.
     ///
     /// # Errors
-    /// When it cannot be written to for another reason than that.
+    /// If a write fails for any reason other than a full disk.
     pub fn fill(&self) -> Result<(), DiskError> {
         let file = self.folder.join(FILLER);
         let failed = |source| DiskError::File {
@@ -75,7 +75,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily: a process that is still ending may have it open.
+        // Unmount lazily, because a process that is still exiting may have files open.
         let folder = &self.folder;
         std::process::Command::new("umount")
             .arg("-l")

@@ -1,4 +1,4 @@
-//! Carries out a plan: every fault begins and ends at its time, and afterwards everything is whole again.
+//! Executes a plan: injects each fault at its scheduled time, and repairs it when its duration is over.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::plan::{Fault, Place, Plan, Timed};
 use crate::program::ProgramError;
 use crate::shell::ShellError;
 
-/// How often it is looked whether a process has ended by itself.
+/// How often to check whether a process has exited on its own.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// A fault could not be brought about, or not be ended.
+/// A fault could not be injected or repaired.
 #[derive(Debug, thiserror::Error)]
 pub enum FaultError {
     #[error(transparent)]
@@ -27,10 +27,10 @@ pub enum FaultError {
     Disk(#[from] DiskError),
 }
 
-/// Returns when the last fault is over.
+/// Injects the plan's faults and returns when the last one is over.
 ///
 /// # Errors
-/// When a fault could not be brought about or ended.
+/// If a fault could not be injected or repaired.
 pub async fn carry_out(
     plan: &Plan,
     cluster: &Arc<Cluster>,
@@ -52,10 +52,10 @@ pub async fn carry_out(
     Ok(())
 }
 
-/// What has ended by itself although nothing was done to it.
+/// Descriptions of the processes that exited unexpectedly.
 pub type Ended = Arc<Mutex<Vec<String>>>;
 
-/// Starts what has ended by itself again, as an init system would. Runs until it is dropped.
+/// Restarts processes that exit on their own, as an init system would. Runs until it is dropped.
 pub async fn keep_alive(cluster: Arc<Cluster>, journal: Arc<Journal>, ended: Ended) {
     loop {
         sleep(LOOK).await;
@@ -157,11 +157,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Says which have ended without a fault of their own.
+    /// Restarts the processes that have exited, and returns descriptions of the unexpected exits.
     fn start_what_ended(&self, journal: &Journal) -> Result<Vec<String>, FaultError> {
         let mut ended = Vec::new();
         for program in self.programs.values() {
-            // One that is locked has a fault of its own.
+            // A locked program is currently affected by a fault.
             let Ok(mut program) = program.try_lock() else {
                 continue;
             };

@@ -1,10 +1,10 @@
-//! Transactions that Kafka itself has left hanging: open in a partition, and over for their coordinator. Readers of committed
-//! records wait for them for ever.
+//! Finds and aborts transactions that Kafka itself has left hanging: still open in a partition, but complete according
+//! to the coordinator. They block `read_committed` consumers forever.
 //!
-//! A broker that is killed between the decision over a transaction and its markers can bring that about: when it starts, its
-//! coordinator may look for the partitions before they are known, takes them for deleted, and notes the transaction as complete
-//! without markers (it says "likely deleted already and hence can be skipped"). It happens when starting takes long. Kafka's
-//! remedy is `kafka-transactions.sh abort`, and so it is here: the rest of the run is judged as ever.
+//! This can happen when a broker is killed after deciding a transaction but before writing its markers. If startup is
+//! slow, the coordinator may look up the partitions before they are known, assume that they were deleted, and mark the
+//! transaction complete without markers (it logs "likely deleted already and hence can be skipped"). Kafka's remedy is
+//! `kafka-transactions.sh abort`, which this module uses too. The rest of the run is checked as usual.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::shell::ShellError;
 
 const TOOL: &str = "TransactionsCommand";
 
-/// An open transaction over one partition.
+/// An open transaction in one partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hanging {
     pub topic: String,
@@ -22,17 +22,17 @@ pub struct Hanging {
     pub start: u64,
 }
 
-/// Those over these partitions. Nothing that a coordinator still works at is among them.
+/// Finds the hanging transactions in `partitions`, excluding those that the coordinator is still processing.
 ///
 /// # Errors
-/// As [`abort`]: when Kafka's tool does not succeed.
+/// If Kafka's tool fails.
 pub async fn find(broker: &Broker, partitions: &[(String, u32)]) -> Result<BTreeSet<Hanging>, ShellError> {
     let before = open(broker, partitions).await?;
     if before.is_empty() {
         return Ok(before);
     }
     let unfinished = unfinished(&broker.tool(&[TOOL, "list"]).await?);
-    // What is open before and after was open when the coordinator said what it works at.
+    // A transaction that is open both before and after was also open when the coordinator's list was taken.
     let after = open(broker, partitions).await?;
     let both = before.intersection(&after).cloned();
     Ok(both
@@ -40,10 +40,10 @@ pub async fn find(broker: &Broker, partitions: &[(String, u32)]) -> Result<BTree
         .collect())
 }
 
-/// Ends it, as an operator would.
+/// Aborts the transaction, as an operator would.
 ///
 /// # Errors
-/// See [`find`].
+/// If Kafka's tool fails.
 pub async fn abort(broker: &Broker, hanging: &Hanging) -> Result<(), ShellError> {
     let (partition, start) = (hanging.partition.to_string(), hanging.start.to_string());
     let words = [
@@ -82,7 +82,7 @@ async fn open(broker: &Broker, partitions: &[(String, u32)]) -> Result<BTreeSet<
     Ok(found)
 }
 
-/// The producers of a partition with an open transaction, and where it begins.
+/// Parses the producers of a partition that have an open transaction, each with the transaction's start offset.
 fn open_of(table: &str) -> impl Iterator<Item = (u64, u64)> {
     table.lines().filter_map(|line| {
         let cells: Vec<&str> = line.split_whitespace().collect();

@@ -1,4 +1,4 @@
-//! What was done to the processes, and when: for whoever looks into a run that failed.
+//! A timestamped log of what was done to the processes, for debugging failed runs.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -23,7 +23,7 @@ impl Journal {
         })
     }
 
-    /// Since the begin of the run.
+    /// The time since the start of the run.
     pub fn now(&self) -> Duration {
         self.begin.elapsed()
     }
@@ -31,7 +31,7 @@ impl Journal {
     pub fn note(&self, what: &str) {
         let now = self.now().as_secs_f64();
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        // A line that is missing in it is no reason to end a run.
+        // A failed journal write is no reason to abort the run.
         let _written = writeln!(file, "{now:9.3} {what}");
     }
 }

@@ -1,5 +1,5 @@
-//! Fault runs: the real processes of a cluster, each in a network namespace of its own, under faults that a seed chooses,
-//! with numbered records on their way and users of the API; and what must hold afterwards. Takes root.
+//! Fault injection tests. A cluster of real processes, each in its own network namespace, copies numbered records and
+//! serves API clients while faults chosen by a seed are injected. Invariants are checked afterwards. Requires root.
 
 pub mod broker;
 pub mod clients;

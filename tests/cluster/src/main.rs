@@ -1,5 +1,5 @@
-//! Makes runs of one seed after the other and says how to repeat those that found something. Ends with 1 if one did, with 2
-//! if one could not be made.
+//! Executes runs for consecutive seeds and prints how to reproduce the failed ones. Exits with 1 if a run found a
+//! violation, and with 2 if a run could not be executed.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -14,16 +14,16 @@ const NOT_MADE: u8 = 2;
 #[derive(Debug, Parser)]
 #[command(about = "Real processes in network namespaces under seeded faults")]
 struct Args {
-    /// How many runs to make, each with the next seed.
+    /// Number of runs, using consecutive seeds.
     #[arg(long, default_value_t = 1)]
     runs: u64,
-    /// The first seed; any, if it is not given.
+    /// The first seed; random by default.
     #[arg(long)]
     seed: Option<u64>,
-    /// How long things break in each run.
+    /// How long faults are injected in each run, in seconds.
     #[arg(long, default_value_t = 45)]
     seconds: u64,
-    /// Keep the logs of runs that found nothing too.
+    /// Also keep the logs of runs that passed.
     #[arg(long)]
     keep: bool,
 }
@@ -34,7 +34,7 @@ fn main() -> io::Result<ExitCode> {
     runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
-        // Dropping the runs ends everything that they have started.
+        // Dropping the future stops every process that the runs have started.
         tokio::select! {
             code = make_runs(&args) => code,
             _ = interrupt.recv() => Ok(ExitCode::from(NOT_MADE)),

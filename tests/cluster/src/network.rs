@@ -1,8 +1,8 @@
-//! A network of its own for every process: a namespace each, all on one bridge that this process reaches too. Packets are
-//! lost where they arrive (nftables), silently as behind a broken switch, and go out slowly (tc). The kernel's netem, which
-//! delays packets, is not asked for: not every kernel has it.
+//! Gives every process its own network namespace, all attached to one bridge that this process can reach too. Packets
+//! are dropped silently on arrival (nftables), as by a broken switch, and rate-limited on departure (tc). netem, which
+//! delays packets, is not used because not every kernel has it.
 //!
-//! The names hold the id of this process, so that what a killed run has left can be found and removed.
+//! Names include the ID of this process, so that the leftovers of a killed run can be found and removed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,18 +15,18 @@ use crate::shell::{self, ShellError};
 
 const PREFIX: &str = "towpath";
 const BRIDGE: &str = "tpb";
-/// Host parts of the addresses: this process has the first.
+/// The host part of this process's address.
 const OWN: usize = 1;
-/// The third bytes that are tried for a network.
+/// The candidates for the third byte of the subnet.
 const SUBNETS: std::ops::Range<u32> = 0..250;
-/// In each namespace: whom it does not hear, and how much else gets lost.
+/// The nftables rules in each namespace: a set of blocked senders, and a chain for random packet loss.
 const RULES: &str = "table inet faults {
     set unheard { type ipv4_addr; }
     chain loss { }
     chain arriving { type filter hook input priority 0; iifname lo accept; ip saddr @unheard drop; jump loss; }
 }";
 
-/// What can be wrong with the network. A fault that is over late may still be there when the next of its kind begins.
+/// A network impairment. A fault that ends late may overlap with the next fault of the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wrong {
     Cut { from: Place, to: Place },
@@ -34,18 +34,19 @@ enum Wrong {
     Slow(Place),
 }
 
-/// Dropping it removes everything.
+/// Dropping it removes all namespaces and links.
 #[derive(Debug)]
 pub struct Network {
     owner: u32,
     subnet: u32,
-    /// How many faults want it. Locked while it is changed, so that what is counted is what is there.
+    /// The number of active faults per impairment. Locked during each change, so that the counts match the actual
+    /// rules.
     wrong: Mutex<BTreeMap<Wrong, usize>>,
 }
 
 impl Network {
     /// # Errors
-    /// When namespaces or links cannot be made: that takes root.
+    /// If namespaces or links cannot be created, which requires root.
     pub async fn create() -> Result<Self, ShellError> {
         sweep().await?;
         let owner = std::process::id();
@@ -98,16 +99,16 @@ impl Network {
         format!("{BRIDGE}{}", self.owner)
     }
 
-    /// The begin of a command that runs another one there.
+    /// The command prefix that runs a program in the namespace of `place`.
     pub fn enter(&self, place: Place) -> Vec<String> {
         let namespace = format!("--net=/run/netns/{}", self.namespace(place));
         vec!["nsenter".to_owned(), namespace, "--".to_owned()]
     }
 
-    /// Nothing of the one reaches the other.
+    /// Drops all packets from `from` to `to`.
     ///
     /// # Errors
-    /// As all that follow: when a command does not succeed.
+    /// If a command fails. The same applies to the methods below.
     pub async fn cut(&self, from: Place, to: Place) -> Result<(), ShellError> {
         let element = format!("add element inet faults unheard {{ {} }}", self.address(from));
         self.begin(Wrong::Cut { from, to }, self.rule(to, &element)).await
@@ -142,7 +143,7 @@ impl Network {
         self.end(Wrong::Slow(place), self.queue(place, "del", &[])).await
     }
 
-    /// Only the first fault of a kind makes it wrong, as it wants it.
+    /// Applies an impairment, unless another fault has already applied it.
     async fn begin(
         &self,
         wrong: Wrong,
@@ -154,7 +155,7 @@ impl Network {
         if *count == 1 { make.await } else { Ok(()) }
     }
 
-    /// Only with the last fault of a kind it is right again.
+    /// Removes an impairment when the last fault that needs it ends.
     async fn end(
         &self,
         wrong: Wrong,
@@ -193,12 +194,12 @@ fn host_part(place: Place) -> usize {
     }
 }
 
-/// The end of its link that is on the bridge.
+/// The name of the bridge-side end of the veth link of `place`.
 fn outside_of(owner: u32, place: Place) -> String {
     format!("tp{owner}x{}", host_part(place))
 }
 
-/// One that no run beside this one has.
+/// Finds a subnet that no concurrent run is using.
 async fn free_subnet(owner: u32) -> Result<u32, ShellError> {
     let taken = shell::run("ip", &["-o", "-4", "addr", "show"]).await?;
     let mut tried = SUBNETS.map(|step| (owner + step) % SUBNETS.end);
@@ -206,7 +207,7 @@ async fn free_subnet(owner: u32) -> Result<u32, ShellError> {
     Ok(free.unwrap_or(owner % SUBNETS.end))
 }
 
-/// Removes what runs have left that were killed themselves.
+/// Removes the leftovers of runs that were killed.
 async fn sweep() -> Result<(), ShellError> {
     let names = shell::run("ip", &["netns", "list"]).await?;
     let owner = |line: &str| {
@@ -224,7 +225,8 @@ async fn sweep() -> Result<(), ShellError> {
     Ok(())
 }
 
-/// Ends what runs in the namespaces of this owner and removes them. A command that does not succeed has nothing to remove.
+/// Kills the processes in the namespaces of `owner` and removes the namespaces. A failed command means that there was
+/// nothing to remove.
 fn remove(owner: u32) {
     for place in places() {
         let namespace = format!("{PREFIX}-{owner}-{place}");
@@ -233,8 +235,8 @@ fn remove(owner: u32) {
         for pid in pids.unwrap_or_default().lines() {
             Command::new("kill").args(["-KILL", pid]).output().ok();
         }
-        // Before the namespace, with which it would go too, but a while later: the next run of this process has the same
-        // names.
+        // Delete the link first. Deleting the namespace would remove it too, but only after a delay, and this process's
+        // next run reuses the names.
         for words in [
             ["link", "del", &outside_of(owner, place)],
             ["netns", "del", &namespace],

@@ -1,4 +1,4 @@
-//! What the sources read: `SOURCE:NUMBER`, a line each, ascending from 0, written while things break.
+//! Generates the sources' input while faults are injected: one `SOURCE:NUMBER` per line, counting up from 0.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -10,11 +10,11 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
-/// Lines are written at this pace, as many at once as the rate asks for.
+/// The interval between writes. Each write has as many lines as the rate requires.
 const PACE: Duration = Duration::from_millis(100);
 const PACES_PER_SECOND: u32 = 10;
 
-/// Dropping it ends the writing.
+/// Stops writing when dropped.
 #[derive(Debug)]
 pub struct Numbers {
     source: String,
@@ -23,10 +23,10 @@ pub struct Numbers {
 }
 
 impl Numbers {
-    /// Appends so many lines a second to the file.
+    /// Starts appending `rate` lines per second to the file.
     ///
     /// # Errors
-    /// When the file cannot be made.
+    /// If the file cannot be created.
     pub fn write(source: &str, file: &Path, rate: u32) -> io::Result<Self> {
         let file = OpenOptions::new().create(true).append(true).open(file)?;
         let written = Arc::new(AtomicU64::new(0));
@@ -43,15 +43,15 @@ impl Numbers {
         &self.source
     }
 
-    /// How many there are so far.
+    /// The number of lines written so far.
     pub fn written(&self) -> u64 {
         self.written.load(Ordering::Acquire)
     }
 
-    /// Writes no more, and says how many there are.
+    /// Stops writing and returns the number of lines written.
     ///
     /// # Errors
-    /// When the file could not be written.
+    /// If the file could not be written.
     pub async fn stop(&mut self) -> io::Result<u64> {
         self.writer.abort_all();
         while let Some(ended) = self.writer.join_next().await {

@@ -1,5 +1,5 @@
-//! What must hold after a run, whatever was broken in it. Each of these is a function of what was seen; it returns what is
-//! wrong with it, in words.
+//! The invariants that must hold after a run, regardless of its faults. Each check takes the observations and returns
+//! descriptions of the violations.
 
 pub mod delivered;
 pub mod overlaps;

@@ -37,10 +37,10 @@ pub struct OutageReport {
 }
 
 impl Outage<'_> {
-    /// Even seeds kill the nodes, odd ones stop them.
+    /// Runs the outage. Even seeds kill the nodes, and odd seeds stop them.
     ///
     /// # Errors
-    /// When the numbers do not flow before the outage, or a node cannot be stopped or started.
+    /// If no records flow before the outage, or a node cannot be stopped or started.
     pub async fn run(&self, seed: u64, numbers: &[Numbers]) -> Result<OutageReport, RunError> {
         let first_lines = numbers.iter().map(|source| (source.source().to_owned(), 1));
         self.work.wait_for_all(&first_lines.collect()).await?;

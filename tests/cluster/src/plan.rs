@@ -1,5 +1,5 @@
-//! What happens in a run: a function of its seed. The order of what the processes do is not, so a seed repeats the faults
-//! and the load, and most often what came of them.
+//! The plan of a run, derived from its seed. Process scheduling is not deterministic, so a seed reproduces the faults
+//! and the load, and usually but not always the outcome.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,28 +11,28 @@ use rand::{Rng, SeedableRng as _};
 pub const NODES: usize = 3;
 pub const WORKERS: usize = 3;
 
-/// Between the beginnings of two faults, on average.
+/// The mean time between the starts of two faults.
 const MEAN_PAUSE_MS: u64 = 2_200;
-/// The first fault finds everything at work.
+/// The delay before the first fault, so that everything is running by then.
 const CALM_MS: u64 = 1_500;
-/// The longest fault; leases, elections and sessions of groups run out in it.
+/// The longest fault duration. Leases, election timeouts and consumer group sessions expire within it.
 const LONGEST_MS: u64 = 9_000;
 const SHORTEST_MS: u64 = 200;
-/// How often a fault is drawn again when the first ones cannot be where another one is.
+/// The number of attempts to draw a fault that does not conflict with another one.
 const DRAWS: usize = 8;
 const KBITS: [u32; 3] = [128, 512, 2_000];
 const PERCENTS: [u32; 3] = [5, 20, 50];
-/// Back and forth, from what a time server corrects to what a dead battery does.
+/// Clock jumps in both directions, ranging from an NTP correction to a dead clock battery.
 const JUMPS_S: [i64; 6] = [-7_200, -30, -2, 2, 30, 864_000];
 
-/// What the sources of a run promise; it is a setting of the workers, so the sources of a run have it in common.
+/// The delivery guarantee of the sources. It is a worker setting, so all sources in a run share it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delivery {
     AtLeastOnce,
     ExactlyOnce,
 }
 
-/// A process and its network namespace. Numbers begin with 0.
+/// A process and its network namespace. Indexes start at 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Place {
     Node(usize),
@@ -48,33 +48,33 @@ pub enum Fault {
     Stop(Place),
     /// SIGSTOP, and SIGCONT when it is over.
     Freeze(Place),
-    /// Nothing of the one reaches the other.
+    /// Drops all packets in one direction.
     CutOneWay {
         from: Place,
         to: Place,
     },
     Cut(Place, Place),
-    /// From all others, both ways.
+    /// Cuts the process off from all others, in both directions.
     Isolate(Place),
-    /// This node and this worker from all other nodes and workers, both ways: a group of two, and one of the others. Both
+    /// Partitions this node and this worker from all other nodes and workers, in both directions. Both sides can still
     /// reach the broker.
     Split {
         node: usize,
         worker: usize,
     },
-    /// What it sends goes out slowly; what does not fit is lost.
+    /// Limits the rate of outgoing traffic, dropping packets that overflow the queue.
     Slow {
         place: Place,
         kbit: u32,
     },
-    /// Of what is sent to it, some is lost.
+    /// Drops a percentage of incoming packets.
     Lossy {
         place: Place,
         percent: u32,
     },
-    /// No byte is free where this node keeps its log.
+    /// Fills the disk that holds this node's Raft log.
     FullDisk(usize),
-    /// The wall clock of one process; it stays as it is.
+    /// Shifts the wall clock of one process. The shift is not undone.
     Jump {
         place: Place,
         seconds: i64,
@@ -93,14 +93,14 @@ pub struct Plan {
     pub seed: u64,
     pub faulty: Duration,
     pub delivery: Delivery,
-    /// Of each topic.
+    /// The number of partitions of each topic.
     pub partitions: u32,
-    /// Lines a second that each source gets.
+    /// The lines per second that each source receives.
     pub rates: Vec<u32>,
     pub faults: Vec<Timed>,
 }
 
-/// Two faults that need the same one of these do not overlap.
+/// A resource that a fault affects. Two faults on the same resource never overlap.
 #[derive(Debug, PartialEq, Eq)]
 enum Resource {
     Process(Place),
@@ -128,13 +128,13 @@ impl Plan {
         }
     }
 
-    /// Whether anything ever sets the clock of this process; only then it runs with one that can be set.
+    /// Whether any fault shifts the clock of this process. Only then does it run with an adjustable clock.
     pub fn sets_clock_of(&self, place: Place) -> bool {
         let sets = |timed: &Timed| matches!(timed.fault, Fault::Jump { place: of, .. } if of == place);
         self.faults.iter().any(sets)
     }
 
-    /// Whether the disk of this node is ever full; only then it has one of its own.
+    /// Whether any fault fills the disk of this node. Only then does it get a dedicated disk.
     pub fn fills_disk_of(&self, node: usize) -> bool {
         self.faults
             .iter()
@@ -146,7 +146,7 @@ fn faults(rng: &mut StdRng, end: u64) -> Vec<Timed> {
     let mut faults: Vec<Timed> = Vec::new();
     let mut at = CALM_MS;
     while at < end {
-        // Short ones are as likely as long ones, by the factor.
+        // Each power of two is equally likely, so short faults are as common as long ones.
         let lasts = LONGEST_MS >> rng.random_range(0..6);
         let lasts = rng.random_range(SHORTEST_MS.min(lasts)..=lasts).min(end - at);
         let drawn = (0..DRAWS).map(|_| Timed {
@@ -257,7 +257,7 @@ impl Fault {
         }
     }
 
-    /// What it cuts: nothing of the first reaches the second.
+    /// The links that this fault cuts, as (from, to) pairs.
     pub fn links(self) -> Vec<(Place, Place)> {
         match self {
             Self::CutOneWay { from, to } => vec![(from, to)],

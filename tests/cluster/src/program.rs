@@ -1,4 +1,4 @@
-//! One of our own processes: how it is started, broken and started again. Its log goes on in one file.
+//! A Towpath process that can be started, disrupted and restarted. All of its runs log to one file.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,15 +11,15 @@ use towpath_testkit::process::ProcessError;
 use crate::plan::Place;
 use crate::watch::Watch;
 
-/// SIGTERM has to be enough: both planes have deadlines of their own below this.
+/// SIGTERM must stop a process within this time. Nodes and workers have shorter shutdown deadlines of their own.
 const STOP_DEADLINE: Duration = Duration::from_secs(40);
-/// How long an answer of libfaketime is used again, in seconds: asking the file each time would be slow.
+/// How long libfaketime caches the clock offset, in seconds. Reading the file on every call would be slow.
 const CLOCK_CACHE_S: &str = "1";
 
-/// What a node says that ends because its store does.
+/// The error that a node logs when it exits because its store has stopped.
 const STORE_STOPPED: &str = "the store of the cluster state has stopped";
 
-/// A process could not be broken as planned.
+/// A process could not be disrupted as planned.
 #[derive(Debug, thiserror::Error)]
 pub enum ProgramError {
     #[error(transparent)]
@@ -32,16 +32,16 @@ pub enum ProgramError {
     },
 }
 
-/// What runs, and where.
+/// The program to run, and where to run it.
 #[derive(Debug)]
 pub struct Spec {
     pub place: Place,
-    /// The words of the command that enters its namespace.
+    /// The command prefix that enters the program's namespace.
     pub enter: Vec<String>,
     pub binary: PathBuf,
     pub arguments: Vec<String>,
     pub log: PathBuf,
-    /// The file that says by how much its clock is wrong, and the libraries that make it so.
+    /// The file that holds the clock offset, and the libraries that apply it.
     pub clock: Option<(PathBuf, String)>,
 }
 
@@ -49,12 +49,12 @@ pub struct Spec {
 pub struct Program {
     spec: Spec,
     process: Option<Process>,
-    /// Whether something was done to it that it need not survive.
+    /// Whether the process has suffered a fault that it is not required to survive.
     may_end: bool,
     watch: Arc<Watch>,
 }
 
-/// A process that has ended by itself.
+/// A process exit that the harness did not cause.
 #[derive(Debug)]
 pub struct EndedByItself {
     pub how: String,
@@ -109,7 +109,7 @@ impl Program {
     }
 
     /// # Errors
-    /// As all that follow: when the process is not there.
+    /// If the process does not exist. The same applies to the methods below.
     pub fn kill(&mut self) -> Result<(), ProgramError> {
         if let Some(mut process) = self.process.take() {
             process.kill()?;
@@ -149,16 +149,16 @@ impl Program {
         }
     }
 
-    /// It may end by itself if it says why, also a while later: a node stops when its disk is full, and drains before. One
-    /// that goes on has to go on right.
+    /// Allows the process to exit, possibly after a delay, provided that it logs the reason: a node whose disk is full
+    /// drains and then stops. If it keeps running, it must behave correctly.
     pub fn may_end(&mut self) {
         self.may_end = true;
     }
 
-    /// How it ended, if it did by itself.
+    /// Reaps the process if it has exited on its own, and describes the exit.
     ///
     /// # Errors
-    /// When the process is not there.
+    /// If the process does not exist.
     pub fn has_ended(&mut self) -> Result<Option<EndedByItself>, ProgramError> {
         let Some(process) = &mut self.process else {
             return Ok(None);
@@ -178,7 +178,7 @@ impl Program {
     }
 }
 
-/// In one step, since it is read at any time.
+/// Replaces the file atomically, because the process may read it at any time.
 fn set_clock(file: &Path, seconds: i64) -> Result<(), ProgramError> {
     let new = file.with_extension("new");
     std::fs::write(&new, format!("{seconds:+}\n"))

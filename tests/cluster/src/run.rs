@@ -1,4 +1,4 @@
-//! One run: set up, break for a while, heal, and judge.
+//! One run: set up the cluster, inject faults, let it recover, and check the invariants.
 
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
@@ -23,10 +23,10 @@ use crate::shell::ShellError;
 use crate::watch::Watch;
 use crate::work::Work;
 
-/// How often the logs are read: so exactly it is known when a unit ran.
+/// How often the logs are read, which is the precision with which unit start and end times are known.
 const LOOK: Duration = Duration::from_millis(25);
 
-/// The run could not be made. What a run finds wrong is in its report.
+/// The run could not be executed. Violations that a run finds are in its report instead.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     #[error("the cluster could not be set up")]
@@ -41,7 +41,7 @@ pub enum RunError {
     Topics(#[from] ShellError),
 }
 
-/// What was seen.
+/// The results of a run.
 #[derive(Debug, Default)]
 pub struct Report {
     pub violations: Vec<String>,
@@ -68,10 +68,10 @@ struct Run<'a> {
     report: Report,
 }
 
-/// Makes the run that this plan describes; its logs stay in the folder.
+/// Executes the run that `plan` describes, leaving its logs in `folder`.
 ///
 /// # Errors
-/// When it could not be made.
+/// If the run could not be executed.
 pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, RunError> {
     let journal = Arc::new(Journal::create(&folder.join("events.log"))?);
     let watch = Arc::new(Watch::new(Arc::clone(&journal)));
@@ -117,7 +117,7 @@ async fn keep_looking(watch: Arc<Watch>) {
 }
 
 impl Run<'_> {
-    /// Everybody works while the faults happen.
+    /// Injects the faults while records and API requests keep flowing.
     async fn break_things(&mut self) -> Result<Written, RunError> {
         self.journal.note("everything runs");
         let stop = CancellationToken::new();
@@ -164,8 +164,8 @@ impl Run<'_> {
         self.users.read_all().await;
     }
 
-    /// Something was waited for in vain. If Kafka has left transactions hanging, which nobody else can end, they are aborted
-    /// and it is waited once more.
+    /// Handles a timeout. If Kafka has left transactions hanging, which nothing else can end, aborts them and waits
+    /// once more.
     async fn unless_hanging(
         &mut self,
         error: TimedOut,
@@ -184,7 +184,7 @@ impl Run<'_> {
         self.report.violations.extend(verdict.err());
     }
 
-    /// Returns how many there were.
+    /// Aborts the hanging transactions and returns how many there were.
     async fn abort_hanging(&self) -> Result<usize, ShellError> {
         let partitions = self.work.partitions(self.plan);
         let broker = self.cluster.broker.lock().await;
@@ -217,7 +217,7 @@ impl Run<'_> {
         );
         self.report.repeats = delivered::repeats(&lines);
         for (sink, lines) in self.work.arrived() {
-            // Also of exactly-once sources: sinks of files deliver at least once.
+            // File sinks deliver at least once, even when the sources are exactly-once.
             let wrong = delivered::check(Delivery::AtLeastOnce, partitions, written, &lines);
             found.extend(wrong.into_iter().map(|wrong| format!("in {sink}: {wrong}")));
         }
@@ -230,7 +230,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Deletes everything: what runs after that should not.
+    /// Deletes all connectors and checks that nothing is left running.
     async fn clean_up(&mut self) {
         if let Err(error) = settled::delete_all(self.users.api(), &self.watch).await {
             self.report.violations.push(error.to_string());

@@ -1,5 +1,5 @@
-//! Whether everything is as it is wanted, without anybody's help: each connector and task in the state that its target asks
-//! for, on the one worker that the API names and nowhere else.
+//! Checks that the cluster converges without intervention: each connector and task is in its target state, and runs
+//! only on the worker that the API reports.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use crate::plan::{Place, WORKERS};
 use crate::shell::ShellError;
 use crate::watch::Watch;
 
-/// Time for everything to run again: groups and transactions of members that were killed have to run out.
+/// The time allowed for recovery. The group sessions and transactions of killed members must expire first.
 const SETTLE: Duration = Duration::from_secs(60);
-/// Time for everything to be gone.
+/// The time allowed for deleted connectors to disappear.
 const GONE: Duration = Duration::from_secs(60);
 
 /// Units, each with the worker it is on.
 type Units = BTreeSet<(String, Place)>;
 
-/// Waits until all is as it is wanted, as every node sees it.
+/// Waits until every node reports that all units are in their target states.
 ///
 /// # Errors
-/// When that takes too long: what is not.
+/// On timeout, with a description of what has not converged.
 pub async fn wait(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
     let look = || async {
         for node in &api.grpc {
@@ -37,10 +37,10 @@ pub async fn wait(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
     wait_until("everything to run as it is wanted", SETTLE, look).await
 }
 
-/// Deletes everything and waits until nothing runs.
+/// Deletes all connectors and waits until nothing is running.
 ///
 /// # Errors
-/// When that takes too long: what is still there.
+/// On timeout, with a description of what remains.
 pub async fn delete_all(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
     let node: &Grpc = &api.grpc[0];
     let look = || async {
@@ -64,10 +64,10 @@ pub async fn delete_all(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
     wait_until("nothing to run", GONE, look).await
 }
 
-/// Waits until no consumer group of a connector has a member.
+/// Waits until no connector's consumer group has a member.
 ///
 /// # Errors
-/// When that takes too long: the groups that have.
+/// On timeout, with the groups that still have members.
 pub async fn wait_for_empty_groups(broker: &Broker) -> Result<(), TimedOut> {
     let look = || async {
         let groups = broker.tool(&["ConsumerGroupCommand", "--list", "--state"]).await;
@@ -81,7 +81,7 @@ pub async fn wait_for_empty_groups(broker: &Broker) -> Result<(), TimedOut> {
     wait_until("the groups of deleted sinks to be empty", GONE, look).await
 }
 
-/// Of Kafka's list of groups, the lines of groups of connectors that are not empty.
+/// Filters Kafka's group list down to the connector groups that are not empty.
 fn members(groups: &str) -> String {
     let of_connectors = groups.lines().filter(|line| line.starts_with("connect-"));
     let with_members = of_connectors.filter(|line| !line.contains("Empty") && !line.contains("Dead"));
@@ -90,7 +90,8 @@ fn members(groups: &str) -> String {
 
 fn is_settled(connectors: &[v1::ListedConnector], running: &Units) -> Result<(), String> {
     let mut wanted = Units::new();
-    // An instance may be there while its connector is stopped. What is paused logs that it runs when it is resumed.
+    // Units that may or may not be running: the instance of a stopped connector, and paused units, which may not log
+    // their start until they are resumed.
     let mut allowed = Units::new();
     for listed in connectors {
         let name = &listed.name;
@@ -109,7 +110,7 @@ fn is_settled(connectors: &[v1::ListedConnector], running: &Units) -> Result<(),
         let is_paused = target == v1::TargetState::Paused;
         let found = if is_paused { &mut allowed } else { &mut wanted };
         found.insert(instance);
-        // One that was stopped and is paused now gets its tasks when it is resumed, as in Kafka Connect.
+        // A connector that went from stopped to paused gets its tasks only when it is resumed, as in Kafka Connect.
         if status.tasks.is_empty() && !is_paused {
             return Err(format!("{name} has no task"));
         }
@@ -135,7 +136,7 @@ fn is_settled(connectors: &[v1::ListedConnector], running: &Units) -> Result<(),
     }
 }
 
-/// Where the unit is, if it is in the state that is wanted.
+/// Returns the unit's location, or an error if it is not in its target state.
 fn unit(
     name: &str,
     status: Option<&v1::UnitStatus>,
@@ -245,7 +246,7 @@ mod tests {
     fn only_a_paused_connector_may_have_no_task_and_an_instance() {
         let paused = listed(v1::TargetState::Paused, v1::UnitState::Paused, &[]);
         assert_eq!(is_settled(&[paused], &on(&[("a", 0)])), Ok(()));
-        // It moved when it was paused, so it has never run where it is.
+        // The connector moved while paused, so it has never run on its current worker.
         let moved = listed(
             v1::TargetState::Paused,
             v1::UnitState::Paused,

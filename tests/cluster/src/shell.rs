@@ -1,4 +1,4 @@
-//! Commands of the system that are run to their end.
+//! Runs system commands to completion.
 
 use std::ffi::OsStr;
 use std::fmt;
@@ -18,10 +18,10 @@ pub enum ShellError {
     Refused { command: String, complaint: String },
 }
 
-/// Runs it and returns what it printed to standard output.
+/// Runs a command and returns its standard output.
 ///
 /// # Errors
-/// When it cannot be started or ends with another code than 0.
+/// If it cannot be started or exits with a non-zero status.
 pub async fn run<A>(program: &str, arguments: &[A]) -> Result<String, ShellError>
 where
     A: AsRef<OsStr> + fmt::Debug,
@@ -32,7 +32,7 @@ where
 }
 
 /// # Errors
-/// When it cannot be started or ends with another code than 0.
+/// If the command cannot be started or exits with a non-zero status.
 pub async fn output_of(mut command: Command) -> Result<String, ShellError> {
     command.kill_on_drop(true);
     let shown = || {

@@ -1,5 +1,5 @@
-//! When which unit ran on which worker, as the workers' logs say it while they are written. The time is that of this
-//! process: the clocks of the workers are among what a run breaks.
+//! Follows the workers' logs to track which unit ran on which worker, and when. Times come from this process's clock,
+//! because faults shift the workers' clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -18,11 +18,11 @@ pub struct UnitRun {
     pub epoch: String,
     pub place: Place,
     pub from: Duration,
-    /// `None` while it runs.
+    /// `None` while the unit is running.
     pub to: Option<Duration>,
 }
 
-/// A process was stopped from then on; `to` is when it went on, or never did.
+/// A period during which a process was frozen. `to` is `None` if it has not been resumed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frozen {
     pub place: Place,
@@ -30,14 +30,14 @@ pub struct Frozen {
     pub to: Option<Duration>,
 }
 
-/// What a line of a log says.
+/// An event parsed from a log line.
 #[derive(Debug, PartialEq, Eq)]
 enum Said<'a> {
     Began {
         unit: &'a str,
         epoch: &'a str,
     },
-    /// The task or connector has done its last.
+    /// The task or connector has stopped working.
     Ended {
         unit: &'a str,
         epoch: &'a str,
@@ -49,7 +49,7 @@ enum Said<'a> {
 struct Tail {
     file: PathBuf,
     read: u64,
-    /// The begin of a line whose end is not written yet.
+    /// A partial line whose end has not been written yet.
     rest: String,
 }
 
@@ -85,7 +85,7 @@ impl Watch {
         self.lock().tails.insert(place, tail);
     }
 
-    /// Reads what was written since the last look.
+    /// Reads the log lines written since the last call.
     pub fn look(&self) {
         let mut seen = self.lock();
         let places: Vec<Place> = seen.tails.keys().copied().collect();
@@ -94,7 +94,7 @@ impl Watch {
         }
     }
 
-    /// The process is gone, and everything that ran in it.
+    /// Records that the process has exited, which ends all of its units.
     pub fn ended(&self, place: Place) {
         let now = self.journal.now();
         let mut seen = self.lock();
@@ -129,12 +129,12 @@ impl Watch {
         self.lock().frozen.clone()
     }
 
-    /// Lines that say that something panicked.
+    /// The log lines that report a panic.
     pub fn panics(&self) -> Vec<String> {
         self.lock().panics.clone()
     }
 
-    /// What runs now, and where.
+    /// The units that are running now, with their workers.
     pub fn running(&self) -> BTreeSet<(String, Place)> {
         let seen = self.lock();
         let running = seen.runs.iter().filter(|run| run.to.is_none());
@@ -158,7 +158,7 @@ impl Seen {
 
     fn hear(&mut self, place: Place, line: &str, now: Duration) {
         match Said::in_line(line) {
-            // A task that starts over by itself says so again.
+            // A task that restarts itself logs its start again.
             Some(Said::Began { unit, epoch }) if self.open(place, unit, epoch).is_none() => {
                 self.runs.push(UnitRun {
                     unit: unit.to_owned(),
@@ -187,7 +187,8 @@ impl Seen {
 }
 
 impl Tail {
-    /// Nothing when the file cannot be read: it is there from the first line on.
+    /// Returns the new complete lines, or none if the file cannot be read. The file exists only once the first line is
+    /// written.
     fn new_lines(&mut self) -> Vec<String> {
         let mut new = Vec::new();
         let read = File::open(&self.file).and_then(|mut file| {
@@ -224,7 +225,7 @@ impl<'a> Said<'a> {
     }
 }
 
-/// `unit{unit=a-0 epoch=3}: …` or `… unit=a-0 epoch=3`.
+/// Extracts a field from `unit{unit=a-0 epoch=3}: …` or `… unit=a-0 epoch=3`.
 fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
     let (_, rest) = line.split_once(key)?;
     rest.split([' ', '}']).next()

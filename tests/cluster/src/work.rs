@@ -1,5 +1,4 @@
-//! What the cluster has to do during a run: sources of numbers, sinks of what they wrote, and connectors for the users of the
-//! API.
+//! The workload of a run: sources of numbers, sinks that read the sources' topics, and connectors for the API clients.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,17 +17,17 @@ use crate::oracles::delivered::{Line, Written, missing};
 use crate::plan::{Delivery, Plan};
 use crate::shell::ShellError;
 
-/// How long a request of the set-up is tried.
+/// How long a setup request is retried.
 const READY: Duration = Duration::from_secs(60);
-/// How long numbers may be on their way once everything runs again.
+/// How long numbers may take to arrive after the cluster has recovered.
 const ARRIVAL: Duration = Duration::from_secs(90);
-/// A consumer that gets nothing for so long has all there is.
+/// A consumer that receives nothing for this long is assumed to have read everything.
 const IDLE_MS: &str = "4000";
 const TOPICS: &str = "numbers-[0-9]+";
-/// Sinks, each of all topics.
+/// The number of sinks. Each reads all topics.
 const SINKS: usize = 2;
 
-/// The connectors of the numbers, and where they come out.
+/// The input files of the sources and the output files of the sinks.
 #[derive(Debug)]
 pub struct Work {
     inputs: BTreeMap<String, PathBuf>,
@@ -77,7 +76,7 @@ impl Work {
         topics.map(|(index, topic)| (format!("source-{index}-0"), topic.as_str()))
     }
 
-    /// All that transactions of the run are about.
+    /// All partitions that the run's transactions write to.
     pub fn partitions(&self, plan: &Plan) -> Vec<(String, u32)> {
         if plan.delivery == Delivery::AtLeastOnce {
             return Vec::new();
@@ -99,10 +98,10 @@ impl Work {
             .collect()
     }
 
-    /// Waits until every number has come out of every sink.
+    /// Waits until every sink has written every number.
     ///
     /// # Errors
-    /// When that takes too long: what is missing.
+    /// On timeout, with the missing numbers.
     pub async fn wait_for_all(&self, written: &Written) -> Result<(), TimedOut> {
         let complete = || async {
             let not_there = self.outputs.iter().flat_map(|output| {
@@ -117,7 +116,7 @@ impl Work {
         wait_until("all numbers to come out of all sinks", ARRIVAL, complete).await
     }
 
-    /// What has come out of each sink, by its name, and lines that are no lines.
+    /// Returns each sink's output file name and lines, including malformed lines.
     pub fn arrived(&self) -> Vec<(String, Vec<Line>)> {
         let outputs = self.outputs.iter();
         outputs
@@ -125,11 +124,11 @@ impl Work {
             .collect()
     }
 
-    /// What readers of committed records see in the topics. On a busy machine the consumer can be idle for want of time, so
-    /// it is run again while it has missed something.
+    /// Reads the topics with `read_committed`. On a busy machine the consumer can hit its idle timeout early, so it is
+    /// rerun while numbers are missing.
     ///
     /// # Errors
-    /// When Kafka's consumer does not succeed.
+    /// If Kafka's console consumer fails.
     pub async fn in_topics(&self, broker: &Broker, written: &Written) -> Result<Vec<Line>, ShellError> {
         let deadline = Instant::now() + ARRIVAL;
         loop {
@@ -163,7 +162,7 @@ fn lines_of_file(file: &Path) -> Vec<Line> {
     text.lines().map(line).collect()
 }
 
-/// A line that is none belongs to no source, which is found to be wrong.
+/// Parses a line. A malformed line is attributed to an unknown source, which the checks report as a violation.
 fn line(text: &str) -> Line {
     Line::parse(text).unwrap_or_else(|| Line {
         partition: 0,

@@ -1,1 +1,1 @@
-//! The end-to-end tests are in `tests/e2e`: one binary over the real processes and real servers.
+//! The end-to-end tests are in `tests/e2e`: one test binary that runs real Towpath processes against real servers.

@@ -1,4 +1,4 @@
-//! What planning costs, as the number of tasks grows. Pure: a state in memory, nothing else.
+//! Measures planning time as the number of tasks grows, using only an in-memory cluster state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use crate::Outcome;
 const WORKERS: usize = 200;
 const TASKS_EACH: usize = 5;
 const CONNECTORS: [usize; 4] = [200, 1_000, 2_000, 10_000];
-/// The median counts.
+/// The number of runs. The median is reported.
 const RUNS: usize = 5;
 
-/// One situation of one cluster.
+/// The planning time for one cluster size in one situation.
 #[derive(Clone, Debug)]
 pub(crate) struct Planned {
     pub(crate) connectors: usize,
     pub(crate) tasks: usize,
     pub(crate) workers: usize,
     pub(crate) situation: &'static str,
-    /// The median.
+    /// The median over all runs.
     pub(crate) took: Duration,
 }
 
@@ -68,7 +68,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Connectors without tasks that nobody runs yet.
+    /// Builds a cluster whose connectors are unassigned and have no tasks yet.
     fn new(connectors: usize) -> Result<Self, Refusal> {
         let config = [("connector.class", CLASS), ("topic", "simulated")];
         let mut cluster = Self {
@@ -129,7 +129,7 @@ impl Cluster {
         })
     }
 
-    /// Each connector instance says its tasks.
+    /// Submits task configurations on behalf of each connector instance.
     fn make_tasks(&mut self) -> Result<(), Refusal> {
         let names: Vec<ConnectorName> = self.state.list().cloned().collect();
         for name in names {

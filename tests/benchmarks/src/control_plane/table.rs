@@ -1,4 +1,4 @@
-//! Two tables, or one JSON object a line.
+//! Prints the results as two tables, or as one JSON object per line.
 #![expect(clippy::print_stdout, reason = "the printer of the benchmarks")]
 
 use std::time::Duration;
@@ -93,7 +93,7 @@ fn plan_line(planned: &Planned) -> PlanLine {
     }
 }
 
-/// In milliseconds, of ascending latencies.
+/// Returns a percentile of sorted `latencies`, in milliseconds.
 fn quantile(latencies: &[Duration], percent: usize) -> f64 {
     let at = (latencies.len() * percent / 100).min(latencies.len().saturating_sub(1));
     latencies.get(at).copied().map_or(f64::NAN, millis)

@@ -1,5 +1,6 @@
-//! A worker that runs nothing: it holds a session, accepts whatever it is assigned, reports it as running, and commits
-//! offsets when it is told to. One task follows the control plane, one sends heartbeats; both end with the worker.
+//! A simulated worker. It holds a session, accepts every assignment, reports its units as running, and commits offsets
+//! on request. One Tokio task handles control plane messages and another sends heartbeats; both stop when the worker is
+//! dropped.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -30,17 +31,17 @@ pub(crate) struct Worker {
     _tasks: JoinSet<()>,
 }
 
-/// What it was told to run, by epoch and target state. A std mutex: never held across an await.
+/// The assigned units with their epochs and target states. A std mutex: never held across an await.
 #[derive(Default)]
 struct Running(Mutex<BTreeMap<UnitName, Run>>);
 
-/// The connector and the task's number, none for the connector itself.
+/// The connector name and the task ID, which is `None` for the connector instance.
 type UnitName = (String, Option<u32>);
 /// The epoch and the target state.
 type Run = (u64, i32);
 
 impl Worker {
-    /// At a node that leads; `None` if this one does not.
+    /// Registers with the node at `endpoint`. Returns `None` if that node is not the leader.
     pub(crate) async fn register(endpoint: &str, number: usize) -> Outcome<Option<Self>> {
         let Ok(client) = WorkerSessionsClient::connect(endpoint.to_owned()).await else {
             return Ok(None);
@@ -73,12 +74,12 @@ impl Worker {
         }))
     }
 
-    /// How many tasks it runs.
     pub(crate) fn task_count(&self) -> usize {
         self.running.tasks().len()
     }
 
-    /// One offset of each of its tasks in one batch, as a worker does at each flush; returns when it is acknowledged.
+    /// Commits one offset per task in a single batch, as a real worker does on each flush, and waits for the
+    /// acknowledgement.
     pub(crate) async fn commit(&mut self) -> Outcome<()> {
         self.commits += 1;
         let offset = self.commits;
@@ -128,7 +129,7 @@ impl Running {
             .collect()
     }
 
-    /// The units that start anew or have another target state.
+    /// Stores the new assignment and returns the units that are new, restarted or have a different target state.
     fn take_up(&self, wanted: Vec<v1::DesiredUnit>) -> Vec<v1::DesiredUnit> {
         let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = std::mem::take(&mut *running);
@@ -213,7 +214,7 @@ async fn follow(
     }
 }
 
-/// Everything that is new runs at once, and everything that is to go is gone.
+/// Builds the replies to an assignment: new units start immediately, and released units end immediately.
 fn obey(assignment: v1::Assignment, running: &Running) -> Vec<Said> {
     let news = running.take_up(assignment.units);
     let ended = assignment.releases.into_iter().map(|release| v1::UnitReport {
@@ -249,7 +250,7 @@ fn report(desired: &v1::DesiredUnit) -> v1::UnitReport {
     }
 }
 
-/// As many tasks as the connector may have.
+/// Generates `tasks.max` task configurations.
 fn task_configs(desired: &v1::DesiredUnit) -> v1::TaskConfigs {
     let config = desired.connector_config.clone().unwrap_or_default();
     let most = config.entries.iter().find(|entry| entry.key == "tasks.max");
@@ -264,7 +265,7 @@ fn task_configs(desired: &v1::DesiredUnit) -> v1::TaskConfigs {
     }
 }
 
-/// Every configuration is valid.
+/// Answers a validation request. Every configuration is reported as valid.
 fn answer(request: &v1::WorkerRequest) -> Said {
     let valid = v1::ValidationAnswer {
         config_infos_json: format!(r#"{{"name":"{CLASS}","error_count":0,"groups":[],"configs":[]}}"#),

@@ -1,4 +1,4 @@
-//! Writes in closed loops: each client sends its next one when the one before is acknowledged.
+//! Measures writes in a closed loop: each client sends its next write once the previous one is acknowledged.
 
 use std::time::{Duration, Instant};
 
@@ -12,17 +12,17 @@ use super::worker::{CLASS, Worker};
 use crate::Outcome;
 use crate::group::Group;
 
-/// Of one measurement.
+/// The duration of one measurement.
 const DURATION: Duration = Duration::from_secs(5);
-/// Before it is measured.
+/// The warm-up before each measurement.
 const WARM_UP: Duration = Duration::from_secs(1);
-/// One for the latency, many for the throughput.
+/// One client measures latency; many measure throughput.
 const CLIENTS: [usize; 2] = [1, 32];
 const WORKERS: usize = 32;
 const TASKS_A_WORKER: usize = 10;
 const READY: Duration = Duration::from_secs(60);
 
-/// What is written.
+/// The kind of write that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Write {
     /// A worker commits the offsets of all of its tasks.
@@ -47,11 +47,11 @@ pub(crate) struct Figures {
     pub(crate) write: Write,
     pub(crate) clients: usize,
     pub(crate) seconds: f64,
-    /// Ascending.
+    /// Sorted in ascending order.
     pub(crate) latencies: Vec<Duration>,
 }
 
-/// Somebody who writes.
+/// A client that generates writes.
 enum Client {
     Worker(Box<Worker>),
     User {
@@ -105,7 +105,7 @@ pub(crate) async fn measure(count: usize) -> Outcome<Vec<Figures>> {
     Ok(figures)
 }
 
-/// All workers at the leader, whose address comes with them.
+/// Registers all workers with the leader. Returns the leader's address and the workers.
 async fn register(endpoints: &[String]) -> Outcome<(String, Vec<Worker>)> {
     let begun = Instant::now();
     let mut workers = Vec::new();
@@ -122,7 +122,7 @@ async fn register(endpoints: &[String]) -> Outcome<(String, Vec<Worker>)> {
         if begun.elapsed() > READY {
             break;
         }
-        // Nobody leads yet.
+        // No leader has been elected yet.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Err(format!("no node led within {READY:?}").into())
@@ -177,7 +177,7 @@ fn entry(key: &str, value: &str) -> v1::ConfigEntry {
     }
 }
 
-/// All clients at once; gives them back with how long it took and each latency.
+/// Runs all clients concurrently. Returns the clients, the measured duration in seconds, and all latencies.
 async fn write(clients: Vec<Client>) -> Outcome<(Vec<Client>, f64, Vec<Duration>)> {
     let mut loops = JoinSet::new();
     let begin = Instant::now() + WARM_UP;
@@ -201,7 +201,7 @@ async fn write(clients: Vec<Client>) -> Outcome<(Vec<Client>, f64, Vec<Duration>
     Ok((clients, DURATION.as_secs_f64(), latencies))
 }
 
-/// Those that are acknowledged in the time that is measured count.
+/// Writes in a loop. Only writes that are acknowledged within the measurement window are counted.
 async fn write_on(mut client: Client, begin: Instant) -> Outcome<(Client, Vec<Duration>)> {
     let mut latencies = Vec::new();
     loop {

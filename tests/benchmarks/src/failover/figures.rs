@@ -1,4 +1,4 @@
-//! What was measured in each trial, and the lines that come of it.
+//! Collects the measurements of each trial and prints a summary.
 
 use std::time::Duration;
 
@@ -7,17 +7,17 @@ use serde::Serialize;
 use crate::Outcome;
 use crate::report;
 
-/// What one system did in one case.
+/// The measurements of one system in one case.
 #[derive(Debug)]
 struct Series {
     case: &'static str,
     system: &'static str,
     times: Vec<Duration>,
-    /// What must not happen, counted over all trials: its name and how often it did.
+    /// Named counts of unwanted events, summed over all trials.
     faults: Vec<(&'static str, usize)>,
 }
 
-/// All of them, in the order in which they began.
+/// All series, in the order in which they were started.
 #[derive(Debug, Default)]
 pub(super) struct Figures {
     series: Vec<Series>,
@@ -39,7 +39,7 @@ impl Figures {
         self.series(case, system).times.push(time);
     }
 
-    /// Adds to the count of something that must not happen; to be called with 0 too, so that it is shown.
+    /// Adds `more` to the count of an unwanted event. Call it with 0 as well, so that the count is printed.
     pub(super) fn count(
         &mut self,
         (case, system): (&'static str, &'static str),

@@ -1,5 +1,5 @@
-//! Two workers of the Java runtime. `tests/services` knows how one is started; its command line is used for both, with
-//! other settings.
+//! Two workers of the Java runtime. Both reuse the command line of the worker that `tests/services` starts, with
+//! different settings.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,14 +14,14 @@ use crate::rest::Rest;
 
 const COUNT: usize = 2;
 const READY: Duration = Duration::from_secs(120);
-/// `scheduled.rebalance.max.delay.ms` is five minutes by default, after a session timeout.
+/// Covers a session timeout plus `scheduled.rebalance.max.delay.ms`, which defaults to five minutes.
 const PATIENCE: Duration = Duration::from_secs(420);
 
 struct Worker {
     port: u16,
     rest: Rest,
     properties: PathBuf,
-    /// `None` while it is down.
+    /// `None` while the worker is down.
     process: Option<Process>,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Java {
 }
 
 impl Java {
-    /// `delay`: what `scheduled.rebalance.max.delay.ms` is, if not the default.
+    /// Starts the workers. `delay` overrides `scheduled.rebalance.max.delay.ms`.
     pub(super) async fn start(
         services: &Services,
         folder: &Path,
@@ -68,7 +68,7 @@ impl Java {
     }
 }
 
-/// A group of its own, not that of the worker that was stopped.
+/// Adapts the settings so that the workers form a new group, separate from that of the stopped worker.
 fn own_settings(settings: &str, port: u16, delay: Option<Duration>) -> String {
     let kept = settings
         .lines()

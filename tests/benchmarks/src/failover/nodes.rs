@@ -1,4 +1,4 @@
-//! What becomes of the API, and of what runs, when a node of the control plane is killed.
+//! Measures the effect on the API and on running tasks when a control plane node is killed.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,20 +15,20 @@ use crate::Outcome;
 use crate::flow::{self, Flow};
 use crate::rest::Rest;
 
-/// The connector that is written to. It is stopped: no task of it starts.
+/// The connector that the API writes modify. It is stopped, so the writes start no tasks.
 const PROBE: &str = "probe";
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long records are watched, and requests go on, after a kill: elections and everything that follows are over by then.
+/// How long to keep observing records and sending requests after a kill. The election and its effects are over by then.
 const AFTERMATH: Duration = Duration::from_secs(5);
-/// Between two attempts of a client that was refused.
+/// The delay before a client retries a rejected request.
 const RETRY: Duration = Duration::from_millis(10);
-/// Clients of the steady stream, and the pause of each between two requests.
+/// The number of clients that send a steady stream of requests, and the pause between each client's requests.
 const CLIENTS: usize = 4;
 const REQUEST_PAUSE: Duration = Duration::from_millis(5);
-/// What a worker logs when a task begins.
+/// The line that a worker logs when a task starts.
 const TASK_STARTED: &str = "task started";
 
-/// One trial.
+/// Runs one trial of killing the leader.
 pub(super) async fn kill_leader(
     towpath: &mut Towpath,
     flow: &Flow,
@@ -79,7 +79,7 @@ fn others(rests: &[Rest], without: usize) -> Vec<Rest> {
     kept.map(|(_, rest)| rest.clone()).collect()
 }
 
-/// A connector for writes.
+/// Creates and stops the connector that the API writes modify.
 async fn put_probe(rest: &Rest) -> Outcome<()> {
     let (status, body) = rest.call(Method::PUT, &config_path(), Some(&config(0))).await?;
     if !status.is_success() {
@@ -99,7 +99,7 @@ fn config_path() -> String {
     format!("/connectors/{PROBE}/config")
 }
 
-/// A write of the most demanding kind: a worker has to validate it.
+/// A configuration to write. This is the most demanding kind of write, because a worker has to validate it.
 fn config(number: usize) -> Value {
     json!({
         "connector.class": "FileStreamSource", "tasks.max": "1", "topic": "probe",
@@ -107,7 +107,7 @@ fn config(number: usize) -> Value {
     })
 }
 
-/// Writes to one node after the other until one takes it; when, and at which attempt.
+/// Tries the nodes in turn until one accepts a write. Returns the time of success and the number of attempts.
 async fn first_write(rests: &[Rest], trial: usize) -> Outcome<(Instant, usize)> {
     let end = Instant::now() + PATIENCE;
     let mut seen = String::new();
@@ -125,18 +125,19 @@ async fn first_write(rests: &[Rest], trial: usize) -> Outcome<(Instant, usize)> 
     Err(format!("no write succeeded within {PATIENCE:?}; last answer {seen}").into())
 }
 
-/// What the clients of a steady stream have seen.
+/// Statistics of the steady stream of requests.
 #[derive(Debug, Default)]
 struct Stream {
     requests: AtomicUsize,
     failed: AtomicUsize,
-    /// Microseconds.
+    /// The highest latency, in microseconds.
     longest: AtomicUsize,
-    /// What the last failure was.
+    /// The most recent error.
     failure: Mutex<String>,
 }
 
-/// One trial. Clients are connected to the nodes that stay: what was sent to a process that died has failed for everybody.
+/// Runs one trial of killing a follower. Clients connect only to the surviving nodes, since requests to a dead process
+/// would fail in any system.
 pub(super) async fn kill_follower(
     towpath: &mut Towpath,
     (trial, figures): (usize, &mut Figures),
@@ -180,7 +181,7 @@ pub(super) async fn kill_follower(
     ))
 }
 
-/// Reads and writes in turn.
+/// Alternates between reads and writes.
 async fn request_steadily(rest: Rest, client: usize, stream: Arc<Stream>) {
     for number in 0.. {
         let begun = Instant::now();
@@ -196,7 +197,7 @@ async fn request_steadily(rest: Rest, client: usize, stream: Arc<Stream>) {
     }
 }
 
-/// Fails with what was answered.
+/// Sends one request. The error contains the response.
 async fn request(rest: &Rest, number: usize, client: usize) -> Result<(), String> {
     let (method, path, body) = if number.is_multiple_of(2) {
         (Method::GET, "/connectors?expand=status".to_owned(), None)

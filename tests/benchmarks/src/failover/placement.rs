@@ -1,4 +1,4 @@
-//! Where tasks run, as the API shows it.
+//! Task placement, as reported by the REST API.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,19 +9,19 @@ use crate::Outcome;
 use crate::flow::{Flow, Kind, Stream};
 use crate::rest::Rest;
 
-/// How often the API is asked.
+/// How often the API is polled.
 const LOOK: Duration = Duration::from_millis(100);
-/// So long nothing may change before a cluster counts as settled: tasks that move do it one after another.
+/// How long the placement must stay unchanged to count as settled. Tasks move one after another.
 const CALM: Duration = Duration::from_secs(2);
 
-/// The worker of each RUNNING task, by the name of its connector; each has one.
+/// The worker of each RUNNING task, by connector name. Each connector has one task.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Placement {
     workers: BTreeMap<String, String>,
 }
 
 impl Placement {
-    /// `None` if the API did not answer.
+    /// Fetches the current placement. Returns `None` if the API did not respond.
     pub(super) async fn look(rest: &Rest) -> Option<Self> {
         let all = rest.get("/connectors?expand=status").await?;
         let running = all.as_object()?.iter().filter_map(|(name, entry)| {
@@ -38,13 +38,14 @@ impl Placement {
         self.workers.values().any(|id| id == worker)
     }
 
-    /// The streams whose task a worker has.
+    /// The streams whose task runs on `worker`.
     pub(super) fn streams_of(&self, worker: &str, flow: &Flow) -> Vec<Stream> {
         let is_there = |stream: &&Stream| self.workers.get(&stream.connector).is_some_and(|id| id == worker);
         flow.streams.iter().filter(is_there).cloned().collect()
     }
 
-    /// The next worker, from this one on, that has both a source and a sink; else the next that has anything.
+    /// Picks the next worker, starting at `first`, that runs both a source and a sink, or else the next that runs any
+    /// task.
     pub(super) fn victim(&self, first: usize, (workers, flow): (&[String], &Flow)) -> Outcome<usize> {
         let count = workers.len();
         let in_turn = || (first..first + count).map(move |number| number % count);
@@ -66,7 +67,7 @@ impl Placement {
     }
 }
 
-/// Waits until every task runs and nothing moves any more.
+/// Waits until every task is running and the placement has stopped changing.
 pub(super) async fn settled(rest: &Rest, flow: &Flow, patience: Duration) -> Outcome<Placement> {
     let mut last = (Placement::default(), Instant::now());
     let end = Instant::now() + patience;
@@ -83,7 +84,8 @@ pub(super) async fn settled(rest: &Rest, flow: &Flow, patience: Duration) -> Out
     Err(format!("the tasks did not settle within {patience:?}: {:?}", last.0).into())
 }
 
-/// Waits until all these streams have passed a number that was written after `since`; when the last of each kind did.
+/// Waits until each stream has delivered a number written after `since`. Returns how long the slowest source and the
+/// slowest sink took.
 pub(super) async fn resumed(
     streams: &[Stream],
     since: Instant,

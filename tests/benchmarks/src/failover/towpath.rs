@@ -1,4 +1,4 @@
-//! Three nodes and three workers of Towpath.
+//! A Towpath cluster of three nodes and three workers.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::group::{Group, worker_id};
 use crate::rest::Rest;
 
 const COUNT: usize = 3;
-/// Twenty leases: what takes longer has gone wrong.
+/// Twenty lease periods. Anything slower is treated as a failure.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) struct Towpath {

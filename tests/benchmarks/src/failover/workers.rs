@@ -1,4 +1,4 @@
-//! What becomes of a worker's tasks when it is killed or stopped.
+//! Measures the effect on a worker's tasks when the worker is killed or stopped.
 
 use std::time::{Duration, Instant};
 
@@ -8,29 +8,29 @@ use crate::Outcome;
 use crate::flow::{Flow, Kind, Stream};
 use crate::rest::Rest;
 
-/// How often the API is asked where the tasks of a killed worker are.
+/// How often the API is polled for the placement of a killed worker's tasks.
 const LOOK: Duration = Duration::from_millis(20);
-/// Kills come at different times after the last heartbeat: this much later from one trial to the next.
+/// Each trial delays its kill by this much more than the previous one, to vary the time since the last heartbeat.
 const SHIFT: Duration = Duration::from_millis(370);
 
-/// A cluster whose workers can be taken away.
+/// A cluster whose workers can be killed, stopped and restarted.
 pub(super) trait Workers {
     fn system(&self) -> &'static str;
-    /// As statuses name them.
+    /// The worker IDs, as they appear in statuses.
     fn ids(&self) -> Vec<String>;
-    /// An API that is there without this worker.
+    /// A REST endpoint that stays available while `worker` is down.
     fn rest_without(&self, worker: usize) -> Rest;
-    /// How long its tasks may be away at most, and some.
+    /// The longest that a worker's tasks may be unavailable, plus a margin.
     fn patience(&self) -> Duration;
-    /// SIGKILL.
+    /// Sends SIGKILL.
     fn kill(&mut self, worker: usize) -> Outcome<()>;
-    /// SIGTERM. Returns when it has ended.
+    /// Sends SIGTERM and waits for the worker to exit.
     async fn stop(&mut self, worker: usize) -> Outcome<()>;
-    /// The same worker again.
+    /// Restarts the worker.
     async fn start(&mut self, worker: usize) -> Outcome<()>;
 }
 
-/// One trial.
+/// Runs one trial of killing a worker.
 pub(super) async fn kill(
     cluster: &mut impl Workers,
     flow: &Flow,
@@ -71,7 +71,7 @@ pub(super) async fn kill(
     ))
 }
 
-/// How long after this the API shows a task of the worker as RUNNING there.
+/// Returns how long after `killed` the API still shows a task as RUNNING on the worker.
 async fn shown_until(rest: &Rest, worker: &str, killed: Instant) -> Duration {
     let mut last = Duration::ZERO;
     loop {
@@ -84,7 +84,7 @@ async fn shown_until(rest: &Rest, worker: &str, killed: Instant) -> Duration {
     }
 }
 
-/// One trial.
+/// Runs one trial of stopping a worker.
 pub(super) async fn stop(
     cluster: &mut impl Workers,
     flow: &Flow,
@@ -100,7 +100,7 @@ pub(super) async fn stop(
 
     let stopped = Instant::now();
     cluster.stop(victim).await?;
-    // After the worker has gone, each of its tasks is elsewhere when something passes.
+    // The worker has exited, so any record that arrives from now on proves that its task has moved.
     resumed(&streams, Instant::now(), patience).await?;
     let gap = |kind| {
         let of_kind = streams.iter().filter(move |stream| stream.kind == kind);

@@ -1,4 +1,4 @@
-//! What each process of a cluster takes.
+//! Measures the resource usage of each process in a cluster.
 
 use std::time::Instant;
 
@@ -8,7 +8,7 @@ use super::Printer;
 use crate::Outcome;
 use crate::group::Group;
 
-/// Processor time from here on.
+/// Measures CPU time from the moment that it is started.
 pub(super) struct Meter {
     begun: Instant,
     before: Vec<(String, Usage)>,
@@ -22,7 +22,7 @@ impl Meter {
         })
     }
 
-    /// As it was at the start.
+    /// Prints the memory usage at the time that the meter was started.
     pub(super) fn print_memory(&self, case: &str, printer: &Printer) -> Outcome<()> {
         for (name, usage) in &self.before {
             printer.print((case, name), (megabytes(usage.resident_bytes), "MB"), None)?;

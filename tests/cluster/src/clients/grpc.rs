@@ -11,9 +11,9 @@ use towpath_wire::v1::connectors_client::ConnectorsClient;
 
 use super::{Change, Request, Told, VALUE, configuration, had_no_effect};
 
-/// Of a channel to a node that is away: so that it is there again soon after the node is.
+/// Short, so that the channel reconnects soon after an unavailable node returns.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Of the requests that no user makes.
+/// The timeout for the harness's own requests, as opposed to those of the simulated clients.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone)]
@@ -23,7 +23,7 @@ pub struct Grpc {
 
 impl Grpc {
     /// # Errors
-    /// When the address is none.
+    /// If the address is invalid.
     pub fn new(address: &str) -> Result<Self, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(CONNECT_TIMEOUT);
         Ok(Self {
@@ -31,10 +31,10 @@ impl Grpc {
         })
     }
 
-    /// All connectors with their states.
+    /// Lists all connectors with their states.
     ///
     /// # Errors
-    /// As the node answers.
+    /// If the node returns an error.
     pub async fn list(&self) -> Result<Vec<v1::ListedConnector>, Status> {
         let request = v1::ListConnectorsRequest {
             with_status: true,
@@ -44,10 +44,10 @@ impl Grpc {
         Ok(answer.into_inner().connectors)
     }
 
-    /// One that is gone already is fine.
+    /// Deletes a connector. Succeeds if it does not exist.
     ///
     /// # Errors
-    /// As the node answers.
+    /// If the node returns an error.
     pub async fn delete(&self, name: &str) -> Result<(), Status> {
         let name = name.to_owned();
         let request = v1::DeleteConnectorRequest { name };
@@ -120,7 +120,7 @@ impl Grpc {
     }
 }
 
-/// The node could not be connected to.
+/// Whether the request failed while connecting, and so was never sent.
 fn was_not_sent(status: &Status) -> bool {
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {

@@ -20,10 +20,10 @@ impl Rest {
         }
     }
 
-    /// The answer and its body, which is null if it is no JSON.
+    /// Sends a request and returns the status and body. A body that is not JSON is returned as null.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// If there is no response.
     pub async fn call(
         &self,
         method: Method,

@@ -1,8 +1,10 @@
-//! At-least-once: every number arrives, and the first arrivals keep the order; what is repeated begins at an earlier number.
-//! Exactly-once: each number arrives once, in order.
+//! Checks the delivery guarantees.
 //!
-//! With more than one partition a record without a key goes to any of them, also when it is sent again. So order is looked
-//! at in a topic with one partition, or when nothing is repeated.
+//! - At-least-once: every number arrives, first arrivals are in order, and a redelivery starts from an earlier number.
+//! - Exactly-once: each number arrives once, in order.
+//!
+//! With several partitions, a record without a key can go to any of them, including when it is resent. Order is
+//! therefore checked only for single-partition topics, or when there are no duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +22,7 @@ pub struct Line {
 pub type Written = BTreeMap<String, u64>;
 
 impl Line {
-    /// `Partition:0\tsource:17`, or without the partition, as in a file.
+    /// Parses `Partition:0\tsource:17`, or the same without the partition, as in a file.
     pub fn parse(text: &str) -> Option<Self> {
         let (partition, line) = match text.split_once('\t') {
             Some((partition, line)) => (partition.strip_prefix("Partition:")?.parse().ok()?, line),
@@ -35,7 +37,7 @@ impl Line {
     }
 }
 
-/// Of the numbers that were written, those that have not arrived.
+/// Reports the numbers that were written but have not arrived.
 pub fn missing(written: &Written, lines: &[Line]) -> Vec<String> {
     let mut wrong = Vec::new();
     for (source, count) in written {
@@ -52,7 +54,7 @@ pub fn missing(written: &Written, lines: &[Line]) -> Vec<String> {
     wrong
 }
 
-/// Everything that is wrong with the lines of a topic or file with this many partitions.
+/// Returns all violations in the lines of a topic or file with `partitions` partitions.
 pub fn check(delivery: Delivery, partitions: u32, written: &Written, lines: &[Line]) -> Vec<String> {
     let mut wrong = missing(written, lines);
     for line in lines {
@@ -75,7 +77,7 @@ pub fn check(delivery: Delivery, partitions: u32, written: &Written, lines: &[Li
     wrong
 }
 
-/// A number before whose first arrival the one before it has not arrived.
+/// Finds a number that first arrived before its predecessor.
 fn skipped(lines: &[&Line]) -> Option<String> {
     let mut next = 0;
     for (index, line) in lines.iter().enumerate() {
@@ -119,7 +121,7 @@ fn out_of_order(lines: &[&Line]) -> Option<String> {
     None
 }
 
-/// How often the numbers go back: for the report.
+/// Counts the duplicates, for the report.
 pub fn repeats(lines: &[Line]) -> usize {
     let numbers: BTreeSet<(&str, u64)> = lines
         .iter()

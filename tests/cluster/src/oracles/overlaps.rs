@@ -1,19 +1,19 @@
-//! Invariant 5: a source task that Kafka does not fence runs on one worker at a time. The one exception is a process that
-//! was stopped: it runs nothing while it is, and needs a moment to notice that its lease is over.
+//! Invariant 5: a source task that Kafka does not fence runs on only one worker at a time. The exception is a frozen
+//! process, which runs nothing while frozen and needs a moment afterwards to notice that its lease has expired.
 
 use std::time::Duration;
 
 use crate::plan::Place;
 use crate::watch::{Frozen, UnitRun};
 
-/// Logs are read at intervals, and a busy machine lets a process wait for its turn.
+/// Allows for the log polling interval and for scheduling delays on a busy machine.
 const TOLERANCE: Duration = Duration::from_millis(800);
-/// What a thawed process may take to notice.
+/// How long a thawed process may take to notice that its lease has expired.
 const NOTICE: Duration = Duration::from_secs(2);
 
 type Span = (Duration, Duration);
 
-/// Every pair of runs of a unit that were at work at the same time. `now` is when what still runs was last seen to.
+/// Reports every pair of runs of a unit that overlapped. Runs that have not ended count as lasting until `now`.
 pub fn check(
     runs: &[UnitRun],
     frozen: &[Frozen],
@@ -47,7 +47,7 @@ fn describe(run: &UnitRun) -> String {
     )
 }
 
-/// The parts of a run in which its process was not stopped.
+/// The parts of a run during which its process was not frozen.
 fn at_work(run: &UnitRun, frozen: &[Frozen], now: Duration) -> Vec<Span> {
     let mut spans = vec![(run.from, run.to.unwrap_or(now))];
     let own = |frozen: &&Frozen| is_of(frozen, run.place);

@@ -106,7 +106,8 @@ impl Browser {
         self.press(label, &format!("{SELECT_ALL}{text}")).await;
     }
 
-    /// No exception and no violation of the content security policy so far. Refused requests are not faults.
+    /// Asserts that there has been no JavaScript exception or content security policy violation. Failed requests are
+    /// ignored.
     pub(crate) async fn assert_no_faults(&self) {
         let log = self.post("/se/log", json!({"type": "browser"})).await;
         let is_fault = |entry: &Value| entry["level"] == "SEVERE" && entry["source"] != "network";

@@ -1,8 +1,8 @@
-//! Debezium's change events as documents of a search engine, through ExtractNewRecordState.
+//! Writes Debezium change events to a search engine as documents, through ExtractNewRecordState.
 //!
-//! `change_events.jsonl` was recorded from Debezium's connector for MariaDB 3.5.0 in Kafka Connect 4.3.1, with its default
-//! settings. The first line has the schemas, each further one the key and value of an event. A table of three rows was
-//! there at the start; then rows were inserted, updated and deleted, one was inserted again, and one got another key.
+//! `change_events.jsonl` was recorded from Debezium's MariaDB connector 3.5.0 in Kafka Connect 4.3.1, with default
+//! settings. The first line has the schemas, and each later line has the key and value of one event. The table started
+//! with three rows. Rows were then inserted, updated and deleted; one was reinserted, and one had its key changed.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::news::{Index, merge, search};
 use crate::numbers::of_this_run;
 
 const EVENTS: &str = include_str!("change_events.jsonl");
-/// Those of the rows that were there at the start.
+/// The number of snapshot events: one for each of the initial rows.
 pub(crate) const SNAPSHOT: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Keys and values as JsonConverter writes them, a tab between them, one record a line.
+/// Returns one line per record: the key and value as JsonConverter writes them, separated by a tab.
 pub(crate) fn events() -> Vec<String> {
     let mut lines = EVENTS
         .lines()
@@ -35,7 +35,7 @@ pub(crate) fn events() -> Vec<String> {
         .collect()
 }
 
-/// By Apache Kafka's own producer: it can write keys and records without a value.
+/// Produces records with Apache Kafka's console producer, which can write keys and tombstones.
 pub(crate) async fn produce(topic: &str, records: &[String]) {
     let mut producer = tokio::process::Command::new(repository_root().join("tests/services"))
         .args(["kafka-tool", "ConsoleProducer", "--topic", topic])
@@ -55,7 +55,7 @@ pub(crate) async fn produce(topic: &str, records: &[String]) {
     assert!(producer.wait().await.unwrap().success());
 }
 
-/// Id, customer, total and status of each document.
+/// Returns the ID, customer, total and status of each document.
 async fn rows(index: &Index) -> Value {
     if index.count().await == 0 {
         return json!([]);
@@ -69,7 +69,7 @@ async fn rows(index: &Index) -> Value {
             row["id"].to_string(),
             "the key is the document's id"
         );
-        // 12.5 and 12.50 are one number, but not one text.
+        // Compare totals as numbers, because 12.5 and 12.50 differ as text.
         json!([row["id"], row["customer"], row["total"].as_f64(), row["status"]])
     };
     documents.iter().map(row).collect()

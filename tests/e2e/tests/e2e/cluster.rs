@@ -1,4 +1,4 @@
-//! Our own processes: a control plane and workers, started like a user starts them.
+//! A Towpath control plane and workers, started the way a user starts them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +11,7 @@ use crate::rest::Rest;
 
 /// How long a process may take to be ready on a busy machine. A worker first scans the jars on its `plugin.path`.
 const READY: Duration = Duration::from_secs(120);
-/// Of each log, when a test fails.
+/// The number of lines shown from each log when a test fails.
 const SHOWN_LINES: usize = 30;
 
 pub(crate) struct Cluster {
@@ -24,41 +24,42 @@ pub(crate) struct Cluster {
     grpc_port: u16,
     starts: usize,
     arguments: &'static [&'static str],
-    /// More lines of the workers' files.
+    /// Extra worker configuration lines.
     worker_lines: String,
-    /// Of the control plane, of workers and of kcctl.
+    /// Environment variables for the control plane, the workers and kcctl.
     environment: Environment,
 }
 
 pub(crate) type Environment = Vec<(&'static str, String)>;
 
 impl Cluster {
-    /// A control plane and this many workers.
+    /// Starts a control plane and `workers` workers.
     pub(crate) async fn start(kafka: &str, workers: usize) -> Self {
         Self::start_with(kafka, workers, &[]).await
     }
 
-    /// The same with more arguments for the control plane.
+    /// Like [`Self::start`], with extra control plane arguments.
     pub(crate) async fn start_with(kafka: &str, workers: usize, arguments: &'static [&'static str]) -> Self {
         Self::launch(kafka, workers, (arguments, String::new())).await
     }
 
-    /// With one worker, which has more lines in its file.
+    /// Starts a cluster with one worker, which gets extra configuration lines.
     pub(crate) async fn start_with_lines(kafka: &str, lines: String) -> Self {
         Self::launch(kafka, 1, (&[], lines)).await
     }
 
-    /// With one worker, and these variables for all processes.
+    /// Starts a cluster with one worker, setting these environment variables for all processes.
     pub(crate) async fn start_in(kafka: &str, environment: Environment) -> Self {
         Self::launch_in(environment, kafka, 1, (&[], String::new())).await
     }
 
-    /// With one worker, whose sources deliver exactly once and keep their offsets in this topic.
+    /// Starts a cluster with one worker whose sources deliver exactly once and store their offsets in `offsets_topic`.
     pub(crate) async fn start_exactly_once(kafka: &str, offsets_topic: &str) -> Self {
         Self::start_exactly_once_with(kafka, ("enabled", offsets_topic), &[]).await
     }
 
-    /// With one worker of this support, and more arguments for the control plane.
+    /// Starts a cluster with one worker that has the given `exactly.once.source.support`, and extra control plane
+    /// arguments.
     pub(crate) async fn start_exactly_once_with(
         kafka: &str,
         (support, offsets_topic): (&str, &str),
@@ -68,7 +69,7 @@ impl Cluster {
         Self::launch(kafka, 1, (arguments, lines)).await
     }
 
-    /// Of workers that are started after this.
+    /// Changes the exactly-once settings for workers that start after this call.
     pub(crate) fn set_exactly_once(&mut self, support: &str, offsets_topic: &str) {
         self.worker_lines = exactly_once_lines(support, offsets_topic);
     }
@@ -119,30 +120,30 @@ impl Cluster {
         self.workers.push(worker);
     }
 
-    /// SIGTERM, and waits until the worker has ended by itself.
+    /// Sends SIGTERM and waits for the worker to exit.
     pub(crate) async fn stop_worker(&mut self, number: usize) {
         let mut worker = self.workers.remove(number);
         worker.terminate(READY).await.expect("the worker ends in time");
     }
 
-    /// SIGKILL, and the same worker again.
+    /// Sends SIGKILL and restarts the worker.
     pub(crate) fn kill_worker(&mut self, number: usize) {
         self.workers[number].kill().expect("the worker runs");
         self.workers[number] = self.spawn_worker(number);
     }
 
-    /// SIGKILL, and the same node again on its data.
+    /// Sends SIGKILL and restarts the node with its existing data.
     pub(crate) async fn kill_control_plane(&mut self) {
         self.lose_control_plane();
         self.start_control_plane().await;
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL without restarting the node.
     pub(crate) fn lose_control_plane(&mut self) {
         self.control_plane.kill().expect("the control plane runs");
     }
 
-    /// The same node again on its data.
+    /// Restarts the node with its existing data.
     pub(crate) async fn start_control_plane(&mut self) {
         self.starts += 1;
         let ports = (self.rest_port, self.grpc_port);
