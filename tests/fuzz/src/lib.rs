@@ -1,4 +1,5 @@
-//! What the targets share: a limit on memory, messages with their schemas, and what is done with a value that was read.
+//! Shared code for the fuzz targets: a memory limit, the input format for messages with schemas, and the processing of
+//! decoded values.
 
 use std::alloc::System;
 use std::sync::Arc;
@@ -11,11 +12,11 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, Converter, ConverterRole, Result, SchemaAndValue};
 use towpath_schema_registry::{KnownSchema, Payload, SchemaText, SchemaType};
 
-/// Whoever asks for more than 256 MB altogether ends the run. (`-malloc_limit_mb` works with sanitizers only.)
+/// Aborts the run if more than 256 MB are allocated in total. (`-malloc_limit_mb` works only with sanitizers.)
 #[global_allocator]
 static MEMORY: Cap<System> = Cap::new(System, 256 << 20);
 
-/// Does what a task does with what came out: a value is shown and written again, an error is told.
+/// Uses a converter's result as a task would: formats and re-serializes a value, or formats an error.
 pub fn use_it(read: Result<SchemaAndValue>) {
     let read = match read {
         Ok(read) => read,
@@ -30,14 +31,14 @@ pub fn use_it(read: Result<SchemaAndValue>) {
     }
 }
 
-/// The keys whose bits are set, as `true`, and the others as `false`.
+/// Builds a configuration in which each key is `true` if its bit in `bits` is set, and `false` otherwise.
 pub fn switches(keys: &[&'static str], bits: u8) -> ConfigMap {
     let switch =
         |(bit, key): (usize, &&'static str)| (*key, if bits >> bit & 1 == 1 { "true" } else { "false" });
     keys.iter().enumerate().map(switch).collect()
 }
 
-/// A schema as the registry's side hands it on.
+/// Wraps a schema as the registry client would return it.
 pub fn known(schema_type: SchemaType, text: &str) -> Arc<KnownSchema> {
     Arc::new(KnownSchema {
         id: 1,
@@ -48,8 +49,9 @@ pub fn known(schema_type: SchemaType, text: &str) -> Arc<KnownSchema> {
     })
 }
 
-/// A message with its schemas. The input has the text of the schema that it was written with, that of the schema to read
-/// it as (optional, after a byte 1), a byte 0, and the message. A digit stands for one of `fixed`.
+/// Parses fuzz input into a message with its schemas. The input consists of the writer schema's text, optionally a byte
+/// 1 and the reader schema's text, then a byte 0 and the message. A number in place of a schema's text selects one of
+/// `fixed`.
 pub fn payload(fixed: &[Arc<KnownSchema>], input: &[u8]) -> Option<Payload> {
     let schema_type = fixed.first()?.schema.schema_type;
     let end = input.iter().position(|byte| *byte == 0)?;

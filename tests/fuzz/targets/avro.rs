@@ -1,4 +1,4 @@
-//! AvroConverter: the first byte chooses the configuration; schemas and message follow as `payload` says.
+//! Fuzzes AvroConverter. The first byte selects the configuration, and the rest is parsed by `payload`.
 #![no_main]
 
 use std::sync::{Arc, LazyLock};

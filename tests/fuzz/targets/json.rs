@@ -1,4 +1,4 @@
-//! JsonConverter: the first byte chooses the configuration, the rest is a message.
+//! Fuzzes JsonConverter. The first byte selects the configuration, and the rest is the message.
 #![no_main]
 
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use towpath_builtins::converters::JsonConverter;
 use towpath_connect::{ConfigMap, Converter, ConverterRole};
 use towpath_fuzz::{switches, use_it};
 
-/// Of all messages that are read, where the configuration fixes it.
+/// The schema of every message when `schema.content` is set.
 const SCHEMA: &str = r#"{"type":"struct","fields":[
     {"field":"i8","type":"int8","optional":true},{"field":"i16","type":"int16","default":7},
     {"field":"i32","type":"int32","optional":true},{"field":"i64","type":"int64","optional":true},

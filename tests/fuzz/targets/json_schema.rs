@@ -1,4 +1,4 @@
-//! JsonSchemaConverter: the first byte chooses the configuration; schemas and message follow as `payload` says.
+//! Fuzzes JsonSchemaConverter. The first byte selects the configuration, and the rest is parsed by `payload`.
 #![no_main]
 
 use std::sync::{Arc, LazyLock};

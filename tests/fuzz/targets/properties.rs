@@ -1,4 +1,4 @@
-//! Files of worker and connector configuration, in any encoding.
+//! Fuzzes the parser of worker and connector properties files, in any encoding.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -9,7 +9,7 @@ fuzz_target!(|input: &[u8]| {
     let Some(text) = properties::decode(input) else {
         return;
     };
-    // The same text in UTF-16 is the same file.
+    // The same text in UTF-16 must parse to the same result.
     for encode in [u16::to_le_bytes, u16::to_be_bytes] {
         let marked = std::iter::once(0xfeff).chain(text.encode_utf16());
         let bytes: Vec<u8> = marked.flat_map(encode).collect();

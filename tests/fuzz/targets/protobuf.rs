@@ -1,4 +1,5 @@
-//! ProtobufConverter: two bytes choose configuration and message; schemas and message follow as `payload` says.
+//! Fuzzes ProtobufConverter. Two bytes select the configuration and the message type, and the rest is parsed by
+//! `payload`.
 #![no_main]
 
 use std::cell::RefCell;
@@ -43,13 +44,14 @@ static FIXED: LazyLock<Vec<Arc<KnownSchema>>> = LazyLock::new(|| {
         .collect()
 });
 
-/// What they keep counts as memory of the input at hand.
+/// Limits the cache of readers, whose memory counts against the current input's limit.
 const MOST_READERS: usize = 16;
 
 type Reader = Box<dyn FnMut(&Payload) -> Result<SchemaAndValue>>;
 
 thread_local! {
-    /// Of the fixed schemas, by configuration: understanding a schema takes a hundred times as long as reading a message.
+    /// Cached readers for the fixed schemas, by configuration. Parsing a schema takes a hundred times as long as
+    /// reading a message.
     static READERS: RefCell<HashMap<u8, Reader>> = RefCell::default();
 }
 

@@ -1,4 +1,4 @@
-//! Consumes from memory as the only member of its group.
+//! An in-memory consumer that is the only member of its group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct MemoryConsumer {
     paused: BTreeSet<TopicPartition>,
     assignment_is_open: bool,
     revocations_seen: u64,
-    /// How often members had been fenced when this one came.
+    /// The value of `fenced_members` when this consumer was created.
     came_after: u64,
 }
 

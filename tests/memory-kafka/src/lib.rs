@@ -1,6 +1,6 @@
-//! Kafka in memory: the second implementation of the client traits, for tests of the loops. One partition a topic, one
-//! member a group, and switches for the faults that matter: acknowledgements held back or refused, partitions taken
-//! away, commits refused.
+//! An in-memory Kafka that implements the runtime's client traits, for testing the task loops. Each topic has one
+//! partition and each group has one member. Tests can inject faults: delayed or failed acknowledgements, revoked
+//! partitions and failed commits.
 
 mod consumer;
 mod offsets;
@@ -23,7 +23,7 @@ use towpath_runtime::clients::{
 pub use offsets::MemoryOffsetStore;
 pub use transactions::CommitFault;
 
-/// A cluster.
+/// An in-memory Kafka cluster.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryKafka {
     shared: Arc<Shared>,
@@ -38,31 +38,31 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     topics: HashMap<String, Vec<ConsumedRecord>>,
-    /// What topics were asked for, in order.
+    /// The topics created by request, in order.
     created: Vec<NewTopic>,
     committed: HashMap<String, TopicPartitionOffsets>,
-    /// Records are taken but not acknowledged.
+    /// Records are accepted but not acknowledged.
     acks_are_held: bool,
-    /// Producers have no room.
+    /// Producers block as if their buffer were full.
     sends_are_held: bool,
-    /// What preparing an offsets topic fails with.
+    /// The error that `ensure_topic` returns.
     ensure_error: Option<ClientError>,
-    /// Offsets topics may not be read.
+    /// Reads of offsets topics are denied.
     compacted_is_unreadable: bool,
-    /// Values of records that are refused for good.
+    /// Records with this value are rejected permanently.
     poison: Option<Bytes>,
     commits_fail: bool,
-    /// Members cannot read what their group has committed.
+    /// Consumers cannot read their group's committed offsets.
     committed_is_unreadable: bool,
-    /// Offsets of groups cannot be changed: they have members.
+    /// Group offsets cannot be altered, as if the groups had active members.
     groups_are_in_use: bool,
-    /// Raised to take all partitions of all members away once.
+    /// Incremented to revoke all partitions from all consumers once.
     revocations: u64,
-    /// Raised to make all producers of no use any more.
+    /// Incremented to fence all existing producers.
     lost_producers: u64,
-    /// Raised to let others take the places of all members.
+    /// Incremented to fence all existing consumers.
     fenced_members: u64,
-    /// The next assignment is completed too late: another has the place.
+    /// The consumer that completes the next assignment is fenced.
     fences_next_assignment: bool,
     /// The largest batch that a consumer gets.
     batch_limit: Option<usize>,
@@ -91,7 +91,7 @@ impl MemoryKafka {
         self.lock().topics.get(topic).cloned().unwrap_or_default()
     }
 
-    /// Appends a record of this value.
+    /// Appends a record with this value.
     pub fn append(&self, topic: &str, value: impl Into<Bytes>) {
         let record = OutgoingRecord {
             topic: topic.into(),
@@ -111,7 +111,7 @@ impl MemoryKafka {
         self.lock().created.clone()
     }
 
-    /// What a group has committed for a topic.
+    /// A group's committed offset for a topic.
     pub fn committed(&self, group: &str, topic: &str) -> Option<i64> {
         let partition = TopicPartition {
             topic: topic.into(),
@@ -120,62 +120,62 @@ impl MemoryKafka {
         self.lock().committed.get(group)?.get(&partition).copied()
     }
 
-    /// Whether acknowledgements are held back.
+    /// Sets whether acknowledgements are withheld.
     pub fn hold_acks(&self, held: bool) {
         self.change(|state| state.acks_are_held = held);
     }
 
-    /// Whether producers wait for room.
+    /// Sets whether producers block as if their buffer were full.
     pub fn hold_sends(&self, held: bool) {
         self.change(|state| state.sends_are_held = held);
     }
 
-    /// Offsets topics are neither created nor approved.
+    /// Makes creating or validating an offsets topic fail with `error`.
     pub fn fail_ensure_topic(&self, error: ClientError) {
         self.change(|state| state.ensure_error = Some(error));
     }
 
-    /// Whether reading an offsets topic is denied.
+    /// Sets whether reading an offsets topic is denied.
     pub fn deny_compacted_reads(&self, denied: bool) {
         self.change(|state| state.compacted_is_unreadable = denied);
     }
 
-    /// Records of this value are refused for good.
+    /// Permanently rejects records with this value.
     pub fn refuse_value(&self, value: impl Into<Bytes>) {
         self.change(|state| state.poison = Some(value.into()));
     }
 
-    /// Whether offset commits fail.
+    /// Sets whether offset commits fail.
     pub fn fail_commits(&self, fail: bool) {
         self.change(|state| state.commits_fail = fail);
     }
 
-    /// Whether reading committed offsets fails.
+    /// Sets whether reading committed offsets fails.
     pub fn hide_committed(&self, hidden: bool) {
         self.change(|state| state.committed_is_unreadable = hidden);
     }
 
-    /// Whether groups have members as far as those can tell who change offsets.
+    /// Sets whether altering or deleting group offsets fails because the group has active members.
     pub fn use_groups(&self, used: bool) {
         self.change(|state| state.groups_are_in_use = used);
     }
 
-    /// Takes all partitions away from their consumers; they get them back at once.
+    /// Revokes all partitions from their consumers, and immediately reassigns them.
     pub fn rebalance(&self) {
         self.change(|state| state.revocations += 1);
     }
 
-    /// Producers write nothing more, nor what they have in flight; new ones do.
+    /// Fences the existing producers, failing their in-flight records. New producers work normally.
     pub fn lose_producers(&self) {
         self.change(|state| state.lost_producers += 1);
     }
 
-    /// Takes the places of all members of groups, as other runs of their tasks would.
+    /// Fences all group members, as newer runs of their tasks would.
     pub fn fence_members(&self) {
         self.change(|state| state.fenced_members += 1);
     }
 
-    /// Takes the place of the member that completes its assignment next, and all partitions away so that one does.
+    /// Triggers a rebalance, and fences the next member that completes its assignment.
     pub fn fence_at_rebalance(&self) {
         self.change(|state| {
             state.fences_next_assignment = true;
@@ -183,24 +183,24 @@ impl MemoryKafka {
         });
     }
 
-    /// What becomes of the next commit of a transaction.
+    /// Injects a fault into the next transaction commit.
     pub fn fail_next_commit(&self, fault: CommitFault) {
         self.change(|state| state.transactions.fail_next_commit(fault));
     }
 
-    /// Takes a transactional id over, as another producer would.
+    /// Takes over a transactional ID, as another producer would.
     pub fn fence(&self, transactional_id: &str) {
         self.change(|state| {
             state.transactions.take_over(transactional_id);
         });
     }
 
-    /// How often a transactional id was taken over.
+    /// The number of times that a transactional ID has been taken over.
     pub fn take_overs(&self, transactional_id: &str) -> u64 {
         self.lock().transactions.epoch(transactional_id)
     }
 
-    /// Appends a record with a key, as a whole transaction.
+    /// Appends a keyed record as if it had been committed in a transaction.
     pub fn append_keyed(&self, topic: &str, key: impl Into<Bytes>, value: Option<Bytes>) {
         let record = OutgoingRecord {
             topic: topic.into(),

@@ -1,4 +1,4 @@
-//! Offsets of a process's lifetime, for tests.
+//! An in-memory offset store for tests.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use towpath_types::Epoch;
 
 use towpath_runtime::offsets::{KafkaMarks, KeptOffsets, OffsetCommit, OffsetStore};
 
-/// Keeps them as the control plane does.
+/// Stores source offsets with the same semantics as the control plane.
 #[derive(Debug, Default)]
 pub struct MemoryOffsetStore {
     /// A std mutex: never held across an await.
@@ -17,7 +17,7 @@ pub struct MemoryOffsetStore {
 }
 
 impl MemoryOffsetStore {
-    /// Puts one offset, or deletes it.
+    /// Sets one offset, or deletes it if `offset` is `None`.
     pub fn put(&self, connector: &str, partition: &OffsetMap, offset: Option<OffsetMap>) {
         put(
             self.lock().entry(connector.to_owned()).or_default(),
@@ -31,7 +31,7 @@ impl MemoryOffsetStore {
         self.kept(connector).offsets
     }
 
-    /// Everything about a connector.
+    /// Everything that is stored for a connector.
     pub fn kept(&self, connector: &str) -> KeptOffsets {
         self.lock().get(connector).cloned().unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! Produces into memory; acknowledges when it is let.
+//! An in-memory producer whose acknowledgements tests can withhold.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,17 +9,18 @@ use super::Shared;
 use towpath_connect::source::Position;
 use towpath_runtime::clients::{ClientError, Delivery, OutgoingRecord, RecordProducer};
 
-/// Records that may wait for their acknowledgement; more wait in `send`.
+/// The maximum number of unacknowledged records. Beyond it, `send` blocks.
 const MAX_IN_FLIGHT: usize = 1000;
 
 #[derive(Debug)]
 pub(super) struct MemoryProducer {
     shared: Arc<Shared>,
-    /// Taken, not yet reported.
+    /// Records that have been accepted but whose delivery has not been reported.
     in_flight: VecDeque<OutgoingRecord>,
-    /// How often producers had been lost when this one was made.
+    /// The value of `lost_producers` when this producer was created.
     made_after: u64,
-    /// Of a transaction: acknowledged, not yet committed. `None`: what is acknowledged is there.
+    /// The acknowledged records of the open transaction. `None` outside a transaction, where acknowledged records are
+    /// visible immediately.
     pub(super) uncommitted: Option<Vec<OutgoingRecord>>,
 }
 
@@ -34,7 +35,7 @@ impl MemoryProducer {
         }
     }
 
-    /// Nothing of what was sent is there any more.
+    /// Discards all in-flight and uncommitted records.
     pub(super) fn forget(&mut self) {
         self.in_flight.clear();
         if let Some(uncommitted) = &mut self.uncommitted {

@@ -1,4 +1,4 @@
-//! Transactions in memory: what readers of committed records see.
+//! In-memory transactions, as `read_committed` consumers see them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,18 +11,18 @@ use towpath_runtime::clients::{
     ClientError, Delivery, OutgoingRecord, RecordProducer, TransactionalProducer,
 };
 
-/// What becomes of a commit.
+/// A fault to inject into a transaction commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommitFault {
-    /// It never ends, and nothing is committed.
+    /// The commit never returns, and nothing is committed.
     Hangs,
-    /// It never ends, but everything is committed.
+    /// The commit never returns, but everything is committed.
     HangsAfterward,
     /// The transaction was open for too long.
     Expired,
 }
 
-/// Who has which transactional id.
+/// Tracks the current epoch of each transactional ID.
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
     epochs: HashMap<String, u64>,

@@ -1,5 +1,5 @@
-//! Compares two answers of the REST API: what differs from server to server does not count, nor does the order of what
-//! Kafka Connect keeps in hash maps.
+//! Compares two REST API responses, ignoring server-specific values and the order of anything that Kafka Connect keeps
+//! in hash maps.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use serde_json::{Map as JsonMap, Value as Json};
 use crate::differences::wanted_member;
 use crate::systems::Answer;
 
-/// Members whose texts are free: only that they are there counts.
+/// Fields whose values may differ. Only their presence is compared.
 const FREE: [&str; 6] = [
     "worker_id",
     "commit",
@@ -18,11 +18,11 @@ const FREE: [&str; 6] = [
     "trace",
     "last_modified",
 ];
-/// What follows is a list of all connectors.
+/// The text that precedes the list of all connectors in an error message.
 const PLUGINS: &str = "available connectors are: ";
-/// Said besides what Kafka Connect says.
+/// A field that only Towpath returns.
 const OWN_VERSION: &str = "towpath_version";
-/// Parts of a validation result that stand in Java's hash order.
+/// Prefixes of the keys that a validation result lists in Java's hash order.
 const UNORDERED: [&str; 6] = [
     "producer.override.",
     "consumer.override.",
@@ -32,7 +32,7 @@ const UNORDERED: [&str; 6] = [
     "value.converter.",
 ];
 
-/// The first thing in which Towpath's answer differs, with both.
+/// Describes the first difference between the responses, showing both values.
 pub(crate) fn difference(java: &Answer, towpath: &Answer) -> Option<String> {
     if java.status != towpath.status || place(java) != place(towpath) {
         let shown = |answer: &Answer| {
@@ -44,7 +44,7 @@ pub(crate) fn difference(java: &Answer, towpath: &Answer) -> Option<String> {
     find("", &java.body, &towpath.body)
 }
 
-/// Which characters of an address are written as `%` and a number is free.
+/// Returns the decoded `Location`, because the systems may percent-encode different characters.
 fn place(answer: &Answer) -> Option<String> {
     let location = answer.location.as_deref()?;
     Some(percent_decode_str(location).decode_utf8_lossy().into_owned())
@@ -105,13 +105,13 @@ fn in_members(path: &str, java: &JsonMap<String, Json>, towpath: &JsonMap<String
     })
 }
 
-/// For such a key each system recommends the plugins that it has.
+/// Whether the key's value is a plugin class. Each system recommends its own plugins for such a key.
 fn names_a_plugin(key: &str) -> bool {
     let is_of_a_step = key.starts_with("transforms.") || key.starts_with("predicates.");
     key.ends_with(".converter") || is_of_a_step && key.ends_with(".type")
 }
 
-/// The items that both lists have, in the order of each.
+/// Filters both lists down to their common items, keeping each list's order.
 fn shared<K: PartialEq>(one: &[Json], other: &[Json], key: impl Fn(&Json) -> K) -> (Vec<Json>, Vec<Json>) {
     let only = |items: &[Json], of: &[Json]| {
         let known: Vec<K> = of.iter().map(&key).collect();
@@ -124,7 +124,7 @@ fn shared<K: PartialEq>(one: &[Json], other: &[Json], key: impl Fn(&Json) -> K) 
     (only(one, other), only(other, one))
 }
 
-/// Apicurio's converter, which the Java worker has for its comparison.
+/// Whether the plugin is Apicurio's converter, which the Java worker has only for the Avro comparison.
 fn is_of_tests(plugin: &Json) -> bool {
     plugin["class"]
         .as_str()
@@ -157,7 +157,7 @@ fn in_items(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {
     pairs.find_map(|(index, (one, other))| find(&format!("{path}[{index}]"), one, other))
 }
 
-/// The keys of a validation result.
+/// Compares the `configs` lists of two validation results.
 fn in_configs(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {
     let name = |config: &Json| {
         config["value"]["name"]
@@ -182,7 +182,7 @@ fn in_configs(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {
     }
     let sorted = |configs: &[Json]| {
         let mut configs = configs.to_vec();
-        // A key may be there twice.
+        // A key may appear twice.
         configs.sort_by_key(name);
         configs
     };
@@ -191,18 +191,18 @@ fn in_configs(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {
     pairs.find_map(|(one, other)| find(&format!("{path}[{}]", name(one)), one, other))
 }
 
-/// Texts that are the same but for the order of a map in them: JSON, or as Java prints maps.
+/// Whether two texts are equal apart from the order of map entries, in JSON or in Java's map format.
 pub(crate) fn same_text(java: &str, towpath: &str) -> bool {
     let [java, towpath] = [java, towpath].map(without_plugins);
     java == towpath || parts(java) == parts(towpath)
 }
 
-/// Neither system has every plugin of the other.
+/// Strips the list of available connectors, which differs between the systems.
 fn without_plugins(text: &str) -> &str {
     text.split_once(PLUGINS).map_or(text, |(before, _)| before)
 }
 
-/// `a=1` and `b=2` of `{b=2, a=1}`, sorted.
+/// Splits a text such as `{b=2, a=1}` into sorted tokens such as `a=1` and `b=2`.
 fn parts(text: &str) -> Vec<&str> {
     let mut parts: Vec<&str> = text.split([',', ' ', '{', '}', '[', ']']).collect();
     parts.sort_unstable();

@@ -12,10 +12,10 @@ use crate::{Outcome, generate, say};
 
 /// Connectors that run at the same time in each system.
 const BATCH: usize = 60;
-/// Mismatches that are made small and shown; the others are only counted.
+/// The number of mismatches that are shrunk and shown. The rest are only counted.
 const MOST_SHOWN: usize = 12;
 
-/// What came out of an area.
+/// The results for one area.
 #[derive(Debug)]
 pub(crate) struct Summary {
     pub(crate) area: &'static str,
@@ -31,7 +31,7 @@ pub(crate) fn table<T: serde::de::DeserializeOwned>(lines: &str) -> Outcome<Vec<
     read.collect()
 }
 
-/// The record cases of the table, or of another one, and as many generated ones as asked for.
+/// Returns the record cases in `file`, or else the built-in table plus `count` generated cases.
 pub(crate) fn record_cases(file: Option<&Path>, seed: u64, count: usize) -> Outcome<Vec<Case>> {
     if let Some(file) = file {
         return table(&std::fs::read_to_string(file)?);
@@ -41,7 +41,7 @@ pub(crate) fn record_cases(file: Option<&Path>, seed: u64, count: usize) -> Outc
     Ok(cases)
 }
 
-/// Records through sources and sinks.
+/// Compares the records that pass through sources and sinks.
 pub(crate) async fn records(runner: &mut Runner<'_>, cases: &[Case]) -> Outcome<Vec<Summary>> {
     let mut mismatches = Vec::new();
     for batch in cases.chunks(BATCH) {
@@ -71,7 +71,7 @@ pub(crate) async fn records(runner: &mut Runner<'_>, cases: &[Case]) -> Outcome<
     Ok(summaries)
 }
 
-/// Prints mismatches as lines for the table.
+/// Prints mismatches, each with a line that can be added to the case table.
 pub(crate) fn show(mismatches: &[Mismatch]) -> Outcome<()> {
     for mismatch in mismatches.iter().take(MOST_SHOWN) {
         for difference in &mismatch.differences {
@@ -82,7 +82,7 @@ pub(crate) fn show(mismatches: &[Mismatch]) -> Outcome<()> {
     Ok(())
 }
 
-/// Scripts of requests.
+/// Compares the responses to scripts of REST requests.
 pub(crate) async fn requests(systems: &Systems) -> Outcome<Summary> {
     let mut summary = Summary {
         area: "rest",
@@ -96,7 +96,7 @@ pub(crate) async fn requests(systems: &Systems) -> Outcome<Summary> {
     Ok(summary)
 }
 
-/// Validations of configurations.
+/// Compares the results of configuration validation.
 pub(crate) async fn validations(systems: &Systems, seed: u64, count: usize) -> Outcome<Summary> {
     let mut cases: Vec<Validation> = table(include_str!("../cases/validations.jsonl"))?;
     cases.extend(validations::generated(seed, count, &cases));

@@ -1,4 +1,5 @@
-//! Avro: Apicurio's converter in Kafka Connect beside the one of the same class in Towpath, on one schema registry.
+//! Compares Apicurio's Avro converter in Kafka Connect with Towpath's implementation of the same class, using one
+//! schema registry.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,12 +12,12 @@ use crate::records::{Case, CaseOutcome, Mismatch, Runner, Way, differences};
 use crate::{Outcome, generate};
 
 const CONVERTER: &str = "io.apicurio.registry.utils.converter.AvroConverter";
-/// Asks the registry by Confluent's API, for Java alone; see tests/benchmarks/java.
+/// A Java-only resolver that uses the registry's Confluent API; see `tests/benchmarks/java`.
 const RESOLVER: &str = "towpath.benchmarks.RememberedSchemas";
-/// A zero and the id of the schema.
+/// The length of the wire format header: a zero byte and the schema ID.
 const HEAD: usize = 5;
 
-/// Records through sources, and what Kafka Connect has written through sinks.
+/// Sends records through sources, then sends the bytes that Kafka Connect wrote through sinks.
 pub(crate) async fn compare(
     runner: &mut Runner<'_>,
     registry: &str,
@@ -27,7 +28,7 @@ pub(crate) async fn compare(
         ("value.converter.apicurio.registry.url", registry),
         ("value.converter.apicurio.registry.auto-register", "true"),
         ("value.converter.apicurio.registry.schema-resolver", RESOLVER),
-        // The registry loses an answer now and then, under load.
+        // Under load, the registry occasionally fails to respond.
         ("value.converter.http.connect.timeout.ms", "2000"),
         ("value.converter.http.read.timeout.ms", "3000"),
         (
@@ -75,10 +76,10 @@ pub(crate) async fn compare(
 
 fn note(case: &Case, outcomes: &[CaseOutcome; 2], mismatches: &mut Vec<Mismatch>) {
     let mut differences = differences(case, outcomes);
-    // Towpath has the words of Confluent's converter where both refuse a record.
+    // When both systems reject a record, ignore the wording, because Towpath uses that of Confluent's converter.
     differences
         .retain(|found| found.java == "none" || !found.towpath.contains("Failed to serialize Avro data"));
-    // So does a refusal of the registry, which on Java's side the resolver tells.
+    // Likewise for registry errors, which in Java are worded by the test's resolver.
     differences.retain(|found| found.towpath == "none" || !found.java.contains("the registry answered"));
     if !differences.is_empty() {
         let case = case.clone();
@@ -86,7 +87,7 @@ fn note(case: &Case, outcomes: &[CaseOutcome; 2], mismatches: &mut Vec<Mismatch>
     }
 }
 
-/// The schemas of the registry. Each system registers its own text, so ids may differ where schemas do not.
+/// A cache of the registry's schemas. Each system registers its own schema text, so IDs may differ for equal schemas.
 struct Schemas<'r> {
     registry: &'r str,
     client: reqwest::Client,

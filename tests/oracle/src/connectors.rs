@@ -1,5 +1,5 @@
-//! The two test connectors for Towpath, twins of those in `java/`: a source that sends the records of a file, and a sink
-//! that writes down each record that it is given.
+//! Towpath's versions of the two test connectors in `java/`: a source that sends the records in a file, and a sink that
+//! logs each record that it receives.
 
 mod journal;
 mod sink;

@@ -156,7 +156,7 @@ impl Cluster {
         self.wait_plugins().await;
     }
 
-    /// Runs kcctl over gRPC: its exit code, what it printed, and what it complained of.
+    /// Runs kcctl over gRPC and returns its exit code, standard output and standard error.
     pub(crate) async fn kcctl(&self, arguments: &[&str]) -> (Option<i32>, String, String) {
         let mut command =
             tokio::process::Command::new(binary("kcctl").expect("tests/run builds the binaries"));
@@ -171,7 +171,7 @@ impl Cluster {
         (output.status.code(), text(&output.stdout), text(&output.stderr))
     }
 
-    /// Starts kcctl over gRPC and leaves it running. What it prints goes to this file.
+    /// Starts kcctl over gRPC in the background, with its output going to the file `output`.
     pub(crate) fn start_kcctl(&self, arguments: &[&str], output: &str) -> Process {
         let mut command = Command::new(binary("kcctl").expect("tests/run builds the binaries"));
         let cluster = format!("grpc://127.0.0.1:{}", self.grpc_port);
@@ -179,7 +179,7 @@ impl Cluster {
         Process::spawn(command, self.file(output)).expect("kcctl can be started")
     }
 
-    /// Everything that our processes have logged.
+    /// The combined logs of all of the cluster's processes.
     pub(crate) fn logs(&self) -> String {
         let entries = std::fs::read_dir(self.folder.path()).expect("the folder is there");
         let logs = entries
@@ -193,7 +193,7 @@ impl Cluster {
         self.folder.path().join(name)
     }
 
-    /// The control plane answers, and a worker has registered.
+    /// Waits until the control plane responds and a worker has registered.
     async fn wait_plugins(&self) {
         let wanted = self.workers.len();
         let ready = || async {
@@ -244,7 +244,7 @@ impl Cluster {
     }
 }
 
-/// The logs go with the folder, so a test that fails shows how they end.
+/// Prints the end of each log if the test has failed, because the logs are deleted with the folder.
 impl Drop for Cluster {
     fn drop(&mut self) {
         if !std::thread::panicking() {

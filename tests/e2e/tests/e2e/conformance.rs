@@ -26,7 +26,7 @@ struct Destinations {
     cluster: Cluster,
     services: Services,
     topic: String,
-    /// An endpoint that refuses every login.
+    /// An HTTP endpoint that responds with 401 to every request.
     endpoint: String,
     _serving: JoinSet<std::io::Result<()>>,
 }
@@ -71,7 +71,7 @@ impl Destinations {
             .map(|sink| sink["class"].as_str().unwrap().to_owned())
             .collect();
         assert!(classes.iter().any(|class| class == JAVA_SINK), "{classes:?}");
-        // The other Java sinks of the tests are probes without a destination.
+        // The other Java test sinks are probes, which have no destination.
         let is_probe = |class: &String| class.starts_with("towpath.tests.") && class != JAVA_SINK;
         classes.into_iter().filter(|class| !is_probe(class)).collect()
     }
@@ -112,7 +112,7 @@ impl Destinations {
     }
 }
 
-/// Parquet needs structs, and the converter makes strings.
+/// A configuration that cannot write any record: Parquet needs structs, but the converter produces strings.
 async fn unusable_format(store: Store) -> Value {
     let mut config = Directory::new(store).await.unwrap().config();
     let format =
@@ -158,7 +158,7 @@ async fn no_sink_skips_or_commits_a_record_while_its_pipeline_is_broken() {
             !diagnostics.contains("SKIPPED") && !diagnostics.contains("DEAD_LETTER"),
             "{name}: {diagnostics}"
         );
-        // The commit at a stop must not pass a record either.
+        // The final commit on stop must not move past a record either.
         cluster
             .rest
             .call(Method::PUT, &format!("{path}/stop"), None)
@@ -216,7 +216,7 @@ async fn every_sink_names_misspelled_keys_and_refuses_an_interceptor() {
             answer["warnings"]
         );
 
-        // At the front, because a sink may pass every key with some prefix on to its driver.
+        // Put the typo at the front, because a sink may forward all keys with a certain prefix to its driver.
         let mut renamed = config.clone();
         renamed[format!("x{own}")] = renamed.as_object_mut().unwrap().remove(own).unwrap();
         let (_, answer) = cluster.rest.call(Method::PUT, &path, Some(&renamed)).await;

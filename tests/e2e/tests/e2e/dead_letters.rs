@@ -1,5 +1,5 @@
-//! Of ten thousand records some cannot be converted, some not transformed and some not written. All others arrive, and the
-//! bad ones, no more and no less, are in the dead letter topic; also if the worker is killed on the way.
+//! Of ten thousand records, some fail in the converter, some in a transform and some in the sink. Exactly those must
+//! end up in the dead letter topic and all others must arrive, even if the worker is killed along the way.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,8 +25,8 @@ pub(crate) fn tolerant(dead_letters: &str) -> Value {
     })
 }
 
-/// JSON, but for one line in a hundred; a number that is none in another one, for a transform; and in another one, for the
-/// search engine.
+/// Returns an input line and whether it is valid. In every hundred lines, one is malformed JSON, one has a non-numeric
+/// value that the transform rejects, and one has a non-numeric value that the search engine rejects.
 fn line(number: usize) -> (String, bool) {
     match number % 100 {
         7 => (format!("{{broken {number}"), false),
@@ -42,7 +42,7 @@ pub(crate) async fn records(services: &Services, topic: &str) -> Vec<String> {
     output.lines().map(str::to_owned).collect()
 }
 
-/// The first offset that the sink has not committed. While the only worker is away, nobody can say.
+/// The sink's committed offset, or 0 while the only worker is down and the offset cannot be read.
 async fn committed(cluster: &Cluster, sink: &str) -> u64 {
     let path = format!("/connectors/{sink}/offsets");
     let (_, offsets) = cluster.rest.call(reqwest::Method::GET, &path, None).await;
@@ -108,7 +108,7 @@ async fn a_sink_keeps_bad_records(name: &str, kills: u64) {
     if kills == 0 {
         assert_eq!(letters.len(), bad.len(), "each once");
         let known = cluster.rest.get(&format!("/connectors/{sink}/diagnostics")).await;
-        // The connector comes first.
+        // The first unit is the connector instance.
         let task = &known["units"][1];
         assert_eq!(task["record_error_count"], bad.len(), "{known}");
         assert_eq!(task["record_errors"].as_array().unwrap().len(), 100);
@@ -125,7 +125,7 @@ async fn a_sink_that_is_killed_keeps_all_bad_records_and_no_others() {
     a_sink_keeps_bad_records("dead-sink-killed", 2).await;
 }
 
-/// Lines that are numbers, but for one in a hundred.
+/// Runs a source over numeric lines, of which one in a hundred is not a number. Returns the dead letters.
 async fn a_source_keeps_bad_records(cluster: &mut Cluster, services: &Services, kills: usize) -> Vec<String> {
     let topic = of_this_run(&format!("dead-source-{kills}"));
     let is_bad = |number: &usize| number % 100 == 7;

@@ -20,13 +20,13 @@ use crate::rest::Rest;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
-/// How often the worker is killed, unless `TOWPATH_EOS_KILLS` says otherwise.
+/// How many times the worker is killed. `TOWPATH_EOS_KILLS` overrides it.
 const KILLS: usize = 4;
-/// Lines that are copied while it is killed.
+/// The number of lines copied while the worker is being killed.
 const LINES: usize = 20_000;
-/// The same where fewer commits take less time, unless `TOWPATH_EOS_LINES` says otherwise.
+/// The number of lines for tests that commit less often and so run faster. `TOWPATH_EOS_LINES` overrides it.
 const MORE_LINES: usize = 20 * LINES;
-/// Small, so that there are many transactions to be killed in.
+/// A small batch size, so that there are many transactions for a kill to interrupt.
 const BATCH: &str = "10";
 
 fn source(file: &Path, topic: &str) -> Value {
@@ -48,13 +48,13 @@ fn lines(numbers: std::ops::Range<usize>) -> String {
     })
 }
 
-/// What readers of committed records see in a topic.
+/// Reads a topic with `read_committed`.
 async fn committed(services: &Services, topic: &str) -> Vec<usize> {
     let lines = crate::dead_letters::records(services, topic).await;
     lines.iter().map(|line| line.parse().unwrap()).collect()
 }
 
-/// The position that the API shows.
+/// The file position that the offsets API reports.
 async fn position(rest: &Rest, connector: &str) -> usize {
     let offsets = rest.get(&format!("/connectors/{connector}/offsets")).await;
     let position = offsets["offsets"][0]["offset"]["position"].as_u64();
@@ -87,7 +87,7 @@ async fn transactions_of_many_batches_are_as_exact() {
     copy_and_kill("eos-interval", setting("TOWPATH_EOS_LINES", MORE_LINES), boundary).await;
 }
 
-/// A number from the environment: whoever has more time than a whole run of the tests can see more of it.
+/// Reads a numeric setting from the environment, so that a longer run than the default can be requested.
 pub(crate) fn setting(name: &str, default: usize) -> usize {
     let value = std::env::var_os(name).map(|value| value.into_string().expect("a number"));
     value.map_or(default, |value| value.parse().expect("a number"))
@@ -106,7 +106,7 @@ async fn copy_and_kill(name: &str, count: usize, more: Value) {
     let kills = setting("TOWPATH_EOS_KILLS", KILLS);
     let mut reached = 0;
     for kill in 0..kills {
-        // However fast it is, it has something to do before each kill.
+        // Append lines before each kill, so that the source has work however fast it is.
         let more = lines(count * kill / kills..count * (kill + 1) / kills);
         append(&input, &more);
         text += &more;
@@ -125,7 +125,7 @@ async fn copy_and_kill(name: &str, count: usize, more: Value) {
     );
 }
 
-/// The worker that the status names for the first task.
+/// The index of the worker that runs the first task.
 async fn worker_of(rest: &Rest, connector: &str) -> usize {
     let status = rest.get(&format!("/connectors/{connector}/status")).await;
     let worker = status["tasks"][0]["worker_id"].as_str().unwrap_or_default();
@@ -152,7 +152,7 @@ async fn a_worker_that_was_frozen_in_the_middle_of_its_work_repeats_nothing() {
     wait_until("the task to run elsewhere", PATIENCE, moved)
         .await
         .unwrap();
-    // It goes on with what it was about to write.
+    // The thawed worker tries to finish the write that it had started.
     cluster.workers[frozen].resume().unwrap();
     wait_position(&cluster, &name, text.len()).await;
     cluster.rest.wait_running(&name, 1).await;
@@ -184,7 +184,7 @@ async fn a_lost_control_plane_stops_no_source_that_kafka_fences() {
         let arguments = ["GetOffsetShell", "--topic", &name];
         services.tool(Service::Kafka, &arguments).await.unwrap()
     };
-    // Each of the transactions takes a place too, so the end is beyond the number of lines.
+    // Transaction markers use up offsets too, so the end offset exceeds the number of lines.
     let is_there = || async {
         end()
             .await

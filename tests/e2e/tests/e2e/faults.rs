@@ -1,4 +1,4 @@
-//! Everything is killed in turn, under load; in the end every row is there and nobody had to help.
+//! Kills each component in turn under load. Every row must arrive without manual intervention.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use towpath_testkit::{Service, Services, wait_until_eq};
 use crate::cluster::Cluster;
 use crate::news::{Index, News, merge, search, with_transforms};
 
-/// After a fault everything has to be there within this.
+/// How long all rows may take to arrive after a fault.
 const RECOVERY: Duration = Duration::from_secs(180);
 /// Rows added while something is down.
 const STEP: u32 = 2_000;
-/// So many lines of the worker's log are shown when something does not arrive.
+/// The number of worker log lines shown when rows do not arrive.
 const LOG_END: usize = 60;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_is_killed_under_load_every_row_arrives() {
-    // Servers of its own: others would be disturbed.
+    // Use private servers, because killing shared ones would disturb other tests.
     let services = Services::private(&[Service::Kafka, Service::MariaDb, Service::OpenSearch])
         .await
         .unwrap();
@@ -34,7 +34,7 @@ async fn whatever_is_killed_under_load_every_row_arrives() {
     let index = Index::new(&services, "article-events-v2-articles");
     let mut rows = STEP;
 
-    // SIGKILL of our own processes in the middle of a load.
+    // Kill Towpath's processes while rows are being loaded.
     rows = load(&news, &services, rows).await;
     cluster.kill_worker(0);
     arrived(&cluster, &index, rows, "the worker was killed").await;
@@ -42,7 +42,7 @@ async fn whatever_is_killed_under_load_every_row_arrives() {
     cluster.kill_control_plane().await;
     arrived(&cluster, &index, rows, "the control plane was killed").await;
 
-    // The servers in turn.
+    // Then kill or restart each server in turn.
     rows = load(&news, &services, rows).await;
     services.kill(Service::MariaDb).await.unwrap();
     services.start(Service::MariaDb).await.unwrap();

@@ -13,7 +13,8 @@ use crate::cluster::Cluster;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// For a file that a source is reading. `fs::write` empties it first, which a source may see and take for a rotation.
+/// Appends to a file that a source is reading. `fs::write` would truncate it first, which the source could mistake for
+/// a rotation.
 pub(crate) fn append(file: &Path, text: &str) {
     let opened = OpenOptions::new().create(true).append(true).open(file);
     opened.unwrap().write_all(text.as_bytes()).unwrap();
@@ -82,7 +83,7 @@ async fn lines_go_through_kafka_and_pause_stop_and_restart_do_what_they_say() {
         .unwrap();
 }
 
-/// The files of `towpath standalone`, which stay when it is stopped, and the port of its REST API.
+/// The files and REST port of a `towpath standalone` process. The files survive a restart.
 pub(crate) struct Standalone {
     folder: tempfile::TempDir,
     port: u16,
@@ -133,13 +134,13 @@ impl Standalone {
             .unwrap();
     }
 
-    /// Until the API shows this as the position of the source's only offset.
+    /// Waits until the API reports `bytes` as the position of the source's only offset.
     async fn wait_for_position(&self, bytes: u64) {
         let url = format!(
             "http://127.0.0.1:{}/connectors/local-file-source/offsets",
             self.port
         );
-        // Nothing while the API does not answer, does not know the connector, or has no offset of it.
+        // `None` while the API is unavailable, does not know the connector, or has no offset for it.
         let shown = || async {
             let answer = reqwest::get(&url).await.ok()?.error_for_status().ok()?;
             let mut shown = answer.json::<serde_json::Value>().await.ok()?;
@@ -181,7 +182,7 @@ async fn standalone_takes_the_files_of_connect_standalone_and_goes_on_after_a_re
     standalone.wait_for_position(4).await;
     assert!(towpath.terminate(PATIENCE).await.unwrap().success());
 
-    // Nothing is there to read: what is shown is what the offset file holds.
+    // With the input moved away, the reported offset can only come from the offset file.
     let elsewhere = tempfile::NamedTempFile::new().unwrap();
     std::fs::rename(&input, &elsewhere).unwrap();
     let mut towpath = standalone.start(&connectors, "second.log");

@@ -1,4 +1,4 @@
-//! A control plane of three nodes: any of them takes any request, and losing one loses nothing.
+//! Tests a three-node control plane: any node serves any request, and losing one node loses no data.
 
 use reqwest::{Method, StatusCode};
 use serde_json::json;
@@ -12,7 +12,7 @@ async fn any_node_takes_any_request_and_a_killed_leader_loses_nothing() {
     let mut group = Group::start(services.kafka_bootstrap()).await;
     std::fs::write(group.file("in.txt"), "one\n").unwrap();
 
-    // Each node creates one, and shows those of the others at once.
+    // Each node creates a connector, and immediately sees those created through the other nodes.
     for number in 0..3 {
         let config = source(&group.file("in.txt"), &format!("group-{number}"));
         let name = format!("source-{number}");
@@ -32,7 +32,7 @@ async fn any_node_takes_any_request_and_a_killed_leader_loses_nothing() {
     let leader = group.leader().await;
     group.nodes[leader - 1].process.kill().unwrap();
     group.nodes.remove(leader - 1);
-    // A request that only reads waits for the new leader; it does not fail.
+    // A read waits for the new leader instead of failing.
     let read = group.nodes[0].rest.get("/connectors").await;
     assert_eq!(read, json!(["source-0", "source-1", "source-2"]));
     let config = source(&group.file("in.txt"), "group-3");

@@ -1,4 +1,5 @@
-//! Moves: a worker is drained, stops, or is killed. Records are processed by whoever has the unit, once if it was planned.
+//! Tests task moves when a worker is drained, stopped or killed. No record is lost, and a planned move causes no
+//! duplicates.
 
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use crate::cluster::Cluster;
 use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// So many numbers have to come through before the next thing happens: everything is under load then.
+/// The number of records that must arrive before the next step, so that every step happens under load.
 const SOME: usize = 300;
 
-/// Two workers with a source of numbers and a sink of them, under load.
+/// Starts two workers with a source and a sink that carry a steady stream of numbers.
 async fn under_load(services: &Services, name: &str) -> (Cluster, Numbers, Arrivals) {
     let topic = of_this_run(name);
     let cluster = Cluster::start(services.kafka_bootstrap(), 2).await;
@@ -25,7 +26,7 @@ async fn under_load(services: &Services, name: &str) -> (Cluster, Numbers, Arriv
     let numbers = Numbers::write_to(&input);
     let source = connector("FileStreamSource", &input, ("topic", &topic));
     let mut sink = connector("FileStreamSink", &output, ("topics", &topic));
-    // Longer than a test waits: nothing goes on because the group has given a member up.
+    // Longer than the test's timeouts, so that recovery cannot depend on the consumer group evicting a member.
     for key in ["session.timeout.ms", "max.poll.interval.ms"] {
         sink[format!("consumer.override.{key}")] = "600000".into();
     }
@@ -39,7 +40,7 @@ async fn under_load(services: &Services, name: &str) -> (Cluster, Numbers, Arriv
     (cluster, numbers, arrivals)
 }
 
-/// Those that are there. One that was killed stays in the list, as LOST.
+/// Lists the workers, excluding killed ones, which the API still lists as LOST.
 async fn workers(cluster: &Cluster) -> Vec<Value> {
     let (_, stdout, stderr) = cluster.kcctl(&["get", "workers", "-o", "json"]).await;
     let mut workers: Vec<Value> =
@@ -80,7 +81,7 @@ async fn a_worker_that_is_stopped_under_load_loses_nothing_and_repeats_nothing()
     let (mut cluster, numbers, arrivals) = under_load(&services, "stopped").await;
     cluster.stop_worker(1).await;
     arrivals.grow_by(SOME).await;
-    // It comes back, and the other one, which has everything now, goes.
+    // Restart the stopped worker, then stop the other one, which now runs all units.
     cluster.add_worker();
     wait_until_eq("both workers", PATIENCE, 2, || async {
         workers(&cluster).await.len()
@@ -99,7 +100,7 @@ async fn what_a_killed_worker_had_goes_on_elsewhere_and_waits_for_no_session_of_
     let (mut cluster, numbers, arrivals) = under_load(&services, "killed").await;
     for killed in [0, 1] {
         cluster.workers[killed].kill().unwrap();
-        // More than can be on its way when the worker dies.
+        // Wait for more records than could have been in flight when the worker died.
         arrivals.grow_by(10 * SOME).await;
         cluster.add_worker();
         wait_until_eq("both workers", PATIENCE, 2, || async {

@@ -1,4 +1,4 @@
-//! Generated orders go through Kafka to an HTTP server that throttles, fails and refuses some of them.
+//! Sends generated orders through Kafka to an HTTP server that throttles, fails and rejects some of them.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::news::merge;
 use crate::numbers::of_this_run;
 
 const PATIENCE: Duration = Duration::from_secs(120);
-/// More than the sink queues, so that the slow ones make it pause and resume.
+/// More than fit in the sink's queue, so that slow responses make it pause and resume.
 const ORDERS: u64 = 2500;
 const SLOW: [u64; 3] = [0, 1, 2];
 const THROTTLED: u64 = 10;
@@ -44,7 +44,7 @@ async fn answer(seen: Arc<Mutex<Vec<u64>>>, body: String) -> Response {
     }
 }
 
-/// The values in a topic, read by a file sink, once there are `count` of them.
+/// Reads a topic through a file sink, and returns its values once there are `count` of them.
 async fn values(cluster: &Cluster, topic: &str, count: usize) -> Vec<String> {
     let file = cluster.file(topic);
     let config = json!({

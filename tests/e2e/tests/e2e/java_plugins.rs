@@ -1,4 +1,4 @@
-//! Java connectors from `plugin.path`, in a side process of a worker.
+//! Tests Java connectors from `plugin.path`, which run in a worker's plugin host process.
 
 mod contexts;
 pub(crate) mod debezium;
@@ -26,18 +26,18 @@ use crate::numbers::{connector, of_this_run};
 const PATIENCE: Duration = Duration::from_secs(120);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
-/// A worker with the Java connectors that `tests/services` fetches. Lines that come later in its file count.
+/// Starts a worker with the Java connectors that `tests/services` downloads. `more_lines` overrides earlier settings.
 async fn start(services: &Services, more_lines: &str) -> Cluster {
     start_with(services, &[], more_lines).await
 }
 
-/// The same with only these plugins.
+/// Like [`start`], but with only the named plugins.
 async fn start_with(services: &Services, plugins: &[&str], more_lines: &str) -> Cluster {
     let lines = worker_lines(services, plugins).await + more_lines;
     Cluster::start_with_lines(services.kafka_bootstrap(), lines).await
 }
 
-/// What a worker's file needs for these plugins.
+/// The worker configuration lines that load these plugins.
 pub(crate) async fn worker_lines(services: &Services, plugins: &[&str]) -> String {
     let folder = async |arguments: &[&str]| {
         let printed = services.tool(Service::JavaPlugins, arguments).await.unwrap();
@@ -51,7 +51,7 @@ pub(crate) async fn worker_lines(services: &Services, plugins: &[&str]) -> Strin
     )
 }
 
-/// SIGKILL for the JVM of a worker.
+/// Sends SIGKILL to a worker's JVM.
 fn kill_java(worker: &Process) {
     signal_java(worker, "-KILL");
 }
@@ -69,7 +69,7 @@ fn signal_java(worker: &Process, signal: &str) {
     );
 }
 
-/// Kafka's own file connectors, which are there natively too.
+/// The configuration of Kafka's Java file connectors, which also have native implementations.
 fn java_file(kind: &str, more: Value) -> Value {
     let mut config = json!({
         "connector.class": format!("org.apache.kafka.connect.file.FileStream{kind}Connector"),
@@ -116,7 +116,7 @@ async fn kafka_s_own_file_connectors_run_and_go_on_after_their_jvm_was_killed() 
         panic!("{error}\n{}", cluster.logs());
     }
 
-    // What is not committed would come again.
+    // Wait for the commits, since uncommitted records would be redelivered after the kill.
     for (name, offset) in [
         ("java-source", json!({ "position": 8 })),
         ("java-sink", json!({ "kafka_offset": 2 })),
@@ -140,7 +140,7 @@ async fn kafka_s_own_file_connectors_run_and_go_on_after_their_jvm_was_killed() 
 async fn what_a_java_sink_reports_late_becomes_a_dead_letter_as_it_was_read() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let folder = tempfile::tempdir().unwrap();
-    // The sink's file is named by a config provider in Java.
+    // A Java config provider supplies the sink's file name.
     let provider = format!(
         "config.providers=folder\nconfig.providers.folder.class=towpath.tests.FolderProvider\n\
          config.providers.folder.param.folder={}\n",
@@ -160,7 +160,7 @@ async fn what_a_java_sink_reports_late_becomes_a_dead_letter_as_it_was_read() {
         "errors.tolerance": "all",
         "errors.deadletterqueue.topic.name": letters,
         "errors.deadletterqueue.topic.replication.factor": "1",
-        // The task sees another topic than the one that a record was read from.
+        // Reroute, so that the task sees a different topic from the one that the record was read from.
         "transforms": "route",
         "transforms.route.type": "RegexRouter",
         "transforms.route.regex": ".*",
@@ -202,7 +202,7 @@ async fn a_configuration_is_validated_by_the_java_class_and_refused_with_what_to
     );
 }
 
-/// What the user reads who creates this connector.
+/// Tries to create an invalid connector and returns the error message.
 async fn refusal(cluster: &Cluster, connector: &Value) -> String {
     let (status, body) = cluster
         .rest
@@ -212,7 +212,7 @@ async fn refusal(cluster: &Cluster, connector: &Value) -> String {
     body["message"].as_str().unwrap().to_owned()
 }
 
-/// A row of every type, as a source with schemas writes it: the fields, and their values.
+/// A record with a field of every type, as JSON with its schema.
 fn typed_row() -> String {
     let field = |name: &str, kind: Value| {
         let mut schema = if kind.is_string() {
@@ -320,7 +320,7 @@ async fn a_source_and_a_sink_in_python_go_on_where_their_worker_was_killed() {
     until(&cluster, "every number in the sink's file", has_all).await;
 }
 
-/// Waits for something that a connector does; says why it does not.
+/// Waits for a condition, and prints the cluster's logs on timeout.
 async fn until<F: Future<Output = bool>>(cluster: &Cluster, what: &str, look: impl FnMut() -> F) {
     if let Err(error) = wait_until(what, PATIENCE, look).await {
         panic!("{error}\n{}", cluster.logs());

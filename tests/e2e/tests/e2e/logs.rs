@@ -17,7 +17,7 @@ async fn json(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
     documents.unwrap_or_else(|error| panic!("{arguments:?}: {error}: {stdout}{stderr}"))
 }
 
-/// Two workers that have registered.
+/// Starts a cluster and waits until both of its workers have registered.
 async fn cluster_of_two(services: &Services) -> Cluster {
     let cluster = Cluster::start(services.kafka_bootstrap(), 2).await;
     wait_until_eq("both workers", PATIENCE, 2, || async {
@@ -28,7 +28,7 @@ async fn cluster_of_two(services: &Services) -> Cluster {
     cluster
 }
 
-/// How often each line is there.
+/// Counts the occurrences of each line.
 fn counted(text: &str) -> BTreeMap<&str, usize> {
     let mut counts = BTreeMap::new();
     for line in text.lines() {
@@ -64,7 +64,7 @@ async fn a_log_is_followed_without_gaps_where_its_task_goes_and_whoever_leads() 
     let (code, ..) = cluster.kcctl(&["stop", "connector", &name]).await;
     assert_eq!(code, Some(0));
 
-    // Nothing more is logged now, and the workers still have everything.
+    // The stopped connector logs nothing more, and the workers still hold all of its lines.
     let (_, kept, _) = cluster.kcctl(&["logs", &name, "-o", "json"]).await;
     let kept = counted(&kept);
     for worker in ["worker-0:8083", "worker-1:8083"] {

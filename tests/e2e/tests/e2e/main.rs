@@ -1,4 +1,4 @@
-//! The whole thing: our binaries as processes, real Kafka, real databases, a real search engine.
+//! End-to-end tests: Towpath's binaries run as processes against real Kafka, databases and a search engine.
 
 #[cfg(test)]
 mod browser;

@@ -1,5 +1,5 @@
-//! Dashboards that people have for Kafka Connect find everything on a worker: each name, type and label that was recorded
-//! of a Java worker is there, or is listed in the manual with its reason.
+//! Checks that existing Kafka Connect dashboards work with a Towpath worker. Every metric name, type and label recorded
+//! from a Java worker must either be served or be listed in the manual as missing, with a reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::dead_letters::tolerant;
 use crate::news::merge;
 use crate::numbers::of_this_run;
 
-/// Clients tell of themselves every ten seconds.
+/// Kafka clients report their statistics every ten seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
@@ -20,14 +20,14 @@ const LINES: usize = 500;
 
 type Labels = BTreeMap<String, String>;
 
-/// What there is of one name.
+/// The type and samples of one metric.
 #[derive(Debug, Default)]
 struct Family {
     kind: String,
     samples: Vec<(Labels, f64)>,
 }
 
-/// A text for Prometheus, by name.
+/// A parsed Prometheus scrape, by metric name.
 struct Scrape(BTreeMap<String, Family>);
 
 impl Scrape {
@@ -62,7 +62,7 @@ impl Scrape {
 }
 
 impl Family {
-    /// The sets of labels that samples have.
+    /// The distinct sets of label names among the samples.
     fn keys(&self) -> BTreeSet<Vec<&str>> {
         let samples = self.samples.iter();
         samples
@@ -71,7 +71,7 @@ impl Family {
     }
 }
 
-/// `key="value",…}`, in which values may hold anything.
+/// Parses `key="value",…}`. Values may contain any character.
 fn read_labels(text: &str) -> Labels {
     let mut labels = Labels::new();
     let mut rest = text;
@@ -91,7 +91,7 @@ fn read_labels(text: &str) -> Labels {
     labels
 }
 
-/// How names of a group begin, by Strimzi's rules and by Confluent's.
+/// The name prefixes of a metric group under Strimzi's and under Confluent's exporter rules.
 fn prefixes(group: &str) -> [String; 2] {
     let domain = ["consumer", "producer"]
         .into_iter()
@@ -124,7 +124,7 @@ fn missing(recorded: &[Scrape; 2]) -> [BTreeSet<String>; 2] {
             let prefixes = prefixes(&group);
             let mut attributes = marked(cells[2]);
             if cells[2].trim() == "all" {
-                // Strimzi's names of some groups begin like those of others, so Confluent's say what there is.
+                // Some of Strimzi's group prefixes overlap, so use Confluent's names to list the group's attributes.
                 let all = |family: usize| -> Vec<String> {
                     let names = recorded[family].0.keys();
                     let own = names.filter_map(|name| name.strip_prefix(prefixes[family].as_str()));
@@ -144,11 +144,11 @@ fn missing(recorded: &[Scrape; 2]) -> [BTreeSet<String>; 2] {
     names
 }
 
-/// How a worker's metrics differ from the recorded ones in another way than the manual says.
+/// Lists the differences between served and recorded metrics that the manual does not document.
 fn faults(recorded: &Scrape, served: &Scrape, missing: &BTreeSet<String>) -> Vec<String> {
     let mut faults = Vec::new();
     for (name, known) in &recorded.0 {
-        // Of `app-info`: one label in one family, a name in the other.
+        // The commit ID of `app-info` is a label in one naming scheme and part of the name in the other.
         let is_commit = |keys: &[&str]| name.ends_with("_info") && keys.contains(&"commit_id");
         let found = served.0.get(name).filter(|found| !found.samples.is_empty());
         match found {
@@ -189,7 +189,8 @@ impl Worker {
     }
 }
 
-/// A source, a sink, a sink whose records all become dead letters, and one with two tasks that fail: as was recorded.
+/// Creates the same connectors as in the recording: a source, a sink, a sink whose records all become dead letters, and
+/// a sink with two failing tasks.
 async fn create_connectors(cluster: &Cluster, topic: &str) {
     let text: String = (0..LINES).map(|n| format!("{n} {{\n")).collect();
     let (input, output) = (cluster.file("metrics-in.txt"), cluster.file("metrics-out.txt"));
@@ -218,7 +219,7 @@ async fn create_connectors(cluster: &Cluster, topic: &str) {
     }
 }
 
-/// Every record has ended in one way, and is counted there.
+/// Asserts that every record is counted under exactly one outcome.
 fn assert_counts(strimzi: &Scrape) {
     let lines = f64::from(u32::try_from(LINES).unwrap());
     let outcome = |connector, outcome| {

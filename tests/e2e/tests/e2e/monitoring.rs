@@ -1,5 +1,5 @@
-//! A real Prometheus asks a worker and a control plane. Every panel of the dashboard has data, and the alert rules fire when
-//! their cause is made.
+//! A real Prometheus scrapes a worker and a control plane. Every dashboard panel must have data, and each alert must
+//! fire when its condition is triggered.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -14,27 +14,27 @@ use crate::dead_letters::tolerant;
 use crate::news::merge;
 use crate::numbers::{Numbers, connector, of_this_run};
 
-/// Clients tell of themselves every ten seconds, and a rate needs two looks.
+/// Kafka clients report their statistics every ten seconds, and a rate needs two samples.
 const PATIENCE: Duration = Duration::from_secs(90);
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 
-/// What a test has told Prometheus, which others use at the same time. Dropping it takes it back.
+/// The targets and rules that one test has added to the shared Prometheus. They are removed when this is dropped.
 struct Watch {
     url: String,
-    /// The value of the label that all series of this test have.
+    /// The value of the `cluster` label on all of this test's series.
     cluster: String,
     files: Vec<PathBuf>,
 }
 
 impl Watch {
-    /// Has Prometheus ask the worker and the control plane.
+    /// Makes Prometheus scrape the worker and the control plane.
     fn start(services: &Services, name: &str, targets: &[String]) -> Self {
         let cluster = of_this_run(name);
         let file = services
             .prometheus_folder()
             .join(format!("targets/{cluster}.json"));
         let groups = json!([{ "targets": targets, "labels": { "cluster": cluster } }]);
-        // Prometheus reads it as soon as it is there.
+        // Write and rename, because Prometheus reads the file as soon as it appears.
         let unfinished = file.with_extension("new");
         std::fs::write(&unfinished, groups.to_string()).unwrap();
         std::fs::rename(&unfinished, &file).unwrap();
@@ -45,7 +45,7 @@ impl Watch {
         }
     }
 
-    /// Has Prometheus evaluate these rules.
+    /// Makes Prometheus evaluate these rules.
     async fn add_rules(&mut self, services: &Services, rules: &str) {
         let file = services
             .prometheus_folder()
@@ -65,7 +65,7 @@ impl Watch {
         body["data"].clone()
     }
 
-    /// Whether a query gives a number.
+    /// Whether a query returns a number.
     async fn has_data(&self, query: &str) -> bool {
         let data = self.get("query", &[("query", query)]).await;
         let samples = data["result"].as_array().unwrap();
@@ -95,7 +95,7 @@ fn deployed(name: &str) -> String {
     std::fs::read_to_string(repository_root().join("deploy/grafana").join(name)).unwrap()
 }
 
-/// A control plane and a worker that tells of itself, with the addresses of both.
+/// Starts a control plane and a worker that serves metrics. Returns the cluster and both scrape addresses.
 async fn cluster(kafka: &str) -> (Cluster, Vec<String>) {
     let port = free_port().unwrap();
     let line = format!("worker.admin.listener=127.0.0.1:{port}\n");
@@ -104,9 +104,9 @@ async fn cluster(kafka: &str) -> (Cluster, Vec<String>) {
     (cluster, vec![format!("127.0.0.1:{port}"), control_plane])
 }
 
-/// A source of numbers without end, and a sink that takes them. For the other sinks each is a record with an error, since they
-/// want a schema; they are given with what they do about it. Each test has names of its own, as sinks of one name share a group
-/// in Kafka.
+/// Starts an endless source of numbers, a working sink, and the `bad` sinks, each with its own error handling settings.
+/// Every record fails in the `bad` sinks, because they require a schema. Names include `test`, because sinks with the
+/// same name would share a consumer group.
 async fn run_connectors(cluster: &Cluster, test: &str, bad: &[(&str, Value)]) -> Numbers {
     let named = |name: &str| of_this_run(&format!("{test}-{name}"));
     let topic = named("topic");
@@ -156,11 +156,11 @@ async fn every_panel_of_the_dashboard_has_data() {
             .replace("$__rate_interval", "30s")
             .replace("$__range", "5m");
         assert!(!query.contains('$'), "{title}: {query}");
-        // Two looks at least, however long the panels before took.
+        // Allow at least two attempts, however long the earlier panels took.
         let left = PATIENCE
             .saturating_sub(began.elapsed())
             .max(Duration::from_secs(1));
-        // Requests are measured too, so there have to be some all the time.
+        // Some panels show API requests, so keep sending them.
         let has_data = || async {
             cluster.rest.get("/connectors").await;
             watch.has_data(&query).await
@@ -172,7 +172,7 @@ async fn every_panel_of_the_dashboard_has_data() {
     assert!(without_data.is_empty(), "\n{}", without_data.join("\n"));
 }
 
-/// Waits until these alerts fire, whatever others do.
+/// Waits until these alerts are firing, ignoring any others.
 async fn fire(watch: &Watch, expected: &[&str]) {
     let missing = || async {
         let firing = watch.firing().await;
@@ -194,7 +194,7 @@ async fn alerts_fire_when_their_cause_is_made() {
     let kafka = Link::to(services.kafka_bootstrap(), &services).await.unwrap();
     let (mut cluster, targets) = cluster(&kafka.address).await;
     let mut watch = Watch::start(&services, "alerts", &targets);
-    // The same rules without their patience.
+    // Use the deployed rules without their `for:` delays.
     let rules = deployed("alerts.yml");
     let at_once = rules
         .lines()
@@ -219,12 +219,12 @@ async fn alerts_fire_when_their_cause_is_made() {
     fire(&watch, &["WorkerWithoutControlPlane", "NodeLost"]).await;
 }
 
-/// Those whose cause takes long are tried on made-up numbers.
+/// Alerts whose conditions take long to develop are tested on synthetic series.
 #[tokio::test]
 async fn alerts_with_patience_fire_in_time() {
     let services = Services::require(&[Service::Prometheus]).await.unwrap();
     let file = repository_root().join("tests/e2e/tests/e2e/monitoring/alerts.yml");
     let arguments = ["test", "rules", file.to_str().unwrap()];
-    // What does not hold is an error that says so.
+    // The tool fails with a description of any rule test that does not pass.
     services.tool(Service::Prometheus, &arguments).await.unwrap();
 }

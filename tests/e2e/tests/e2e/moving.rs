@@ -1,4 +1,5 @@
-//! Connectors that go over from Kafka Connect and back: one file for the workers of both, one document for each connector.
+//! Moves connectors from Kafka Connect to Towpath and back, using the same worker configuration and the same connector
+//! configurations for both.
 
 mod live;
 mod tables;
@@ -16,10 +17,11 @@ use crate::rest::Rest;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The machine of somebody who has Kafka Connect: one worker at a time, of either kind, with the same file.
+/// Simulates a Kafka Connect user's machine, which runs one worker at a time, of either kind, from the same
+/// configuration file.
 struct Machine {
     folder: TempDir,
-    /// At the worker's `listeners`.
+    /// The REST API at the worker's `listeners` address.
     rest: Rest,
     running: Vec<Process>,
     starts: usize,
@@ -74,7 +76,7 @@ impl Machine {
         command
             .args(["kafka-tool", "org.apache.kafka.connect.cli.ConnectDistributed"])
             .arg(self.folder.path().join("worker.properties"))
-            // Not for this class, which ignores what comes after its file.
+            // The launcher's own argument. This class ignores everything after its configuration file.
             .args(["--bootstrap-server", "none"]);
         self.spawn(command);
         self.wait_ready().await;
@@ -93,7 +95,7 @@ impl Machine {
         self.wait_ready().await;
     }
 
-    /// As a probe does.
+    /// Polls `/health`, as a readiness probe does.
     async fn wait_ready(&self) {
         let healthy = || async {
             let answer = reqwest::get(format!("{}/health", self.rest.base)).await;
@@ -104,7 +106,7 @@ impl Machine {
         }
     }
 
-    /// SIGTERM, the worker first.
+    /// Sends SIGTERM to each process, starting with the worker.
     async fn stop(&mut self) {
         while let Some(mut process) = self.running.pop() {
             process.terminate(PATIENCE).await.unwrap();
@@ -157,7 +159,7 @@ async fn a_source_and_a_sink_go_over_to_towpath_and_back_and_come_again() {
 
     std::fs::write(&input, lines(200)).unwrap();
     machine.start_towpath().await;
-    // A script that creates them at the worker's port works as before.
+    // A script that creates connectors through the worker's port still works.
     machine.rest.create(&names[0], source).await;
     machine.rest.create(&names[1], sink).await;
     wait_lines(&machine, &output, 200).await;
@@ -184,7 +186,7 @@ async fn two_workers_run_from_files_that_differ_in_listeners_only() {
     let name = format!("listeners-{}", std::process::id());
     let mut machine = Machine::new(services.kafka_bootstrap(), &name);
     let file = machine.folder.path().join("worker.properties");
-    // Without a port of its own for health and metrics, as the files of Kafka Connect are.
+    // Remove the admin listener, which Kafka Connect's configuration files do not have.
     let text = std::fs::read_to_string(&file).unwrap();
     let lines = text
         .lines()

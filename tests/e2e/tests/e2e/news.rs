@@ -1,16 +1,16 @@
-//! The news database and the two documents of the scenario.
+//! The news database and the two connector configurations of the README's scenario.
 
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services};
 
-/// A database of its own for each test, named as in the scenario where the name matters.
+/// A separate database for each test. It has the scenario's name in tests where the name matters.
 pub(crate) struct News {
     pub(crate) database: String,
     url: String,
 }
 
 impl News {
-    /// `articles` with this many rows.
+    /// Creates the database and an `articles` table with `rows` rows.
     pub(crate) async fn create(services: &Services, database: &str, rows: u32) -> Self {
         let mariadb = services.mariadb();
         let (host, port) = (&mariadb.host, mariadb.port);
@@ -39,7 +39,8 @@ impl News {
         self.sql(services, &sql).await;
     }
 
-    /// Rows with the ids `from` to `to`: emoji and quotes in the text, every third price and every fifth note null.
+    /// Inserts rows with the IDs `from` to `to`. The text has emoji and quotes, and every third price and every fifth
+    /// note is null.
     pub(crate) async fn insert(&self, services: &Services, table: &str, from: u32, to: u32) {
         let sql = format!(
             "USE {}; INSERT INTO {table}
@@ -58,7 +59,7 @@ impl News {
             .expect("the statement is fine");
     }
 
-    /// The source document of the scenario, with the topics of this test.
+    /// The scenario's source configuration, with this test's topic prefix.
     pub(crate) fn source(&self, prefix: &str) -> Value {
         json!({
             "connector.class": "io.confluent.connect.jdbc.JdbcSourceConnector",
@@ -88,7 +89,7 @@ pub(crate) fn with_transforms(mut config: Value, prefix: &str) -> Value {
     config
 }
 
-/// The search document of the scenario.
+/// The scenario's search sink configuration.
 pub(crate) fn search(services: &Services, topics: &Value) -> Value {
     let mut config = json!({
         "connector.class": "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
@@ -107,7 +108,7 @@ pub(crate) fn merge(config: &mut Value, more: Value) {
     config.extend(more);
 }
 
-/// The search engine's own API.
+/// An index, accessed through the search engine's own API.
 pub(crate) struct Index {
     url: String,
 }
@@ -119,7 +120,7 @@ impl Index {
         }
     }
 
-    /// Documents that can be searched; 0 while there is no index or no engine.
+    /// The number of searchable documents, or 0 if the index or the engine is unavailable.
     pub(crate) async fn count(&self) -> u64 {
         let _refreshed = reqwest::Client::new()
             .post(format!("{}/_refresh", self.url))
@@ -136,8 +137,7 @@ impl Index {
             .unwrap_or(0)
     }
 
-    /// How many different ids the documents have. Counted one by one: the engine's own count of distinct values is an
-    /// estimate.
+    /// The exact number of distinct IDs. The engine's own cardinality aggregation is only an estimate.
     pub(crate) async fn distinct_ids(&self) -> u64 {
         let query = json!({ "size": 0, "aggs": { "ids": { "terms": { "field": "id", "size": 60_000 } } } });
         let answer = self.search(&query).await;
@@ -147,7 +147,7 @@ impl Index {
         u64::try_from(buckets).unwrap_or(u64::MAX)
     }
 
-    /// [`Index::distinct_ids`] when documents can be searched, 0 while there is no engine.
+    /// Like [`Index::distinct_ids`], but refreshes the index first and returns 0 if the engine is unavailable.
     pub(crate) async fn distinct_ids_settled(&self) -> u64 {
         if self.count().await == 0 {
             0

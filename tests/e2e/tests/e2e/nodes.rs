@@ -12,7 +12,7 @@ use crate::rest::Rest;
 
 pub(crate) const READY: Duration = Duration::from_secs(30);
 
-/// Of the REST API, for clients and workers, and for the other nodes.
+/// The REST, gRPC and peer ports.
 type Ports = [u16; 3];
 
 pub(crate) struct Node {
@@ -23,7 +23,7 @@ pub(crate) struct Node {
     ports: Ports,
 }
 
-/// Dropping it kills everything.
+/// Dropping it kills all processes.
 pub(crate) struct Group {
     pub(crate) nodes: Vec<Node>,
     worker: Process,
@@ -32,12 +32,12 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Three nodes that begin together.
+    /// Starts three nodes as the initial members of a group.
     pub(crate) async fn start(kafka: &str) -> Self {
         Self::launch(kafka, |_| None).await
     }
 
-    /// The same, with the files of the first one limited to so many blocks of 512 bytes.
+    /// Like [`Self::start`], but limits the first node's file size to `blocks` blocks of 512 bytes.
     pub(crate) async fn start_limited(kafka: &str, blocks: u32) -> Self {
         Self::launch(kafka, |number| (number == 1).then_some(blocks)).await
     }
@@ -70,26 +70,26 @@ impl Group {
         group
     }
 
-    /// One more node, on the same machine, with these arguments.
+    /// Starts an additional local node with these arguments.
     pub(crate) fn spawn(&self, number: usize, arguments: &[String]) -> Node {
         let ports = [(); 3].map(|()| free_port().unwrap());
         spawn_node(control_plane(), self.folder.path(), (number, ports), arguments)
     }
 
-    /// The process of this node is gone, and starts again on its data.
+    /// Restarts a node that has exited, with its existing data.
     pub(crate) fn restart(&mut self, index: usize) {
         let Node { number, ports, .. } = self.nodes[index];
         self.start_again(index, (number, ports), &self.arguments.clone());
     }
 
-    /// The same with other arguments.
+    /// Like [`Self::restart`], with additional arguments.
     pub(crate) fn restart_with(&mut self, index: usize, arguments: &[String]) {
         let Node { number, ports, .. } = self.nodes[index];
         let arguments = [&self.arguments[..], arguments].concat();
         self.start_again(index, (number, ports), &arguments);
     }
 
-    /// The same, listening for the other nodes at a port that they do not know.
+    /// Like [`Self::restart`], but on a peer port that the other nodes do not know.
     pub(crate) fn restart_unreachable(&mut self, index: usize) {
         let Node { number, ports, .. } = self.nodes[index];
         let [rest, grpc, _] = ports;
@@ -102,14 +102,14 @@ impl Group {
         self.nodes[index] = spawn_node(control_plane(), self.folder.path(), numbered, arguments);
     }
 
-    /// The index of the node that leads.
+    /// The leader's index in `nodes`.
     pub(crate) async fn leading(&self) -> usize {
         let number = self.leader().await;
         let found = self.nodes.iter().position(|node| node.number == number);
         found.expect("the leader is one of the nodes")
     }
 
-    /// The number of the node that leads, as the nodes see it.
+    /// The leader's node ID, as reported by the nodes.
     pub(crate) async fn leader(&self) -> usize {
         let leader = || {
             let members = self.nodes.iter().find_map(kcctl_members)?;
@@ -130,7 +130,7 @@ impl Group {
         self.folder.path().join(name)
     }
 
-    /// Where this node keeps its data.
+    /// The node's data directory.
     pub(crate) fn data(&self, index: usize) -> PathBuf {
         self.path(&format!("node-{}", self.nodes[index].number))
     }
@@ -163,7 +163,7 @@ pub(crate) fn control_plane() -> Command {
     Command::new(binary("towpath-control-plane").expect("tests/run builds the binaries"))
 }
 
-/// A limit on the size of files stands for a full disk: writes fail in the same way.
+/// Simulates a full disk with a file size limit, which makes writes fail in the same way.
 fn limited(blocks: Option<u32>) -> Command {
     let Some(blocks) = blocks else {
         return control_plane();

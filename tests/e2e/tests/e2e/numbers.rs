@@ -1,4 +1,4 @@
-//! Ascending numbers, a line each, written while a test does something else; and whether they have arrived.
+//! Writes ascending numbers, one per line, in the background of a test, and checks that they arrive.
 
 use std::collections::HashSet;
 use std::fs::OpenOptions;
@@ -12,20 +12,20 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use towpath_testkit::wait_until;
 
-/// How long numbers may be on their way after something was stopped, on a busy machine.
+/// How long numbers may take to arrive after a disruption, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// A load that a busy machine keeps up with.
+/// The interval between numbers, which is slow enough for a busy machine to keep up with.
 const PAUSE: Duration = Duration::from_millis(2);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
-/// Dropping it ends the writing.
+/// Stops writing when dropped.
 pub(crate) struct Numbers {
     written: Arc<AtomicU64>,
     writer: JoinSet<()>,
 }
 
 impl Numbers {
-    /// Appends them to this file, beginning with 0.
+    /// Starts appending numbers to `file`, beginning with 0.
     pub(crate) fn write_to(file: &Path) -> Self {
         let mut file = OpenOptions::new().create(true).append(true).open(file).unwrap();
         let written = Arc::new(AtomicU64::new(0));
@@ -43,14 +43,14 @@ impl Numbers {
         Self { written, writer }
     }
 
-    /// Writes no more; says how many there are.
+    /// Stops writing and returns the number of lines written.
     pub(crate) async fn stop(mut self) -> u64 {
         self.writer.shutdown().await;
         self.written.load(Ordering::Relaxed)
     }
 }
 
-/// The file that a sink writes them to.
+/// The output file of a sink that receives the numbers.
 pub(crate) struct Arrivals {
     file: PathBuf,
 }
@@ -67,7 +67,7 @@ impl Arrivals {
         content.lines().map(str::to_owned).collect()
     }
 
-    /// Waits until so many more than now are there: records are being processed.
+    /// Waits until `more` additional numbers have arrived, which shows that records are flowing.
     pub(crate) async fn grow_by(&self, more: usize) {
         let wanted = self.lines().len() + more;
         let what = format!("{more} more numbers");
@@ -75,7 +75,7 @@ impl Arrivals {
         wait_until(&what, PATIENCE, have_grown).await.unwrap();
     }
 
-    /// Waits for all of them, some of them more than once maybe.
+    /// Waits until all `count` numbers have arrived. Duplicates are allowed.
     pub(crate) async fn hold_all(&self, count: u64) {
         let missing = || async {
             let arrived: HashSet<String> = self.lines().into_iter().collect();
@@ -85,7 +85,7 @@ impl Arrivals {
         wait_until("all numbers", PATIENCE, missing).await.unwrap();
     }
 
-    /// Waits for all of them, and for each exactly once and in order.
+    /// Waits until all `count` numbers have arrived, and asserts that each arrived exactly once and in order.
     pub(crate) async fn are_exactly(&self, count: u64) {
         let last = count.checked_sub(1).expect("there are some").to_string();
         let last_arrived = || async { self.lines().last() == Some(&last) };
@@ -104,12 +104,12 @@ impl Arrivals {
     }
 }
 
-/// A name that no earlier run on the same Kafka has used: its topics and groups are still there.
+/// Makes a name unique to this test run, because the topics and groups of earlier runs remain in the shared Kafka.
 pub(crate) fn of_this_run(name: &str) -> String {
     format!("{name}-{}", std::process::id())
 }
 
-/// A connector of the files family with one task.
+/// The configuration of a file connector with one task.
 pub(crate) fn connector(class: &str, file: &Path, topic: (&str, &str)) -> Value {
     let (key, topic) = topic;
     json!({

@@ -24,7 +24,7 @@ const BATCHES: usize = 20;
 const HOURS: usize = 23;
 const OBJECTS_BETWEEN_KILLS: usize = 13;
 
-/// Between the sink and the store. Once `limit` objects are stored, it withholds the store's answers.
+/// A proxy between the sink and the store. Once `limit` objects are stored, it withholds the store's responses.
 struct Relay {
     store: Store,
     origin: String,
@@ -82,7 +82,7 @@ async fn wait_committed(cluster: &Cluster, name: &str, key: &str, total: usize) 
         .unwrap();
 }
 
-/// Each record has a time of its own, which also identifies it. Returns the times.
+/// Fills a topic with records that each have a unique timestamp, and returns the timestamps.
 async fn fill(cluster: &Cluster, topic: &str, start: usize, count: usize) -> Vec<usize> {
     let step = HOURS * HOUR_MS / count;
     let schema = json!({"type": "record", "name": "reading", "fields": [

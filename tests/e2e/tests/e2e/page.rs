@@ -1,4 +1,4 @@
-//! The page at `/ui` in a real browser. Logins and roles are in `security/page.rs`.
+//! Tests the web UI at `/ui` in a real browser. Logins and roles are covered in `security/page.rs`.
 
 use std::process::Command;
 
@@ -25,7 +25,7 @@ async fn start() -> (Cluster, Browser) {
     tokio::join!(Cluster::start(services.kafka_bootstrap(), 1), Browser::start())
 }
 
-/// Tests share the broker.
+/// A name unique to this test, because tests share the broker.
 fn unique(cluster: &Cluster) -> String {
     format!("page{}", cluster.folder.path().file_name().unwrap().display())
 }
@@ -132,7 +132,7 @@ async fn a_connector_is_created_mended_paused_restarted_and_deleted_and_its_name
     browser.click("Log").await;
     browser.sees(".timeline", "INFO").await;
 
-    // Somebody else changes another key while the form is open.
+    // Another client changes a different key while the form is open.
     browser.click("Configuration").await;
     browser.fill("batch.size", "7").await;
     let path = format!("{MARKUP_PATH}/config");

@@ -1,4 +1,4 @@
-//! The trace of a record, from the row of a database to the document of a search engine, as a collector gets it.
+//! Checks a record's trace from a database row to a search engine document, as received by a collector.
 
 use std::time::Duration;
 

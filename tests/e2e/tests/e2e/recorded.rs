@@ -1,4 +1,4 @@
-//! The recorded answers of the Java runtime, asked from our own processes on a real broker.
+//! Replays requests recorded from the Java runtime against Towpath on a real broker, and compares the responses.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use towpath_testkit::{Service, Services, wait_until};
 use crate::cluster::Cluster;
 
 const PATIENCE: Duration = Duration::from_secs(30);
-/// About a connector of MirrorMaker, which is no part of this worker.
+/// The recorded request about a MirrorMaker connector, which this worker does not have.
 const MIRROR_MAKER: u32 = 18;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -20,7 +20,7 @@ async fn a_real_worker_gives_every_recorded_answer() {
     let mut lines = served(&recorded);
     assert_eq!(lines.len(), 210, "of 222: 12 about loggers");
     lines.retain(|line| line.n != MIRROR_MAKER);
-    // The worker is there before it has asked Kafka; the recorded one was not.
+    // Unlike the recorded worker, this one registers before it knows the Kafka cluster ID.
     let knows_kafka = || async { cluster.rest.get("/").await["kafka_cluster_id"] != "" };
     wait_until("the id of the Kafka cluster", PATIENCE, knows_kafka)
         .await

@@ -1,4 +1,5 @@
-//! A user taps a pipeline, mends its dead letters and sets the sink back in time, with kcctl over gRPC and REST.
+//! A user taps a pipeline, edits and replays its dead letters, and rewinds the sink to a timestamp, using kcctl over
+//! gRPC and REST.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A file of JSON lines, a topic of three partitions, and a sink that needs a number in `n`.
 pub(crate) struct Pipeline<'a> {
     cluster: &'a Cluster,
-    /// Of the sink and its topic.
+    /// The name of the sink and of its topic.
     name: &'a str,
 }
 
@@ -65,7 +66,7 @@ impl<'a> Pipeline<'a> {
             .unwrap();
     }
 
-    /// So many of each cause.
+    /// Waits until the dead letters have these counts per cause.
     pub(crate) async fn has_letters(&self, counts: &[usize]) {
         let counted = || async {
             let listed = self.get("/dead-letters").await;
@@ -101,7 +102,7 @@ impl<'a> Pipeline<'a> {
             .await
     }
 
-    /// `SINK` stands for the sink's name, and `REST` makes kcctl use REST.
+    /// Runs a kcctl command line. `SINK` is replaced by the sink's name, and `REST` makes kcctl use REST.
     async fn run(&self, line: &str) -> Result<String, String> {
         let line = line
             .replace("REST", &format!("--cluster {}", self.cluster.rest.base))
@@ -210,7 +211,7 @@ async fn mend(pipeline: &Pipeline<'_>) {
         .await
         .unwrap();
     pipeline.has_delivered(&[1, 2, 3, 4]).await;
-    // Not mended, so they fail again.
+    // These are replayed unchanged, so they fail again.
     pipeline
         .run(&format!("replay SINK --cause {cause} --limit 1"))
         .await

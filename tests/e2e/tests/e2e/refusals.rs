@@ -1,4 +1,4 @@
-//! What users get wrong, and what is large: each gets the contract's answer or works.
+//! Tests invalid and very large input. Each case must either work or get the same error as in Kafka Connect.
 
 use std::process::Command;
 use std::time::Duration;

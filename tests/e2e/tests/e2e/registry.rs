@@ -1,4 +1,4 @@
-//! Converters with a schema registry: from a table that gets rows all the time, through Kafka, into a file.
+//! Tests converters that use a schema registry, copying a constantly growing table through Kafka into a file.
 
 mod changes;
 mod outages;
@@ -15,7 +15,7 @@ use crate::news::merge;
 use crate::numbers::{Arrivals, connector, of_this_run};
 
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Rows that have to come through before the next thing happens: a second or so has passed.
+/// The number of rows that must arrive before the next step, which takes about a second.
 const SOME: usize = 200;
 
 /// A table whose rows are numbered from 0, with a new one every few milliseconds.
@@ -33,7 +33,7 @@ impl Load {
              INSERT INTO go_on VALUES (1)"
         );
         sql(services, &create).await;
-        // The server ends the loop by itself in the end, should the test not live to do it.
+        // The loop is bounded, so that it ends even if the test dies before stopping it.
         let insert = format!(
             "USE {database};\nDELIMITER //\nBEGIN NOT ATOMIC
                DECLARE n INT DEFAULT 0;
@@ -59,7 +59,7 @@ impl Load {
         sql(&self.services, &alter).await;
     }
 
-    /// Writes no more; says how many rows there are.
+    /// Stops writing and returns the number of rows.
     async fn stop(mut self) -> u64 {
         let database = &self.database;
         sql(&self.services, &format!("DELETE FROM {database}.go_on")).await;
@@ -92,7 +92,7 @@ async fn sql(services: &Services, sql: &str) -> String {
     outcome.expect("the statement is fine")
 }
 
-/// The keys that have `AvroConverter` for keys and values.
+/// The settings that select `AvroConverter` for keys and values.
 fn avro(url: &str) -> Value {
     let class = "io.confluent.connect.avro.AvroConverter";
     json!({
@@ -110,7 +110,7 @@ struct Way {
 }
 
 impl Way {
-    /// `more` is for both connectors; the registry has one address for the source and one for the sink.
+    /// `more` applies to both connectors. The source and the sink each get their own registry URL.
     async fn start(
         cluster: &Cluster,
         load: &Load,

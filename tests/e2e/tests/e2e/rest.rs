@@ -1,4 +1,4 @@
-//! The REST API as a client with curl has it.
+//! A plain HTTP client for the REST API.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use towpath_testkit::wait_until;
 
-/// How long a connector may take to be where it is wanted, on a busy machine.
+/// How long a connector may take to reach its target state on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ impl Rest {
         }
     }
 
-    /// A request and its answer; a body that is no JSON is null.
+    /// Sends a request and returns the status and body. A body that is not JSON is returned as null.
     pub(crate) async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> (StatusCode, Value) {
         let mut request = self.client.request(method, format!("{}{path}", self.base));
         if let Some(body) = body {
@@ -53,7 +53,7 @@ impl Rest {
         body
     }
 
-    /// Creates a connector that is fine.
+    /// Creates a connector and asserts that this succeeds.
     pub(crate) async fn create(&self, name: &str, config: Value) {
         let document = json!({ "name": name, "config": config });
         let (status, body) = self.call(Method::POST, "/connectors", Some(&document)).await;
@@ -86,7 +86,7 @@ impl Rest {
         }
     }
 
-    /// The traces of what has failed.
+    /// The traces of the connector and its tasks.
     pub(crate) async fn traces(&self, name: &str) -> String {
         let body = self.get(&format!("/connectors/{name}/status")).await;
         let tasks = body["tasks"].as_array().cloned().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The scenario of the README: a MariaDB table into Kafka into a search engine by two JSON documents.
+//! The README's scenario: two JSON connector configurations copy a MariaDB table through Kafka into a search engine.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn rows_of_a_table_become_documents_of_a_search_engine() {
 async fn with_avro_in_the_worker_s_file_the_documents_are_the_same() {
     let services = Services::require(&SERVERS).await.unwrap();
     let registry = Services::require(&[Service::Apicurio]).await.unwrap();
-    // These lines count, as they come after those for JSON.
+    // These lines override the earlier JSON converter settings.
     let lines = ["key", "value"].map(|side| {
         let url = registry.schema_registry_url();
         format!(
@@ -36,7 +36,7 @@ async fn with_avro_in_the_worker_s_file_the_documents_are_the_same() {
     articles_become_documents(&services, &cluster, ("news_avro", "avro-article")).await;
 }
 
-/// `article` is what the names of connectors and topics begin with.
+/// `article` is the prefix of the connector and topic names.
 async fn articles_become_documents(
     services: &Services,
     cluster: &Cluster,
@@ -48,11 +48,11 @@ async fn articles_become_documents(
     let (source_name, sink_name) = (format!("{article}-source"), format!("{article}-search"));
 
     let mut source = with_transforms(news.source(&prefix), &prefix);
-    // A pattern is for the tables of all databases.
+    // Restrict the catalog, because a pattern matches tables in all databases.
     let tables = json!({ "table.include.list": "articles,late_.*", "catalog.pattern": database, "table.poll.interval.ms": "500" });
     merge(&mut source, tables);
     rest.create(&source_name, source.clone()).await;
-    // A pattern is matched anew as often as the consumer's metadata ages; 5 seconds by default.
+    // The pattern is re-evaluated on each metadata refresh, which is every 5 seconds by default.
     let topics =
         json!({ "topics.regex": format!("{prefix}v2-.*"), "consumer.override.metadata.max.age.ms": "1000" });
     rest.create(&sink_name, search(services, &topics)).await;
@@ -128,7 +128,7 @@ async fn status_and_offsets_have_the_shape_of_the_contract(cluster: &Cluster, so
     assert!(all.any(|entry| entry["partition"] == partition), "{offsets}");
 }
 
-/// Apache Kafka's own consumer.
+/// Checks that Apache Kafka's console consumer can read the topic.
 async fn console_consumer_reads_the_topic(services: &Services) {
     let topic = "article-events-v2-articles";
     let arguments = [

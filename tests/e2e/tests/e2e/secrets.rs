@@ -18,16 +18,16 @@ use crate::numbers::{connector, of_this_run};
 use crate::traces::exporting_to;
 
 const PATIENCE: Duration = Duration::from_secs(120);
-/// In each value from a config provider.
+/// The marker in every value that comes from a config provider.
 const PROVIDED: &str = "Pr0v1dedMarker";
-/// In each password that is written into a configuration.
+/// The marker in every password that is written directly into a configuration.
 const CLEAR: &str = "Cl3arMarker";
 const PROVIDER: &str = "config.providers=file\nconfig.providers.file.class=FileConfigProvider\n";
 
 /// A server that refuses the record `bad`, and quotes the client's credentials when it does.
 struct Endpoint {
     url: String,
-    /// Each as `BODY AUTHORIZATION`.
+    /// The received requests, each as `BODY AUTHORIZATION`.
     requests: Arc<Mutex<Vec<String>>>,
     _serving: JoinSet<std::io::Result<()>>,
 }
@@ -83,7 +83,7 @@ async fn produce(cluster: &Cluster, topic: &str, lines: &str) {
     cluster.rest.create("lines", source).await;
 }
 
-/// A file, or all files below a folder.
+/// Reads a file, or all files under a directory.
 fn contents(path: &Path) -> String {
     match std::fs::read_dir(path) {
         Ok(entries) => entries.map(|entry| contents(&entry.unwrap().path())).collect(),
@@ -131,7 +131,8 @@ async fn database_connectors(cluster: &Cluster, services: &Services, topic: &str
     [("native".to_owned(), native), ("java".to_owned(), java)]
 }
 
-/// What the API says about a connector, and about its configuration with the wrong user.
+/// Checks that the API leaks no secret in its responses about a connector, or when validating its configuration with a
+/// wrong user.
 async fn search_answers(cluster: &Cluster, name: &str, config: &Value) {
     for path in ["status", "diagnostics", "events", "logs", "offsets"] {
         let answer = reqwest::get(format!("{}/connectors/{name}/{path}", cluster.rest.base)).await;

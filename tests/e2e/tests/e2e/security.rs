@@ -13,7 +13,7 @@ use towpath_testkit::{Process, Service, Services, binary, free_port, repository_
 const PATIENCE: Duration = Duration::from_secs(90);
 const CURL: &str = "curl -sS --max-time 60 --cacert certs/ca.pem";
 
-/// A folder in which shell commands are run, with our programs on the path.
+/// A directory in which shell commands run, with Towpath's binaries on the `PATH`.
 struct Shell {
     folder: TempDir,
     kafka: String,
@@ -49,7 +49,7 @@ impl Shell {
         command
     }
 
-    /// What it printed, as an error if it failed.
+    /// Runs a script and returns its output, as `Err` if it failed.
     fn run(&self, script: &str) -> Result<String, String> {
         let output = self.command(script).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -140,7 +140,7 @@ async fn the_ten_commands_of_the_manual_make_a_guarded_cluster() {
     let page = std::fs::read_to_string(repository_root().join("docs/security.md")).unwrap();
     let commands = page.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
     assert_eq!(commands.split("\n\n").count(), 10);
-    // Only the ports and the broker differ from the page.
+    // Only the ports and the broker address differ from the manual.
     let (mut script, mut variables) = (commands.to_owned(), String::new());
     for port in ["8083", "8084", "7083", "7084"] {
         script = script.replace(port, &format!("$port{port}"));

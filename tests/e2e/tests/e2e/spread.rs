@@ -1,4 +1,4 @@
-//! Tasks over tables and workers.
+//! Tests how tables are spread over tasks, and tasks over workers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

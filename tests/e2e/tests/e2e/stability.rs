@@ -1,4 +1,4 @@
-//! Losing the whole control plane stops no data.
+//! Tests that records keep flowing when the whole control plane is down.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::files::Standalone;
 use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Numbers that have to come through: with this many a second or two have passed.
+/// The number of records to wait for, which takes a second or two.
 const MANY: usize = 1_000;
 const SINKS: usize = 8;
 
@@ -18,7 +18,7 @@ const SINKS: usize = 8;
 async fn sinks_go_on_without_a_control_plane_and_everything_runs_again_when_it_is_back() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    // Written by somebody who needs no control plane.
+    // A standalone worker produces the records, so it does not depend on the control plane.
     let topic = of_this_run("stable-numbers");
     let producer = Standalone::new(services.kafka_bootstrap(), &topic);
     let numbers = Numbers::write_to(&producer.file("in.txt"));
@@ -69,15 +69,15 @@ async fn sinks_go_on_without_a_control_plane_and_everything_runs_again_when_it_i
 #[tokio::test(flavor = "multi_thread")]
 async fn sinks_that_cannot_leave_their_groups_hold_up_nothing_else() {
     let services = Services::private(&[Service::Kafka]).await.unwrap();
-    // Each sink's first commit is the one at its stop, and waits for an answer. After a regular commit, a sink might have
-    // nothing left to commit when Kafka goes.
+    // Make each sink's first commit the one on stop, which waits for a response. After a periodic commit, a sink might
+    // have nothing left to commit when Kafka goes down.
     let lines = "offset.flush.interval.ms=3600000\noffset.flush.timeout.ms=3600000\n";
     let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines.to_owned()).await;
     let input = cluster.file("in.txt");
     let numbers = Numbers::write_to(&input);
     let source = connector("FileStreamSource", &input, ("topic", "held-up"));
     cluster.rest.create("numbers", source).await;
-    // More than the runtime of the worker has threads.
+    // Use more sinks than the worker's runtime has threads.
     let names: Vec<String> = (0..SINKS).map(|number| format!("held-up-{number}")).collect();
     for name in &names {
         let sink = connector("FileStreamSink", &cluster.file(name), ("topics", "held-up"));
@@ -136,7 +136,7 @@ async fn a_sink_whose_place_in_its_group_is_taken_takes_it_back() {
         &group,
     ];
     let members = services.tool(Service::Kafka, &members).await.unwrap();
-    // A member's id is its place and more.
+    // A member ID is the `group.instance.id` plus a suffix, so the shortest match is the instance ID.
     let places = members
         .split_whitespace()
         .filter(|word| word.starts_with(&format!("{name}-0-")));
@@ -167,7 +167,7 @@ async fn a_sink_whose_place_in_its_group_is_taken_takes_it_back() {
     cluster.rest.wait_running(&name, 1).await;
 }
 
-/// How often a worker has logged this of the unit.
+/// Counts the log lines that contain `message` for `unit`.
 fn times(cluster: &Cluster, message: &str, unit: &str) -> usize {
     let unit = format!("unit={unit}");
     let logs = cluster.logs();

@@ -1,4 +1,4 @@
-//! Records into tables of PostgreSQL, by the JDBC sink.
+//! Tests the JDBC sink with PostgreSQL tables.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ async fn is_there(services: &Services, table: &str) -> bool {
     sql(services, &format!("SELECT to_regclass('{table}') IS NOT NULL")).await == "t"
 }
 
-/// A sink into a table of this name.
+/// The configuration of a sink that writes to `table`.
 pub(crate) fn sink(services: &Services, topic: &str, table: &str, more: Value) -> Value {
     let database = services.postgres();
     let mut config = json!({
@@ -80,7 +80,7 @@ async fn no_number_is_lost_or_doubled_when_the_worker_is_killed() {
         }
         cluster.kill_worker(0);
     }
-    // The source repeats some lines when it is killed, the sinks no record.
+    // The source resends some lines after a kill, but the sinks write no record twice.
     let written = numbers.stop().await;
     for table in [&by_key, &by_offset] {
         let query = format!(

@@ -1,4 +1,4 @@
-//! Traces as a collector gets them from real processes.
+//! Checks the traces that a collector receives from real processes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use towpath_testkit::{Service, Services, wait_until};
 use crate::cluster::{Cluster, Environment};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// In the numbers of OTLP.
+/// Span kinds, indexed by their OTLP numbers.
 const KINDS: [&str; 6] = [
     "unspecified",
     "internal",
@@ -20,7 +20,7 @@ const KINDS: [&str; 6] = [
     "consumer",
 ];
 
-/// A span that has arrived.
+/// A span that the collector has received.
 #[derive(Debug, Clone)]
 pub(crate) struct Span {
     pub(crate) service: String,
@@ -28,12 +28,12 @@ pub(crate) struct Span {
     pub(crate) kind: &'static str,
     pub(crate) trace: String,
     pub(crate) id: String,
-    /// Empty: it begins the trace.
+    /// Empty for the root span.
     pub(crate) parent: String,
     pub(crate) attributes: BTreeMap<String, Value>,
 }
 
-/// The variables that have a process send its traces by gRPC, soon.
+/// Environment variables that make a process export its traces over gRPC with a short delay.
 pub(crate) fn exporting_to(collector: &str) -> Environment {
     exporting((collector, "grpc"))
 }
@@ -49,7 +49,7 @@ fn exporting((collector, protocol): (&str, &str)) -> Environment {
 /// All spans in the file of a collector.
 pub(crate) fn received(file: &Path) -> Vec<Span> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
-    // The last line may still be written.
+    // The last line may be incomplete.
     let lines = text
         .lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -95,7 +95,7 @@ fn attributes(owner: &Value) -> BTreeMap<String, Value> {
     attributes.collect()
 }
 
-/// Each span as `service: name (kind)`, below the one that it belongs to, those beside each other by name.
+/// Renders the spans as an indented tree of `service: name (kind)`, with siblings sorted by service and name.
 pub(crate) fn drawn(spans: &[Span], parent: &str, indent: usize) -> String {
     let mut children: Vec<&Span> = spans.iter().filter(|span| span.parent == parent).collect();
     children.sort_by_key(|span| (span.service.clone(), span.name.clone()));
@@ -134,7 +134,7 @@ async fn one_trace_leads_from_kcctl_apply_to_the_running_task() {
         .unwrap();
     let collector = services.otelcol();
     let mut environment = exporting_to(&collector.grpc);
-    // The collector then compresses its answers too, and `kcctl` complains if it cannot read them.
+    // The collector then compresses its responses too, and `kcctl` prints a warning if it cannot read them.
     environment.push(("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip".to_owned()));
     let cluster = Cluster::start_in(services.kafka_bootstrap(), environment).await;
     let connector = json!({ "name": "traced-apply", "config": file_source(&cluster, "traced-apply") });
@@ -180,7 +180,7 @@ async fn the_trace_of_any_http_client_goes_on_when_it_changes_a_connector() {
     cluster.rest.create("traced-put", config.clone()).await;
     cluster.rest.wait_running("traced-put", 1).await;
     config["batch.size"] = json!("7");
-    // Unlike that of any other run on this collector.
+    // The trace ID must differ from that of any other run on this collector.
     let (trace, parent) = (format!("{:032x}", std::process::id()), "b7ad6b7169203331");
 
     let answer = reqwest::Client::new()
@@ -206,7 +206,7 @@ fn file_source(cluster: &Cluster, topic: &str) -> Value {
     json!({ "connector.class": "FileStreamSource", "file": input, "topic": topic, "tracing.enable": "false" })
 }
 
-/// Waits until these spans look like that below their parent.
+/// Waits until the tree of spans under `parent` matches `shape`.
 async fn wait_for_shape(spans: impl Fn() -> Vec<Span>, parent: &str, shape: &str) -> Vec<Span> {
     let has_arrived = || async {
         let spans = spans();

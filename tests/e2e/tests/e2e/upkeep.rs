@@ -1,4 +1,4 @@
-//! What operators do to a control plane while it is used: restarting its nodes, filling their disks, and worse.
+//! Tests control plane operations under load: node restarts, full disks and disaster recovery.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,13 +15,13 @@ use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
 use crate::rest::Rest;
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Changes, or numbers, that have to come through before the next thing happens: everything is in use then.
+/// The number of changes or records that must complete before the next step, so that every step happens under load.
 const SOME: usize = 20;
 
-/// Changes connectors by one node after the other. Each change must succeed: dropping it, or asking for the number of them,
-/// ends it.
+/// Changes connectors through each node in turn, and asserts that every change succeeds. Runs until it is dropped or
+/// stopped.
 struct Writer {
-    /// The nodes that a load balancer would offer: one that is to be restarted is taken out before.
+    /// The nodes that a load balancer would route to. A node is removed before it is restarted.
     offered: watch::Sender<Vec<Rest>>,
     written: Arc<AtomicUsize>,
     writing: JoinSet<usize>,
@@ -43,10 +43,10 @@ impl Writer {
         }
     }
 
-    /// From the next change on.
+    /// Sets the nodes to use, starting with the next change.
     async fn offer(&self, nodes: Vec<Rest>) {
         self.offered.send_replace(nodes);
-        // The change that was under way may have gone to a node that is offered no more.
+        // A change that was in flight may have gone to a node that has just been removed.
         self.more(2).await;
     }
 
@@ -56,14 +56,14 @@ impl Writer {
         wait_until("more changes", PATIENCE, is_written).await.unwrap();
     }
 
-    /// How many there were.
+    /// Stops the writer and returns the number of changes.
     async fn stop(mut self) -> usize {
         self.stop.send_replace(true);
         self.writing.join_next().await.unwrap().unwrap()
     }
 }
 
-/// POST, GET, PUT and DELETE in turn: the answer to each says whether the ones before have counted, and counted once.
+/// Sends POST, GET, PUT and DELETE in turn. Each response shows whether the earlier requests took effect exactly once.
 async fn write(
     nodes: watch::Receiver<Vec<Rest>>,
     config: Value,
@@ -73,7 +73,7 @@ async fn write(
     while !*stopped.borrow() {
         let name = format!("written-{count}");
         let path = format!("/connectors/{name}");
-        // Stopped: it is written and read, and runs nowhere.
+        // A stopped connector can be written and read without running anywhere.
         let document = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
         let steps = [
             (
@@ -110,12 +110,12 @@ fn all_but(group: &Group, left_out: usize) -> Vec<Rest> {
     offered.map(|(_, node)| node.rest.clone()).collect()
 }
 
-/// Of a source that has next to nothing to do.
+/// The configuration of a source that has almost nothing to do.
 fn idle(group: &Group) -> Value {
     source(&group.file("in.txt"), "upkeep-idle")
 }
 
-/// A source of numbers and a sink of them, under load.
+/// Starts a source and a sink that carry a steady stream of numbers.
 async fn streaming(group: &Group, name: &str) -> (Numbers, Arrivals) {
     let topic = of_this_run(name);
     let (input, output) = (group.path("numbers.txt"), group.path("arrived.txt"));
@@ -142,7 +142,7 @@ async fn three_nodes_are_restarted_one_by_one_and_no_request_fails_and_no_task_i
     let writer = Writer::start(all(&group), idle(&group));
     writer.more(SOME).await;
 
-    // The leader last, and so once more after it was restarted: each node has led and followed.
+    // Restart the leader last, and then once more, so that it is restarted both as leader and as follower.
     let leader = group.leading().await;
     let others = (0..3).filter(|index| *index != leader);
     for index in others.chain([leader, leader]) {
@@ -180,7 +180,7 @@ async fn a_leader_that_is_told_to_stop_hands_over_and_no_request_fails() {
     assert!(ended.success(), "{ended}");
     writer.more(SOME).await;
     writer.stop().await;
-    // Asked, not by anybody's time-out.
+    // The new leader took over on request, not after an election timeout.
     let asked = |node: &crate::nodes::Node| {
         node.log()
             .matches("the leader stops and asks this node to lead")
@@ -207,7 +207,7 @@ async fn a_node_whose_disk_is_full_stops_and_says_so_and_the_others_go_on() {
             let (status, answer) = rest
                 .call(Method::PUT, "/connectors/large/config", Some(&config))
                 .await;
-            // A leader that dies while it answers says that it cannot.
+            // A leader that dies while handling the request responds with 503.
             (status != StatusCode::SERVICE_UNAVAILABLE).then_some((status, answer))
         };
         let (status, answer) = wait_until("an answer", PATIENCE, put).await.unwrap();
@@ -232,13 +232,13 @@ async fn a_node_whose_disk_is_full_stops_and_says_so_and_the_others_go_on() {
     group.nodes[2].rest.create("afterwards", idle(&group)).await;
     group.nodes[2].rest.wait_running("afterwards", 1).await;
 
-    // There is space again.
+    // Restart without the file size limit.
     group.restart(0);
     group.nodes[0].wait_plugins().await;
     acknowledged["name"] = json!("large");
     let shown = group.nodes[0].rest.get("/connectors/large/config").await;
     assert!(shown == acknowledged, "the last change that was acknowledged");
-    // It counts for the majority.
+    // The restarted node counts towards the majority again.
     group.nodes[1].process.kill().unwrap();
     group.nodes[2].rest.create("with-it", idle(&group)).await;
     let names = group.nodes[0].rest.get("/connectors").await;
@@ -270,7 +270,7 @@ async fn a_backup_is_all_that_it_takes_after_every_folder_is_lost() {
         "{}",
         String::from_utf8_lossy(&saved.stderr)
     );
-    // Nothing more is committed: what the group did after the backup is lost with it.
+    // Lose all nodes and their data, including every change made after the backup.
     for index in 0..3 {
         group.nodes[index].process.kill().unwrap();
         std::fs::remove_dir_all(group.data(index)).unwrap();
@@ -295,7 +295,7 @@ async fn a_backup_is_all_that_it_takes_after_every_folder_is_lost() {
     arrivals.grow_by(SOME).await;
     arrivals.hold_all(numbers.stop().await).await;
 
-    // The folder is in use now.
+    // A restore is refused now that the data directory is in use.
     group.nodes[0].process.terminate(READY).await.unwrap();
     group.restart_with(0, &[format!("--restore={backup}")]);
     let ended = group.nodes[0].process.wait(READY).await.unwrap();

@@ -1,5 +1,5 @@
-//! A setting that is not honored is reported in validation and by `kcctl`, and refuses a new connector if it decides what
-//! is written.
+//! A setting that is not honored is reported by validation and by `kcctl`. If it affects what is written, a new
+//! connector is rejected.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -96,7 +96,7 @@ async fn warnings_reach_validation_apply_and_describe() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_blocking_key_refuses_a_new_connector_but_not_a_stored_one() {
     let cluster = start("config.providers=dir\nconfig.providers.dir.class=DirectoryConfigProvider\n").await;
-    // Through a provider the key becomes blocking after it is stored, as it does by an upgrade.
+    // A config provider makes the key become blocking after the connector is stored, as an upgrade could.
     let reference = format!("${{dir:{}:classes}}", cluster.folder.path().display());
     let config = |name| {
         source(

@@ -1,4 +1,4 @@
-//! The file in which a task says what it saw.
+//! The file in which a task logs what it has observed.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ impl Journal {
         }
     }
 
-    /// Each line is there for readers when this returns.
+    /// Appends lines, which are visible to readers when this returns.
     pub(super) fn write(&self, lines: &[Json]) -> Result<()> {
         let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
         let file = std::fs::OpenOptions::new()

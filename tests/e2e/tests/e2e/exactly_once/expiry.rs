@@ -1,4 +1,4 @@
-//! A worker that is frozen for longer than Kafka keeps its transaction open.
+//! Tests a worker that is frozen for longer than the transaction timeout.
 
 use reqwest::Method;
 use serde_json::json;
@@ -7,7 +7,7 @@ use towpath_testkit::{Service, Services, wait_until};
 use super::{PATIENCE, committed, lines, source, unique, wait_position};
 use crate::cluster::Cluster;
 
-/// Everything is one transaction until the task is paused, and Kafka does not wait for that.
+/// Settings that keep one transaction open until the task is paused, which is longer than the transaction timeout.
 fn one_transaction() -> serde_json::Value {
     json!({
         "transaction.boundary": "interval",
@@ -16,7 +16,7 @@ fn one_transaction() -> serde_json::Value {
     })
 }
 
-/// What Kafka says of the transaction of the connector's task.
+/// Whether Kafka has aborted the transaction of the connector's task.
 async fn is_over(services: &Services, connector: &str) -> bool {
     let id = format!("e2e-{connector}-0");
     let arguments = ["TransactionsCommand", "describe", "--transactional-id", &id];
@@ -24,7 +24,7 @@ async fn is_over(services: &Services, connector: &str) -> bool {
     described.contains("CompleteAbort")
 }
 
-/// With a worker that is frozen after it has sent, and whose transaction Kafka has given up.
+/// Starts a cluster, freezes its worker after it has sent records, and waits until Kafka aborts the transaction.
 async fn frozen(services: &Services, name: &str, arguments: &'static [&'static str]) -> Cluster {
     let topic = format!("{name}-offsets");
     let place = ("enabled", topic.as_str());
@@ -41,10 +41,10 @@ async fn frozen(services: &Services, name: &str, arguments: &'static [&'static s
             .tool(Service::Kafka, &arguments)
             .await
             .unwrap_or_default();
-        // With the mark of the abort, if Kafka was faster than the tool.
+        // The end offset includes the abort marker if Kafka aborted before the tool ran.
         end.trim().ends_with(":100") || end.trim().ends_with(":101")
     };
-    // Nothing of it is committed: Kafka has the records, its readers do not.
+    // The records are in Kafka but uncommitted, so `read_committed` consumers do not see them.
     wait_until("the lines to be sent", PATIENCE, is_sent)
         .await
         .unwrap();
@@ -61,7 +61,7 @@ async fn frozen(services: &Services, name: &str, arguments: &'static [&'static s
 async fn a_task_whose_transaction_has_expired_fails_with_advice_and_repeats_nothing_when_it_is_restarted() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique("eos-expired");
-    // Nobody takes the worker for dead.
+    // A long lease, so that the frozen worker is not declared dead.
     let cluster = frozen(&services, &name, &["--lease-ms=600000"]).await;
     cluster.workers[0].resume().unwrap();
     let rest = &cluster.rest;
@@ -108,7 +108,7 @@ async fn a_worker_that_was_taken_for_dead_meanwhile_begins_anew_and_repeats_noth
     finish_in_small_transactions(&services, &cluster, &name).await;
 }
 
-/// With a configuration that Kafka's patience is long enough for: each line is there once.
+/// Switches to transactions that fit within the timeout, and checks that each line arrives exactly once.
 async fn finish_in_small_transactions(services: &Services, cluster: &Cluster, name: &str) {
     let path = format!("/connectors/{name}/config");
     let config = json!({ "transaction.boundary": "poll" });

@@ -1,4 +1,5 @@
-//! Sources that go over from the Java runtime and back: each goes on where the other has left off, by offsets in Kafka.
+//! Moves sources from the Java runtime to Towpath and back. Each runtime resumes from the offsets that the other left
+//! in Kafka.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -16,7 +17,7 @@ async fn a_source_goes_over_from_the_java_runtime_and_back_without_a_duplicate()
     there_and_back("eos-java", JAVAS, json!({})).await;
 }
 
-/// The two workers share nothing but the connector's own topic.
+/// The two workers share only the connector's own offsets topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_with_an_offsets_topic_of_its_own_goes_over_with_it() {
     let own = json!({ "offsets.storage.topic": unique("eos-java-own-offsets") });
@@ -33,7 +34,7 @@ async fn there_and_back(name: &str, offsets_topic: &str, more: Value) {
     let path = format!("/connectors/{name}");
     let input = cluster.file("in.txt");
     let mut config = source(&input, &name);
-    // Java's source keeps back what it has read beyond a batch until the file grows.
+    // Java's file source holds back lines beyond a full batch until the file grows.
     config["batch.size"] = json!("2000");
     crate::news::merge(&mut config, more);
     std::fs::write(&input, lines(0..100)).unwrap();

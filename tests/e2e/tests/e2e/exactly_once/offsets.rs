@@ -14,7 +14,7 @@ fn path(connector: &str) -> String {
     format!("/connectors/{connector}/offsets")
 }
 
-/// The beginning of a line, as the file source counts.
+/// The byte position at which a line starts, as in the file source's offsets.
 fn position_of(line: usize) -> usize {
     lines(0..line).len()
 }
@@ -40,7 +40,7 @@ fn at(file: &Path, line: usize) -> (Value, Value) {
     (json!({"filename": file}), json!({"position": position_of(line)}))
 }
 
-/// Ten lines, back to the seventh, ten lines more, and all once more.
+/// Copies ten lines, rewinds to line 7, copies ten more, and then resets the offsets and copies everything again.
 async fn alter_and_reset(support: &str) {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let name = unique(&format!("alter-{support}"));
@@ -75,7 +75,7 @@ async fn alter_and_reset(support: &str) {
         "The offsets for this connector have been reset successfully"
     );
     assert_eq!(rest.get(&path(&name)).await, json!({"offsets": []}));
-    // Whoever runs it next finds nothing, in neither store.
+    // The next run must find no offset in either store.
     cluster.kill_worker(0);
     resume(&rest, &name).await;
     wait_position(&cluster, &name, position_of(20)).await;

@@ -1,4 +1,4 @@
-//! Workers whose file turns exactly-once sources on and off.
+//! Tests turning exactly-once source support on and off in the worker configuration.
 
 use towpath_testkit::{Service, Services};
 
@@ -6,7 +6,7 @@ use super::{committed, lines, source, unique, wait_position};
 use crate::cluster::Cluster;
 use crate::files::append;
 
-/// More for each configuration that a worker is started with.
+/// The number of lines appended for each worker configuration.
 const STEP: usize = 2_000;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +29,7 @@ async fn a_source_goes_on_where_it_was_whichever_way_its_worker_is_configured_ne
         "preparing",
         "enabled",
     ] {
-        // The last run committed all that it had read, and then it is killed.
+        // The previous run has committed everything that it read before it is killed.
         cluster.set_exactly_once(support, &topic);
         cluster.kill_worker(0);
         cluster.rest.wait_running(&name, 1).await;
@@ -55,7 +55,7 @@ async fn what_a_killed_worker_had_committed_to_kafka_is_not_read_again_by_an_at_
     std::fs::write(&input, lines(0..super::LINES)).unwrap();
     cluster.rest.create(&name, source(&input, &name)).await;
     wait_position(&cluster, &name, lines(0..super::LINES).len() / 10).await;
-    // In the middle of its work: the control plane knows less than Kafka, and a transaction is open.
+    // Kill the worker mid-copy, when the control plane's offsets lag behind Kafka's and a transaction is open.
     cluster.set_exactly_once("disabled", &topic);
     cluster.kill_worker(0);
     wait_position(&cluster, &name, lines(0..super::LINES).len()).await;

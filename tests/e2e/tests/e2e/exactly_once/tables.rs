@@ -8,9 +8,9 @@ use crate::cluster::Cluster;
 use crate::news::{News, merge};
 
 const TABLES: [&str; 3] = ["articles", "authors", "comments"];
-/// Of each table, at the beginning and again with each step.
+/// The number of rows added to each table, initially and in each step.
 const ROWS: u32 = 1_000;
-/// Between two looks for rows: many transactions, to be killed in.
+/// The rows per poll. A small value gives many transactions for a kill to interrupt.
 const BATCH_ROWS: &str = "5";
 
 /// Three tables whose ids are copied into topics.
@@ -68,7 +68,7 @@ impl Copy {
         self.rows += ROWS;
     }
 
-    /// The ids that the API shows, of all tables together.
+    /// The sum of the last IDs of all tables, according to the offsets API.
     async fn progress(&self) -> u64 {
         let shown = self
             .cluster
@@ -90,7 +90,7 @@ impl Copy {
         }
     }
 
-    /// Waits until all rows are copied; each is there once, in order.
+    /// Waits until all rows are copied, and checks that each arrived exactly once and in order.
     async fn finish(&self) {
         self.wait_progress(u64::from(self.rows) * TABLES.len() as u64)
             .await;
@@ -127,7 +127,7 @@ async fn tables_that_go_from_three_tasks_to_one_and_back_are_copied_exactly_once
         copy.wait_progress(1).await;
         let (name, config) = (copy.name.clone(), copy.config(tasks));
         let path = format!("/connectors/{name}/config");
-        // In the middle of the copying.
+        // Reconfigure while the copy is in progress.
         let (status, answer) = copy
             .cluster
             .rest

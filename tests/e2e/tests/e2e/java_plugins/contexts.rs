@@ -1,4 +1,4 @@
-//! What Kafka Connect gives running connectors and tasks, seen from inside a Java plugin.
+//! Tests the connector and task contexts from inside a Java plugin.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -129,7 +129,7 @@ async fn sinks_seek_pause_and_filter(cluster: &Cluster, topic: &str) {
 async fn a_source_that_acts_on_commits_is_not_polled_ahead_of_them() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let lines = exactly_once_lines("enabled", &of_this_run("java-queue-offsets"));
-    // With the collector of Kafka's scripts, which has to replace the default one.
+    // Select the garbage collector that Kafka's scripts use, which must override the default one.
     let lines = lines + "java.options=-Xmx256m -XX:+UseG1GC\n";
     let cluster = start_with(&services, &["picky"], &lines).await;
     let source = Probe::new(&cluster, "java-queue");

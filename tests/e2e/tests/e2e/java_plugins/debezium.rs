@@ -1,4 +1,4 @@
-//! Debezium's connector for PostgreSQL: first the rows that are there, then what happens to them.
+//! Tests Debezium's PostgreSQL connector: the initial snapshot, then streamed changes.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ impl<'s> Shop<'s> {
         self.services.tool(Service::Postgres, &arguments).await.unwrap()
     }
 
-    /// As Debezium's documentation has it.
+    /// The source configuration, following Debezium's documentation.
     pub(crate) fn source(&self) -> Value {
         let postgres = self.services.postgres();
         json!({
@@ -56,7 +56,7 @@ impl<'s> Shop<'s> {
             "publication.autocreate.mode": "filtered",
             "tombstones.on.delete": "false",
             "decimal.handling.mode": "string",
-            // One that is there in Java only.
+            // This transform has no native implementation.
             "transforms": "zone",
             "transforms.zone.type": "io.debezium.transforms.TimezoneConverter",
             "transforms.zone.converted.timezone": "+02:00",
@@ -66,7 +66,7 @@ impl<'s> Shop<'s> {
     }
 }
 
-/// The rows that the events in a file lead to, by id: as the table has them, if no event is missing.
+/// Replays the change events in the sink's file into rows by ID. The result matches the table if no event is missing.
 fn rows(cluster: &Cluster) -> BTreeMap<i64, [String; 3]> {
     let events = std::fs::read_to_string(cluster.file("events.txt")).unwrap_or_default();
     // The last line may be half written.
@@ -127,7 +127,7 @@ async fn rows_and_then_their_changes_arrive_and_the_database_is_told_what_is_dur
     };
     until(&cluster, "the changes", changed).await;
 
-    // Changes go on while the JVM is killed: none is missing.
+    // Keep changing the table while the JVM is down. No change may be lost.
     kill_java(&cluster.workers[0]);
     shop.sql("INSERT INTO orders SELECT id, 'late', 2 FROM generate_series(6001, 6100) id")
         .await;
@@ -165,11 +165,11 @@ async fn the_database_is_told(cluster: &Cluster, shop: &Shop<'_>) {
     );
     let confirmed =
         format!("SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots WHERE slot_name = '{slot}'");
-    // The database is told of a transaction when the one after it has arrived.
+    // A transaction is confirmed to the database only once the next one has arrived.
     let moves_on = || async {
         shop.sql("UPDATE orders SET total = total + 1 WHERE id = 1").await;
         let has_moved = shop.sql(&behind).await.trim() == "f";
-        // Read first, since both only grow.
+        // Read the slot before the offset. Both only increase, so this order keeps the comparison valid.
         let confirmed: i64 = shop.sql(&confirmed).await.trim().parse().unwrap();
         let durable = offset(cluster, "orders").await;
         assert!(

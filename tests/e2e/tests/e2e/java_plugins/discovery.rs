@@ -100,7 +100,7 @@ async fn expect<F: Future<Output = Value>>(
     }
 }
 
-/// One member of each entry that the list of plugins has for a class.
+/// Returns the field `member` of each entry for `class` in the plugin list.
 async fn listed(cluster: &Cluster, class: &str, member: &str) -> Value {
     let plugins = cluster.rest.get("/connector-plugins").await;
     let entries = plugins
@@ -194,7 +194,7 @@ async fn a_transform_comes_from_the_connector_s_folder_unless_a_version_is_asked
     expect_lines(&cluster, &output, &["1.9", "1.10"]).await;
 }
 
-/// Waits until the connector runs this way. The version is reported by the code that runs.
+/// Waits until the connector runs with `implementation`. The reported version comes from the code that actually runs.
 async fn expect_implementation(cluster: &Cluster, name: &str, implementation: &str) {
     let version = if implementation == "java" {
         "1.9"

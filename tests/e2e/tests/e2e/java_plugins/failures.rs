@@ -13,7 +13,7 @@ use super::{java_file, kill_java, signal_java, start_with, until};
 use crate::cluster::{Cluster, exactly_once_lines};
 use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
 
-/// Keeps the longest time for which the file did not grow.
+/// Tracks the longest time for which the file did not grow.
 async fn measure_gaps(file: &Path, longest: &mut Duration) -> Infallible {
     let (mut size, mut since) = (0, Instant::now());
     let mut pace = tokio::time::interval(Duration::from_millis(10));
@@ -35,7 +35,7 @@ async fn ten_kills_of_the_jvm_lose_nothing_and_do_not_touch_native_connectors() 
     let [from_java, native, to_java] = ["java-eos", "java-beside", "java-killed-sink"].map(of_this_run);
     let input = cluster.file("in.txt");
     let numbers = Numbers::write_to(&input);
-    // Java's source keeps back what it has read beyond a batch until the file grows.
+    // Java's file source holds back lines beyond a full batch until the file grows.
     let source = json!({ "file": input, "topic": from_java, "exactly.once.support": "required", "batch.size": "1000000" });
     cluster.rest.create("java-eos", java_file("Source", source)).await;
     cluster
@@ -147,7 +147,7 @@ async fn tasks_that_hang_can_be_paused_stopped_drained_and_deleted() {
     );
 }
 
-/// The status shows the reason only until the task is back; its history keeps it.
+/// Waits until `reason` appears in the connector's failure history. The status shows it only until the task restarts.
 async fn wait_failure(cluster: &Cluster, name: &str, reason: &str) {
     let is_told = || async {
         cluster

@@ -1,4 +1,5 @@
-//! Iceberg's sink, which commits its consumer's offsets in transactions of its own and finds Kafka in the worker's file.
+//! Tests Iceberg's sink, which commits its consumer offsets in its own transactions and reads the Kafka settings from
+//! the worker configuration file.
 
 use std::path::Path;
 
@@ -54,7 +55,7 @@ async fn each_record_is_committed_to_the_table_through_a_rebalance() {
         "iceberg.control.topic": format!("{name}-control"),
         "iceberg.control.commit.interval-ms": "1000",
         "iceberg.control.commit.timeout-ms": "3000",
-        // Or a new coordinator skips files that were announced before its group's first commit.
+        // Otherwise a new coordinator skips files that were announced before its group's first commit.
         "iceberg.kafka.auto.offset.reset": "earliest",
     });
     cluster.rest.create(&name, sink).await;

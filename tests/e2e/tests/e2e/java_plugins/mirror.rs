@@ -28,7 +28,7 @@ fn remote(services: &Services, prefix: &str, mut config: Value) -> Value {
     config
 }
 
-/// For the topic and the group of this name.
+/// The configuration of a MirrorMaker connector for the topic and the group called `name`.
 fn mirror(services: &Services, kind: &str, name: &str) -> Value {
     let config = json!({
         "connector.class": format!("org.apache.kafka.connect.mirror.Mirror{kind}Connector"),
@@ -102,7 +102,7 @@ async fn a_topic_and_its_group_are_copied_between_two_brokers() {
     Arrivals::at(&cluster.file("copy.txt")).are_exactly(LINES).await;
     wait_offset(&cluster, "heartbeats", json!({ "offset": 0 })).await;
 
-    // It never runs, so the offset of its group can only come from MirrorMaker.
+    // This sink never runs, so its group's offset can only come from MirrorMaker.
     let standby = json!({ "name": "standby", "config": member(&copy), "initial_state": "STOPPED" });
     assert_eq!(
         cluster

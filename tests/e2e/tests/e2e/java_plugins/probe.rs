@@ -1,4 +1,4 @@
-//! Steers `ProbeSource` and `ProbeSink`, and waits for what connectors do.
+//! Controls the `ProbeSource` and `ProbeSink` test connectors, and waits for their events.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::numbers::of_this_run;
 
 pub(super) struct Probe<'c> {
     cluster: &'c Cluster,
-    /// Of the connector, and of a source's topic.
+    /// The connector's name, which is also a source's topic.
     pub(super) name: String,
     pub(super) folder: PathBuf,
 }
@@ -69,7 +69,7 @@ impl<'c> Probe<'c> {
         until(self.cluster, &what, || async { self.count(event) >= times }).await;
     }
 
-    /// `pause`, `resume` or `stop`; waits until the status shows it.
+    /// Sends `pause`, `resume` or `stop`, and waits until the status shows `state`.
     pub(super) async fn command(&self, verb: &str, state: &str) {
         request(
             self.cluster,
@@ -114,7 +114,7 @@ pub(super) async fn add_worker(cluster: &mut Cluster) {
     until(cluster, "the second worker", is_listed).await;
 }
 
-/// `drain` or `undrain`.
+/// Runs `kcctl worker drain` or `kcctl worker undrain`.
 pub(super) async fn worker_command(cluster: &Cluster, verb: &str, worker: &str) {
     let (code, stdout, stderr) = cluster.kcctl(&["worker", verb, worker]).await;
     assert_eq!(code, Some(0), "{stdout}{stderr}");

@@ -13,7 +13,7 @@ use crate::numbers::{connector, of_this_run};
 
 const PACKING: &str = "towpath.tests.Parcel$Packing";
 
-/// A topic with these values.
+/// Creates a topic with these values and returns its name.
 async fn topic_with(cluster: &Cluster, name: &str, values: &[&str]) -> String {
     let (topic, file) = (of_this_run(name), cluster.file(&format!("{name}.txt")));
     std::fs::write(&file, values.join("\n") + "\n").unwrap();

@@ -14,7 +14,7 @@ use crate::java_plugins::debezium::{ROWS, Shop};
 use crate::java_plugins::worker_lines;
 use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
 
-/// Each is a source and a sink that carry ascending numbers into a file.
+/// Each pipeline is a source and a sink that carry ascending numbers into a file.
 const PIPELINES: [&str; 5] = ["file1", "file2", "file3", "table1", "table2"];
 const ROWS_AT_ONCE: usize = 50;
 

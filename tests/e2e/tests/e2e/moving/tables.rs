@@ -1,4 +1,4 @@
-//! A JDBC source whose offsets Kafka Connect has left.
+//! Tests a JDBC source that resumes from offsets written by Kafka Connect.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -8,7 +8,7 @@ use towpath_testkit::{Service, Services, wait_until};
 
 use super::{Machine, PATIENCE};
 
-/// Writes records as Confluent's connector does: `KEY|VALUE`, one a line.
+/// Writes offset records in the format of Confluent's connector, given as one `KEY|VALUE` per line.
 fn write_offsets(topic: &str, records: &str) {
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../services"));
     command.args(["kafka-tool", "ConsoleProducer", "--topic", topic]);
@@ -25,7 +25,7 @@ fn write_offsets(topic: &str, records: &str) {
     assert!(producer.wait().unwrap().success());
 }
 
-/// Some versions of the connector put the database's name before that of a table, as their driver does.
+/// Some versions of the connector prefix the table name with the database name, following their driver.
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_are_copied_from_the_rows_on_that_kafka_connect_has_not_read() {
     let services = Services::require(&[Service::Kafka, Service::Postgres])

@@ -1,4 +1,4 @@
-//! A table changes while it is copied: once so that the registry accepts it, and once so that it does not.
+//! Alters a table while it is being copied: once in a way that the registry accepts, and once in a way that it rejects.
 
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ async fn a_schema_may_change_under_load_and_a_change_that_is_refused_is_named_an
     assert_eq!(letters, (arrived..rows).collect::<Vec<u64>>());
     lenient.arrivals.are_exactly(arrived).await;
 
-    // Somebody allows the change, and restarts the task.
+    // An operator allows the schema change and restarts the task.
     let config = format!("{registry}/config/{}-value", strict.topic);
     let none = json!({ "compatibility": "NONE" });
     let allowed = reqwest::Client::new().put(config).json(&none).send().await;

@@ -9,7 +9,7 @@ use towpath_testkit::{Service, Services, wait_until};
 use super::{Load, PATIENCE, SOME, Way};
 use crate::cluster::Cluster;
 
-/// The registry's URL, by way of a connection of its own.
+/// Returns a link to the registry that can be cut, and the registry's URL through that link.
 async fn link(services: &Services) -> (Link, String) {
     let url = services.schema_registry_url();
     let (server, path) = url
@@ -21,7 +21,7 @@ async fn link(services: &Services) -> (Link, String) {
     (link, url)
 }
 
-/// Until the connector's only task has this state, and says what it waits for or has waited for.
+/// Waits until the connector's only task has `state`, with a trace that contains `what` and the connection error.
 async fn tells(cluster: &Cluster, connector: &str, state: &str, what: &str) {
     let told = || async {
         let (_, tasks) = cluster.rest.states(connector).await.unwrap_or_default();
@@ -57,7 +57,7 @@ async fn a_registry_that_is_cut_off_under_load_loses_and_doubles_no_record() {
         (&to_sinks, "second", &patient.sink, &by_default.sink),
     ] {
         link.cut().await.unwrap();
-        // What is known needs no registry.
+        // Cached schemas do not need the registry.
         for way in [&patient, &by_default] {
             way.arrivals.grow_by(SOME).await;
         }
@@ -71,7 +71,7 @@ async fn a_registry_that_is_cut_off_under_load_loses_and_doubles_no_record() {
         .await;
         tells(&cluster, failing, "FAILED", "`errors.retry.timeout` is over").await;
         link.restore().await.unwrap();
-        // The task that failed is started again by itself.
+        // The failed task is restarted automatically.
         for way in [&patient, &by_default] {
             way.arrivals.grow_by(SOME).await;
         }

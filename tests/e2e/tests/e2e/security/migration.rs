@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 use crate::rest::Rest;
 
-/// Appends a line to the source's file, and waits until the sink's file is the same: nothing lost, nothing doubled.
+/// Appends a line to the source's file and waits until the sink's file matches it, with nothing lost or duplicated.
 async fn a_record_flows(shell: &Shell) {
     shell.run("wc -l < in.txt >> in.txt").unwrap();
     shell.until("cmp in.txt out.txt").await;

@@ -1,4 +1,4 @@
-//! The page of a guarded cluster: logging in, and what each role is shown.
+//! Tests the web UI of a cluster with access control: logging in, and what each role can see.
 
 use super::{CURL, Shell, ports, worker_tls};
 use crate::browser::{Browser, ENTER};

@@ -1,4 +1,4 @@
-//! Whoever does not belong to a cluster is refused, told why, and audited.
+//! Unauthorized clients, workers and nodes are rejected with a reason, and the attempt is audited.
 
 use super::*;
 
@@ -34,7 +34,8 @@ async fn start(shell: &Shell, ports: Ports) -> Process {
     node
 }
 
-/// Waits until the process has been told `said` and the audit log has `audited`, then empties that log.
+/// Waits until the process has logged `said` and the audit log contains `audited`, then kills the process and clears
+/// the audit log.
 async fn is_refused(shell: &Shell, mut process: Process, (said, audited): (&str, &str)) {
     process.wait_for_line(said, PATIENCE).await.unwrap();
     shell
@@ -121,7 +122,7 @@ async fn a_join_token_works_once_even_across_a_restart() {
         .wait_for_line("this node is a member", PATIENCE)
         .await
         .unwrap();
-    // The follower tells the leader whose certificate it has seen.
+    // The follower forwards the identity from the client's certificate to the leader.
     shell
         .until(&format!(
             "{CURL} -f --cert certs/user-admin.pem https://127.0.0.1:{}/connectors",
