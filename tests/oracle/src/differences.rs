@@ -1,4 +1,5 @@
-//! The differences that are wanted. Each is a row of `docs/differences.md`, where the reasons are; a test sees to that.
+//! The intentional differences from Kafka Connect. Each matches a row of `docs/differences.md`, which gives the reason;
+//! a test enforces this.
 
 use serde_json::Value as Json;
 
@@ -6,7 +7,7 @@ use crate::answers::same_text;
 use crate::records::Difference;
 use crate::systems::Answer;
 
-/// A row of the manual, by its begin, and how it shows.
+/// An intentional difference: the start of its row in the manual, and a predicate that recognizes it.
 struct Wanted<F> {
     row: &'static str,
     applies: F,
@@ -35,7 +36,7 @@ const ANSWERS: &[Wanted<OfAnswers>] = &[
     },
 ];
 
-/// Of a member of an answer: its name and both values.
+/// Differences in one field of a response. The predicates take the field's name and both values.
 const MEMBERS: &[Wanted<OfMembers>] = &[
     Wanted {
         row: "A task that could not start shows its version",
@@ -53,7 +54,7 @@ const MEMBERS: &[Wanted<OfMembers>] = &[
     },
 ];
 
-/// What Java's JSON parser says, and code that was given nothing.
+/// Fragments of Java's JSON parser errors and null pointer exceptions.
 const PARSERS: [&str; 2] = ["[Source: ", "Cannot invoke \""];
 
 const RECORDS: &[Wanted<OfRecords>] = &[
@@ -93,7 +94,7 @@ const RECORDS: &[Wanted<OfRecords>] = &[
     },
 ];
 
-/// What transforms say of a field that they cannot change.
+/// Fragments of the errors that transforms report for a field that they cannot change.
 const FAULTS: [&str; 6] = [
     "Cannot mask value of type",
     " (class java.lang.String) to ",
@@ -103,14 +104,15 @@ const FAULTS: [&str; 6] = [
     "Field does not exist: ",
 ];
 
-/// What the JVM says when code meets what its author did not think of.
+/// Fragments of the JVM's messages for unhandled null values and bad casts.
 const STUMBLES: [&str; 3] = [
     "Cannot invoke \"",
     " cannot be cast to class ",
     "Cannot read the array length",
 ];
 
-/// `-2.14748365E9` and `-2.1474836E9` are the same number of 32 bits.
+/// Whether the texts differ only in how they print floats. For example, `-2.14748365E9` and `-2.1474836E9` are the same
+/// 32-bit number.
 fn is_same_but_for_digits(java: &str, towpath: &str) -> bool {
     let sorted = |text: &str| {
         let parts = text.split([',', ' ', '{', '}', '[', ']', ':', '"', '\\', '=']);
@@ -131,7 +133,7 @@ fn message_of(answer: &Answer) -> &str {
     answer.body["message"].as_str().unwrap_or_default()
 }
 
-/// Kafka Connect puts the class of the exception before some messages.
+/// Strips the exception class names that Kafka Connect prefixes to some messages.
 fn without_class(message: &str) -> &str {
     let mut rest = message;
     while let Some((class, after)) = rest.split_once(": ")
@@ -142,7 +144,7 @@ fn without_class(message: &str) -> &str {
     rest
 }
 
-/// The row of the manual that has this difference of a member.
+/// The manual's row that documents this difference in a response field, if any.
 pub(crate) fn wanted_member(name: &str, java: &Json, towpath: &Json) -> Option<&'static str> {
     let mut rows = MEMBERS
         .iter()
@@ -150,13 +152,13 @@ pub(crate) fn wanted_member(name: &str, java: &Json, towpath: &Json) -> Option<&
     rows.next().map(|wanted| wanted.row)
 }
 
-/// The row of the manual that has this difference of answers.
+/// The manual's row that documents this difference between responses, if any.
 pub(crate) fn wanted_answer(java: &Answer, towpath: &Answer) -> Option<&'static str> {
     let mut rows = ANSWERS.iter().filter(|wanted| (wanted.applies)(java, towpath));
     rows.next().map(|wanted| wanted.row)
 }
 
-/// The row of the manual that has this difference of outcomes.
+/// The manual's row that documents this difference between record outcomes, if any.
 pub(crate) fn wanted_outcome(found: &Difference) -> Option<&'static str> {
     let mut rows = RECORDS.iter().filter(|wanted| (wanted.applies)(found));
     rows.next().map(|wanted| wanted.row)

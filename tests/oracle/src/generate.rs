@@ -1,4 +1,4 @@
-//! Makes cases from a seed. The same seed makes the same cases, whatever machine it is.
+//! Generates cases from a seed. The same seed gives the same cases on every machine.
 
 mod json_bytes;
 mod schemas;
@@ -19,10 +19,10 @@ use crate::records::{Case, Way};
 
 /// How many records go through each configuration.
 const RECORDS_EACH: usize = 10;
-/// Records have timestamps around 2019, so that they differ from those that say "now".
+/// Record timestamps are around 2019, so that they can be told apart from the current time.
 const TIMESTAMPS: std::ops::Range<i64> = 1_500_000_000_000..1_600_000_000_000;
 
-/// Converters with a schema for every value, or bytes of every content.
+/// The converters that generated cases use.
 const CONVERTERS: [&str; 9] = [
     "json.JsonConverter",
     "storage.StringConverter",
@@ -35,14 +35,14 @@ const CONVERTERS: [&str; 9] = [
     "converters.DoubleConverter",
 ];
 
-/// As many cases as it takes for this number of records, half of them for each way.
+/// Generates enough cases for `records` records, half of them for sources and half for sinks.
 pub(crate) fn cases(seed: u64, records: usize) -> Vec<Case> {
     (0..records.div_ceil(RECORDS_EACH))
         .map(|number| case(seed, number))
         .collect()
 }
 
-/// Records with fields for a converter that has a schema for each topic, as many as it takes for this number.
+/// Generates enough cases for `records` struct records, for a converter that needs one schema per topic.
 pub(crate) fn structured(seed: u64, records: usize, config: &BTreeMap<String, String>) -> Vec<Case> {
     let mut rng = StdRng::seed_from_u64(seed);
     let make = |number| {
@@ -72,7 +72,7 @@ fn case(seed: u64, number: usize) -> Case {
         Way::Sink
     };
     let rng = &mut rng;
-    // Every converter and transform gets its turn, whatever the dice say.
+    // Cycle through the converters and transforms, so that all are covered regardless of the seed.
     let turn = number / 2;
     let converter = if turn.is_multiple_of(4) {
         CONVERTERS[turn / 4 % CONVERTERS.len()]

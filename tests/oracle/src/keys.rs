@@ -1,12 +1,12 @@
-//! What the test connectors are called, and their keys, in both systems.
+//! The class names and configuration keys of the test connectors, which are the same in both systems.
 
 /// The class of the source.
 pub(crate) const SOURCE: &str = "towpath.oracle.RecordSource";
 /// The class of the sink.
 pub(crate) const SINK: &str = "towpath.oracle.RecordSink";
-/// The file with the records of a source, a JSON object a line.
+/// The key for the file with a source's records, one JSON object per line.
 pub(crate) const INPUT: &str = "oracle.input";
-/// The file in which a task says what it saw, a JSON object a line.
+/// The key for the file in which a task logs what it has observed, one JSON object per line.
 pub(crate) const JOURNAL: &str = "oracle.journal";
-/// Put before the topic of each record of a source.
+/// The key for the prefix that a source adds to each record's topic.
 pub(crate) const TOPIC_PREFIX: &str = "oracle.topic.prefix";

@@ -1,1 +1,1 @@
-//! Runs Kafka Connect and Towpath side by side on the same cases and compares what comes out.
+//! Runs Kafka Connect and Towpath side by side on the same cases and compares the results.

@@ -1,4 +1,4 @@
-//! Runs Kafka Connect and Towpath side by side on the same cases and compares what comes out.
+//! Runs Kafka Connect and Towpath side by side on the same cases and compares the results.
 
 mod answers;
 mod areas;
@@ -27,29 +27,29 @@ use crate::systems::{Place, Systems};
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Runs Kafka Connect and Towpath side by side on the same cases and compares what comes out.
+/// Runs Kafka Connect and Towpath side by side on the same cases and compares the results.
 #[derive(Debug, Parser)]
 #[command(name = "towpath-oracle")]
 struct Args {
-    /// What the generated cases begin with; any number unless it is given
+    /// Seed for the generated cases; random by default
     #[arg(long)]
     seed: Option<u64>,
     /// How many records go through generated configurations
     #[arg(long, default_value_t = 1000)]
     cases: usize,
-    /// Only these areas
+    /// Compare only these areas
     #[arg(long, value_enum)]
     area: Vec<Area>,
     /// The broker, `host:port`
     #[arg(long, env = "KAFKA_BOOTSTRAP", default_value = "")]
     kafka: String,
-    /// The schema registry, with Confluent's API
+    /// URL of the schema registry's Confluent-compatible API
     #[arg(long, env = "SCHEMA_REGISTRY_URL")]
     registry: Option<String>,
     /// The folder of `tests/services` that the broker was started in
     #[arg(long, env = "TOWPATH_SERVICES_DIR", default_value = "")]
     services: PathBuf,
-    /// Instead of other record cases those of this file, in the form of tests/oracle/cases/records.jsonl
+    /// Run only the record cases in this file, which has the format of tests/oracle/cases/records.jsonl
     #[arg(long)]
     table: Option<PathBuf>,
     /// Keep logs and files here
@@ -80,7 +80,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Standard output may be closed; then nobody reads.
+/// Prints a line, ignoring errors in case standard output is closed.
 fn say(text: &str) {
     writeln!(std::io::stdout(), "{text}").ok();
 }

@@ -1,8 +1,8 @@
-//! Schemas and values as JSON, the same as in `java/towpath/oracle/Notation.java`.
+//! A JSON notation for schemas and values, the same as in `java/towpath/oracle/Notation.java`.
 //!
-//! A schema is `"int32"`, `"int32?"` if it is optional, or an object with its attributes. A value is written plainly where
-//! its schema says what it is; without a schema, whole numbers are Int64 and others Float64. Whatever else it is has its
-//! type before it: `{"$int8": 5}`, `{"$bytes": "AQI="}`, `{"$decimal": "1.50"}`, `{"$date": 0}`.
+//! A schema is `"int32"`, `"int32?"` if it is optional, or an object with its attributes. A value is written plainly if
+//! its schema determines its type. Without a schema, integers are Int64 and other numbers are Float64. Any other value
+//! is tagged with its type: `{"$int8": 5}`, `{"$bytes": "AQI="}`, `{"$decimal": "1.50"}`, `{"$date": 0}`.
 
 mod read;
 mod write;
@@ -32,7 +32,7 @@ fn name_of(kind: Type) -> &'static str {
     named.map_or("", |(name, _)| name)
 }
 
-/// What a number without a type before it is.
+/// The type of an untagged number.
 fn plain_number(schema: Option<&SchemaRef>, is_whole: bool) -> Type {
     match schema.map(|schema| schema.kind()) {
         Some(kind) if kind.is_primitive() => kind,

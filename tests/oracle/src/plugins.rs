@@ -1,5 +1,5 @@
-//! The area `plugins`: both systems have the same jars on `plugin.path`. They are started for this area alone, so that the
-//! others compare native code only.
+//! The `plugins` area, in which both systems have the same jars on `plugin.path`. They are started separately for this
+//! area, so that the other areas compare only native code.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::rest::{self, Difference, Script};
 use crate::systems::{Jars, Place, Request, Side, Systems};
 use crate::validations::Validation;
 
-/// As `tests/services` names them.
+/// The plugin names that `tests/services` uses.
 const CONNECTORS: [&str; 6] = [
     "debezium-postgres",
     "debezium-mariadb",
@@ -22,7 +22,7 @@ const CONNECTORS: [&str; 6] = [
     "iceberg",
     "mirror",
 ];
-/// Stands for a local port where nothing listens.
+/// A placeholder for a local port on which nothing listens.
 const CLOSED: &str = "{closed}";
 const LIST: &str = "/connector-plugins?connectorsOnly=false";
 
@@ -36,7 +36,7 @@ pub(crate) async fn compare(place: Place) -> Outcome<Summary> {
     };
     let systems = Systems::start(place).await?;
     let mut summary = lists(&systems).await?;
-    // Bound without listening: connections are refused, and nobody else can take the port.
+    // Bind without listening, so that connections are refused and no other process can take the port.
     let closed = TcpSocket::new_v4()?;
     closed.bind(([127, 0, 0, 1], 0).into())?;
     for script in requests(closed.local_addr()?.port())? {
@@ -59,7 +59,7 @@ pub(crate) async fn compare(place: Place) -> Outcome<Summary> {
     Ok(summary)
 }
 
-/// Without Towpath's native plugins, the lists have the same entries in the same order.
+/// Checks that, apart from Towpath's native plugins, both plugin lists have the same entries in the same order.
 async fn lists(systems: &Systems) -> Outcome<Summary> {
     let native = towpath_worker::plugins();
     let is_native = |entry: &Json| {
@@ -100,8 +100,8 @@ async fn lists(systems: &Systems) -> Outcome<Summary> {
     Ok(summary)
 }
 
-/// The validations of the table and the keys of their connectors. MongoDB's connectors are also created, which gets as far
-/// as their attempt to reach the server.
+/// Builds requests for the table's validations and for their connectors' key definitions. MongoDB's connectors are also
+/// created, which gets as far as their attempt to reach the server.
 fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
     let lines = include_str!("../cases/plugin-validations.jsonl").replace(CLOSED, &closed_port.to_string());
     let validations: Vec<Validation> = table(&lines)?;
@@ -122,7 +122,7 @@ fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
         .collect())
 }
 
-/// Each case with the native connector, and with the one in Java.
+/// Returns each case twice: with the native connector and with the Java one.
 fn record_cases() -> Outcome<Vec<Case>> {
     let mut cases = Vec::new();
     for host in ["none", "shared"] {

@@ -1,5 +1,5 @@
-//! Records through a source or a sink of both systems: the cases, running many of them at once, and comparing what came
-//! out.
+//! Sends records through a source or a sink in both systems. Defines the cases, runs many at once, and compares the
+//! results.
 
 mod compare;
 mod java_errors;
@@ -19,7 +19,7 @@ pub(crate) use self::outcome::CaseOutcome;
 pub(crate) use self::run::Runner;
 pub(crate) use self::shrink::{Mismatch, shrink};
 
-/// Which way records go.
+/// Whether a case tests a source or a sink.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Way {
@@ -27,7 +27,7 @@ pub(crate) enum Way {
     Sink,
 }
 
-/// One configuration, and records that go through it. In a table it is a line of JSON.
+/// One configuration and the records that go through it. In a case table it is one line of JSON.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Case {
     pub(crate) way: Way,
@@ -36,8 +36,8 @@ pub(crate) struct Case {
     pub(crate) note: String,
     /// Converters, transforms, predicates. The runner adds the rest.
     pub(crate) config: BTreeMap<String, String>,
-    /// Of a source: what its task sends, in the notation of `notation.rs`, with `topic`, `timestamp` and `headers`. Of a
-    /// sink: what stands in the topic, texts or `{"$bytes": …}`.
+    /// For a source, the records that its task sends, in the notation of `notation.rs`, with `topic`, `timestamp` and
+    /// `headers`. For a sink, the contents of the topic, as strings or `{"$bytes": …}`.
     pub(crate) records: Vec<Json>,
 }
 

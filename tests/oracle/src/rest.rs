@@ -1,4 +1,4 @@
-//! Scripts of requests to the REST APIs of both systems, in lockstep.
+//! Runs scripts of requests against the REST APIs of both systems, in lockstep.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use crate::answers::difference;
 use crate::differences::wanted_answer;
 use crate::systems::{Answer, Request, Side, Systems};
 
-/// How long what was changed may take to show.
+/// How long a change may take to become visible.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long two answers about states may differ: one system may be slower.
+/// How long the two systems' responses to a read may differ, since one system may be slower.
 const CATCH_UP: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Stands for the letter of the system, in what both must not share.
+/// A placeholder for a system-specific name, used for anything that the systems must not share.
 const SIDE: &str = "{side}";
-/// Stands for the folder of the run.
+/// A placeholder for the run's directory.
 const FOLDER: &str = "{folder}";
 
 /// One line of the table: requests that build on each other.
@@ -34,7 +34,7 @@ pub(crate) struct Script {
 pub(crate) struct Step {
     #[serde(flatten)]
     pub(crate) request: Request,
-    /// Asked again until both answers have this text.
+    /// The request is repeated until both responses contain this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) until: Option<String>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Difference {
     pub(crate) what: String,
 }
 
-/// Sends all steps; says which answers differ.
+/// Runs all steps and returns the differences between the responses.
 pub(crate) async fn run(systems: &Systems, script: &Script) -> Outcome<Vec<Difference>> {
     let mut differences = Vec::new();
     for step in &script.steps {
@@ -66,7 +66,7 @@ pub(crate) async fn run(systems: &Systems, script: &Script) -> Outcome<Vec<Diffe
             differences.push(Difference { request, what });
         }
         if is_over {
-            // What follows builds on it.
+            // The remaining steps depend on this one.
             break;
         }
     }
@@ -75,7 +75,7 @@ pub(crate) async fn run(systems: &Systems, script: &Script) -> Outcome<Vec<Diffe
 
 struct Compared {
     difference: Option<String>,
-    /// What the step waits for.
+    /// Whether the step timed out waiting for its `until` text.
     never_came: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The two systems that are compared, each with one worker that has the test connectors, on one Kafka.
+//! The two systems that are compared. Each has one worker with the test connectors, and both use the same Kafka.
 
 mod java;
 mod rest;
@@ -16,7 +16,7 @@ use crate::Outcome;
 /// How long a system may take to be ready on a busy machine. Kafka Connect reads every class on its `plugin.path` first.
 const READY: Duration = Duration::from_secs(300);
 
-/// One of the two.
+/// One of the two systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Java,
@@ -41,20 +41,20 @@ impl Side {
     }
 }
 
-/// Where everything is.
+/// The addresses and directories of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
-    /// `host:port`.
+    /// The broker's `host:port`.
     pub(crate) kafka: String,
     /// The schema registry, if Avro is to be compared.
     pub(crate) registry: Option<String>,
     /// The folder of `tests/services`.
     pub(crate) services: PathBuf,
-    /// For files of this run.
+    /// The directory for this run's files.
     pub(crate) folder: PathBuf,
-    /// Part of the names of all topics of this run: other runs may have left theirs.
+    /// An ID included in all of this run's topic names, because other runs may have left topics behind.
     pub(crate) run: u16,
-    /// If both systems are to run Java plugins.
+    /// Set if both systems should run Java plugins.
     pub(crate) jars: Option<Jars>,
 }
 
@@ -73,7 +73,7 @@ impl Place {
     }
 }
 
-/// The folders of real connectors, and of what runs them in Towpath.
+/// The directories of the real Java connectors, of Towpath's plugin host, and of the JDK.
 #[derive(Clone, Debug)]
 pub(crate) struct Jars {
     connectors: String,
@@ -151,9 +151,9 @@ impl Systems {
     }
 }
 
-/// What one system was started as.
+/// The processes of one started system.
 struct Started {
-    /// Of the REST API.
+    /// The REST API's port.
     port: u16,
     log: PathBuf,
     processes: Vec<Process>,

@@ -1,4 +1,4 @@
-//! Configurations that both systems validate. Their whole answers are compared.
+//! Configurations that both systems validate. The complete responses are compared.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use crate::rest::Script;
 use crate::systems::Request;
 
-/// What a value is replaced with.
+/// Unusual values that are substituted into configurations.
 const VALUES: [&str; 12] = [
     "",
     " ",
@@ -30,7 +30,7 @@ const VALUES: [&str; 12] = [
 /// One line of the table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Validation {
-    /// The connector in the path.
+    /// The connector class in the request path.
     pub(crate) plugin: String,
     pub(crate) config: BTreeMap<String, Json>,
 }
@@ -43,7 +43,7 @@ impl Validation {
     }
 }
 
-/// Configurations of the table, mixed with each other and with odd values.
+/// Generates configurations by mixing those in the table with each other and with unusual values.
 pub(crate) fn generated(seed: u64, count: usize, table: &[Validation]) -> Vec<Validation> {
     let mut rng = StdRng::seed_from_u64(seed);
     let make = |_| {

@@ -1,4 +1,4 @@
-//! A worker of Towpath that has the test connectors besides its own plugins.
+//! A Towpath worker that has the test connectors in addition to its built-in plugins.
 
 mod connectors;
 mod keys;

@@ -1,5 +1,5 @@
-//! What is to happen and when. Events of one instant happen in the order of their actors, whichever task wrote them down
-//! first, so that nothing depends on the order in which the runtime polls its tasks.
+//! The queue of scheduled events. Simultaneous events are ordered by actor, not by which task added them first, so that
+//! nothing depends on the order in which the runtime polls its tasks.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -14,11 +14,11 @@ use towpath_wire::v1;
 pub(crate) type Millis = u64;
 pub(crate) type LinkId = u64;
 
-/// Whose event it is.
+/// The actor that an event belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Actor {
     Group(usize),
-    /// Who proposes something on which node.
+    /// A node and the name of a proposer on it.
     Proposer(usize, String),
     Link(LinkId),
     Worker(usize),
@@ -28,32 +28,32 @@ pub(crate) enum Actor {
 
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// A proposal reaches the end of its way: it is written, or not.
+    /// A proposal is either committed or rejected.
     Decide(u64),
-    /// A follower catches up to here.
+    /// A follower catches up to `log_length`.
     Replicate {
         node: usize,
         log_length: usize,
     },
-    /// A majority votes.
+    /// A majority elects a new leader.
     Elect {
         term: u64,
     },
-    /// A leader without a majority notices it.
+    /// A leader notices that it has lost its majority.
     NoticeLoss {
         node: usize,
         term: u64,
     },
     ToServer(LinkId, v1::WorkerMessage),
-    /// The node has sent it; its way begins.
+    /// The node has sent a message, which is now in flight.
     FromServer(LinkId, v1::ControlMessage),
     ToWorker(LinkId, v1::ControlMessage),
-    /// The node ended it, perhaps naming the leader.
+    /// The node has closed the stream, possibly naming the leader.
     EndedByServer(LinkId, Option<usize>),
-    /// The worker notices the end.
+    /// The worker notices that the stream has closed.
     Ended(LinkId, Option<usize>),
     Reset(LinkId),
-    /// The worker looks at its clock.
+    /// A worker's timer fires.
     Wake {
         worker: usize,
         incarnation: u64,
@@ -100,7 +100,7 @@ impl Agenda {
 
     pub(crate) fn add(&self, at: Millis, actor: Actor, event: Event) {
         let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
-        // Of one actor's events at one instant, the one that was added first comes first.
+        // One actor's simultaneous events run in the order in which they were added.
         events.count += 1;
         let key = (at.max(self.now()), actor, events.count);
         events.by_time.insert(key, event);
@@ -108,9 +108,9 @@ impl Agenda {
         self.added.notify_one();
     }
 
-    /// The next event when its time has come, or `None` when nothing happens until `end`.
+    /// Waits for the next event to be due and returns it, or returns `None` if there is none before `end`.
     pub(crate) async fn next(&self, end: Millis) -> Option<(Actor, Event)> {
-        // Whatever the last event woke runs before the next one is looked at.
+        // Let any task that the previous event woke run before taking the next event.
         tokio::task::yield_now().await;
         loop {
             let due = self.first_time();

@@ -1,4 +1,4 @@
-//! What goes wrong, and how it is mended.
+//! Injects and repairs faults.
 
 use rand::Rng;
 
@@ -6,7 +6,7 @@ use crate::agenda::{Actor, Event, Millis};
 use crate::group::{NODES, lock};
 use crate::world::World;
 
-/// Between two faults.
+/// The time between two faults.
 const PAUSE_MS: std::ops::RangeInclusive<Millis> = 100..=2_500;
 /// Longer than a lease, so that some faults are noticed and some are not.
 const MAX_OUTAGE_MS: Millis = 8_000;
@@ -39,7 +39,7 @@ impl World {
         }
     }
 
-    /// Nothing comes through in one direction or both, then everything does, or the connection is found to be dead.
+    /// Stalls a link in one or both directions. After the outage it either delivers everything or is reset.
     fn hold_up_some_link(&mut self, outage: Millis) {
         let until = self.now() + outage;
         let (there, back, breaks) = (
@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// Never two at a time: the others could not vote.
+    /// Crashes a node, but never two at once, which would leave no majority.
     fn crash_node(&mut self, outage: Millis) {
         let node = self.rng.random_range(0..NODES);
         {
@@ -116,7 +116,7 @@ impl World {
         self.agenda.add(at, Actor::Group(node), Event::StartNode(node));
     }
 
-    /// Workers reach it still.
+    /// Cuts the leader off from its peers. Workers can still reach it.
     fn isolate_leader(&mut self, outage: Millis) {
         let mut group = lock(&self.group);
         let Some(leader) = group.leader else { return };
@@ -137,7 +137,7 @@ impl World {
         lock(&self.group).lose_leader();
     }
 
-    /// From now on nothing goes wrong.
+    /// Repairs all faults and stops injecting new ones.
     pub(crate) fn mend(&mut self) {
         self.is_mended = true;
         self.note(|_| "everything is mended".to_owned());

@@ -1,5 +1,5 @@
-//! The replicated log of three nodes, without disks and messages: who leads, what is written, how far each node has
-//! applied it. What openraft promises is taken for granted here; that it keeps its promise is tested elsewhere.
+//! A model of the three-node replicated log, without disks or messages. It tracks the leader, the committed commands,
+//! and how far each node has applied them. openraft's guarantees are assumed here and tested elsewhere.
 
 mod store;
 
@@ -17,12 +17,12 @@ pub(crate) use self::store::NodeStore;
 use crate::agenda::{Actor, Agenda, Event, Millis};
 
 pub(crate) const NODES: usize = 3;
-/// How long a leader that is cut off from the others takes itself for the leader, by the limit that the store has.
+/// How long an isolated leader still considers itself the leader, matching the real store's limit.
 const STALE_LEADER_MS: Millis = 800;
-/// A vote is given no sooner than this after the last word of the old leader, and no later than the other.
+/// The range of delays between the old leader's last message and the next election.
 const ELECTION_MS: std::ops::RangeInclusive<Millis> = 1_000..=2_200;
 
-/// How long a write waits for a majority, by the limit that the store has.
+/// How long a write waits for a majority, matching the real store's limit.
 const QUORUM_MS: Millis = 10_000;
 
 type Answer = oneshot::Sender<Result<Outcome, StoreError>>;
@@ -39,19 +39,19 @@ struct Pending {
 pub(crate) struct Replica {
     pub(crate) state: ClusterState,
     pub(crate) applied: usize,
-    /// The number of this node's process. Stores of earlier processes are dead.
+    /// Counts this node's restarts. Stores that belong to an earlier incarnation are dead.
     pub(crate) incarnation: u64,
     pub(crate) is_up: bool,
     role: Role,
     leader: Option<usize>,
-    /// One sender for each subscriber: they are woken in the order in which they came.
+    /// One sender per subscriber, so that subscribers are woken in the order in which they subscribed.
     revisions: Vec<watch::Sender<Revision>>,
     metrics: Vec<watch::Sender<StoreMetrics>>,
-    /// No proposal overtakes another on its way.
+    /// When the latest proposal will be decided. Keeps proposals from overtaking each other.
     last_decision: Millis,
 }
 
-/// Something that was written.
+/// A committed command and its outcome.
 #[derive(Debug)]
 pub(crate) struct Written {
     pub(crate) command: Command,
@@ -65,12 +65,12 @@ pub(crate) struct Group {
     seed: u64,
     pub(crate) log: Vec<Command>,
     pub(crate) nodes: Vec<Replica>,
-    /// Who can write. Another node may take itself for the leader for a while.
+    /// The node that can commit writes. Another node may briefly still consider itself the leader.
     pub(crate) leader: Option<usize>,
-    /// When there was one last.
+    /// When the group last had a leader.
     lost_at: Millis,
     pub(crate) term: u64,
-    /// Can neither send to its peers nor hear them.
+    /// The node that is cut off from its peers.
     pub(crate) isolated: Option<usize>,
     pub(crate) writes_may_fail: bool,
     pending: BTreeMap<u64, Pending>,
@@ -141,7 +141,7 @@ impl Group {
         }
     }
 
-    /// With everything that was written.
+    /// The state with all committed commands applied.
     pub(crate) fn newest(&self) -> &ClusterState {
         let newest = self.nodes.iter().max_by_key(|node| node.applied);
         &newest.expect("there are three").state
@@ -151,13 +151,13 @@ impl Group {
         self.nodes[node].is_up && self.nodes[node].role == Role::Leader
     }
 
-    /// A majority has answered it recently enough that no other node can lead yet.
+    /// Whether a majority has acknowledged the node recently enough that no other node can be the leader yet.
     pub(crate) fn leads_surely(&self, node: usize) -> bool {
         let counts = self.leader == Some(node) || self.agenda.now() <= self.lost_at + STALE_LEADER_MS;
         self.takes_itself_for_leader(node) && counts
     }
 
-    /// The leader loses its lead. The others vote after a while.
+    /// Deposes the leader and schedules an election.
     pub(crate) fn lose_leader(&mut self) {
         let Some(old) = self.leader.take() else { return };
         let now = self.agenda.now();
@@ -178,7 +178,7 @@ impl Group {
         }
     }
 
-    /// A node that the others can reach becomes the leader, with the whole log.
+    /// Elects a reachable node, which catches up with the whole log.
     pub(crate) fn elect(&mut self, term: u64) {
         if self.term != term || self.leader.is_some() {
             return;
@@ -214,7 +214,7 @@ impl Group {
         let replica = &mut self.nodes[node];
         replica.is_up = false;
         replica.role = Role::Stopped;
-        // Whoever waits for a change sees the end of it.
+        // Dropping the senders wakes all subscribers.
         replica.revisions.clear();
         replica.metrics.clear();
         self.pending.retain(|_, pending| pending.node != node);
@@ -234,7 +234,8 @@ impl Group {
         let proposer = proposer_of(&command);
         let count = self.proposed.entry((node, proposer.clone())).or_default();
         *count += 1;
-        // Random by proposer, because the runtime decides in which order proposals of one instant arrive here.
+        // Seed the delay per proposer, because the runtime decides the order in which simultaneous proposals arrive
+        // here.
         let mut rng = StdRng::seed_from_u64(self.seed ^ hash_of(&(node, &proposer, *count)));
         let longest = if rng.random_bool(0.05) { 300 } else { 12 };
         let delay = rng.random_range(1..=longest);
@@ -255,13 +256,13 @@ impl Group {
         );
     }
 
-    /// What was written, if it was.
+    /// Decides a proposal, and returns it if it was committed.
     pub(crate) fn decide(&mut self, id: u64) -> Option<Written> {
         let mut pending = self.pending.remove(&id)?;
         let no_quorum = Err(StoreError::NoQuorum { waited_ms: 10_000 });
         if self.leader != Some(pending.node) {
             if self.nodes[pending.node].role == Role::Leader && !pending.has_waited {
-                // It waits for a majority that does not come.
+                // The stale leader waits for a majority that never responds.
                 pending.has_waited = true;
                 let actor = Actor::Group(pending.node);
                 self.pending.insert(id, pending);
@@ -334,7 +335,7 @@ fn node_id(node: usize) -> NodeId {
     NodeId(u64::try_from(node).expect("there are three"))
 }
 
-/// Sessions have random ids, so these are left out.
+/// Names a command's proposer, without session IDs because those are random.
 fn proposer_of(command: &Command) -> String {
     match command {
         Command::RegisterWorker(registration) => format!("{} registers", registration.worker),
@@ -350,7 +351,7 @@ fn proposer_of(command: &Command) -> String {
 
 pub(crate) fn hash_of(value: &impl std::hash::Hash) -> u64 {
     use std::hash::Hasher as _;
-    // Without random keys, unlike that of a map.
+    // Unlike a `HashMap`'s hasher, this one has no random keys.
     let mut hasher = std::hash::DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()

@@ -1,4 +1,4 @@
-//! What must be true at every step, whatever goes wrong.
+//! The invariants that must hold at every step, regardless of faults.
 
 mod acknowledged;
 mod converged;
@@ -18,13 +18,13 @@ pub(crate) use self::one_runner::one_runner;
 pub(crate) use self::replay::Replay;
 pub(crate) use self::stale_runs::StaleRuns;
 
-/// What is wrong, in a sentence.
+/// The result of a check. The error describes the violation.
 pub(crate) type Check = Result<(), String>;
 
 use towpath_state::{Detail, Outcome, Stale};
 use towpath_types::UnitId;
 
-/// Whether an entry of a command counted.
+/// Whether a command's entry for `unit` took effect.
 fn counted(outcome: &Outcome, unit: &UnitId) -> bool {
     match outcome {
         Ok(applied) => !stale(&applied.detail).iter().any(|stale| stale.unit == *unit),

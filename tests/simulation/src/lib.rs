@@ -1,10 +1,10 @@
-//! The control plane under seeded faults: three nodes, some workers, users, and a network that loses, delays and holds up
-//! what it carries, in one thread with a clock that jumps from event to event. Whatever happens is a function of the
-//! seed, so a run that breaks an invariant can be repeated.
+//! A deterministic simulation of the control plane under seeded faults. It has three nodes, several workers, users, and
+//! a network that drops, delays and stalls messages, all on one thread with a clock that jumps from event to event.
+//! Everything is determined by the seed, so a run that violates an invariant can be reproduced.
 //!
-//! Real is what decides: `ClusterState` and `plan`, and of the server the directory of leases, the sessions with their
-//! scribe and teller, and the reconcile loop, called through the gRPC service without a socket. Simulated is what is
-//! around it: the replicated log (without openraft and disks), the network, the workers (see [`worker`]) and the users.
+//! The decision-making code is real: `ClusterState` and `plan`, and the server's lease directory, sessions and
+//! reconcile loop, which are called through the gRPC service without a socket. The surroundings are simulated: the
+//! replicated log (without openraft or disks), the network, the workers (see [`worker`]) and the users.
 
 mod agenda;
 mod faults;
@@ -20,18 +20,18 @@ use std::fmt;
 
 use self::world::World;
 
-/// What a run saw.
+/// Statistics of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// Commands that were written.
+    /// The number of committed commands.
     pub written: usize,
-    /// Runs of source tasks that began.
+    /// The number of source task runs that started.
     pub begun: u64,
-    /// Sessions that were opened.
+    /// The number of sessions that were opened.
     pub sessions: u64,
-    /// Of everything that happened, in order: two runs of one seed have the same.
+    /// A hash of all events in order. Two runs of the same seed have the same fingerprint.
     pub fingerprint: u64,
-    /// How long after the last fault everything was as it should be, in simulated milliseconds.
+    /// How long the cluster took to converge after the last fault, in simulated milliseconds.
     pub converged_after_ms: u64,
 }
 
@@ -42,7 +42,7 @@ pub struct Violation {
     /// In simulated time.
     pub at_ms: u64,
     pub what: String,
-    /// What happened last.
+    /// The most recent events before the violation.
     pub trail: Vec<String>,
 }
 
@@ -88,7 +88,7 @@ fn run_world(seed: u64) -> Result<Summary, Violation> {
         world.end().await;
         outcome
     });
-    // Tasks of sessions that are still there are dropped with it.
+    // Dropping the runtime also drops any remaining session tasks.
     drop(runtime);
     outcome
 }

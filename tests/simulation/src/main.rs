@@ -1,5 +1,5 @@
-//! Runs many seeds on all processors, or one of them again, and says how to repeat what went wrong. Ends with 1 if
-//! something did.
+//! Runs many seeds on all CPUs, or repeats a single seed, and prints how to reproduce each failure. Exits with 1 if a
+//! seed failed.
 
 use std::io::{self, Write as _};
 use std::num::NonZero;
@@ -12,9 +12,9 @@ use std::time::Instant;
 use clap::Parser;
 use towpath_simulation::{Summary, Violation, run};
 
-/// Seeds between two lines of progress.
+/// The number of seeds between progress lines.
 const PROGRESS: u64 = 1_000;
-/// More violations than this say nothing new.
+/// The maximum number of violations that are printed.
 const MAX_SHOWN: usize = 5;
 
 #[derive(Debug, Parser)]
@@ -23,7 +23,7 @@ struct Args {
     /// How many seeds to run.
     #[arg(long, default_value_t = 10_000)]
     seeds: u64,
-    /// The first of them.
+    /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
     /// Run only this seed.
@@ -110,7 +110,7 @@ fn run_all(first: u64, last: u64) -> io::Result<Total> {
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         let mut joined = workers.into_iter().map(std::thread::ScopedJoinHandle::join);
-        // A panic of a run is a bug of the simulation, and is told as one.
+        // A panic that escapes a run is a bug in the simulation itself, so propagate it.
         joined.try_for_each(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })?;
     Ok(total.into_inner().unwrap_or_else(PoisonError::into_inner))

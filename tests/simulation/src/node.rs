@@ -1,4 +1,4 @@
-//! A node's process: the real scheduler over the group's log, and the connections that workers have to it.
+//! A node's process: the real scheduler on top of the simulated log, and the workers' connections to it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,12 +21,12 @@ use crate::group::{NodeStore, SharedGroup};
 
 /// As in production.
 pub(crate) const LEASE: Duration = Duration::from_secs(3);
-/// What a connection holds beside what is on its way.
+/// The number of delivered messages that a connection buffers, not counting those in flight.
 const MAX_DELIVERED: usize = 1_024;
-/// Metadata of a refusal.
+/// The metadata key in which a follower names the leader when it rejects a session.
 const LEADER_METADATA: &str = "towpath-leader";
 
-/// The workers whose processes live. Each has one port, which has its number.
+/// The workers whose processes are alive. Each has one port, equal to its index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Living(Arc<Mutex<BTreeSet<u16>>>);
 
@@ -54,7 +54,7 @@ impl WorkerPorts for Living {
     }
 }
 
-/// Where a worker says that it listens.
+/// The port that a worker advertises.
 pub(crate) fn port_of(worker: usize) -> u16 {
     u16::try_from(worker).expect("there are few workers")
 }
@@ -113,7 +113,7 @@ impl Node {
 }
 
 impl Connection {
-    /// False when the node has ended it, or takes nothing more.
+    /// Returns `false` if the node has closed the connection or its buffer is full.
     pub(crate) fn deliver(&self, message: v1::WorkerMessage) -> bool {
         self.to_server.try_send(message).is_ok()
     }
@@ -123,7 +123,8 @@ impl Connection {
     }
 }
 
-/// Calls the service without a socket and writes down what it says. Ends with the stream, or when it is aborted.
+/// Calls the service without a socket and schedules each of its messages as an event. Runs until the stream ends or the
+/// task is aborted.
 async fn pump<S: WorkerSessions>(
     service: WorkerSessionsServer<S>,
     link: LinkId,

@@ -1,16 +1,16 @@
-//! Panics count as violations, wherever they happen: one in a task of a session would end that task and nothing else, and
-//! nobody would see it.
+//! Treats any panic as a violation. Otherwise a panic in a session's task would end only that task and go unnoticed.
 
 use std::cell::RefCell;
 use std::panic::{self, UnwindSafe};
 use std::sync::Once;
 
 thread_local! {
-    /// The first of the run that this thread is at. A run stays on its thread, and a panic hook knows nothing but that.
+    /// The first panic of this thread's current run. A run stays on one thread, which is all that the panic hook can
+    /// identify.
     static FIRST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// What `run` answers, or the first panic in it or in a task of it.
+/// Returns the result of `run`, or the first panic in it or in any of its tasks.
 pub(crate) fn noticed<T>(run: impl FnOnce() -> T + UnwindSafe) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

@@ -14,9 +14,9 @@ use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, TargetState, 
 use crate::agenda::{Actor, Agenda, Event, Millis};
 use crate::group::NodeStore;
 
-/// By number: the class that its name stands for, so that a connector is always of one kind.
+/// Connector classes, indexed by the connector's number so that a connector always has the same class.
 pub(crate) const CLASSES: [&str; 3] = ["Source", "Sink", "Rare"];
-/// The key by which a configuration is told from others.
+/// The key whose value distinguishes one configuration from another.
 const VALUE: &str = "value";
 
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct Users {
     pub(crate) history: History<String>,
 }
 
-/// The request of a user, for a node.
+/// A user's request to a node.
 #[derive(Debug)]
 pub(crate) enum Request {
     Write(Command),
@@ -53,7 +53,7 @@ impl Users {
         }
     }
 
-    /// What a user asks next, and its number.
+    /// Generates the next user request and its number.
     pub(crate) fn act(&mut self, rng: &mut StdRng, workers: &[String], now: Millis) -> (u64, Request) {
         self.count += 1;
         let number = self.count;
@@ -161,7 +161,7 @@ impl Users {
         }
     }
 
-    /// Requests under way are never answered.
+    /// Records all in-flight requests as having an unknown outcome.
     pub(crate) fn give_up(&mut self, now: Millis) {
         let waiting: Vec<u64> = self.asked.keys().copied().collect();
         for number in waiting {
@@ -173,13 +173,13 @@ impl Users {
         (0..self.connectors).map(|number| ConnectorName::new(format!("c{number}")).expect("it is a name"))
     }
 
-    /// Of a request that is no user's.
+    /// Allocates a number for a request that does not come from a user.
     pub(crate) fn next_number(&mut self) -> u64 {
         self.count += 1;
         self.count
     }
 
-    /// A read of this connector.
+    /// Registers a read of this connector and returns its request number.
     pub(crate) fn ask_for(&mut self, name: &ConnectorName, now: Millis) -> u64 {
         self.count += 1;
         let asked = Asked {
@@ -221,7 +221,7 @@ fn restart(rng: &mut StdRng, name: ConnectorName) -> Command {
     }
 }
 
-/// Asks a node, in a task of its own.
+/// Sends a request to a node from a new task.
 pub(crate) fn ask(
     number: u64,
     request: Request,

@@ -1,6 +1,7 @@
-//! A worker process as the control plane meets it: the same session, outbox, lease and reconciliation as in
-//! `data-plane/worker`, as a machine without tasks and with a clock that may run fast, slow or not at all. Not the real
-//! code, which is driven by a runtime and random maps: what it does is repeated here rule by rule.
+//! A model of a worker process as the control plane sees it. It has the same session, outbox, lease and reconciliation
+//! as `data-plane/worker`, written as a state machine without tasks and with a clock that may run fast, run slow or
+//! stop. The real code depends on a runtime and on randomly ordered maps, so its rules are reimplemented here one by
+//! one.
 
 mod clock;
 mod outbox;
@@ -22,22 +23,22 @@ use self::session::Session;
 pub(crate) use self::session::{offset_of, partition_of};
 use crate::agenda::{LinkId, Millis};
 
-/// Units that nothing but the lease fences must be gone so long after it, by the worker's own clock.
+/// Units that are fenced only by the lease must stop within this time after it expires, by the worker's own clock.
 pub(crate) const STOP_AFTER_LEASE_MS: Millis = 200;
-/// How long a unit may take to stop on other occasions.
+/// How long a unit may take to stop in all other cases.
 const MAX_STOP_MS: Millis = 900;
 const FLUSH_MS: Millis = 700;
 const RECORD_MS: Millis = 250;
 
-/// What a worker wants of the world.
+/// An action that a worker asks the simulation to perform.
 #[derive(Debug)]
 pub(crate) enum Act {
     Open(usize),
     Say(LinkId, Box<v1::WorkerMessage>),
     Close(LinkId),
-    /// The process has ended by itself.
+    /// The process has exited on its own.
     Exit,
-    /// A run was given the offset where it goes on.
+    /// A run has received the offset to resume from.
     Began {
         unit: UnitId,
         epoch: Epoch,
@@ -50,11 +51,11 @@ pub(crate) enum Act {
     },
 }
 
-/// What becomes of source tasks that nothing but the lease fences, when it is lost.
+/// What happens to source tasks that are fenced only by the lease when the lease is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaseLost {
     Stop,
-    /// They go on, because duplicates are preferred to a pause.
+    /// They keep running, because duplicates are preferred to a pause.
     Continue,
 }
 
@@ -65,12 +66,12 @@ pub(crate) struct Worker {
     pub(crate) policy: LeaseLost,
     pub(crate) incarnation: u64,
     pub(crate) process: Option<Process>,
-    /// When it is to be woken next.
+    /// When the worker's next timer fires.
     pub(crate) alarm: Option<Millis>,
 }
 
 impl Worker {
-    /// False if it is woken early enough already.
+    /// Sets the timer to `at`. Returns `false` if it is already set to fire by then.
     pub(crate) fn sets_alarm(&mut self, at: Millis, now: Millis) -> bool {
         let is_set = self.alarm.is_some_and(|alarm| alarm > now && alarm <= at);
         if !is_set {
@@ -80,7 +81,7 @@ impl Worker {
     }
 }
 
-/// The state of one process: gone when it ends.
+/// The state of one process, which is lost when the process ends.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) clock: Clock,
@@ -91,16 +92,16 @@ pub(crate) struct Process {
     wanted: Wanted,
     pub(crate) runs: BTreeMap<UnitId, Run>,
     lease_until: Option<Millis>,
-    /// Of the session that has begun and has not said yet what is wanted.
+    /// The lease of a new session that has not yet received its first assignment.
     early_lease: Option<Millis>,
     pub(crate) lease_is_lost: bool,
     is_told: bool,
-    /// Something has happened since it last confirmed what it has let go of.
+    /// Whether anything has changed since the worker last confirmed its releases.
     looks_anew: bool,
     next_flush: Millis,
     next_record: Millis,
     is_leaving: bool,
-    /// The control plane gives it nothing any more.
+    /// Whether the control plane has recorded the departure and stopped assigning units.
     departure_is_noted: bool,
     given_back: BTreeSet<(UnitId, Epoch)>,
     tasks_may_fail: bool,
@@ -138,12 +139,13 @@ impl Process {
         self.tasks_may_fail = false;
     }
 
-    /// Whether it may run units of which it has no current word: nobody has told it otherwise yet.
+    /// Whether the worker lacks a current assignment, and so may still be running units that it no longer owns.
     pub(crate) fn is_uninformed(&self) -> bool {
         self.lease_is_lost || self.lease_until.is_none() || !self.is_told
     }
 
-    /// Whether nobody else may have been given what it runs. One that leaves gives up its lease with its good-bye.
+    /// Whether the worker's units are guaranteed not to have been reassigned. A departing worker gives up its lease
+    /// with its goodbye.
     pub(crate) fn holds_lease(&self, now: Millis) -> bool {
         !self.is_leaving && self.lease_until.is_some_and(|until| now < until)
     }
@@ -154,12 +156,12 @@ impl Process {
         format!("lease until {until:?}, {state}, {clock:?}")
     }
 
-    /// Whether this run has to end with the lease, because nothing else keeps a second one away.
+    /// Whether this run must stop when the lease expires, because nothing else prevents a second run.
     pub(crate) fn needs_lease(&self, unit: &UnitId, run: &Run) -> bool {
         self.policy == LeaseLost::Stop && run.is_unfenced(unit)
     }
 
-    /// Whether source tasks have to end because the lease has.
+    /// Whether source tasks must stop because the lease has expired.
     fn sources_must_end(&self) -> bool {
         self.lease_is_lost && self.policy == LeaseLost::Stop
     }
@@ -168,7 +170,7 @@ impl Process {
         std::mem::take(&mut self.acts)
     }
 
-    /// Stops everything, says so, and ends.
+    /// Starts a graceful shutdown: stop all units, notify the control plane, and exit.
     pub(crate) fn leave(&mut self, now: Millis) {
         self.is_leaving = true;
         self.advance_at(now);
@@ -196,11 +198,12 @@ impl Process {
         }
         self.make_equal(now);
         self.progress(now);
-        // What has ended makes room for what is wanted.
+        // Units that have just stopped make way for their new runs.
         self.make_equal(now);
     }
 
-    /// The lease counts from the first word of what is wanted: until then an old word must not start anything.
+    /// The lease takes effect only with the session's first assignment, so that a stale assignment cannot start
+    /// anything.
     fn set_lease(&mut self, until: Millis) {
         if self.is_told {
             self.lease_until = Some(until);
@@ -218,7 +221,7 @@ impl Process {
         }
     }
 
-    /// When something is due again.
+    /// The time of the next timer.
     pub(crate) fn next_due(&self) -> Millis {
         let runs = self.runs.values().filter_map(Run::due);
         let lease = self.lease_until.filter(|_| !self.lease_is_lost);

@@ -27,16 +27,16 @@ use crate::users::{self, CLASSES, Users};
 use crate::worker::{LeaseLost, Worker};
 use crate::{Summary, Violation};
 
-/// How long things go wrong.
+/// How long faults are injected.
 const FAULTY_MS: std::ops::RangeInclusive<Millis> = 5_000..=25_000;
-/// How long it may take afterwards until everything is as it should be: a lease and its margin, an election, waits
-/// before reconnecting, and some rounds of moves.
+/// The time allowed for convergence after the last fault: a lease and its margin, an election, reconnect backoff, and
+/// several rounds of moves.
 const CONVERGENCE_MS: Millis = 25_000;
-/// And so long on top for each unit of a worker that drains, because it lets them go one by one: the longest that a task
-/// of the model takes to stop, and to write that.
+/// Extra time for each unit of a draining worker, which releases them one by one: the longest that a simulated task
+/// takes to stop, plus the time to commit that.
 const DRAINED_UNIT_MS: Millis = 1_200;
 const LOOK_MS: Millis = 250;
-/// What is kept of what happened.
+/// The number of recent events kept for violation reports.
 const TRAIL: usize = 60;
 
 pub(crate) struct World {
@@ -50,7 +50,7 @@ pub(crate) struct World {
     pub(crate) links: BTreeMap<LinkId, Link>,
     last_link: LinkId,
     users: Users,
-    /// Which workers wait to hear that it is known that they leave, by the numbers of their requests.
+    /// Workers waiting for their departure to be acknowledged, by request number.
     departures: BTreeMap<u64, (usize, u64)>,
     tasks: JoinSet<()>,
     pub(crate) is_mended: bool,
@@ -58,7 +58,7 @@ pub(crate) struct World {
     drains: Drains,
     acknowledged: Acknowledged,
     replay: Replay,
-    /// The first that did not hold.
+    /// The first violated invariant, if any.
     broken: Check,
     begun: u64,
     fingerprint: u64,
@@ -79,7 +79,7 @@ impl World {
         let workers = (0..worker_count)
             .map(|number| Worker {
                 id: format!("w{number}"),
-                // Not everybody has every plugin.
+                // Not every worker has every plugin.
                 classes: CLASSES[..if rng.random_bool(0.6) { 3 } else { 2 }].to_vec(),
                 policy: if rng.random_bool(0.25) {
                     LeaseLost::Continue
@@ -137,7 +137,7 @@ impl World {
         })
     }
 
-    /// Everything stops.
+    /// Stops all nodes and tasks.
     pub(crate) async fn end(&mut self) {
         for node in self.nodes.iter().flatten() {
             node.stop();
@@ -149,7 +149,7 @@ impl World {
         self.agenda.now()
     }
 
-    /// Remembers what happened, for whoever has to understand a violation.
+    /// Adds an event to the trail that is shown with a violation.
     pub(crate) fn note(&mut self, line: impl FnOnce(&Self) -> String) {
         let line = format!("{:>6} {}", self.now(), line(self));
         self.fingerprint = hash_of(&(self.fingerprint, &line));
@@ -292,7 +292,7 @@ impl World {
         };
         self.note(|_| match &outcome {
             Ok(_) => format!("written: {}", brief(&command)),
-            // A session has a random name, which is no part of what happened.
+            // Omit the session ID, which is random and would change the fingerprint.
             Err(Refusal::SessionOver { worker, .. }) => {
                 format!("refused: {}: a session of {worker} is over", brief(&command))
             }
@@ -309,7 +309,7 @@ impl World {
     }
 }
 
-/// Units that workers which drain still have.
+/// Counts the units that are still on draining workers.
 fn to_drain(state: &ClusterState) -> Millis {
     let draining = state.workers().iter().filter(|(_, worker)| worker.draining);
     let units: usize = draining.map(|(id, _)| state.units_of(id).len()).sum();

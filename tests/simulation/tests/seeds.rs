@@ -1,4 +1,4 @@
-//! Some seeds of the simulation, and that a seed means the same run every time.
+//! Runs some seeds of the simulation, and checks that a seed always gives the same run.
 
 use towpath_simulation::run;
 

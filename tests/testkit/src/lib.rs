@@ -1,5 +1,6 @@
-//! What tests against real servers and real processes stand on: servers to start and break, our own binaries to start
-//! and kill, and waiting for a state. Not for tests of pure code, and never linked into a product.
+//! Support for tests that use real servers and processes: starting and disrupting servers, starting and killing
+//! Towpath's binaries, and waiting for conditions. It is not for unit tests of pure code, and is never linked into a
+//! product.
 
 pub mod conformance;
 pub mod linearizable;
@@ -18,7 +19,7 @@ pub use waiting::{TimedOut, wait_until, wait_until_eq};
 
 use std::path::{Path, PathBuf};
 
-/// The checkout that this crate was built in.
+/// The root of the checkout that this crate was built in.
 pub fn repository_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .ancestors()

@@ -1,10 +1,9 @@
-//! Whether a history of operations on independent keys is linearizable: whether each operation can be given one instant
-//! between its call and its return so that, in the order of these instants, all of them make sense together. Not for
-//! histories across keys, and not for anything but values that are created, put, deleted and read.
+//! A linearizability checker for operations on independent keys. A history is linearizable if each operation can be
+//! assigned an instant between its call and its return such that the resulting sequence is valid. It supports only
+//! single-key create, put, update, delete and read operations.
 //!
-//! The search tries an order, takes back the last step when it leads nowhere, and remembers what was tried: the set of
-//! operations that are placed and the value they lead to. An operation whose outcome is not known may have had its
-//! effect at any time after its call, or never.
+//! The search backtracks, and memoizes each set of placed operations together with the resulting value. An operation
+//! with an unknown outcome may have taken effect at any time after its call, or never.
 
 #[cfg(test)]
 mod tests;
@@ -12,55 +11,55 @@ mod tests;
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::{self, Debug};
 
-/// What was asked for.
+/// The requested operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action<V> {
-    /// Only if there is no value.
+    /// Succeeds only if there is no value.
     Create(V),
-    /// Whether there is a value or not.
+    /// Succeeds whether or not there is a value.
     Put(V),
-    /// Only if there is a value.
+    /// Succeeds only if there is a value.
     Update(V),
-    /// Only if there is a value.
+    /// Succeeds only if there is a value.
     Delete,
     Read,
 }
 
-/// What was answered.
+/// The response to an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer<V> {
-    /// It had its effect.
+    /// The operation took effect.
     Done,
-    /// By a read; `None`: there is no value.
+    /// The result of a read. `None` means that there is no value.
     Found(Option<V>),
     /// The condition of a create, update or delete did not hold.
     Refused,
-    /// It had no effect, and says nothing about the value.
+    /// The operation had no effect, and reveals nothing about the value.
     Failed,
-    /// Nobody knows: no answer came, or one that leaves it open.
+    /// The outcome is unknown, because there was no response or an inconclusive one.
     Unknown,
 }
 
-/// One operation. Times are of one clock and may have any unit.
+/// One operation. All times must come from the same clock, in any unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation<V> {
     pub action: Action<V>,
     pub answer: Answer<V>,
     pub invoked: u64,
-    /// Of no meaning when the answer is unknown.
+    /// Ignored if the answer is [`Answer::Unknown`].
     pub returned: u64,
 }
 
 /// The operations on each key, in any order.
 pub type History<V> = BTreeMap<String, Vec<Operation<V>>>;
 
-/// A key whose operations have no order in which they make sense.
+/// A key whose operations have no valid order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotLinearizable<V> {
     pub key: String,
-    /// By time of call.
+    /// Sorted by invocation time.
     pub operations: Vec<Operation<V>>,
-    /// How many operations the longest order that makes sense has.
+    /// The length of the longest valid order that was found.
     pub explained: usize,
 }
 
@@ -86,8 +85,10 @@ impl<V: Debug> fmt::Display for NotLinearizable<V> {
 
 impl<V: Debug> std::error::Error for NotLinearizable<V> {}
 
+/// Checks that a history is linearizable.
+///
 /// # Errors
-/// The first key whose operations have no order in which they make sense.
+/// Returns the first key whose operations have no valid order.
 pub fn check<V: Clone + Eq + Debug>(history: &History<V>) -> Result<(), NotLinearizable<V>> {
     for (key, operations) in history {
         let mut operations = operations.clone();
@@ -112,10 +113,10 @@ fn says_something<V: PartialEq>(operation: &Operation<V>) -> bool {
     }
 }
 
-/// The value after some operations: the number of the operation that wrote it. Two that wrote equal values count as one.
+/// The current value, as the index of the operation that wrote it. Operations that write equal values share one index.
 type Value = Option<usize>;
 
-/// Which operations are placed, a bit each.
+/// A bit set of the operations that have been placed in the order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Placed(Vec<u64>);
 
@@ -132,20 +133,20 @@ impl Placed {
 struct Step {
     operation: usize,
     before: Value,
-    /// Where the search goes on if this step is taken back.
+    /// Where the search resumes if this step is undone.
     next_try: usize,
 }
 
 struct Search<'a, V> {
-    /// By time of call.
+    /// Sorted by invocation time.
     operations: &'a [Operation<V>],
     placed: Placed,
     value: Value,
     steps: Vec<Step>,
     seen: HashSet<(Placed, Value)>,
-    /// Operations with a known answer that are not placed yet.
+    /// The number of unplaced operations with a known answer.
     open: usize,
-    /// All before it are placed.
+    /// All operations before this index are placed.
     first_open: usize,
 }
 
@@ -165,7 +166,7 @@ impl<'a, V: Eq> Search<'a, V> {
         }
     }
 
-    /// The error says how many operations could be explained at most.
+    /// Runs the search. The error is the length of the longest valid order.
     fn run(mut self) -> Result<(), usize> {
         let mut longest = 0;
         let mut next_try = 0;
@@ -183,7 +184,8 @@ impl<'a, V: Eq> Search<'a, V> {
         Ok(())
     }
 
-    /// Places one more operation, the first that fits from this one on. `Some`: where to begin with the next.
+    /// Places the first operation that fits, starting at index `from`. Returns the index at which the next step should
+    /// start.
     fn step(&mut self, from: usize) -> Option<usize> {
         let deadline = self.earliest_return();
         for index in from.max(self.first_open)..self.operations.len() {
@@ -226,7 +228,7 @@ impl<'a, V: Eq> Search<'a, V> {
         }
     }
 
-    /// Of the operations that are not placed and whose return is known.
+    /// The earliest return time among the unplaced operations with a known answer.
     fn earliest_return(&self) -> u64 {
         let mut earliest = u64::MAX;
         for (index, operation) in self.operations.iter().enumerate().skip(self.first_open) {
@@ -240,7 +242,7 @@ impl<'a, V: Eq> Search<'a, V> {
         earliest
     }
 
-    /// The value after it, if it could happen now.
+    /// The value after the operation, or `None` if it cannot happen now.
     fn effect(&self, index: usize) -> Option<Value> {
         let operation = &self.operations[index];
         let is_there = self.value.is_some();
@@ -251,7 +253,7 @@ impl<'a, V: Eq> Search<'a, V> {
             (Action::Create(_), Answer::Done | Answer::Unknown)
             | (Action::Update(_) | Action::Delete, Answer::Refused) => !is_there,
             (Action::Put(_), Answer::Done | Answer::Unknown) => true,
-            // Answers that do not belong to the action explain nothing.
+            // An answer that does not match its action is never valid.
             _ => false,
         };
         is_allowed.then(|| match (&operation.action, &operation.answer) {

@@ -1,11 +1,11 @@
-//! A connection to a server that a test can cut off and restore, by way of Toxiproxy.
+//! A connection to a server that a test can cut and restore, using Toxiproxy.
 
 use reqwest::Client;
 use serde_json::{Value as Json, json};
 
 use crate::services::Services;
 
-/// A port that leads to a server. It is there until Toxiproxy ends.
+/// A proxy port in front of a server. It exists until Toxiproxy exits.
 #[derive(Debug)]
 pub struct Link {
     /// `host:port` to connect to.
@@ -30,7 +30,7 @@ impl Link {
         })
     }
 
-    /// Ends all connections; new ones are refused.
+    /// Closes all connections and refuses new ones.
     pub async fn cut(&self) -> Result<(), reqwest::Error> {
         self.set(false).await
     }

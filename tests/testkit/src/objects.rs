@@ -41,7 +41,8 @@ impl Directory {
         })
     }
 
-    /// Class, endpoint and credentials as a JSON object, so that a sink never looks for a cloud.
+    /// The connector class, endpoint and credentials as a JSON object. All are explicit, so that a sink never contacts
+    /// a real cloud.
     pub fn config(&self) -> Value {
         let no_login =
             json!({"disable_oauth": true, "client_email": "", "private_key": "", "private_key_id": ""});
@@ -63,8 +64,8 @@ impl Directory {
         config
     }
 
-    /// The objects by their name in the directory, each as `{"rows": […]}`; from MinIO also with `etag` and `tags`. With
-    /// `field`, a row is only that field.
+    /// Reads the objects in the directory by name, each as `{"rows": […]}`. Objects from MinIO also have `etag` and
+    /// `tags`. If `field` is given, each row is reduced to that field.
     pub async fn read(&self, field: Option<&str>) -> Result<BTreeMap<String, Value>, ServicesError> {
         let (api, bucket) = match self.store {
             Store::S3 => ("s3", "private"),

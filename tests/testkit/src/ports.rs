@@ -1,14 +1,14 @@
-//! Ports for processes that a test starts itself. The servers of `tests/services` choose theirs on their own.
+//! Allocates ports for processes that a test starts itself. The servers of `tests/services` choose their own ports.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Below the range that Linux gives to outgoing connections, so that none of them takes the port of a process that is
-/// down for a moment; and below the range of `tests/services`.
+/// The range lies below Linux's ephemeral ports, so that an outgoing connection cannot take the port of a process that
+/// is briefly down. It is also below the range that `tests/services` uses.
 const LOWEST: u16 = 10_000;
 const COUNT: u16 = 10_000;
 
-/// How far this process has got through the range: what was handed out is not handed out again.
+/// The number of ports that this process has tried, so that no port is handed out twice.
 static HANDED_OUT: AtomicU16 = AtomicU16::new(0);
 
 /// No port of the range is free.
@@ -16,9 +16,9 @@ static HANDED_OUT: AtomicU16 = AtomicU16::new(0);
 #[error("could not find a free port on 127.0.0.1: all from {LOWEST} to {} are taken", LOWEST + COUNT - 1)]
 pub struct NoFreePort;
 
-/// A port on 127.0.0.1 that nobody listens on, and that this process was not given before.
+/// Returns a free port on 127.0.0.1 that this process has not been given before.
 pub fn free_port() -> Result<u16, NoFreePort> {
-    // Test binaries that run at the same time begin at different places.
+    // Concurrent test binaries start at different points in the range.
     let start = std::process::id().wrapping_mul(97);
     for _ in 0..COUNT {
         let step = u32::from(HANDED_OUT.fetch_add(1, Ordering::Relaxed));

@@ -1,5 +1,5 @@
-//! One of our binaries as a process of its own: started, watched, paused, ended. What it prints goes to a file, since
-//! a pipe that nobody reads would stop it.
+//! Runs a binary as a child process that can be monitored, paused and stopped. Its output goes to a file, because an
+//! unread pipe would block it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -59,7 +59,7 @@ pub enum ProcessError {
     TimedOut(#[from] TimedOut),
 }
 
-/// The path of a binary of this workspace, which lies where cargo puts it: beside the running test or a folder above.
+/// Returns the path of a workspace binary, which Cargo puts next to the running test or one directory above it.
 pub fn binary(name: &str) -> Result<PathBuf, ProcessError> {
     let test = std::env::current_exe().map_err(ProcessError::TestFolder)?;
     let folder = match test.parent() {
@@ -81,7 +81,7 @@ pub struct Process {
     name: String,
     child: Child,
     log: PathBuf,
-    /// Where the output of this process begins; the file may hold that of one before it.
+    /// The offset at which this process's output starts. The file may also contain the output of an earlier process.
     log_start: u64,
 }
 
@@ -115,7 +115,7 @@ impl Process {
         self.child.id()
     }
 
-    /// How it ended, if it did.
+    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>, ProcessError> {
         self.child.try_wait().map_err(|source| ProcessError::State {
             name: self.name.clone(),
@@ -123,7 +123,7 @@ impl Process {
         })
     }
 
-    /// SIGKILL, as a crash: it cannot clean up. Returns when it is gone.
+    /// Simulates a crash with SIGKILL, and waits for the process to exit.
     pub fn kill(&mut self) -> Result<ExitStatus, ProcessError> {
         self.child
             .kill()
@@ -134,38 +134,38 @@ impl Process {
             })
     }
 
-    /// SIGTERM: asks it to end, and waits until it has.
+    /// Sends SIGTERM and waits for the process to exit.
     pub async fn terminate(&mut self, deadline: Duration) -> Result<ExitStatus, ProcessError> {
         self.signal(Signal::TERM)?;
         self.wait(deadline).await
     }
 
-    /// SIGSTOP: it neither works nor answers, but its connections stay open.
+    /// Freezes the process with SIGSTOP. Its connections stay open.
     pub fn pause(&self) -> Result<(), ProcessError> {
         self.signal(Signal::STOP)
     }
 
-    /// SIGCONT: it goes on as if nothing had been, but the clock has moved.
+    /// Resumes the process with SIGCONT. The clock has advanced in the meantime.
     pub fn resume(&self) -> Result<(), ProcessError> {
         self.signal(Signal::CONT)
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the process to exit on its own.
     pub async fn wait(&mut self, deadline: Duration) -> Result<ExitStatus, ProcessError> {
         let what = format!("\"{}\" to end", self.name);
         wait_until(&what, deadline, || std::future::ready(self.ended().transpose())).await?
     }
 
-    /// Waits until it has printed a line that contains `text`, and returns that line. A process that ends before it
-    /// prints it is not waited for any longer.
+    /// Waits until the process prints a line that contains `text`, and returns that line. Fails immediately if the
+    /// process exits first.
     pub async fn wait_for_line(&mut self, text: &str, deadline: Duration) -> Result<String, ProcessError> {
         let what = format!("\"{}\" to print `{text}`", self.name);
         wait_until(&what, deadline, || std::future::ready(self.look_for_line(text))).await?
     }
 
-    /// `Ok` ends the wait, with the line or with the reason why it will not come; `Err` says what was seen so far.
+    /// `Ok` ends the wait, with the line or the reason why it will never come. `Err` describes the output so far.
     fn look_for_line(&mut self, text: &str) -> Result<Result<String, ProcessError>, String> {
-        // Asked for first: what it prints just before it ends is not missed.
+        // Check for an exit before reading, so that output printed just before the exit is not missed.
         let ended = self.ended();
         let output = match self.output() {
             Ok(output) => output,
@@ -189,7 +189,7 @@ impl Process {
         }
     }
 
-    /// What it has printed so far.
+    /// Returns the process's output so far.
     pub fn output(&self) -> Result<String, ProcessError> {
         let mut output = Vec::new();
         File::open(&self.log)
@@ -204,7 +204,7 @@ impl Process {
         Ok(String::from_utf8_lossy(&output).into_owned())
     }
 
-    /// The memory and processor time it uses.
+    /// Returns the process's memory and CPU usage.
     pub fn usage(&self) -> Result<Usage, ProcessError> {
         Usage::of(self.child.id()).map_err(|what| ProcessError::Usage {
             name: self.name.clone(),
@@ -224,7 +224,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // An error means that it has ended already, which is all that is wanted here.
+        // An error means that the process has already exited.
         self.kill().ok();
     }
 }

@@ -1,9 +1,9 @@
-//! Replays the recorded REST answers of Kafka Connect 4.3.1 (`tests/golden/rest-4.3.1.jsonl`) against a server, and says
-//! every difference at once. Not for starting anything: it takes the address of a server with one worker.
+//! Replays REST requests recorded from Kafka Connect 4.3.1 (`tests/golden/rest-4.3.1.jsonl`) against a server, and
+//! reports all differences at once. It starts nothing itself, and takes the address of a server with one worker.
 //!
-//! What is compared: status, `Location`, `Content-Type`, and the body as a JSON value, after both sides were normalized
-//! (`replay/compare.rs`); members of entities also by their order. Answers of Kafka Connect that are defects are
-//! replaced by the wanted ones (`replay/wanted.rs`).
+//! It compares the status, `Location`, `Content-Type` and the JSON body, after normalizing both sides
+//! (`replay/compare.rs`). For entities it also compares the order of fields. Responses that are Kafka Connect defects
+//! are replaced by the intended ones (`replay/wanted.rs`).
 
 mod compare;
 mod wanted;
@@ -19,20 +19,20 @@ use serde_json::Value;
 use self::compare::Normalizer;
 use self::wanted::Expected;
 
-/// How long a line whose answer follows a change may take to come true.
+/// How long a response that depends on an earlier change may take to match.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Between two looks at such a line.
+/// The delay between retries of such a request.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The folder that the recorded requests name.
 const RECORDED_FOLDER: &str = "/data";
 
-/// Lines about states right after a change: asked until they match.
+/// Lines that read a state right after a change. They are retried until they match.
 const EVENTUAL: &[u32] = &[
     57, 60, 88, 89, 90, 93, 95, 96, 97, 98, 99, 103, 105, 106, 107, 109, 138, 141, 144, 160, 161, 178, 180,
     207, 210, 212, 218,
 ];
 
-/// Lines that read back what was altered.
+/// Lines that read back altered offsets.
 const READS_ALTERED: &[u32] = &[164, 173, 183, 191, 193];
 
 /// One recorded request with its answer.
@@ -41,7 +41,7 @@ pub struct Line {
     pub n: u32,
     #[serde(default)]
     pub note: Option<String>,
-    /// `GET /connectors`
+    /// The method and path, such as `GET /connectors`.
     pub request: String,
     #[serde(default)]
     pub request_headers: Option<BTreeMap<String, String>>,
@@ -70,7 +70,7 @@ pub enum LoadError {
     },
 }
 
-/// The 222 lines of the repository.
+/// Loads the 222 recorded lines from the repository.
 pub fn recorded() -> Result<Vec<Line>, LoadError> {
     load(&crate::repository_root().join("tests/golden/rest-4.3.1.jsonl"))
 }
@@ -91,7 +91,7 @@ pub fn load(path: &Path) -> Result<Vec<Line>, LoadError> {
         .collect()
 }
 
-/// What a line got instead of what it should have got.
+/// A difference between the actual and the expected response to a line.
 #[derive(Debug)]
 pub struct Difference {
     pub n: u32,
@@ -111,7 +111,7 @@ impl fmt::Display for Difference {
     }
 }
 
-/// The recorded lines without those about log levels, which are not part of the server yet.
+/// Returns the recorded lines except those about log levels, which are not replayed.
 pub fn served(lines: &[Line]) -> Vec<&Line> {
     let is_served = |line: &&Line| !line.path().starts_with("/admin/");
     lines.iter().filter(is_served).collect()
@@ -122,7 +122,7 @@ impl Line {
         self.request.split(' ').nth(1).unwrap_or_default()
     }
 
-    /// Whether it is about changed offsets: only a worker with real connectors and a real broker can answer it.
+    /// Whether the line concerns altered offsets, which requires a worker with real connectors and a real broker.
     pub fn is_about_changed_offsets(&self) -> bool {
         let changes = self.path().ends_with("/offsets") && !self.request.starts_with("GET");
         changes || READS_ALTERED.contains(&self.n)
@@ -156,7 +156,7 @@ struct Got {
 }
 
 impl Replay {
-    /// `base_url` has no slash at its end; `folder` stands for the `/data` of the recording.
+    /// `base_url` must not end with a slash. `folder` replaces `/data` in the recording.
     pub fn new(base_url: impl Into<String>, folder: &Path) -> Self {
         let (base_url, folder) = (base_url.into(), folder.display().to_string());
         let normalizer = Normalizer::new(&base_url, &folder);
@@ -168,7 +168,7 @@ impl Replay {
         }
     }
 
-    /// Replays the lines and gives those that differ.
+    /// Replays the lines and returns the differences.
     pub async fn run<'a>(&self, lines: impl IntoIterator<Item = &'a Line>) -> Vec<Difference> {
         let mut differences = Vec::new();
         for line in lines {
@@ -202,7 +202,7 @@ impl Replay {
         }
     }
 
-    /// The answer to a restart shows the states before it: an earlier restart must be over.
+    /// Waits for any earlier restart to finish, because the response to a restart shows the states before it.
     async fn settle(&self, line: &Line) {
         let path = line.request.split(' ').nth(1).unwrap_or_default();
         let status = path.split("/restart").next().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The real servers that a test needs, by way of the command `tests/services`: where they are, and breaking them on
-//! purpose. What a server is and how it starts is that command's business alone.
+//! Starts, locates and disrupts the real servers that a test needs, by calling `tests/services`. Only that script knows
+//! how each server is installed and started.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -42,14 +42,14 @@ pub enum Service {
     Minio,
     Azurite,
     FakeGcs,
-    /// No server: its tool reads the objects in those three.
+    /// Not a server: its tool reads objects from MinIO, Azurite and fake-gcs-server.
     Objects,
-    /// No server: Java connectors, and what runs them. Its tool prints where they are.
+    /// Not a server: Java connectors and the host that runs them. Its tool prints their locations.
     JavaPlugins,
 }
 
 impl Service {
-    /// As the command line calls it.
+    /// The server's name on the `tests/services` command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Kafka => "kafka",
@@ -72,7 +72,7 @@ impl Service {
     }
 }
 
-/// Servers could not be started, found or broken.
+/// Servers could not be started, located or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum ServicesError {
     #[error("could not run `tests/services {arguments}`")]
@@ -99,7 +99,7 @@ pub enum ServicesError {
     },
 }
 
-/// Servers that run, and their addresses.
+/// Running servers and their addresses.
 #[derive(Debug)]
 pub struct Services {
     folder: PathBuf,
@@ -110,10 +110,10 @@ pub struct Services {
 }
 
 impl Services {
-    /// The servers that all tests share. `tests/run` has started them and names them in the environment; where they are
-    /// not named there, they are started here, and run on until `tests/services down`.
+    /// Returns the servers that all tests share. `tests/run` starts them and exports their addresses. Any that are
+    /// missing from the environment are started here, and keep running until `tests/services down`.
     ///
-    /// A test that stops one of these disturbs every other test: take [`Services::private`] for that.
+    /// Stopping a shared server disturbs every other test, so use [`Services::private`] for that.
     pub async fn require(needed: &[Service]) -> Result<Self, ServicesError> {
         let mut services = Self {
             folder: shared_folder(),
@@ -130,7 +130,7 @@ impl Services {
         Ok(services)
     }
 
-    /// Servers for this test alone, with empty data. Dropping the value ends them and deletes what they stored.
+    /// Starts empty servers for this test alone. Dropping the value stops them and deletes their data.
     pub async fn private(needed: &[Service]) -> Result<Self, ServicesError> {
         Self::start_private(needed, None).await
     }
@@ -161,17 +161,17 @@ impl Services {
         Ok(services)
     }
 
-    /// Stops the server as an operator would, and starts it again on the same port and data. Returns when it answers.
+    /// Stops the server gracefully and restarts it with the same port and data. Returns when it responds.
     pub async fn restart(&self, service: Service) -> Result<(), ServicesError> {
         self.run(&["restart", service.name()]).await.map(drop)
     }
 
-    /// Ends the server at once, as a crash would.
+    /// Kills the server, simulating a crash.
     pub async fn kill(&self, service: Service) -> Result<(), ServicesError> {
         self.run(&["kill", service.name()]).await.map(drop)
     }
 
-    /// Stops the server as an operator would.
+    /// Stops the server gracefully.
     pub async fn stop(&self, service: Service) -> Result<(), ServicesError> {
         self.run(&["stop", service.name()]).await.map(drop)
     }
@@ -232,7 +232,7 @@ impl Services {
 impl Drop for Services {
     fn drop(&mut self) {
         if let Some(folder) = &self.private {
-            // The command reports by itself what goes wrong; `tests/services down` ends what it leaves.
+            // The command reports its own errors, and `tests/services down` stops anything that it leaves behind.
             std::process::Command::new(launcher())
                 .arg("down")
                 .env("TOWPATH_SERVICES_DIR", folder.path())
@@ -246,14 +246,15 @@ fn launcher() -> PathBuf {
     repository_root().join("tests/services")
 }
 
-/// The folder that `tests/services` uses when it is not told another one.
+/// The directory of the shared servers: `TOWPATH_SERVICES_DIR`, or the default of `tests/services`.
 fn shared_folder() -> PathBuf {
     let by_default =
         || std::env::temp_dir().join(format!("towpath-services-{}", rustix::process::getuid().as_raw()));
     std::env::var_os("TOWPATH_SERVICES_DIR").map_or_else(by_default, |folder| Path::new(&folder).to_owned())
 }
 
-/// Two sets of servers cannot listen on the same fixed ports.
+/// The environment variables that pin ports. Private servers must not inherit them, or they would collide with the
+/// shared servers.
 fn fixed_ports() -> impl Iterator<Item = OsString> {
     let is_fixed_port = |name: &str| name.starts_with("TOWPATH_") && name.ends_with("_PORT");
     std::env::vars_os()

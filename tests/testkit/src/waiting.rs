@@ -1,5 +1,5 @@
-//! Waiting for a state with a deadline. Never for time: a test that sleeps is slow when all is well and wrong when the
-//! machine is busy.
+//! Waits for a condition, with a deadline. Tests should never sleep for a fixed time, which is slow when all is well
+//! and flaky when the machine is busy.
 
 use std::fmt::{Debug, Display};
 use std::future::Future;
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Often enough that nobody waits for the poll, seldom enough that polling a server costs it nothing.
+/// Short enough not to slow tests down, and long enough not to load the polled server.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The state did not come. Says what was waited for and what was there instead.
+/// A condition was not met in time. Describes what was awaited and what was last observed.
 #[derive(Debug, thiserror::Error)]
 #[error("waited {deadline:?} for {what}, in vain; last seen: {last_seen}")]
 pub struct TimedOut {
@@ -19,8 +19,8 @@ pub struct TimedOut {
     pub last_seen: String,
 }
 
-/// One look at a state: the value that was waited for, or what was seen instead. A `bool`, an `Option` and a `Result`
-/// are looks; an error is a state that may pass, such as a server that does not answer yet.
+/// The result of polling a condition once: the awaited value, or what was observed instead. Implemented for `bool`,
+/// `Option` and `Result`. An error counts as transient, such as a server that is not responding yet.
 pub trait Look {
     type Value;
 
@@ -52,8 +52,8 @@ impl<T, E: Display> Look for Result<T, E> {
     }
 }
 
-/// Looks again and again until the state is there, and returns its value. `what` completes "waited 10s for …". A look
-/// that hangs ends with the deadline too.
+/// Polls until the condition holds, and returns its value. `what` completes the message "waited 10s for …". A poll that
+/// hangs is also cancelled at the deadline.
 pub async fn wait_until<L, F, Fut>(what: &str, deadline: Duration, mut look: F) -> Result<L::Value, TimedOut>
 where
     L: Look,
@@ -79,7 +79,7 @@ where
     })
 }
 
-/// Looks until the state equals `expected`.
+/// Polls until the result equals `expected`.
 pub async fn wait_until_eq<T, F, Fut>(
     what: &str,
     deadline: Duration,

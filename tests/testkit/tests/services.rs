@@ -1,4 +1,4 @@
-//! The launcher of real servers, on the quickest of them: what a test that breaks a server relies on.
+//! Tests the server launcher with the fastest server, covering the behavior that fault tests rely on.
 
 use towpath_testkit::{Service, Services};
 

@@ -1,4 +1,4 @@
-//! Writes down each record that it is given.
+//! A sink that logs each record that it receives to its journal.
 
 use async_trait::async_trait;
 use serde_json::{Value as Json, json};
@@ -55,7 +55,7 @@ impl SinkTask for RecordSinkTask {
         self.journal.write(&lines)
     }
 
-    /// The offsets count records that were dropped, too.
+    /// Reports progress from the offsets, which also count the records that were dropped.
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
         let sum = delivered.values().sum();
         if sum > self.done {
@@ -66,7 +66,7 @@ impl SinkTask for RecordSinkTask {
     }
 
     async fn stop(&mut self) {
-        // The file was written to before.
+        // Ignore errors: earlier writes to the journal have already succeeded.
         self.journal.write(&[json!({ "stopped": true })]).ok();
     }
 }

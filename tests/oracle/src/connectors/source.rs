@@ -1,4 +1,4 @@
-//! Sends the records that a file describes, once.
+//! A source that sends the records described in a file, once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl SourceConnector for RecordSource {
 #[derive(Debug, Default)]
 struct RecordSourceTask {
     journal: Journal,
-    /// `None` once they were sent.
+    /// `None` once the records have been sent.
     records: Option<Vec<SourceRecord>>,
     count: usize,
 }
@@ -87,9 +87,9 @@ impl SourceTask for RecordSourceTask {
         }
     }
 
-    /// Called when Kafka has acknowledged everything.
+    /// Called after Kafka has acknowledged all records.
     async fn stop(&mut self) {
-        // The file was written to before.
+        // Ignore errors: earlier writes to the journal have already succeeded.
         self.journal.write(&[json!({ "stopped": true })]).ok();
     }
 }

@@ -1,4 +1,4 @@
-//! JSON as it stands in topics: a value alone, or with its schema. Some of it is damaged.
+//! Generates JSON messages as they appear in topics, with or without a schema envelope. Some are corrupted.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -11,10 +11,10 @@ use super::pick;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// What is put in the place of a character.
+/// The replacements for a character when a message is corrupted.
 const DAMAGE: [&str; 12] = ["", "\"", "{", "[", ",", "0", "-", "null", "x", "\\", " ", "1.5"];
 
-/// A message for this value.
+/// Generates a message for this value.
 pub(super) fn of(rng: &mut StdRng, (schema, value): (&Json, &Json), has_schemas: bool) -> Json {
     let payload = payload(schema, value);
     let is_tombstone = schema.is_null() && value.is_null();
@@ -39,7 +39,7 @@ fn damaged(rng: &mut StdRng, text: &str) -> String {
     characters.concat()
 }
 
-/// A schema of the notation as the JSON converter writes it.
+/// Converts a schema from the test notation to the JSON converter's format.
 fn envelope(schema: &Json) -> Json {
     if let Some(text) = schema.as_str() {
         let name = text.trim_end_matches('?');
@@ -85,7 +85,7 @@ fn type_name(name: &str) -> &str {
     }
 }
 
-/// A value of the notation as JSON.
+/// Converts a value from the test notation to plain JSON.
 fn payload(schema: &Json, value: &Json) -> Json {
     let of_field = |name: &str| {
         let mut fields = schema["fields"].as_array().into_iter().flatten();

@@ -1,4 +1,5 @@
-//! Schemas of records. Their fields come from one table, so that transforms, which come from it too, find them.
+//! Generates record schemas. Field names come from the same list that the generated transforms use, so that the
+//! transforms find their fields.
 
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -16,18 +17,18 @@ const PRIMITIVES: [&str; 9] = [
     "int8", "int16", "int32", "int64", "float32", "float64", "boolean", "string", "bytes",
 ];
 
-/// What the keys or values of a case have in common.
+/// The structure shared by all keys, or all values, of a case.
 #[derive(Debug)]
 pub(super) enum Shape {
-    /// Of this schema; null is a value that may be none of it.
+    /// Values of this schema, or occasionally null, even if the schema does not allow it.
     Schema(Json),
     /// A map without a schema.
     Free,
-    /// Each record is of another one.
+    /// A different schema for each record.
     Any,
 }
 
-/// A shape that the converter can write, most of the time.
+/// Picks a shape, usually one that the converter can write.
 pub(super) fn shape(rng: &mut StdRng, converter: &str) -> Shape {
     let of_converter = CONVERTERS
         .iter()
@@ -52,7 +53,7 @@ pub(super) fn shape(rng: &mut StdRng, converter: &str) -> Shape {
 }
 
 impl Shape {
-    /// A schema, null for none, and a value.
+    /// Generates a schema (null for none) and a value.
     pub(super) fn value(&self, rng: &mut StdRng) -> (Json, Json) {
         if rng.random_bool(0.05) {
             return (Json::Null, Json::Null);
@@ -87,12 +88,12 @@ pub(super) fn plain(rng: &mut StdRng) -> Json {
     }
 }
 
-/// A struct that has a name, and fields whose names Avro takes.
+/// Generates a named struct whose field names are valid in Avro.
 pub(super) fn of_names(rng: &mut StdRng) -> Json {
     let mut schema = struct_of(rng);
     if let Some(Json::Array(fields)) = schema.get_mut("fields") {
-        // The resolver that Apicurio's converter has here cannot register a record in a record, which a map whose keys
-        // are no texts has, too.
+        // The resolver used with Apicurio's converter cannot register nested records, which maps with non-string keys
+        // also need.
         fields.retain(|field| field[0] != "a.b" && field[0] != "inner");
         for field in fields
             .iter_mut()
@@ -101,21 +102,21 @@ pub(super) fn of_names(rng: &mut StdRng) -> Json {
             if field[0] == "attrs" {
                 field[1]["keys"] = "string".into();
             }
-            // It reads long floating-point numbers in an array as short ones.
+            // Apicurio's converter reads doubles in an array as floats.
             if field[1]["values"]
                 .as_str()
                 .is_some_and(|values| values.starts_with("float64"))
             {
                 field[1]["values"] = "float32".into();
             }
-            // It reads these defaults as null, or by way of shorter numbers.
+            // Apicurio's converter reads these defaults as null, or through narrower number types.
             if let Some(attributes) = field[1].as_object_mut() {
                 attributes.shift_remove("default");
             }
         }
     }
     schema["name"] = "com.acme.Order".into();
-    // Apicurio's converter writes such a record without the union that its schema is.
+    // Apicurio's converter writes an optional record without the union that its schema declares.
     schema["optional"] = false.into();
     schema
 }
@@ -172,7 +173,7 @@ fn field(rng: &mut StdRng, name: &str) -> Json {
     if rng.random_bool(0.4) {
         schema["optional"] = true.into();
     }
-    // A struct as a default would not have the schema that it is in.
+    // Structs get no default, because the default's schema would differ from the schema that contains it.
     if name != "inner" && rng.random_bool(0.2) {
         let default = values::not_null(rng, &schema);
         schema["default"] = default;

@@ -1,4 +1,4 @@
-//! Texts and bytes that are worth trying: those at which parsers and formats part ways.
+//! Edge-case strings and bytes on which parsers and formats tend to disagree.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,7 +10,7 @@ use super::pick;
 
 pub(super) const HEADER_NAMES: [&str; 5] = ["h1", "h2", "h3", "trace", "größe"];
 
-/// What strings hold.
+/// Values for strings.
 pub(super) const TEXTS: [&str; 24] = [
     "",
     " ",
@@ -38,7 +38,7 @@ pub(super) const TEXTS: [&str; 24] = [
     "{}",
 ];
 
-/// What headers hold, for the converter that finds out what they are.
+/// Header values, for the converter that infers their types.
 pub(super) const HEADER_TEXTS: [&str; 56] = [
     "",
     "   ",
@@ -98,7 +98,7 @@ pub(super) const HEADER_TEXTS: [&str; 56] = [
     "\\",
 ];
 
-/// Bytes for the converters of single values: a text, or numbers of each size.
+/// Generates bytes for the primitive converters: a string, or a number of any size.
 pub(super) fn bytes(rng: &mut StdRng, value: &Json) -> Json {
     match value {
         Json::Null => Json::Null,

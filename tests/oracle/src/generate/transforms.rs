@@ -15,7 +15,7 @@ type Config = BTreeMap<String, String>;
 type Keys = Vec<(&'static str, String)>;
 type NewKeys = fn(&mut StdRng) -> Keys;
 
-/// Transforms of Kafka Connect. Those with `$` work on keys or on values.
+/// Kafka Connect's transforms. Those ending in `$` have `Key` and `Value` variants.
 const TRANSFORMS: [(&str, NewKeys); 16] = [
     ("Cast$", cast),
     ("DropHeaders", |rng| vec![("headers", some(rng, &HEADER_NAMES))]),
@@ -57,7 +57,7 @@ const DATE_FORMATS: [&str; 5] = [
     "yyyy-MM-dd hh:mm a",
 ];
 
-/// Adds up to four transforms; the first is the one whose turn it is.
+/// Adds up to four transforms. `turn` selects the first one.
 pub(super) fn add_chain(rng: &mut StdRng, config: &mut Config, turn: usize) {
     let mut names = Vec::new();
     for name in ["a", "b", "c", "d"] {
@@ -125,14 +125,14 @@ fn one(rng: &mut StdRng, from: &[&str]) -> String {
     pick(rng, from).to_owned()
 }
 
-/// One to three of them.
+/// Picks one to three items and joins them with commas.
 fn some(rng: &mut StdRng, from: &[&str]) -> String {
     let count = rng.random_range(1..4);
     let picked: Vec<&str> = from.choose_multiple(rng, count).copied().collect();
     picked.join(",")
 }
 
-/// Now and then a key that many transforms have.
+/// Occasionally adds `replace.null.with.default=false`, which many transforms support.
 fn with_defaults_kept(rng: &mut StdRng, mut keys: Keys) -> Keys {
     if rng.random_bool(0.2) {
         keys.push(("replace.null.with.default", "false".to_owned()));
@@ -210,7 +210,7 @@ fn mask_field(rng: &mut StdRng) -> Keys {
     with_defaults_kept(rng, keys)
 }
 
-/// The begin of the topic has to stay: it says whose record it is.
+/// Every replacement must keep the topic's prefix, which identifies the connector that wrote the record.
 fn regex_router(rng: &mut StdRng) -> Keys {
     let (regex, replacement) = pick(
         rng,

@@ -11,7 +11,7 @@ use super::schemas::FIELDS;
 use super::texts::TEXTS;
 
 const DAY_MS: i64 = 86_400_000;
-/// Few digits: Java's own versions disagree on how to write some others.
+/// Floats with few digits, because Java versions format some longer ones differently.
 const FLOATS: [&str; 12] = [
     "0.0",
     "1.0",
@@ -41,7 +41,7 @@ const EDGES: [i64; 12] = [
     -2_147_483_648,
 ];
 
-/// A value of a schema; null if the schema admits it, now and then.
+/// Generates a value for a schema, occasionally null if the schema allows it.
 pub(super) fn of(rng: &mut StdRng, schema: &Json) -> Json {
     let is_optional = schema["optional"] == true || schema.as_str().is_some_and(|text| text.ends_with('?'));
     if (is_optional || schema.get("default").is_some()) && rng.random_bool(0.25) {
@@ -62,7 +62,7 @@ pub(super) fn not_null(rng: &mut StdRng, schema: &Json) -> Json {
         .trim_end_matches('?');
     match (name, kind) {
         ("Decimal", _) => {
-            // One of another scale now and then.
+            // Occasionally use the wrong scale.
             let text = format!(
                 "{}.{:02}",
                 rng.random_range(-1000..100_000),
@@ -83,7 +83,7 @@ pub(super) fn not_null(rng: &mut StdRng, schema: &Json) -> Json {
                     of(rng, &field[1]),
                 )
             });
-            // A default stands for what is not set; null itself would be no value.
+            // Leave null fields unset so that their default applies. An explicit null would be invalid.
             let fields = fields.filter(|(_, value)| !value.is_null());
             Json::Object(fields.collect())
         }
@@ -152,7 +152,7 @@ pub(super) fn free_map(rng: &mut StdRng) -> Json {
     Json::Object(members)
 }
 
-/// Any value without a schema, nested at most so deep.
+/// Generates any schemaless value, nested at most `depth` levels deep.
 pub(super) fn free(rng: &mut StdRng, depth: usize) -> Json {
     match rng.random_range(0..12) {
         0 => Json::Null,

@@ -1,4 +1,4 @@
-//! Schemas and values from JSON.
+//! Reads schemas and values from the JSON notation.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -12,10 +12,10 @@ fn wrong(what: &str, json: &Json) -> ConnectorError {
     ConnectorError::config(format!("the case has no {what} here: {json}"))
 }
 
-/// A schema; null is none.
+/// Reads a schema. Null means no schema.
 ///
 /// # Errors
-/// `Config` when it is none of the notation, `Data` when it is no valid schema.
+/// `Config` if the notation is invalid, `Data` if the schema is invalid.
 pub(crate) fn schema(json: &Json) -> Result<Option<SchemaRef>> {
     match json {
         Json::Null => Ok(None),
@@ -68,7 +68,7 @@ fn full_schema(json: &Json) -> Result<SchemaRef> {
     match json.get("default") {
         None => builder.build(),
         Some(default) => {
-            // Its value is read by the schema without it.
+            // Read the default value using the same schema without its default.
             let without = schema_without_default(json)?;
             builder.default_value(value(without.as_ref(), default)?).build()
         }
@@ -83,10 +83,10 @@ fn schema_without_default(json: &Json) -> Result<Option<SchemaRef>> {
     schema(&json)
 }
 
-/// A value of this schema.
+/// Reads a value of this schema.
 ///
 /// # Errors
-/// `Config` when it is none of the notation, `Data` when a struct cannot hold it.
+/// `Config` if the notation is invalid, `Data` if the value does not fit its struct field.
 pub(crate) fn value(schema: Option<&SchemaRef>, json: &Json) -> Result<Value> {
     Ok(match json {
         Json::Null => Value::Null,
@@ -139,7 +139,7 @@ fn tagged(schema: Option<&SchemaRef>, (tag, inner): (&str, &Json), json: &Json) 
     })
 }
 
-/// A number or bytes. Integers that are too large lose their high bits, as in Java.
+/// Reads a number or bytes. Integers that are too large lose their high bits, as in Java.
 fn of_type(kind: Type, json: &Json) -> Result<Value> {
     let integer = || json.as_i64().ok_or_else(|| wrong("integer", json));
     let bits = || integer().map(i64::to_le_bytes);
@@ -165,7 +165,7 @@ fn of_type(kind: Type, json: &Json) -> Result<Value> {
     })
 }
 
-/// A field that is not named is not set.
+/// Reads a struct. Fields that are not listed stay unset.
 fn struct_of(schema: &SchemaRef, members: &JsonMap<String, Json>) -> Result<Value> {
     let mut out = Struct::new(SchemaRef::clone(schema))?;
     for (name, member) in members {

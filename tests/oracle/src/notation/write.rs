@@ -1,4 +1,4 @@
-//! Schemas and values to JSON.
+//! Writes schemas and values in the JSON notation.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -8,7 +8,7 @@ use towpath_connect::{Map, Schema, SchemaRef, Struct, Type, Value};
 
 use super::{elements, keys, name_of, plain_number};
 
-/// A schema; none is null.
+/// Writes a schema, or null if there is none.
 pub(crate) fn schema(schema: Option<&SchemaRef>) -> Json {
     schema.map_or(Json::Null, one_schema)
 }
@@ -71,7 +71,7 @@ fn one_schema(schema: &SchemaRef) -> Json {
     out
 }
 
-/// A value of this schema.
+/// Writes a value of this schema.
 pub(crate) fn value(schema: Option<&SchemaRef>, value: &Value) -> Json {
     match value {
         Value::Null => Json::Null,
@@ -95,7 +95,7 @@ pub(crate) fn value(schema: Option<&SchemaRef>, value: &Value) -> Json {
     }
 }
 
-/// A number that is no number of JSON is a text.
+/// Writes a number. NaN and the infinities, which JSON lacks, are written as strings.
 fn number(schema: Option<&SchemaRef>, kind: Type, text: String) -> Json {
     let is_whole = !matches!(kind, Type::Float32 | Type::Float64);
     match serde_json::from_str::<Json>(&text) {

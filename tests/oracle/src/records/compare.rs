@@ -1,4 +1,4 @@
-//! Says how the outcomes of a case differ.
+//! Compares the outcomes of a case in the two systems.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -11,7 +11,7 @@ use super::outcome::{CaseOutcome, RecordError};
 use crate::answers::same_text;
 use crate::differences::wanted_outcome;
 
-/// Timestamps of the last hour say "now".
+/// Timestamps within an hour of the current time count as "now".
 const NOW_MS: u128 = 3_600_000;
 
 /// One thing that differs.
@@ -29,7 +29,7 @@ impl fmt::Display for Difference {
     }
 }
 
-/// How Towpath's outcome differs from Kafka Connect's, wanted differences left out.
+/// Lists how Towpath's outcome differs from Kafka Connect's, excluding intentional differences.
 pub(crate) fn differences(case: &Case, [java, towpath]: &[CaseOutcome; 2]) -> Vec<Difference> {
     let mut found = Vec::new();
     let mut note = |what: &str, java: Option<String>, towpath: Option<String>| {
@@ -62,7 +62,7 @@ pub(crate) fn differences(case: &Case, [java, towpath]: &[CaseOutcome; 2]) -> Ve
     for (java, towpath, what) in pairs {
         let count = java.len().max(towpath.len());
         let mut pairs = (0..count).map(|index| (index, java.get(index), towpath.get(index)));
-        // Those after it may be in another place for that.
+        // Report only the first mismatch, because it may have shifted the later records.
         if let Some((index, java, towpath)) =
             pairs.find(|(_, java, towpath)| !same(*java, *towpath, case.has_maps()))
         {
@@ -88,7 +88,7 @@ pub(crate) fn differences(case: &Case, [java, towpath]: &[CaseOutcome; 2]) -> Ve
     found
 }
 
-/// A trace without the lines of Java's code.
+/// Removes the Java stack frames from a trace.
 fn without_code(trace: &str) -> String {
     let lines: Vec<&str> = trace.lines().filter(|line| !line.starts_with('\t')).collect();
     lines.join("\n")
@@ -102,7 +102,7 @@ fn same_error(java: Option<&RecordError>, towpath: Option<&RecordError>) -> bool
         && same_text(&java.message, &towpath.message)
 }
 
-/// Of the trace the last cause counts: what is around it are words of the runtimes.
+/// Compares only the root cause of the traces, because each runtime wraps it in its own wording.
 fn same_failure(java: Option<&str>, towpath: Option<&str>) -> bool {
     let cause = |trace: &str| message_of(trace.rsplit("Caused by: ").next().unwrap_or_default());
     match (java, towpath) {
@@ -112,7 +112,7 @@ fn same_failure(java: Option<&str>, towpath: Option<&str>) -> bool {
     }
 }
 
-/// Java's maps have no order, so where one may be, members may stand in any order.
+/// Compares two values. Java's maps are unordered, so the order of entries is ignored wherever a map may occur.
 fn same(java: Option<&Json>, towpath: Option<&Json>, has_maps: bool) -> bool {
     let (Some(java), Some(towpath)) = (java, towpath) else {
         return java.is_none() && towpath.is_none();
@@ -142,7 +142,7 @@ fn same(java: Option<&Json>, towpath: Option<&Json>, has_maps: bool) -> bool {
     }
 }
 
-/// The entries of a map whose keys are no texts.
+/// Compares the entries of maps with non-string keys, in any order.
 fn same_pairs(java: &[Json], towpath: &[Json]) -> bool {
     let are_pairs = java
         .iter()
@@ -153,7 +153,7 @@ fn same_pairs(java: &[Json], towpath: &[Json]) -> bool {
             .all(|one| towpath.iter().any(|other| same(Some(one), Some(other), true)))
 }
 
-/// JSON, or a text with a map in it.
+/// Compares JSON, or text that contains a map, ignoring the order of entries.
 fn same_in_any_order(java: &str, towpath: &str) -> bool {
     let parsed = |text: &str| {
         serde_json::from_str::<Json>(text)

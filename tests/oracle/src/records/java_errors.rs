@@ -1,4 +1,5 @@
-//! Kafka Connect only logs the records of sources that it leaves out. This reads them from the worker's log.
+//! Parses record errors from the Java worker's log, which is the only place where Kafka Connect reports skipped source
+//! records.
 
 use super::outcome::RecordError;
 
@@ -30,7 +31,7 @@ fn between<'t>(text: &'t str, before: &str, after: &str) -> Option<&'t str> {
 /// The message of an exception that was printed with its trace.
 pub(super) fn message_of(printed: &str) -> String {
     let text = printed.split("\n\tat ").next().unwrap_or_default();
-    // Some have no trace, and the next entry of the log follows.
+    // Some exceptions have no stack trace and are followed directly by the next log entry.
     let text = text.split("\n[20").next().unwrap_or_default();
     let text = text
         .split("\nCaused by: ")

@@ -1,4 +1,4 @@
-//! What the test connectors of both systems write down.
+//! Reads the journals that the test connectors of both systems write.
 
 use std::path::{Path, PathBuf};
 
@@ -9,9 +9,9 @@ use crate::Outcome;
 /// What a task has written so far.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
-    /// What a sink was given.
+    /// The records that a sink received.
     pub(super) records: Vec<Json>,
-    /// How many records are through, dropped ones included.
+    /// The number of records processed, including dropped ones.
     pub(super) done: usize,
     pub(super) is_stopped: bool,
 }
@@ -21,7 +21,7 @@ impl Journal {
         folder.join(format!("{connector}.journal"))
     }
 
-    /// A task that has not begun has written nothing.
+    /// Reads a connector's journal, which is empty if its task has not started.
     pub(super) fn read(folder: &Path, connector: &str) -> Outcome<Self> {
         let text = match std::fs::read_to_string(Self::path(folder, connector)) {
             Ok(text) => text,

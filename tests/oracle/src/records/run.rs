@@ -1,4 +1,4 @@
-//! Runs many cases at once: a connector a case in each system, all started together.
+//! Runs a batch of cases concurrently, with one connector per case in each system.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,11 +21,11 @@ use crate::systems::{Side, Systems};
 /// How long the records of a batch may take.
 const PATIENCE: Duration = Duration::from_secs(90);
 const LOOK: Duration = Duration::from_millis(50);
-/// Between two questions for connectors that failed.
+/// How often the API is polled for failed connectors.
 const STATUS_LOOK: Duration = Duration::from_secs(1);
-/// Requests to one system at the same time.
+/// The number of concurrent requests to one system.
 const REQUESTS: usize = 4;
-/// The topic that a sink reads, and where sources send what has no other.
+/// The topic that sinks read, and the default topic of sources.
 const TOPIC: &str = "orders";
 const ERRORS: &str = "__connect.errors.";
 
@@ -38,7 +38,7 @@ pub(crate) struct Runner<'s> {
     next: usize,
 }
 
-/// The cases of a batch, and what was seen of them.
+/// The cases of a batch and their outcomes.
 struct Batch<'c> {
     cases: &'c [Case],
     first: usize,
@@ -58,7 +58,7 @@ impl<'s> Runner<'s> {
         })
     }
 
-    /// What became of each case in Kafka Connect and in Towpath.
+    /// Runs the cases and returns the outcome of each in Kafka Connect and in Towpath.
     pub(crate) async fn run(&mut self, cases: &[Case]) -> Outcome<Vec<[CaseOutcome; 2]>> {
         let first = self.next;
         self.next += cases.len();
@@ -81,7 +81,8 @@ impl<'s> Runner<'s> {
             .collect())
     }
 
-    /// The name of a connector, and the begin of its topics: as long in both systems, and found in no other text.
+    /// A connector's name, which is also the prefix of its topics. It has the same length in both systems and occurs in
+    /// no other text.
     fn name(&self, letter: char, number: usize) -> String {
         format!("{letter}{:05}{number:05}", self.systems.place.run)
     }
@@ -109,7 +110,7 @@ impl<'s> Runner<'s> {
         }
     }
 
-    /// All connectors of one system from their creation to their end.
+    /// Creates all of the batch's connectors in one system, waits for them to finish, and deletes them.
     async fn go(&self, side: Side, batch: &Batch<'_>) -> Outcome<Vec<CaseOutcome>> {
         let rest = self.systems.rest(side);
         let numbers = batch.first..self.next;
@@ -209,7 +210,7 @@ impl<'s> Runner<'s> {
     }
 
     async fn note_failures(&self, side: Side, batch: &Batch<'_>, outcomes: &mut [CaseOutcome]) {
-        // One that does not answer now is asked again.
+        // If the system does not respond now, the next poll asks again.
         let states = self
             .systems
             .rest(side)
@@ -230,7 +231,7 @@ impl<'s> Runner<'s> {
         }
     }
 
-    /// Then Kafka has all that the tasks have sent.
+    /// Waits until the tasks have stopped, at which point Kafka has everything that they sent.
     async fn await_stopped(&self, side: Side, batch: &Batch<'_>, outcomes: &[CaseOutcome]) -> Outcome<()> {
         let deadline = Instant::now() + PATIENCE;
         for (number, outcome) in (batch.first..).zip(outcomes) {
@@ -246,12 +247,12 @@ impl<'s> Runner<'s> {
         Ok(())
     }
 
-    /// A text without the names that differ from system to system.
+    /// Replaces the names that differ between the systems with placeholders.
     fn in_common_words(&self, side: Side, number: usize, text: &str) -> String {
         let text = text
             .replace(&self.name(side.letter(), number), "@")
             .replace(&self.name('c', number), "@")
-            // Which of its maps a transform makes.
+            // It does not matter which map class a transform creates.
             .replace("java.util.LinkedHashMap", "java.util.HashMap");
         without_identities(&text)
     }
@@ -360,7 +361,7 @@ impl Batch<'_> {
     }
 }
 
-/// Java writes an array of bytes as `[B@` and a number that is another one each time.
+/// Removes the identity hash from Java's `[B@…` representation of byte arrays, which differs on every run.
 fn without_identities(text: &str) -> String {
     let mut parts = text.split("[B@");
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -384,7 +385,7 @@ fn input(topic: &str, record: &Json) -> Outcome<OutgoingRecord> {
     ))
 }
 
-/// A text header of a dead letter's context.
+/// Reads a dead letter's context header as text.
 fn header(record: &ConsumedRecord, name: &str) -> String {
     let found = record
         .headers

@@ -1,4 +1,4 @@
-//! Makes a case that shows a mismatch small, so that it can be read and kept in the table.
+//! Shrinks a mismatching case, so that it is readable and can be added to the case table.
 
 use serde_json::Value as Json;
 
@@ -15,7 +15,7 @@ pub(crate) struct Mismatch {
     pub(crate) differences: Vec<Difference>,
 }
 
-/// Smaller cases with a mismatch. A mismatch that does not show again keeps its case.
+/// Shrinks each mismatch. One that no smaller case reproduces keeps its original case.
 pub(crate) async fn shrink(runner: &mut Runner<'_>, mut mismatches: Vec<Mismatch>) -> Outcome<Vec<Mismatch>> {
     let mut open: Vec<usize> = (0..mismatches.len()).collect();
     for _round in 0..MOST_ROUNDS {
@@ -45,7 +45,7 @@ pub(crate) async fn shrink(runner: &mut Runner<'_>, mut mismatches: Vec<Mismatch
     Ok(mismatches)
 }
 
-/// Cases with one thing less, those with the most left out first.
+/// Returns simpler variants of a case, starting with those that remove the most.
 fn smaller(case: &Case) -> Vec<Case> {
     let with_records = |records: Vec<Json>| Case {
         records,

@@ -17,10 +17,10 @@ use towpath_runtime::clients::{
 
 use crate::Outcome;
 
-/// How long Kafka may take for anything.
+/// The timeout for any Kafka operation.
 const PATIENCE: Duration = Duration::from_secs(60);
 const READ_WAIT: Duration = Duration::from_millis(500);
-/// The key of the record that ends a topic.
+/// The key of the marker record that ends a topic.
 const END: &[u8] = b"the end of the oracle's batch";
 
 /// Clients of one broker.
@@ -36,7 +36,7 @@ impl Topics {
         }
     }
 
-    /// Writes records, and returns when they are there. Topics that are not there are created by the broker.
+    /// Writes records and waits for their acknowledgement. The broker creates missing topics automatically.
     pub(super) async fn write(&self, records: &[OutgoingRecord]) -> Outcome<()> {
         let mut producer = self.clients.producer(&owner("writer")).await?;
         let mut sent = 0;
@@ -56,8 +56,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Everything that stands in the topics that `wanted` picks, in the order of topics and offsets. `reader` is a name that
-    /// was not used before.
+    /// Reads all records from the topics that `wanted` selects, ordered by topic and offset. `reader` must be a name
+    /// that has not been used before.
     pub(super) async fn read(
         &self,
         reader: &str,
@@ -139,7 +139,7 @@ pub(super) fn outgoing(
     }
 }
 
-/// Bytes as they stand in a case: a text, or Base64 if they are none.
+/// Converts bytes to the case notation: a string if they are valid UTF-8, otherwise Base64.
 pub(super) fn to_json(bytes: Option<&Bytes>) -> Json {
     match bytes {
         None => Json::Null,

@@ -1,5 +1,5 @@
-//! A Java worker with the connectors of `java/`, compiled here. Kafka's jars and the JDK are those that the broker runs
-//! with.
+//! Starts a Java worker with the connectors in `java/`, which are compiled here. It uses the same Kafka jars and JDK as
+//! the broker.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +13,7 @@ use crate::Outcome;
 struct Jvm {
     java: PathBuf,
     class_path: String,
-    /// `-D` of its logging.
+    /// The `-D` option that configures the broker's logging.
     logging: Option<String>,
 }
 
@@ -41,7 +41,7 @@ impl Jvm {
         })
     }
 
-    /// The classes of the sources in a folder, as a jar.
+    /// Compiles the sources in a directory into a jar.
     fn compile(&self, sources: &Path, libraries: &Path, jar: &Path) -> Outcome<()> {
         let classes = jar.with_extension("classes");
         let mut compiler = Command::new(self.java.with_file_name("javac"));
@@ -85,7 +85,7 @@ fn run(mut command: Command) -> Outcome<()> {
     Err(format!("{command:?} did not succeed:\n{}", String::from_utf8_lossy(&said)).into())
 }
 
-/// Apicurio's Avro converter, as the benchmarks use it.
+/// Installs Apicurio's Avro converter in the same way as the benchmarks.
 fn install_avro(jvm: &Jvm, plugins: &Path) -> Outcome<()> {
     let (sources, folder) = (
         repository_root().join("tests/benchmarks/java"),
@@ -115,7 +115,7 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
     let log = log_of(&place.folder, "java");
     let mut command = Command::new(&jvm.java);
     command
-        // It runs for a minute: the slow compiler of the JVM would not pay.
+        // The worker runs for about a minute, which is too short for the optimizing JIT compiler to pay off.
         .args([
             "-Xms256m",
             "-Xmx1g",

@@ -1,4 +1,4 @@
-//! The REST API that both systems have.
+//! A client for the REST API that both systems share.
 
 use std::time::Duration;
 
@@ -8,28 +8,28 @@ use serde_json::{Value as Json, json};
 
 use crate::Outcome;
 
-/// A request that takes longer has gone wrong.
+/// The request timeout.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A request as it stands in a table of cases.
+/// A request, as written in a case table.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Request {
-    /// `GET /connectors`.
+    /// The method and path, such as `GET /connectors`.
     pub(crate) request: String,
-    /// A text is sent as it is, anything else as JSON.
+    /// A string is sent verbatim, and anything else as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) body: Option<Json>,
-    /// Instead of `Content-Type: application/json` for a body.
+    /// Replaces the default `Content-Type: application/json` header of requests with a body.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) headers: Option<Vec<(String, String)>>,
 }
 
-/// What came back.
+/// A response.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) location: Option<String>,
-    /// Null for none, a text if it is no JSON.
+    /// Null if the body is empty, and a string if it is not JSON.
     pub(crate) body: Json,
 }
 
@@ -89,13 +89,13 @@ impl Rest {
         })
     }
 
-    /// `None` while it does not answer.
+    /// Returns `None` unless the system responds with 200.
     pub(crate) async fn get(&self, path: &str) -> Option<Json> {
         let answer = self.send(&Request::of("GET", path, None)).await.ok()?;
         (answer.status == 200).then_some(answer.body)
     }
 
-    /// Creates a connector; the message if it is refused.
+    /// Creates a connector. The inner error is the message if it is rejected.
     pub(crate) async fn create(&self, name: &str, config: &Json) -> Outcome<Result<(), String>> {
         let document = json!({ "name": name, "config": config });
         let answer = self

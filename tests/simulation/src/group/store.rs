@@ -1,4 +1,4 @@
-//! The group as one process of a node sees it: the store that the real code is given.
+//! The store that the real code is given: one node process's view of the group.
 
 use async_trait::async_trait;
 use tokio::sync::{oneshot, watch};

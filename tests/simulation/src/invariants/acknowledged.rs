@@ -1,6 +1,6 @@
-//! What was acknowledged is there: committed offsets never go back, and a task that begins is given them. Except one whose
-//! worker has lost its lease and does not know it yet, or prefers duplicates to a pause: the answer that it begins with
-//! may be old, but nothing that it commits counts.
+//! Acknowledged offsets are durable: committed offsets never go backwards, and a starting task receives them. The
+//! exception is a task whose worker has lost its lease and either does not know it yet or prefers duplicates to a
+//! pause. Such a task may start from stale offsets, but its commits are rejected.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! Once nothing goes wrong any more: each wanted unit runs on exactly one live worker that has its plugin, in the run
-//! that is wanted, and says so; nothing else runs; no counts are far apart; nothing is left to plan.
+//! After the last fault, the cluster must converge: each desired unit runs on exactly one live worker that has its
+//! plugin, in the desired epoch, and is reported as such; nothing else runs; the load is balanced; and nothing is left
+//! to plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,8 @@ use towpath_types::{ConnectorName, TargetState, UnitId, UnitState, WorkerId};
 use super::Check;
 use crate::worker::{Phase, Worker};
 
-/// Beyond twice as many, a worker may have so many units more than another: moving them would be a pause for little.
+/// A worker may have up to twice as many units as another, plus this many. Moving them would cause a pause for little
+/// gain.
 const TOLERATED: usize = 8;
 
 pub(crate) fn converged(state: &ClusterState, workers: &[Worker]) -> Check {
@@ -73,7 +75,7 @@ fn tasks_are_current(name: &ConnectorName, connector: &Connector) -> Check {
     ))
 }
 
-/// Where it is to run; nowhere if no worker can.
+/// Checks a unit's assignment and state, and returns its worker, or `None` if no worker can run it.
 fn runs_where_it_should(
     state: &ClusterState,
     connector: &Connector,
@@ -96,7 +98,7 @@ fn runs_where_it_should(
     };
     is_drained(state, &holder.worker, id, can_run)?;
     if !can_run(&holder.worker) {
-        // Nobody else can either, or the plan would not be empty.
+        // No other worker can run it either, or the plan would not be empty.
         return Ok(Some(holder.worker.clone()));
     }
     let expected = match connector.target {
@@ -110,7 +112,7 @@ fn runs_where_it_should(
     }
 }
 
-/// A worker that drains keeps only what nobody else can take.
+/// Checks that a draining worker keeps only the units that no other worker can take.
 fn is_drained(
     state: &ClusterState,
     holder: &WorkerId,
@@ -151,7 +153,7 @@ fn nothing_else_runs(
     }
 }
 
-/// Judged among workers that can run everything that is there.
+/// Checks the balance among the workers that can run every connector.
 fn no_counts_are_far_apart(state: &ClusterState) -> Check {
     let connectors: Vec<&Connector> = state
         .list()

@@ -1,5 +1,5 @@
-//! Who is told to drain does so until it is told otherwise or its process ends, whatever becomes of its connection, and is
-//! given nothing meanwhile.
+//! A worker that is told to drain keeps draining until it is undrained or its process ends, even across reconnects, and
+//! gets no new units meanwhile.
 
 use std::collections::BTreeMap;
 
@@ -11,17 +11,17 @@ use super::Check;
 #[derive(Debug, Default)]
 pub(crate) struct Drains {
     draining: BTreeMap<WorkerId, Option<ProcessId>>,
-    /// Of the last command that was written.
+    /// The revision of the last committed command.
     revision: Revision,
 }
 
 impl Drains {
-    /// `state`: with this command applied.
+    /// `state` already has this command applied.
     pub(crate) fn written(&mut self, command: &Command, outcome: &Outcome, state: &ClusterState) -> Check {
         let Ok(applied) = outcome else { return Ok(()) };
         self.note(command, state);
         let before = std::mem::replace(&mut self.revision, applied.revision);
-        // Otherwise it came too late and changed nothing.
+        // An assignment that did not raise the revision was stale and changed nothing.
         if let Command::AssignUnits { assignments, .. } = command
             && applied.revision > before
         {
@@ -73,7 +73,7 @@ impl Drains {
             .iter()
             .filter(|assignment| self.draining.contains_key(&assignment.worker));
         for Assignment { unit, worker } in to_draining {
-            // One that was there before has an older epoch.
+            // A unit that was already on the worker has an older epoch.
             let is_new = state
                 .unit(unit)
                 .is_some_and(|unit| unit.epoch.get() == applied.revision.get());

@@ -1,5 +1,6 @@
-//! A worker whose lease holds by its own clock can rely on it: it is registered, and whatever source task it runs is its
-//! own, or is waiting for it to let go. This is what makes it safe to give the tasks of a removed worker to others.
+//! A worker whose lease is valid by its own clock can rely on it: the worker is registered, and every source task that
+//! it runs is either assigned to it or waiting for it to release the task. This makes it safe to reassign the tasks of
+//! a removed worker.
 
 use towpath_state::ClusterState;
 use towpath_types::{UnitId, WorkerId};

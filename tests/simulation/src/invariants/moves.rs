@@ -1,4 +1,5 @@
-//! So that a worker that joins or drains does not stop everything at once.
+//! Only a few units may be moving at once, so that a worker that joins or drains does not stop everything at the same
+//! time.
 
 use towpath_state::{ClusterState, MAX_MOVES_IN_FLIGHT};
 use towpath_types::{UnitId, WorkerId};
@@ -18,7 +19,7 @@ pub(crate) fn moves_are_few(state: &ClusterState) -> Check {
     ))
 }
 
-/// A unit whose worker cannot run it has to leave at once, so it does not count.
+/// A unit whose worker cannot run it must leave immediately, so it does not count as a move.
 fn is_move(state: &ClusterState, unit: &UnitId, from: &WorkerId) -> bool {
     let name = unit.connector_name().as_str();
     let (Some(connector), Some(worker)) = (state.connector(name), state.workers().get(from)) else {

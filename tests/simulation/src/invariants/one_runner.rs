@@ -1,9 +1,10 @@
-//! Invariant 5: a unit runs on at most one worker, as far as section 3 of the architecture promises.
+//! Invariant 5: a unit runs on at most one worker, to the extent that the architecture guarantees.
 //!
-//! A source task is fenced by nothing but the lease, so two workers never run it at once. The one exception is a process
-//! that was stopped longer than its lease and goes on: it has [`STOP_AFTER_LEASE_MS`] to notice, and what it commits
-//! meanwhile is refused. Connector instances and sink tasks are fenced elsewhere or do no harm: a worker that has lost
-//! its lease, or has not been told anew since, may go on with them. So may one that is told to prefer duplicates.
+//! A source task is fenced only by the lease, so two workers must never run it at once. The one exception is a process
+//! that was frozen for longer than its lease and then resumes: it has [`STOP_AFTER_LEASE_MS`] to notice, and its
+//! commits are rejected meanwhile. Connector instances and sink tasks are either fenced elsewhere or harmless, so a
+//! worker may keep running them after losing its lease, until it gets a new assignment. A worker that is configured to
+//! prefer duplicates may do the same with source tasks.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +14,13 @@ use super::Check;
 use crate::agenda::Millis;
 use crate::worker::{Process, Run, STOP_AFTER_LEASE_MS, Worker};
 
-/// The slowest clock that is simulated stretches the time to notice.
+/// The time to notice a lost lease, allowing for the slowest simulated clock.
 const NOTICE_MS: Millis = STOP_AFTER_LEASE_MS * 110 / 100;
 
 pub(crate) fn one_runner(workers: &[Worker], now: Millis) -> Check {
     let mut runners: BTreeMap<&UnitId, (&Worker, &Process, &Run)> = BTreeMap::new();
     for worker in workers {
-        // A process that is stopped runs nothing.
+        // A frozen process runs nothing.
         let Some(process) = worker.process.as_ref().filter(|process| !process.clock.is_frozen) else {
             continue;
         };

@@ -4,7 +4,7 @@ use towpath_state::{ClusterState, Command, Outcome};
 
 use super::Check;
 
-/// Commands between two snapshots.
+/// The number of commands between two snapshots.
 const SNAPSHOT_EVERY: u32 = 40;
 
 #[derive(Debug, Default)]

@@ -1,5 +1,5 @@
-//! What an old run says changes nothing: as soon as a newer run of a task has read where to go on, no commit and no state
-//! of an older one counts. And a run is of one process only: a unit that changes hands gets a new epoch.
+//! A stale run has no effect: once a newer run of a task has read its offsets, commits and state reports from older
+//! runs are rejected. Also, each run belongs to one process: a unit that moves gets a new epoch.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use towpath_types::{Epoch, UnitId, UnitState};
 
 use super::{Check, counted};
 
-/// A worker and which of its processes.
+/// A worker's ID and the incarnation of its process.
 pub(crate) type Runner = (String, u64);
 
 #[derive(Debug, Default)]

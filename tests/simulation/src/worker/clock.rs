@@ -1,14 +1,14 @@
-//! A monotonic clock that is not quite right.
+//! A monotonic clock that drifts.
 
 use crate::agenda::Millis;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
-    /// Local milliseconds that pass in a second.
+    /// Local milliseconds per real second.
     rate: u64,
-    /// While the process is stopped.
+    /// Set while the process is frozen.
     pub(crate) is_frozen: bool,
-    /// When it last went on after it had been stopped.
+    /// When the process was last thawed.
     pub(crate) thawed: Option<Millis>,
 }
 
@@ -21,7 +21,7 @@ impl Clock {
         }
     }
 
-    /// How long a time by this clock takes in truth.
+    /// Converts a duration on this clock to real time.
     pub(crate) fn takes(&self, local: Millis) -> Millis {
         (local * 1_000).div_ceil(self.rate)
     }

@@ -1,4 +1,4 @@
-//! What the worker still has to report: the latest state of each unit. A new session starts with all of it.
+//! The reports that the worker has yet to send: the latest state of each unit. A new session resends all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub(super) struct Outbox {
     config_news: BTreeSet<UnitId>,
     /// Offsets of runs, to be committed together.
     pub(super) commits: BTreeMap<UnitId, (Epoch, u64)>,
-    /// Tasks that want to know where to go on.
+    /// Tasks that are waiting to read their offsets.
     pub(super) reads: BTreeSet<UnitId>,
 }
 
@@ -44,12 +44,12 @@ impl Outbox {
         self.config_news.insert(unit.clone());
     }
 
-    /// What an earlier run said is over.
+    /// Discards everything that an earlier run of the unit reported.
     pub(super) fn forget(&mut self, unit: &UnitId) {
         self.units.remove(unit);
         self.configs.remove(unit);
         self.reads.remove(unit);
-        // Nobody waits for the answer.
+        // No run is waiting for this commit's response.
         self.commits.remove(unit);
     }
 

@@ -1,4 +1,4 @@
-//! The units of a worker: what is wanted, what runs, and making the one equal to the other.
+//! A worker's units: the desired set, the running set, and reconciling the two.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(crate) enum Phase {
     Starting {
         until: Millis,
     },
-    /// A source task asks where to go on.
+    /// A source task is reading its offsets.
     Reading,
     Running,
     Failed,
@@ -63,7 +63,7 @@ impl Run {
         matches!(self.phase, Phase::Stopping { .. })
     }
 
-    /// Nothing but the lease keeps a second one away.
+    /// Whether only the lease prevents a second run of this unit.
     pub(crate) fn is_unfenced(&self, unit: &UnitId) -> bool {
         self.is_source && unit.task_number().is_some()
     }
@@ -116,7 +116,7 @@ impl Process {
         self.wanted = wanted;
     }
 
-    /// Each unit that is wanted here and does not run any more, once.
+    /// Reports each assigned unit that is no longer running as ended, once.
     fn give_back(&mut self) {
         let wanted = self.wanted.units.iter();
         let runs = wanted.map(|(unit, desired)| (unit.clone(), Epoch(desired.epoch)));
@@ -137,7 +137,7 @@ impl Process {
         };
         for (unit, run) in &mut self.runs {
             match run.phase {
-                // A lease that runs out meanwhile leaves less time.
+                // If the lease expires while the unit is stopping, its deadline moves up.
                 Phase::Stopping { until } => {
                     if lease_ends_it && run.is_unfenced(unit) {
                         let until = until.min(now + self.clock.takes(patience));
@@ -189,7 +189,7 @@ impl Process {
         }
     }
 
-    /// Says what it is now, and a connector that runs also says its tasks.
+    /// Reports the unit's current state. A running connector also publishes its task configurations.
     fn announce(&mut self, unit: &UnitId) {
         let run = &self.runs[unit];
         self.outbox.report(unit, run.epoch, run.state());
@@ -215,7 +215,7 @@ impl Process {
         self.outbox.publish(unit, configs);
     }
 
-    /// Runs start, end, read records and offer what they have read.
+    /// Advances all runs: they start, stop, read records and offer their offsets for commit.
     pub(super) fn progress(&mut self, now: Millis) {
         let due: Vec<UnitId> = self
             .runs
@@ -273,7 +273,7 @@ impl Process {
         }
     }
 
-    /// A task goes on where the offsets say.
+    /// Resumes a task from its stored offset.
     pub(super) fn go_on(&mut self, unit: &UnitId, epoch: Epoch, offset: u64) {
         let Some(run) = self.runs.get_mut(unit) else {
             return;
@@ -293,7 +293,7 @@ impl Process {
         self.announce(&unit);
     }
 
-    /// A commit did not count: what it held is offered again.
+    /// Offers a run's offset again after a failed commit.
     pub(super) fn offer_again(&mut self, unit: &UnitId, epoch: Epoch) {
         if let Some(run) = self.runs.get_mut(unit)
             && run.epoch == epoch
@@ -302,7 +302,7 @@ impl Process {
         }
     }
 
-    /// A task that asked in vain asks again.
+    /// Retries a task's failed offset read.
     pub(super) fn read_again(&mut self, unit: &UnitId, epoch: Epoch) {
         let is_reading = self
             .runs

@@ -13,7 +13,7 @@ use super::{Act, Clock, Process};
 use crate::agenda::{LinkId, Millis};
 use crate::group::NODES;
 
-/// As in the worker.
+/// The same timeouts as in the real worker.
 const REGISTRATION_TIMEOUT_MS: Millis = 5_000;
 const MAX_RECONNECT_MS: Millis = 1_000;
 const SESSION_STOP_MS: Millis = 1_000;
@@ -25,7 +25,7 @@ pub(super) enum Session {
         retry: Millis,
         tries: u32,
     },
-    /// Waits for the connection that it has asked for.
+    /// Waiting for the connection to open.
     Opening {
         node: usize,
         link: Option<LinkId>,
@@ -33,7 +33,7 @@ pub(super) enum Session {
         tries: u32,
     },
     Open(Stream),
-    /// Has said good-bye, and waits for the answer for a limited time.
+    /// The worker has sent its goodbye and waits a limited time for the response.
     Leaving {
         link: LinkId,
         until: Millis,
@@ -89,7 +89,7 @@ impl Session {
 }
 
 impl Stream {
-    /// When the connection is as good as dead.
+    /// The time at which the connection counts as dead if no heartbeat is acknowledged.
     fn silent(&self, clock: &Clock) -> Option<Millis> {
         let oldest = self.sent_heartbeats.values().min()?;
         Some(oldest + clock.takes(self.lease))
@@ -146,7 +146,7 @@ impl Process {
         }
     }
 
-    /// The connection that was asked for is there; the registration goes out.
+    /// Sends the registration once the connection is open.
     pub(crate) fn connected(&mut self, link: LinkId, identity: &v1::Register) {
         let Session::Opening { link: opening, .. } = &mut self.session else {
             return;
@@ -168,7 +168,7 @@ impl Process {
         self.acts.push(Act::Say(link, Box::new(message)));
     }
 
-    /// The connection could not be made or has broken.
+    /// Handles a connection that could not be opened or has broken.
     pub(crate) fn disconnected(&mut self, link: LinkId, leader: Option<usize>, now: Millis) {
         match &self.session {
             Session::Leaving { link: own, .. } if *own == link => self.acts.push(Act::Exit),
@@ -185,7 +185,7 @@ impl Process {
         let (node, tries) = match before {
             Session::Away { node, tries, .. } | Session::Opening { node, tries, .. } => (node, tries + 1),
             Session::Open(stream) => {
-                // Nobody answers any more what was asked here.
+                // The requests in flight on this stream will never be answered.
                 for (unit, epoch) in stream.reads.into_values() {
                     self.read_again(&unit, epoch);
                 }
@@ -226,7 +226,7 @@ impl Process {
                     stream
                         .sent_heartbeats
                         .retain(|sequence, _| *sequence > ack.sequence);
-                    // From when it was sent: the leader counts from when it came.
+                    // Count from when the heartbeat was sent, which is no later than when the leader received it.
                     let until = sent + self.clock.takes(stream.lease);
                     self.set_lease(until);
                 }
@@ -296,7 +296,7 @@ impl Process {
         self.go_on(&unit, epoch, offset.unwrap_or(0));
     }
 
-    /// Sends what there is to say.
+    /// Sends all pending messages.
     pub(super) fn flush(&mut self, now: Millis) {
         let Session::Open(stream) = &mut self.session else {
             return;
@@ -358,7 +358,7 @@ pub(crate) fn partition_of(unit: &UnitId) -> String {
     format!("{{\"task\":{number}}}")
 }
 
-/// What [`partition_of`] stands at, by the text of its offset.
+/// Parses the position from the JSON offset of a [`partition_of`] partition.
 pub(crate) fn offset_of(text: &str) -> Option<u64> {
     text.strip_prefix("{\"n\":")?.strip_suffix('}')?.parse().ok()
 }

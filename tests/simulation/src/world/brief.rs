@@ -1,8 +1,8 @@
-//! What was written, in a line of the trail.
+//! Summarizes a committed command as one line of the trail.
 
 use towpath_state::Command;
 
-/// Without session ids, which differ from run to run.
+/// Omits session IDs, which differ from run to run.
 pub(super) fn brief(command: &Command) -> String {
     match command {
         Command::RegisterWorker(registration) => {

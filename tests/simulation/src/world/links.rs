@@ -1,5 +1,5 @@
-//! The network: connections between workers and nodes, each in order, none in step with another. What is on its way when
-//! a connection breaks is lost.
+//! The network between workers and nodes. Each connection preserves message order, independently of the others.
+//! Messages in flight are lost when a connection breaks.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -9,14 +9,14 @@ use super::World;
 use crate::agenda::{Actor, Event, LinkId, Millis};
 use crate::node::Connection;
 
-/// Messages that a process that is stopped has not read.
+/// Messages that a frozen process has not read yet.
 type Unread = Vec<Event>;
 
 pub(crate) struct Link {
     worker: usize,
     pub(crate) node: usize,
     connection: Option<Connection>,
-    /// When what was said last arrives: nothing overtakes it.
+    /// The arrival time of the last message sent in each direction. Later messages never overtake it.
     pub(crate) to_server_at: Millis,
     pub(crate) to_worker_at: Millis,
     unread: Unread,
@@ -146,7 +146,7 @@ impl World {
         }
     }
 
-    /// After it was stopped, a worker reads what came meanwhile.
+    /// Delivers the messages that arrived while the worker was frozen.
     pub(super) fn hear_what_waits(&mut self, worker: usize) {
         for id in self.links_of(worker) {
             let unread = self
@@ -164,7 +164,7 @@ impl World {
         own.map(|(id, _)| *id).collect()
     }
 
-    /// The connection breaks: the node sees it at once, the worker when it hears of it.
+    /// Breaks a connection. The node notices immediately, and the worker after a network delay.
     pub(crate) fn reset(&mut self, id: LinkId) {
         let Some(link) = self.links.get_mut(&id) else {
             return;
@@ -178,7 +178,7 @@ impl World {
         self.carry_end(id, None);
     }
 
-    /// The worker is done with it.
+    /// Closes a connection from the worker's side.
     pub(crate) fn close(&mut self, id: LinkId) {
         if let Some(connection) = self.links.remove(&id).and_then(|link| link.connection) {
             connection.cut();

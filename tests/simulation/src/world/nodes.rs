@@ -1,4 +1,4 @@
-//! The nodes of the control plane, and the users who ask them.
+//! Starts and stops control plane nodes, and sends user requests to them.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ impl World {
         self.plan_user();
     }
 
-    /// Of a node that takes itself for the leader, if there is one.
+    /// Sends a request to a node that considers itself the leader, or else to a random node.
     pub(super) fn ask(&mut self, number: u64, request: users::Request) {
         let leading: Vec<usize> = {
             let group = lock(&self.group);

@@ -1,4 +1,4 @@
-//! The workers' processes: they start, end, are stopped and go on, and do what they ask for.
+//! Starts, kills, freezes and thaws worker processes, and performs the actions that they request.
 
 use std::collections::VecDeque;
 
@@ -37,7 +37,7 @@ impl World {
         self.step_worker(number);
     }
 
-    /// Killed without a good-bye. Comes back later.
+    /// Ends the process without a goodbye, and restarts it after `outage`.
     pub(crate) fn end_process(&mut self, number: usize, outage: Millis) {
         if self.workers[number].process.take().is_none() {
             return;
@@ -65,7 +65,7 @@ impl World {
         process.clock.is_frozen = false;
         process.clock.thawed = Some(now);
         self.note(|world| format!("{} goes on", world.workers[number].id));
-        // What came meanwhile waits in its sockets, and its timers are late: whichever is seen first.
+        // Messages are waiting in its sockets and its timers are overdue. Either may be handled first.
         let hears_first = self.rng.random_bool(0.5);
         if hears_first {
             self.hear_what_waits(number);
@@ -74,7 +74,8 @@ impl World {
         self.hear_what_waits(number);
     }
 
-    /// Once, while the real one asks until it is answered: a worker that nobody hears says good-bye all the same.
+    /// Announces the departure only once, whereas the real worker retries. A worker whose announcement is lost still
+    /// sends its goodbye.
     pub(crate) fn announce_departure(&mut self, number: usize) {
         let worker = &self.workers[number];
         if !worker.process.as_ref().is_some_and(Process::has_runs) {
@@ -103,7 +104,7 @@ impl World {
         }
     }
 
-    /// Lets a worker do what is due, and does what it asks for.
+    /// Advances a worker and performs the actions that it requests.
     pub(crate) fn step_worker(&mut self, number: usize) {
         let now = self.now();
         let identity = identity(number, &self.workers[number]);

@@ -29,7 +29,8 @@ impl ConnectorEvents for NoEvents {
     fn raise_error(&self, _error: ConnectorError) {}
 }
 
-/// What validation finds, as pairs of key and message. Some connectors connect to their system for this.
+/// Validates a configuration and returns the errors as pairs of key and message. Some connectors connect to their
+/// external system to do so.
 pub async fn validate(plugin: &Plugin, config: &ConfigMap) -> Vec<(String, String)> {
     let mut results = (plugin.config_def)().validate(config);
     match plugin.factory {

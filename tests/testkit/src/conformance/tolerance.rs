@@ -8,7 +8,7 @@ use towpath_connect::{ConfigMap, ErrorKind, Plugin, SinkRecord, TopicPartition};
 use super::sink::{BACKOFF, SinkRun};
 use super::{Violation, in_time, require};
 
-/// After this many retriable errors a sink counts as waiting for its system.
+/// After this many retriable errors, a sink is considered to be waiting for its external system.
 const RETRIES: usize = 3;
 
 /// Checks that a sink fails or waits, and neither commits nor skips a record, with and without a dead letter topic.

@@ -1,4 +1,4 @@
-//! Histories that are known to be good or bad, and many that were made from a real order.
+//! Tests with known good and bad histories, and with many generated from a real execution order.
 
 use proptest::prelude::*;
 
@@ -188,7 +188,7 @@ fn many_operations_and_many_lost_writes_are_no_trouble() {
     assert!(is_linearizable(&operations));
 }
 
-/// An operation as it really happened, at `at`, seen by a client that waited before and after.
+/// An operation as it really happened, with the client's latency before and after it took effect.
 #[derive(Debug, Clone)]
 struct Event {
     action: Action<u32>,
@@ -224,7 +224,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     prop::collection::vec(event, 1..40)
 }
 
-/// What the clients saw of it; the event number `n` happened at `100 + 10 * n`.
+/// Builds the history that the clients observed. Event `n` took effect at time `100 + 10 * n`.
 fn history_of(events: &[Event]) -> Vec<Operation<u32>> {
     let mut value = None;
     let mut operations = Vec::new();
@@ -267,7 +267,7 @@ proptest! {
     #[test]
     fn one_stale_read_is_refused(events in events(), after in any::<prop::sample::Index>()) {
         let mut operations = history_of(&events);
-        // Two writes of values that nobody else writes, one after the other, after everything of the history.
+        // Append two sequential writes of unique values after the rest of the history.
         let end = 1_000 + after.index(1_000) as u64;
         operations.push(put(end, end + 1, 7_001));
         operations.push(put(end + 2, end + 3, 7_002));

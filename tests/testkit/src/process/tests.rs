@@ -1,4 +1,4 @@
-//! Processes that are shells: what is started, seen and ended is the same for our own binaries.
+//! Tests process handling with shell scripts, which behave the same way as Towpath's binaries.
 
 use std::os::unix::process::ExitStatusExt;
 

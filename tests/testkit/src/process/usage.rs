@@ -1,15 +1,15 @@
-//! What a process uses, as Linux counts it in /proc.
+//! The resource usage of a process, read from Linux's `/proc`.
 
 use std::fs::read_to_string;
 use std::time::Duration;
 
 use rustix::param::clock_ticks_per_second;
 
-/// One reading; the processor time is the sum since the start.
+/// One reading. The CPU time is the total since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
     pub resident_bytes: u64,
-    /// The most that was resident at any time.
+    /// The peak resident memory.
     pub peak_resident_bytes: u64,
     pub threads: u64,
     /// User and system time of all threads.
@@ -17,10 +17,10 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Of the process with this id.
+    /// Reads the usage of the process with this ID.
     ///
     /// # Errors
-    /// When it has ended.
+    /// If the process has exited.
     pub fn of(id: u32) -> Result<Self, &'static str> {
         let status = read_to_string(format!("/proc/{id}/status")).map_err(|_| "it has ended")?;
         let stat = read_to_string(format!("/proc/{id}/stat")).map_err(|_| "it has ended")?;
@@ -49,7 +49,7 @@ impl Usage {
     }
 }
 
-/// The ids of the processes that this one has started.
+/// Returns the IDs of the child processes of `parent`.
 pub fn children_of(parent: u32) -> Vec<u32> {
     let is_child = |id: &u32| {
         let status = read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
@@ -69,7 +69,8 @@ fn status_field(status: &str, name: &str) -> Result<u64, &'static str> {
         .ok_or("a field of `status` is missing")
 }
 
-/// Fields 14 and 15. The second field is the program's name in parentheses, and may itself hold blanks and parentheses.
+/// Sums fields 14 and 15 of `stat`. The second field is the program's name in parentheses, and may itself contain
+/// spaces and parentheses.
 fn cpu_time(stat: &str) -> Result<Duration, &'static str> {
     let (_, after_name) = stat.rsplit_once(')').ok_or("`stat` names no program")?;
     let mut ticks = after_name

@@ -1,4 +1,4 @@
-//! Makes two answers comparable: what differs from cluster to cluster becomes a constant, on both sides.
+//! Compares two responses after replacing cluster-specific values with constants on both sides.
 
 use serde_json::{Map, Value};
 
@@ -9,24 +9,24 @@ const RECORDED_FOLDER: &str = "/data";
 
 /// Names that the recorded server could not delete.
 const UNDELETABLE: &[&str] = &["with/slash", "with%percent"];
-/// Lists that hold the names above.
+/// Lines whose responses list the names above.
 const LISTS: &[u32] = &[87, 88, 89, 90, 91, 92, 216, 221];
-/// Lists of plugins: only those that both sides have.
+/// Lines that list plugins. Only the plugins that both sides have are compared.
 const PLUGIN_LISTS: &[u32] = &[6, 7, 8];
-/// Answers that depend on the data that was written: only their shape counts.
+/// Lines whose responses depend on the data that was written. Only their shape is compared.
 const SHAPES: &[u32] = &[97, 98, 107, 108, 138, 162, 180];
-/// Read right after the creation: tasks may be there or not yet.
+/// Lines that read a connector right after its creation, when it may not have tasks yet.
 const TASKS_IN_THE_MAKING: &[u32] = &[63, 72, 75, 84];
-/// Recorded between the failure of the task that got the only partition and that of the one that got it next.
+/// A line recorded after the task with the only partition had failed, but before the partition's next owner failed.
 const ONE_FAILED: u32 = 212;
-/// Maps that Kafka Connect keeps unordered (`contract/rest-api.md` section 1): the config of these answers.
+/// Lines whose `config` Kafka Connect keeps in an unordered map.
 const UNORDERED_CONFIG: &[u32] = &[63, 72, 75, 84, 89, 90, 93, 94, 96, 103, 104, 106, 128, 129];
 
-/// A message with a map in it.
+/// The line whose message contains a map.
 const MAP_IN_MESSAGE: u32 = 54;
-/// The methods of a path.
+/// The line that lists a path's HTTP methods.
 const METHODS: u32 = 214;
-/// The whole body is a config.
+/// Lines whose whole body is a configuration.
 const CONFIGS: &[u32] = &[94, 104, 129];
 
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Normalizer {
         }
     }
 
-    /// A text of the server in the words of the recording.
+    /// Replaces the server's URL and directory with those of the recording.
     pub(super) fn text(&self, text: &str) -> String {
         text.replace(&self.base_url, RECORDED_BASE_URL)
             .replace(&self.folder, RECORDED_FOLDER)
@@ -103,7 +103,7 @@ fn error_like(status: u16, prefix: &str, got: &Value) -> Result<(), String> {
     }
 }
 
-/// What is particular to a line.
+/// Applies the normalizations that are specific to line `n`.
 fn prepare(n: u32, expected: &mut Value, got: &mut Value) {
     if LISTS.contains(&n) {
         drop_names(expected);
@@ -136,7 +136,7 @@ fn prepare(n: u32, expected: &mut Value, got: &mut Value) {
     }
 }
 
-/// Makes texts whose parts have no order comparable: `{k=v, …}` of a map, methods of a path.
+/// Sorts the parts of an unordered text: the `{k=v, …}` of a map, or a list of HTTP methods.
 fn sort_parts(value: &mut Value) {
     let text = value.as_str().unwrap_or_default();
     let (before, rest) = text.split_once('{').unwrap_or(("", text));
@@ -180,7 +180,7 @@ fn keep_common_plugins(expected: &mut Value, got: &mut Value) {
     }
 }
 
-/// Types instead of values; a list is as its first item.
+/// Replaces values with their type names. The contents of lists are ignored.
 fn shape(value: &Value) -> Value {
     match value {
         Value::Null => Value::Null,
@@ -196,7 +196,7 @@ fn shape(value: &Value) -> Value {
     }
 }
 
-/// What differs from server to server, and from run to run.
+/// Normalizes the values that differ between servers and between runs.
 fn level(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(level),
@@ -226,7 +226,7 @@ fn level_member(key: &str, member: &mut Value) {
     }
 }
 
-/// `*.plugin.version`, in the definition and in the value.
+/// Normalizes `*.plugin.version` in both the key's definition and its value.
 fn level_plugin_version(members: &mut Map<String, Value>) {
     let is_version = members
         .get("name")
@@ -247,7 +247,7 @@ fn level_plugin_version(members: &mut Map<String, Value>) {
     }
 }
 
-/// A server need not have every plugin.
+/// Keeps only the recommended values that both sides have, because a server need not have every plugin.
 fn keep_common_recommendations(expected: &mut Value, got: &mut Value) {
     match (expected, got) {
         (Value::Array(expected), Value::Array(got)) => {
@@ -278,7 +278,7 @@ struct Place {
     is_config: bool,
 }
 
-/// The members of equal values in the same order, where Kafka Connect has one.
+/// Checks that equal values have their fields in the same order, wherever Kafka Connect defines one.
 fn same_order(expected: &Value, got: &Value, place: &Place) -> Result<(), String> {
     match (expected, got) {
         (Value::Array(expected), Value::Array(got)) => expected
@@ -292,7 +292,7 @@ fn same_order(expected: &Value, got: &Value, place: &Place) -> Result<(), String
                 return Err(format!("order of members: expected {expected:?}, got {got:?}"));
             }
             expected.iter().try_for_each(|(key, one)| {
-                // Offsets are maps of the connector.
+                // Partitions and offsets are unordered maps defined by the connector.
                 if key == "partition" || key == "offset" {
                     return Ok(());
                 }

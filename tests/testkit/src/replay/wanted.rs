@@ -1,4 +1,4 @@
-//! What a line should get: as recorded, or what `contract/rest-api.md` section 13 wants instead of a defect.
+//! The expected response for each line: the recorded one, or the intended one where Kafka Connect's is a defect.
 
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ pub(super) struct Expected {
 #[derive(Debug)]
 pub(super) enum ContentType {
     Exactly(String),
-    /// Kafka Connect sends none with some errors; naming it does no harm.
+    /// Kafka Connect omits the header for some errors, but sending it is harmless.
     NoneOrJson,
     Nothing,
 }
@@ -35,12 +35,12 @@ impl ContentType {
 #[derive(Debug)]
 pub(super) enum Body {
     Same(Value),
-    /// An error whose message begins so; the rest is free.
+    /// An error whose message starts with `prefix`.
     ErrorLike {
         status: u16,
         prefix: &'static str,
     },
-    /// An entity of this name.
+    /// An entity with this name.
     Named(&'static str),
 }
 
@@ -59,7 +59,7 @@ fn as_recorded(line: &Line) -> Expected {
         None => ContentType::Nothing,
     };
     let location = match line.n {
-        // The slash of a name is no slash of the path.
+        // A slash in a connector's name must be escaped in the path.
         65 => Some("http://worker-1:8083/connectors/with%2Fslash".to_owned()),
         _ => header("Location"),
     };

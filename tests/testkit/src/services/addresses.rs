@@ -1,4 +1,4 @@
-//! Where the servers are, read from the variables that `tests/services env` exports.
+//! The servers' addresses, read from the variables that `tests/services env` exports.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ pub struct SecureKafka {
     pub sasl: String,
     /// `host:port` of the listener that asks for a client certificate.
     pub tls: String,
-    /// Holds `ca.pem`, and `client.pem` and `client.p12` with the password `secret`.
+    /// The directory that contains `ca.pem`, and `client.pem` and `client.p12` with the password `secret`.
     pub keys: PathBuf,
 }
 
@@ -41,13 +41,13 @@ pub struct SecureKafka {
 pub struct Collector {
     /// For `OTEL_EXPORTER_OTLP_ENDPOINT`, with the protocol `grpc`.
     pub grpc: String,
-    /// The same with the protocol `http/protobuf`.
+    /// For `OTEL_EXPORTER_OTLP_ENDPOINT`, with the protocol `http/protobuf`.
     pub http: String,
-    /// The file with all that it got, one JSON object a line.
+    /// The file with everything that the collector has received, one JSON object per line.
     pub received: PathBuf,
 }
 
-/// Each of these panics when the test did not require that server: a mistake in the test.
+/// Each of these methods panics if the test did not require the server.
 impl Services {
     /// `host:port`, for `bootstrap.servers`.
     pub fn kafka_bootstrap(&self) -> &str {
@@ -62,7 +62,7 @@ impl Services {
         }
     }
 
-    /// The REST address of the Java Kafka Connect runtime, without a slash at its end.
+    /// The REST URL of the Java Kafka Connect runtime, without a trailing slash.
     pub fn connect_url(&self) -> &str {
         self.get("CONNECT_URL")
     }
@@ -76,7 +76,7 @@ impl Services {
         self.database("POSTGRES")
     }
 
-    /// Without a slash at its end.
+    /// The OpenSearch URL, without a trailing slash.
     pub fn opensearch_url(&self) -> &str {
         self.get("OPENSEARCH_URL")
     }
@@ -90,7 +90,7 @@ impl Services {
         }
     }
 
-    /// The base URL of Confluent's API, without a slash at its end.
+    /// The base URL of the registry's Confluent-compatible API, without a trailing slash.
     pub fn schema_registry_url(&self) -> &str {
         self.get("SCHEMA_REGISTRY_URL")
     }
@@ -103,7 +103,7 @@ impl Services {
         }
     }
 
-    /// Without a slash at its end.
+    /// The Prometheus URL, without a trailing slash.
     pub fn prometheus_url(&self) -> &str {
         self.get("PROMETHEUS_URL")
     }
@@ -113,7 +113,7 @@ impl Services {
         Path::new(self.get("PROMETHEUS_FOLDER"))
     }
 
-    /// Of MinIO, Azurite or fake-gcs-server.
+    /// The endpoint of MinIO, Azurite or fake-gcs-server.
     pub(crate) fn store_url(&self, service: Service) -> &str {
         self.get(variables(service)[0])
     }
@@ -182,7 +182,7 @@ pub(super) fn of_environment() -> BTreeMap<String, String> {
         .collect()
 }
 
-/// One `NAME=value` a line.
+/// Reads a file with one `NAME=value` per line.
 pub(super) fn of_file(file: &Path) -> Result<BTreeMap<String, String>, ServicesError> {
     let text = std::fs::read_to_string(file).map_err(|source| ServicesError::Addresses {
         file: file.to_owned(),

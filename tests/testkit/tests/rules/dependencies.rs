@@ -1,10 +1,10 @@
-//! Who may depend on whom: the rules D1 to D7 of the architecture, each with an example that breaks it.
+//! Enforces the architecture's dependency rules D1 to D7. Each rule has an example that violates it.
 
 use crate::workspace::{Package, Workspace};
 
 mod examples;
 
-/// Heavy crates and the only packages that may name them.
+/// Heavy crates, and the only packages that may depend on them.
 const OWNERS: [(&str, &[&str]); 5] = [
     ("rdkafka", &["towpath-kafka", "towpath-librdkafka"]),
     ("rdkafka-sys", &["towpath-kafka", "towpath-librdkafka"]),
@@ -14,7 +14,7 @@ const OWNERS: [(&str, &[&str]); 5] = [
     ("axum", &["towpath-server", "towpath-worker"]),
 ];
 
-/// What a connector author's crate must not bring along: a Kafka client, an HTTP stack, a runtime.
+/// Crates that `towpath-connect` must not pull into a connector's build: Kafka clients, HTTP stacks and async runtimes.
 const NOT_IN_CONNECT: [&str; 7] = [
     "rdkafka",
     "rdkafka-sys",
@@ -25,7 +25,7 @@ const NOT_IN_CONNECT: [&str; 7] = [
     "tokio",
 ];
 
-/// Takes a workspace, returns what is wrong with it.
+/// A rule returns its violations in a workspace.
 type Rule = fn(&Workspace) -> Vec<String>;
 
 /// D1: the planes meet in proto/; only cli/towpath and tests/ link both.
@@ -59,9 +59,9 @@ fn planes_are_apart(workspace: &Workspace) -> Vec<String> {
     broken
 }
 
-/// What a connector may know of this workspace: its own side of the plugin boundary, and the key stores that Java users have.
+/// The workspace crates that a connector may use: the plugin API, and support for Java key stores.
 const FOR_CONNECTORS: [&str; 2] = ["towpath-connect", "towpath-key-stores"];
-/// What a converter may know: the same, schema registries, and how JSON is read and written.
+/// The workspace crates that a converter may use: the same, plus the schema registry client and JSON support.
 const FOR_CONVERTERS: [&str; 4] = [
     "towpath-connect",
     "towpath-key-stores",
@@ -75,7 +75,7 @@ fn borrows_a_format(package: &Package, dependency: &str) -> bool {
     package.name == "towpath-object-storage" && ["towpath-avro", "towpath-builtins"].contains(&dependency)
 }
 
-/// D2: a connector or converter knows no runtime, no Kafka client and no other plugin.
+/// D2: a connector or converter does not depend on the runtime, a Kafka client or another plugin.
 fn plugins_know_connect_only(workspace: &Workspace) -> Vec<String> {
     let mut broken = Vec::new();
     for package in &workspace.packages {
@@ -108,7 +108,7 @@ fn connect_is_light(workspace: &Workspace) -> Vec<String> {
         .collect()
 }
 
-/// D4: one owner for each heavy crate, and command lines only in binaries.
+/// D4: each heavy crate has designated owners, and only binaries use clap.
 fn heavy_crates_have_owners(workspace: &Workspace) -> Vec<String> {
     let mut broken = Vec::new();
     for package in &workspace.packages {
@@ -128,7 +128,7 @@ fn heavy_crates_have_owners(workspace: &Workspace) -> Vec<String> {
     broken
 }
 
-/// D5: only the worker names connectors and converters, each behind a feature; they have no switches of their own.
+/// D5: only the worker depends on connectors and converters, each behind a feature. They have no features of their own.
 fn only_the_worker_lists_plugins(workspace: &Workspace) -> Vec<String> {
     let mut broken = Vec::new();
     for package in &workspace.packages {
@@ -155,7 +155,7 @@ fn only_the_worker_lists_plugins(workspace: &Workspace) -> Vec<String> {
     broken
 }
 
-/// D6: kcctl knows the public API only.
+/// D6: kcctl depends only on the public API.
 fn kcctl_knows_the_api_only(workspace: &Workspace) -> Vec<String> {
     let known = workspace
         .package("towpath-kcctl")
@@ -169,7 +169,7 @@ fn kcctl_knows_the_api_only(workspace: &Workspace) -> Vec<String> {
     inner.map(|name| format!("D6: kcctl depends on {name}")).collect()
 }
 
-/// D7: no crate has a name that says nothing. Modules and folders are looked at in sources.rs.
+/// D7: no crate has a meaningless name such as `util`. `sources.rs` checks modules and directories.
 fn crates_have_telling_names(workspace: &Workspace) -> Vec<String> {
     let says_nothing = |package: &&Package| {
         let name = package.name.strip_prefix("towpath-").unwrap_or(&package.name);

@@ -1,5 +1,5 @@
-//! The rules of this repository that a compiler cannot check: who may depend on whom, and how source files look.
-//! (`cfg(test)` tells the lints that these modules are tests, helpers included.)
+//! Repository rules that the compiler cannot check: allowed dependencies and source file conventions. (`cfg(test)`
+//! tells the lints that these modules are tests, including their helpers.)
 
 #[cfg(test)]
 mod dependencies;

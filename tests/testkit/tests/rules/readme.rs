@@ -1,4 +1,4 @@
-//! What the README promises of the workspace itself.
+//! Checks the README's claims about the workspace.
 
 use std::collections::BTreeSet;
 

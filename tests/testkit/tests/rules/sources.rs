@@ -1,4 +1,4 @@
-//! How source files look: their size, their first line, their names, and words that must not stay in them.
+//! Source file conventions: length, header comment, names, and forbidden markers.
 
 use std::fs;
 use std::path::Path;
@@ -8,10 +8,10 @@ use towpath_testkit::repository_root;
 pub(crate) const NAMES_THAT_SAY_NOTHING: [&str; 5] = ["common", "util", "utils", "core", "helpers"];
 
 const MOST_LINES: usize = 600;
-/// From here on a file is worth splitting; named only beside a file that is too long.
+/// Files above this length are worth splitting. They are reported only when some file exceeds the limit.
 const MANY_LINES: usize = 400;
 
-/// Kinds of files that are read; a file without a kind may be a script.
+/// The file extensions that are checked. A file without one may be a script.
 const KINDS: [&str; 6] = ["", "java", "proto", "rs", "sh", "toml"];
 
 /// Written in two parts, or this file would break its own rules.
@@ -19,12 +19,12 @@ const UNDONE: &str = concat!("TO", "DO");
 const SKIPPED_TEST: &str = concat!("#[ign", "ore");
 
 struct Source {
-    /// From the repository's root.
+    /// Relative to the repository's root.
     path: String,
     text: String,
 }
 
-/// Takes one file, returns what is wrong with it.
+/// A rule returns its violation in one file, if any.
 type Rule = fn(&Source) -> Option<String>;
 
 const RULES: [Rule; 5] = [
@@ -74,7 +74,7 @@ fn modules_say_something(source: &Source) -> Option<String> {
     source.is_rust().then(|| source.first_line_with(says_nothing))?
 }
 
-/// Work that is left needs an issue: `(#12)` behind the word.
+/// A to-do marker must be followed by an issue number, such as `(#12)`.
 fn nothing_is_left_undone(source: &Source) -> Option<String> {
     source.first_line_with(|line| {
         let Some((_, rest)) = line.split_once(UNDONE) else {
@@ -91,7 +91,7 @@ fn no_test_is_skipped(source: &Source) -> Option<String> {
         .then(|| source.first_line_with(|line| line.contains(SKIPPED_TEST)))?
 }
 
-/// A file that is too long is reported with those that are on the way there.
+/// If any file is too long, reports it along with the files that are approaching the limit.
 fn too_long(sources: &[Source]) -> Vec<String> {
     let longer_than = |limit| move |source: &&Source| source.is_rust() && source.line_count() > limit;
     if !sources.iter().any(|source| longer_than(MOST_LINES)(&source)) {
@@ -144,7 +144,7 @@ fn collect(folder: &Path, root: &Path, sources: &mut Vec<Source>) {
         if path.is_dir() {
             collect(&path, root, sources);
         } else if KINDS.contains(&kind) {
-            // What is not text (a folder of data that an earlier version wrote) is no source.
+            // Skip binary files, such as data written by an earlier version.
             let Ok(text) = String::from_utf8(fs::read(&path).unwrap()) else {
                 continue;
             };
@@ -176,7 +176,7 @@ fn the_source_files_keep_the_rules() {
     assert!(broken.is_empty(), "\n{}\n", broken.join("\n"));
 }
 
-/// For each rule, the smallest file that breaks it: a check that cannot fail checks nothing.
+/// For each rule, the smallest file that violates it, to prove that the check can fail.
 mod examples {
     use super::*;
 

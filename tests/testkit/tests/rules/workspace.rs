@@ -1,4 +1,4 @@
-//! The workspace as cargo describes it, cut down to what the rules ask about.
+//! The workspace according to `cargo metadata`, reduced to what the rules need.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -10,7 +10,8 @@ use towpath_testkit::repository_root;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Workspace {
     pub(crate) packages: Vec<Package>,
-    /// What each crate of the lock file links, by name: normal and build dependencies, the features of this workspace.
+    /// The normal and build dependencies of each crate in the lock file, by name, with this workspace's features
+    /// enabled.
     pub(crate) links: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -18,7 +19,7 @@ pub(crate) struct Workspace {
 pub(crate) struct Package {
     pub(crate) name: String,
     pub(crate) folder: String,
-    /// Normal and build dependencies as declared, optional ones included. Tests may link what they like.
+    /// Normal and build dependencies as declared, including optional ones. Dev-dependencies are not restricted.
     pub(crate) dependencies: BTreeSet<String>,
     pub(crate) optional: BTreeSet<String>,
     pub(crate) features: BTreeSet<String>,
@@ -33,7 +34,7 @@ impl Package {
             .is_some_and(|rest| rest.starts_with('/'))
     }
 
-    /// `connector` or `converter`, if it is one that a worker can do without.
+    /// `connector` or `converter`, if the package is an optional plugin of the worker.
     pub(crate) fn optional_plugin(&self) -> Option<&'static str> {
         let folders = [
             ("data-plane/connectors", "connector"),
@@ -49,7 +50,7 @@ impl Workspace {
         self.packages.iter().find(|package| package.name == name)
     }
 
-    /// What this crate links, directly or through others.
+    /// The direct and transitive dependencies of a crate.
     pub(crate) fn closure<'a>(&'a self, name: &'a str) -> BTreeSet<&'a str> {
         let mut reached = BTreeSet::new();
         let mut open = vec![name];
@@ -94,7 +95,7 @@ impl Workspace {
     }
 }
 
-/// `--locked`: a check does not change the lock file.
+/// Uses `--locked` so that the check never modifies the lock file.
 fn cargo_metadata() -> Vec<u8> {
     let arguments = [
         "metadata",

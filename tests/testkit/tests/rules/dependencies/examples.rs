@@ -1,4 +1,4 @@
-//! For each dependency rule, the smallest workspace that breaks it: a check that cannot fail checks nothing.
+//! For each dependency rule, the smallest workspace that violates it, to prove that the check can fail.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::*;
 /// A package of a made-up workspace: its name, its folder, what it depends on.
 type Example = (&'static str, &'static str, &'static [&'static str]);
 
-/// Keeps all rules; each test adds one package, or puts one in the place of another.
+/// A workspace that follows all rules. Each test adds or replaces one package.
 const GOOD: [Example; 13] = [
     ("towpath-types", "proto/types", &["serde"]),
     ("towpath-wire", "proto/wire", &["towpath-types", "tonic"]),
