@@ -17,7 +17,7 @@ const CLIENTS: u32 = 200;
 const REQUESTS_EACH: u32 = 50;
 /// The pause between a client's requests.
 const PAUSE: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PATHS: [&str; 3] = [
     "/connectors?expand=status",
     "/connectors/orders/status",
@@ -27,7 +27,7 @@ const HEAD: &str =
     "POST /connectors HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\nContent-Length:";
 const OVERSIZED_BYTES: u64 = 11 << 20;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 pub(crate) async fn run() -> Outcome<()> {
     let (services, folder) = (Services::private(&[Service::Kafka]).await?, tempfile::tempdir()?);
@@ -37,8 +37,8 @@ pub(crate) async fn run() -> Outcome<()> {
     });
     towpath.rest.create("orders", &source).await?;
     let watcher = TopicWatcher::new(services.kafka_bootstrap(), "orders");
-    let is_warm = || async { watcher.end_offset(PATIENCE).await.unwrap_or(0) > 1_000_000 };
-    wait_until("the broker to warm up", PATIENCE, is_warm).await?;
+    let is_warm = || async { watcher.end_offset(TIMEOUT).await.unwrap_or(0) > 1_000_000 };
+    wait_until("the broker to warm up", TIMEOUT, is_warm).await?;
 
     let quiet = tokio::time::sleep(PAUSE * REQUESTS_EACH);
     let (before, ()) = rate_during(quiet, &towpath, &watcher).await?;
@@ -76,11 +76,11 @@ async fn rate_during<T>(
     topic: &TopicWatcher,
 ) -> Outcome<(f64, T)> {
     let (records, cpu) = (
-        topic.end_offset(PATIENCE).await.ok_or("Kafka does not answer")?,
+        topic.end_offset(TIMEOUT).await.ok_or("Kafka does not answer")?,
         towpath.worker.usage()?.cpu,
     );
     let outcome = work.await;
-    let records = u32::try_from(topic.end_offset(PATIENCE).await.ok_or("Kafka does not answer")? - records)?;
+    let records = u32::try_from(topic.end_offset(TIMEOUT).await.ok_or("Kafka does not answer")? - records)?;
     Ok((
         f64::from(records) / (towpath.worker.usage()?.cpu - cpu).as_secs_f64(),
         outcome,
@@ -89,7 +89,7 @@ async fn rate_during<T>(
 
 /// Runs one client and returns the latencies of its valid requests. A fifth of its requests are malformed, two never
 /// finish, and one is too large.
-async fn client(base: String, number: u32) -> Result<Vec<Duration>, Failure> {
+async fn client(base: String, number: u32) -> Result<Vec<Duration>, BoxError> {
     let (http, mut paths) = (reqwest::Client::new(), PATHS.iter().cycle());
     let (mut times, mut stalled) = (Vec::new(), Vec::new());
     tokio::time::sleep(PAUSE * number / CLIENTS).await;
@@ -120,13 +120,13 @@ async fn client(base: String, number: u32) -> Result<Vec<Duration>, Failure> {
     Ok(times)
 }
 
-async fn send(base: &str, text: &str) -> Result<TcpStream, Failure> {
+async fn send(base: &str, text: &str) -> Result<TcpStream, BoxError> {
     let mut stream = TcpStream::connect(base.trim_start_matches("http://")).await?;
     stream.write_all(text.as_bytes()).await?;
     Ok(stream)
 }
 
-async fn expect(mut stream: TcpStream, status: &str) -> Result<(), Failure> {
+async fn expect(mut stream: TcpStream, status: &str) -> Result<(), BoxError> {
     let mut line = [0; "HTTP/1.1 200".len()];
     stream.read_exact(&mut line).await?;
     if line.ends_with(status.as_bytes()) {

@@ -24,7 +24,7 @@ use crate::rest::Rest;
 /// The interval at which each connector gets a number. This is a light load.
 const PACE: Duration = Duration::from_millis(10);
 /// How often the sinks' output files are polled.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The poll timeout of the consumer that reads the sources' topics.
 const READ_WAIT: Duration = Duration::from_millis(500);
 
@@ -194,7 +194,7 @@ impl Flow {
     }
 
     /// Waits until every stream has caught up with the present, and returns how many earlier numbers are missing.
-    pub(crate) async fn catch_up(&self, patience: Duration) -> Outcome<usize> {
+    pub(crate) async fn catch_up(&self, max_wait: Duration) -> Outcome<usize> {
         let counts: Vec<usize> = self
             .streams
             .iter()
@@ -213,7 +213,7 @@ impl Flow {
                 .iter()
                 .all(|stream| stream.passed_since(now).is_some())
         };
-        wait_until("numbers to pass through all connectors", patience, have_passed).await?;
+        wait_until("numbers to pass through all connectors", max_wait, have_passed).await?;
         Ok(lost())
     }
 }
@@ -282,7 +282,7 @@ async fn watch_files(sinks: Vec<Stream>) {
         .into_iter()
         .map(|stream| (stream, None, Vec::new()))
         .collect();
-    let mut looks = tokio::time::interval(LOOK);
+    let mut looks = tokio::time::interval(POLL_INTERVAL);
     loop {
         looks.tick().await;
         for (stream, file, rest) in &mut files {

@@ -15,7 +15,7 @@ pub(crate) struct CommandLine {
 }
 
 impl CommandLine {
-    pub(crate) fn of(url: &str) -> Outcome<Self> {
+    pub(crate) fn find(url: &str) -> Outcome<Self> {
         let port = url.rsplit(':').next().unwrap_or_default().trim_end_matches('/');
         for entry in std::fs::read_dir("/proc")? {
             let path = entry?.path();

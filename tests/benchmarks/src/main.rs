@@ -114,7 +114,7 @@ async fn main() -> ExitCode {
     match measured {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            report::complain(error.as_ref());
+            report::print_error(error.as_ref());
             ExitCode::FAILURE
         }
     }

@@ -126,7 +126,7 @@ pub(crate) fn note(text: &str) {
 }
 
 /// Prints an error with its causes.
-pub(crate) fn complain(error: &dyn std::error::Error) {
+pub(crate) fn print_error(error: &dyn std::error::Error) {
     let mut text = format!("error: {error}");
     let mut cause = error.source();
     while let Some(error) = cause {

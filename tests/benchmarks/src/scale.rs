@@ -22,10 +22,10 @@ const WORKERS: usize = 3;
 const TABLES: [&str; 3] = ["first", "second", "third"];
 /// The poll interval. Each poll finds one new row, which is a light load.
 const POLL: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// How long resource usage is measured under load.
 const WATCH: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of requests for the status of all connectors.
 const STATUSES: usize = 20;
 /// The number of times that a worker's metrics are scraped.
@@ -147,7 +147,7 @@ async fn loaded(connectors: usize, (kafka, folder): (&str, &Path), printer: &Pri
     let meter = Meter::start(&group)?;
     // The API shows the tasks on the killed worker until its lease expires.
     let elsewhere = || async { count_of(&rest, &worker_id(0)).await == Some(0) };
-    wait_until("the tasks of the killed worker to leave it", PATIENCE, elsewhere).await?;
+    wait_until("the tasks of the killed worker to leave it", TIMEOUT, elsewhere).await?;
     wait_running(&rest, tasks).await?;
     note(&format!("{moved} tasks moved"));
     printer.print(
@@ -305,7 +305,7 @@ async fn count_of(rest: &Rest, worker: &str) -> Option<usize> {
 }
 
 async fn wait_running(rest: &Rest, tasks: usize) -> Outcome<()> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let all = tasks_of(rest).await.unwrap_or_default();
         let running = all.iter().filter(|(_, state)| state == "RUNNING").count();
@@ -313,9 +313,9 @@ async fn wait_running(rest: &Rest, tasks: usize) -> Outcome<()> {
             return Ok(());
         }
         if Instant::now() > end {
-            return Err(format!("{running} of {tasks} tasks run after {PATIENCE:?}").into());
+            return Err(format!("{running} of {tasks} tasks run after {TIMEOUT:?}").into());
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

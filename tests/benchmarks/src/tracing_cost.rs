@@ -17,7 +17,7 @@ use crate::systems::Towpath;
 /// Warm-up records that start the tasks and are not counted.
 const FIRST_RECORDS: u32 = 20_000;
 const RECORDS: u32 = 1_000_000;
-const PATIENCE: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_secs(900);
 const RATIOS: [&str; 2] = ["0.001", "0.01"];
 
 /// The kind of records that are copied.
@@ -104,7 +104,7 @@ async fn copy(lines: &str, input: &Path, output: &Path) -> Outcome<()> {
     file.write_all(lines.as_bytes())?;
     let length = file.metadata()?.len();
     let is_copied = || async { fs::metadata(output).is_ok_and(|file| file.len() >= length) };
-    Ok(wait_until("the lines to be copied", PATIENCE, is_copied).await?)
+    Ok(wait_until("the lines to be copied", TIMEOUT, is_copied).await?)
 }
 
 fn tell_callgrind(order: &str, towpath: &Towpath) -> Outcome<()> {

@@ -28,11 +28,11 @@ const LINE_BYTES: usize = 100;
 /// The timeout for one run.
 const LIMIT: Duration = Duration::from_secs(600);
 /// How often progress is checked. This is fine enough for runs of one second.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The pause between database queries, each of which starts a client process.
 const QUERY_PAUSE: Duration = Duration::from_millis(400);
 /// How often the task is checked for failure. This is rare enough not to affect the measurement.
-const ASK: Duration = Duration::from_secs(10);
+const FAILURE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The servers and the input.
 pub(crate) struct Bench {
@@ -75,20 +75,20 @@ impl Bench {
         let services = Services::private(&needed).await?;
         let folder = tempfile::tempdir()?;
         if with_java && case == Case::JavaPlugins {
-            java_plugins::install(&services, &CommandLine::of(services.connect_url())?).await?;
+            java_plugins::install(&services, &CommandLine::find(services.connect_url())?).await?;
             services.restart(Service::Connect).await?;
         }
         if with_java && case == Case::JdbcSink {
-            let plugins = CommandLine::of(services.connect_url())?.plugin_path()?;
+            let plugins = CommandLine::find(services.connect_url())?.plugin_path()?;
             jdbc_sink::install(&services, &plugins).await?;
             services.restart(Service::Connect).await?;
         }
         if with_java && case == Case::Converters {
-            apicurio_converter::install(&CommandLine::of(services.connect_url())?)?;
+            apicurio_converter::install(&CommandLine::find(services.connect_url())?)?;
             services.restart(Service::Connect).await?;
         }
         let java = if with_java {
-            let pid = CommandLine::of(services.connect_url())?.pid;
+            let pid = CommandLine::find(services.connect_url())?.pid;
             Some((Rest::new(services.connect_url().to_owned()), pid))
         } else {
             None
@@ -201,7 +201,7 @@ impl Bench {
             .await?;
         let mut asked = began;
         while self.done(prepared, &watcher, &output).await < self.records {
-            if asked.elapsed() > ASK {
+            if asked.elapsed() > FAILURE_CHECK_INTERVAL {
                 asked = Instant::now();
                 if let Some(trace) = rest.failure(&name).await {
                     return Err(format!("the task of {name} has failed: {trace}").into());
@@ -210,7 +210,7 @@ impl Bench {
             if began.elapsed() > LIMIT {
                 return Err(format!("{name} did not end within {} s", LIMIT.as_secs()).into());
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let (after, seconds) = (usage(pid)?, began.elapsed().as_secs_f64());
         rest.delete(&name).await?;

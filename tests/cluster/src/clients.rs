@@ -28,7 +28,7 @@ const STEADY: u64 = 2;
 /// The pause between a client's requests.
 const PAUSE_MS: std::ops::Range<u64> = 100..700;
 /// The request timeout, after which the outcome counts as unknown.
-const PATIENCE: Duration = Duration::from_secs(12);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// The key whose value distinguishes one configuration from another.
 pub const VALUE: &str = "value";
 const TARGETS: [&str; 3] = ["RUNNING", "PAUSED", "STOPPED"];
@@ -52,7 +52,7 @@ pub enum Change {
 }
 
 /// The outcome of a request. `Err` is a response that no injected fault can explain.
-pub type Told = Result<Answer<String>, String>;
+pub type RequestResult = Result<Answer<String>, String>;
 
 /// REST and gRPC clients for the nodes of a run.
 #[derive(Debug, Clone)]
@@ -64,7 +64,7 @@ pub struct Api {
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Recorded {
     history: History<String>,
     wrong: Vec<String>,
 }
@@ -76,7 +76,7 @@ pub struct Users {
     api: Api,
     journal: Arc<Journal>,
     /// A std mutex: never held across an await.
-    told: Mutex<Kept>,
+    results: Mutex<Recorded>,
 }
 
 impl Users {
@@ -84,7 +84,7 @@ impl Users {
         Self {
             api,
             journal,
-            told: Mutex::default(),
+            results: Mutex::default(),
         }
     }
 
@@ -154,9 +154,9 @@ impl Users {
     }
 
     /// Returns the history, and the responses that no injected fault can explain.
-    pub fn told(&self) -> (History<String>, Vec<String>) {
-        let told = self.kept();
-        (told.history.clone(), told.wrong.clone())
+    pub fn results(&self) -> (History<String>, Vec<String>) {
+        let results = self.kept();
+        (results.history.clone(), results.wrong.clone())
     }
 
     async fn ask(&self, node: usize, by_rest: bool, request: Request) {
@@ -169,14 +169,14 @@ impl Users {
                 self.api.grpc[node].ask(&request, &self.api.template).await
             }
         };
-        let told = tokio::time::timeout(PATIENCE, asked)
+        let result = tokio::time::timeout(REQUEST_TIMEOUT, asked)
             .await
             .unwrap_or(Ok(Answer::Unknown));
         let face = if by_rest { "REST" } else { "gRPC" };
         self.journal
-            .note(&format!("node-{} by {face}: {request:?}: {told:?}", node + 1));
+            .note(&format!("node-{} by {face}: {request:?}: {result:?}", node + 1));
         let mut all = self.kept();
-        match told {
+        match result {
             Ok(answer) => {
                 let operation = Operation {
                     action: request.change.action(),
@@ -190,8 +190,8 @@ impl Users {
         }
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn kept(&self) -> MutexGuard<'_, Recorded> {
+        self.results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn now_us(&self) -> u64 {

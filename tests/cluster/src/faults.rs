@@ -14,7 +14,7 @@ use crate::program::ProgramError;
 use crate::shell::ShellError;
 
 /// How often to check whether a process has exited on its own.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A fault could not be injected or repaired.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +42,7 @@ pub async fn carry_out(
         let (cluster, journal) = (Arc::clone(cluster), Arc::clone(journal));
         faults.spawn(async move {
             sleep_until(begin + timed.at).await;
-            cluster.suffer(timed, &journal).await
+            cluster.inject(timed, &journal).await
         });
     }
     while let Some(joined) = faults.join_next().await {
@@ -58,8 +58,8 @@ pub type Ended = Arc<Mutex<Vec<String>>>;
 /// Restarts processes that exit on their own, as an init system would. Runs until it is dropped.
 pub async fn keep_alive(cluster: Arc<Cluster>, journal: Arc<Journal>, ended: Ended) {
     loop {
-        sleep(LOOK).await;
-        let found = match cluster.start_what_ended(&journal) {
+        sleep(POLL_INTERVAL).await;
+        let found = match cluster.restart_exited(&journal) {
             Ok(found) => found,
             Err(error) => vec![error.to_string()],
         };
@@ -68,13 +68,13 @@ pub async fn keep_alive(cluster: Arc<Cluster>, journal: Arc<Journal>, ended: End
 }
 
 impl Cluster {
-    async fn suffer(&self, timed: Timed, journal: &Journal) -> Result<(), FaultError> {
+    async fn inject(&self, timed: Timed, journal: &Journal) -> Result<(), FaultError> {
         let Timed { lasts, fault, .. } = timed;
         let begins = || journal.note(&format!("{fault}, for {:.1} s", lasts.as_secs_f64()));
         match fault {
             Fault::Kill(Place::Broker) | Fault::Stop(Place::Broker) | Fault::Freeze(Place::Broker) => {
                 begins();
-                self.suffer_broker(fault, lasts).await?;
+                self.inject_broker_fault(fault, lasts).await?;
             }
             Fault::Kill(place) | Fault::Stop(place) | Fault::Freeze(place) => {
                 let mut program = self.programs[&place].lock().await;
@@ -96,7 +96,7 @@ impl Cluster {
                 self.disks[&node].fill()?;
                 sleep(lasts).await;
                 self.disks[&node].free()?;
-                program.may_end();
+                program.allow_exit();
             }
             Fault::Jump { place, seconds } => {
                 begins();
@@ -109,14 +109,14 @@ impl Cluster {
             | Fault::Slow { .. }
             | Fault::Lossy { .. } => {
                 begins();
-                self.suffer_network(fault, lasts).await?;
+                self.inject_network_fault(fault, lasts).await?;
             }
         }
         journal.note(&format!("over: {fault}"));
         Ok(())
     }
 
-    async fn suffer_broker(&self, fault: Fault, lasts: Duration) -> Result<(), FaultError> {
+    async fn inject_broker_fault(&self, fault: Fault, lasts: Duration) -> Result<(), FaultError> {
         let broker = self.broker.lock().await;
         match fault {
             Fault::Kill(_) => broker.kill().await?,
@@ -131,7 +131,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn suffer_network(&self, fault: Fault, lasts: Duration) -> Result<(), FaultError> {
+    async fn inject_network_fault(&self, fault: Fault, lasts: Duration) -> Result<(), FaultError> {
         let network = &self.network;
         match fault {
             Fault::Slow { place, kbit } => {
@@ -158,19 +158,19 @@ impl Cluster {
     }
 
     /// Restarts the processes that have exited, and returns descriptions of the unexpected exits.
-    fn start_what_ended(&self, journal: &Journal) -> Result<Vec<String>, FaultError> {
+    fn restart_exited(&self, journal: &Journal) -> Result<Vec<String>, FaultError> {
         let mut ended = Vec::new();
         for program in self.programs.values() {
             // A locked program is currently affected by a fault.
             let Ok(mut program) = program.try_lock() else {
                 continue;
             };
-            let Some(by_itself) = program.has_ended()? else {
+            let Some(exit) = program.try_reap()? else {
                 continue;
             };
-            journal.note(&by_itself.how);
-            if !by_itself.was_expected {
-                ended.push(by_itself.how);
+            journal.note(&exit.how);
+            if !exit.was_expected {
+                ended.push(exit.how);
             }
             program.start_again()?;
         }

@@ -28,7 +28,7 @@ const RULES: &str = "table inet faults {
 
 /// A network impairment. A fault that ends late may overlap with the next fault of the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Wrong {
+enum Impairment {
     Cut { from: Place, to: Place },
     Lossy(Place),
     Slow(Place),
@@ -41,7 +41,7 @@ pub struct Network {
     subnet: u32,
     /// The number of active faults per impairment. Locked during each change, so that the counts match the actual
     /// rules.
-    wrong: Mutex<BTreeMap<Wrong, usize>>,
+    impairment: Mutex<BTreeMap<Impairment, usize>>,
 }
 
 impl Network {
@@ -53,7 +53,7 @@ impl Network {
         let network = Self {
             owner,
             subnet: free_subnet(owner).await?,
-            wrong: Mutex::default(),
+            impairment: Mutex::default(),
         };
         let bridge = network.bridge();
         shell::run("ip", &["link", "add", &bridge, "type", "bridge"]).await?;
@@ -111,22 +111,25 @@ impl Network {
     /// If a command fails. The same applies to the methods below.
     pub async fn cut(&self, from: Place, to: Place) -> Result<(), ShellError> {
         let element = format!("add element inet faults unheard {{ {} }}", self.address(from));
-        self.begin(Wrong::Cut { from, to }, self.rule(to, &element)).await
+        self.begin(Impairment::Cut { from, to }, self.rule(to, &element))
+            .await
     }
 
     pub async fn join(&self, from: Place, to: Place) -> Result<(), ShellError> {
         let element = format!("delete element inet faults unheard {{ {} }}", self.address(from));
-        self.end(Wrong::Cut { from, to }, self.rule(to, &element)).await
+        self.end(Impairment::Cut { from, to }, self.rule(to, &element))
+            .await
     }
 
     pub async fn lose(&self, place: Place, percent: u32) -> Result<(), ShellError> {
         let rule = format!("add rule inet faults loss numgen random mod 100 < {percent} drop");
-        self.begin(Wrong::Lossy(place), self.rule(place, &rule)).await
+        self.begin(Impairment::Lossy(place), self.rule(place, &rule))
+            .await
     }
 
     pub async fn lose_nothing(&self, place: Place) -> Result<(), ShellError> {
         self.end(
-            Wrong::Lossy(place),
+            Impairment::Lossy(place),
             self.rule(place, "flush chain inet faults loss"),
         )
         .await
@@ -135,22 +138,23 @@ impl Network {
     pub async fn slow(&self, place: Place, kbit: u32) -> Result<(), ShellError> {
         let rate = format!("{kbit}kbit");
         let bucket = ["tbf", "rate", &rate, "burst", "3000", "latency", "500ms"];
-        self.begin(Wrong::Slow(place), self.queue(place, "add", &bucket))
+        self.begin(Impairment::Slow(place), self.queue(place, "add", &bucket))
             .await
     }
 
     pub async fn full_speed(&self, place: Place) -> Result<(), ShellError> {
-        self.end(Wrong::Slow(place), self.queue(place, "del", &[])).await
+        self.end(Impairment::Slow(place), self.queue(place, "del", &[]))
+            .await
     }
 
     /// Applies an impairment, unless another fault has already applied it.
     async fn begin(
         &self,
-        wrong: Wrong,
+        impairment: Impairment,
         make: impl Future<Output = Result<(), ShellError>>,
     ) -> Result<(), ShellError> {
-        let mut all = self.wrong.lock().await;
-        let count = all.entry(wrong).or_default();
+        let mut all = self.impairment.lock().await;
+        let count = all.entry(impairment).or_default();
         *count += 1;
         if *count == 1 { make.await } else { Ok(()) }
     }
@@ -158,13 +162,13 @@ impl Network {
     /// Removes an impairment when the last fault that needs it ends.
     async fn end(
         &self,
-        wrong: Wrong,
-        mend: impl Future<Output = Result<(), ShellError>>,
+        impairment: Impairment,
+        repair: impl Future<Output = Result<(), ShellError>>,
     ) -> Result<(), ShellError> {
-        let mut all = self.wrong.lock().await;
-        let count = all.entry(wrong).or_default();
+        let mut all = self.impairment.lock().await;
+        let count = all.entry(impairment).or_default();
         *count = count.saturating_sub(1);
-        if *count == 0 { mend.await } else { Ok(()) }
+        if *count == 0 { repair.await } else { Ok(()) }
     }
 
     async fn queue(&self, place: Place, verb: &str, bucket: &[&str]) -> Result<(), ShellError> {

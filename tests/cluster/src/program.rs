@@ -56,7 +56,7 @@ pub struct Program {
 
 /// A process exit that the harness did not cause.
 #[derive(Debug)]
-pub struct EndedByItself {
+pub struct ProcessExit {
     pub how: String,
     pub was_expected: bool,
 }
@@ -151,7 +151,7 @@ impl Program {
 
     /// Allows the process to exit, possibly after a delay, provided that it logs the reason: a node whose disk is full
     /// drains and then stops. If it keeps running, it must behave correctly.
-    pub fn may_end(&mut self) {
+    pub fn allow_exit(&mut self) {
         self.may_end = true;
     }
 
@@ -159,7 +159,7 @@ impl Program {
     ///
     /// # Errors
     /// If the process does not exist.
-    pub fn has_ended(&mut self) -> Result<Option<EndedByItself>, ProgramError> {
+    pub fn try_reap(&mut self) -> Result<Option<ProcessExit>, ProgramError> {
         let Some(process) = &mut self.process else {
             return Ok(None);
         };
@@ -171,7 +171,7 @@ impl Program {
         self.watch.ended(self.spec.place);
         let errors: Vec<&str> = output.lines().filter(|line| line.contains(" ERROR ")).collect();
         let (place, last) = (self.spec.place, errors.last().unwrap_or(&"nothing of an error"));
-        Ok(Some(EndedByItself {
+        Ok(Some(ProcessExit {
             how: format!("{place} ended by itself ({status}) and said: {last}"),
             was_expected: self.may_end && errors.iter().any(|error| error.contains(STORE_STOPPED)),
         }))

@@ -24,7 +24,7 @@ use crate::watch::Watch;
 use crate::work::Work;
 
 /// How often the logs are read, which is the precision with which unit start and end times are known.
-const LOOK: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The run could not be executed. Violations that a run finds are in its report instead.
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +109,7 @@ pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, RunError> {
 }
 
 async fn keep_looking(watch: Arc<Watch>) {
-    let mut pace = tokio::time::interval(LOOK);
+    let mut pace = tokio::time::interval(POLL_INTERVAL);
     loop {
         pace.tick().await;
         watch.look();
@@ -221,7 +221,7 @@ impl Run<'_> {
             let wrong = delivered::check(Delivery::AtLeastOnce, partitions, written, &lines);
             found.extend(wrong.into_iter().map(|wrong| format!("in {sink}: {wrong}")));
         }
-        let (history, wrong) = self.users.told();
+        let (history, wrong) = self.users.results();
         self.report.requests = history.values().map(Vec::len).sum();
         found.extend(wrong);
         if let Err(error) = linearizable::check(&history) {

@@ -30,7 +30,7 @@ pub async fn wait(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
         for node in &api.grpc {
             let connectors = node.list().await.map_err(|status| status.to_string())?;
             watch.look();
-            is_settled(&connectors, &watch.running())?;
+            check_settled(&connectors, &watch.running())?;
         }
         Ok::<(), String>(())
     };
@@ -88,7 +88,7 @@ fn members(groups: &str) -> String {
     with_members.collect::<Vec<_>>().join("; ")
 }
 
-fn is_settled(connectors: &[v1::ListedConnector], running: &Units) -> Result<(), String> {
+fn check_settled(connectors: &[v1::ListedConnector], running: &Units) -> Result<(), String> {
     let mut wanted = Units::new();
     // Units that may or may not be running: the instance of a stopped connector, and paused units, which may not log
     // their start until they are resumed.
@@ -206,18 +206,18 @@ mod tests {
     fn what_runs_is_what_is_wanted() {
         let running = [v1::UnitState::Running];
         let connector = [listed(v1::TargetState::Running, v1::UnitState::Running, &running)];
-        assert_eq!(is_settled(&connector, &on(&[("a", 0), ("a-0", 0)])), Ok(()));
+        assert_eq!(check_settled(&connector, &on(&[("a", 0), ("a-0", 0)])), Ok(()));
         assert!(
-            is_settled(&connector, &on(&[("a", 0)])).is_err(),
+            check_settled(&connector, &on(&[("a", 0)])).is_err(),
             "the task does not run"
         );
         let twice = on(&[("a", 0), ("a-0", 0), ("a-0", 1)]);
         assert!(
-            is_settled(&connector, &twice).is_err(),
+            check_settled(&connector, &twice).is_err(),
             "the task runs elsewhere too"
         );
         assert!(
-            is_settled(&[], &on(&[("a-0", 0)])).is_err(),
+            check_settled(&[], &on(&[("a-0", 0)])).is_err(),
             "a deleted task runs"
         );
     }
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn a_state_that_is_not_wanted_is_told() {
         let failed = listed(v1::TargetState::Running, v1::UnitState::Failed, &[]);
-        let told = is_settled(&[failed], &Units::new()).unwrap_err();
+        let told = check_settled(&[failed], &Units::new()).unwrap_err();
         assert!(
             told.starts_with("a is UNIT_STATE_FAILED on worker-1:8083"),
             "{told}"
@@ -236,26 +236,26 @@ mod tests {
     fn a_stopped_connector_has_no_task() {
         let stopped =
             |tasks: &[v1::UnitState]| listed(v1::TargetState::Stopped, v1::UnitState::Stopped, tasks);
-        assert_eq!(is_settled(&[stopped(&[])], &on(&[("a", 0)])), Ok(()));
-        assert_eq!(is_settled(&[stopped(&[])], &Units::new()), Ok(()));
-        assert!(is_settled(&[stopped(&[])], &on(&[("a-0", 0)])).is_err());
-        assert!(is_settled(&[stopped(&[v1::UnitState::Running])], &Units::new()).is_err());
+        assert_eq!(check_settled(&[stopped(&[])], &on(&[("a", 0)])), Ok(()));
+        assert_eq!(check_settled(&[stopped(&[])], &Units::new()), Ok(()));
+        assert!(check_settled(&[stopped(&[])], &on(&[("a-0", 0)])).is_err());
+        assert!(check_settled(&[stopped(&[v1::UnitState::Running])], &Units::new()).is_err());
     }
 
     #[test]
     fn only_a_paused_connector_may_have_no_task_and_an_instance() {
         let paused = listed(v1::TargetState::Paused, v1::UnitState::Paused, &[]);
-        assert_eq!(is_settled(&[paused], &on(&[("a", 0)])), Ok(()));
+        assert_eq!(check_settled(&[paused], &on(&[("a", 0)])), Ok(()));
         // The connector moved while paused, so it has never run on its current worker.
         let moved = listed(
             v1::TargetState::Paused,
             v1::UnitState::Paused,
             &[v1::UnitState::Paused],
         );
-        assert_eq!(is_settled(std::slice::from_ref(&moved), &Units::new()), Ok(()));
-        assert!(is_settled(&[moved], &on(&[("a-0", 0), ("a-0", 1)])).is_err());
+        assert_eq!(check_settled(std::slice::from_ref(&moved), &Units::new()), Ok(()));
+        assert!(check_settled(&[moved], &on(&[("a-0", 0), ("a-0", 1)])).is_err());
         let running = listed(v1::TargetState::Running, v1::UnitState::Running, &[]);
-        assert!(is_settled(&[running], &on(&[("a", 0)])).is_err());
+        assert!(check_settled(&[running], &on(&[("a", 0)])).is_err());
     }
 
     #[test]

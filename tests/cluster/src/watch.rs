@@ -32,7 +32,7 @@ pub struct Frozen {
 
 /// An event parsed from a log line.
 #[derive(Debug, PartialEq, Eq)]
-enum Said<'a> {
+enum LogEvent<'a> {
     Began {
         unit: &'a str,
         epoch: &'a str,
@@ -152,14 +152,14 @@ impl Seen {
             return;
         };
         for line in tail.new_lines() {
-            self.hear(place, &line, now);
+            self.handle_line(place, &line, now);
         }
     }
 
-    fn hear(&mut self, place: Place, line: &str, now: Duration) {
-        match Said::in_line(line) {
+    fn handle_line(&mut self, place: Place, line: &str, now: Duration) {
+        match LogEvent::in_line(line) {
             // A task that restarts itself logs its start again.
-            Some(Said::Began { unit, epoch }) if self.open(place, unit, epoch).is_none() => {
+            Some(LogEvent::Began { unit, epoch }) if self.open(place, unit, epoch).is_none() => {
                 self.runs.push(UnitRun {
                     unit: unit.to_owned(),
                     epoch: epoch.to_owned(),
@@ -168,13 +168,13 @@ impl Seen {
                     to: None,
                 });
             }
-            Some(Said::Began { .. }) => {}
-            Some(Said::Ended { unit, epoch }) => {
+            Some(LogEvent::Began { .. }) => {}
+            Some(LogEvent::Ended { unit, epoch }) => {
                 if let Some(run) = self.open(place, unit, epoch) {
                     run.to = Some(now);
                 }
             }
-            Some(Said::Panicked) => self.panics.push(format!("{place}: {line}")),
+            Some(LogEvent::Panicked) => self.panics.push(format!("{place}: {line}")),
             None => {}
         }
     }
@@ -206,7 +206,7 @@ impl Tail {
     }
 }
 
-impl<'a> Said<'a> {
+impl<'a> LogEvent<'a> {
     fn in_line(line: &'a str) -> Option<Self> {
         if line.contains("panicked") {
             return Some(Self::Panicked);

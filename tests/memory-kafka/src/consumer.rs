@@ -48,7 +48,7 @@ impl MemoryConsumer {
         }
     }
 
-    fn check_place(&self) -> Result<(), ClientError> {
+    fn check_not_fenced(&self) -> Result<(), ClientError> {
         if self.shared.lock().fenced_members > self.came_after {
             return Err(ClientError::Fenced("another member has the place".to_owned()));
         }
@@ -118,7 +118,7 @@ impl GroupConsumer for MemoryConsumer {
             let changed = shared.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            self.check_place()?;
+            self.check_not_fenced()?;
             if let Some(event) = self.look(batch) {
                 return Ok(event);
             }

@@ -53,7 +53,7 @@ pub(crate) async fn compare(
             ..case.clone()
         });
         for outcome in &mut outcomes {
-            schemas.put_in_place_of_ids(outcome).await?;
+            schemas.inline_schemas(outcome).await?;
         }
         note(case, &outcomes, &mut mismatches);
     }
@@ -103,7 +103,7 @@ impl<'r> Schemas<'r> {
         }
     }
 
-    async fn put_in_place_of_ids(&mut self, outcome: &mut CaseOutcome) -> Outcome<()> {
+    async fn inline_schemas(&mut self, outcome: &mut CaseOutcome) -> Outcome<()> {
         for record in &mut outcome.written {
             let bytes = match &record["value"] {
                 Json::String(text) => text.clone().into_bytes(),

@@ -64,7 +64,7 @@ const RECORDS: &[Wanted<OfRecords>] = &[
     },
     Wanted {
         row: "A record that Kafka Connect's code stumbles over is refused with a message that says what is wrong",
-        applies: |found| found.towpath != "none" && STUMBLES.iter().any(|words| found.java.contains(words)),
+        applies: |found| found.towpath != "none" && JVM_ERRORS.iter().any(|words| found.java.contains(words)),
     },
     Wanted {
         row: "Floating-point numbers are written with as few digits as they need",
@@ -73,7 +73,7 @@ const RECORDS: &[Wanted<OfRecords>] = &[
     Wanted {
         row: "Of a record with several faults another one may be named",
         applies: |found| {
-            let is_of_a_field = |text: &str| FAULTS.iter().any(|words| text.contains(words));
+            let is_of_a_field = |text: &str| FIELD_ERRORS.iter().any(|words| text.contains(words));
             is_of_a_field(&found.java) && is_of_a_field(&found.towpath)
         },
     },
@@ -95,7 +95,7 @@ const RECORDS: &[Wanted<OfRecords>] = &[
 ];
 
 /// Fragments of the errors that transforms report for a field that they cannot change.
-const FAULTS: [&str; 6] = [
+const FIELD_ERRORS: [&str; 6] = [
     "Cannot mask value of type",
     " (class java.lang.String) to ",
     "was out of range for requested data type",
@@ -105,7 +105,7 @@ const FAULTS: [&str; 6] = [
 ];
 
 /// Fragments of the JVM's messages for unhandled null values and bad casts.
-const STUMBLES: [&str; 3] = [
+const JVM_ERRORS: [&str; 3] = [
     "Cannot invoke \"",
     " cannot be cast to class ",
     "Cannot read the array length",

@@ -46,7 +46,7 @@ pub(crate) fn cases(seed: u64, records: usize) -> Vec<Case> {
 pub(crate) fn structured(seed: u64, records: usize, config: &BTreeMap<String, String>) -> Vec<Case> {
     let mut rng = StdRng::seed_from_u64(seed);
     let make = |number| {
-        let schema = schemas::of_names(&mut rng);
+        let schema = schemas::for_avro(&mut rng);
         let record = |_| {
             let value = values::not_null(&mut rng, &schema);
             json!({ "topic": "orders", "valueSchema": schema, "value": value, "timestamp": TIMESTAMPS.start })
@@ -147,7 +147,7 @@ fn source_record(rng: &mut StdRng, [key, value]: &[Shape; 2]) -> Json {
     let mut headers = Vec::new();
     while rng.random_bool(0.4) {
         let schema = schemas::plain(rng);
-        let value = values::of(rng, &schema);
+        let value = values::generate(rng, &schema);
         headers.push(json!([pick(rng, &HEADER_NAMES), schema, value]));
     }
     let timestamp = rng.random_bool(0.7).then(|| rng.random_range(TIMESTAMPS));
@@ -169,7 +169,7 @@ fn sink_record(
             return texts::bytes(rng, &value);
         }
         let has_schemas = !config.contains_key(&format!("{role}.converter.schemas.enable"));
-        json_bytes::of(rng, (&schema, &value), has_schemas)
+        json_bytes::generate(rng, (&schema, &value), has_schemas)
     };
     let (key, value) = (
         bytes(key, key_is_json, "key"),

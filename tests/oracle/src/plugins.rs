@@ -89,7 +89,7 @@ async fn lists(systems: &Systems) -> Outcome<Summary> {
     };
     if java != towpath {
         summary.take(vec![Difference {
-            request: Request::of("GET", LIST, None),
+            request: Request::new("GET", LIST, None),
             what: format!(
                 "Kafka Connect:\n{}\n Towpath:\n{}",
                 java.join("\n"),
@@ -108,13 +108,13 @@ fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
     let classes: BTreeSet<&str> = validations.iter().map(|case| case.plugin.as_str()).collect();
     let keys = classes
         .iter()
-        .map(|class| Request::of("GET", &format!("/connector-plugins/{class}/config"), None));
+        .map(|class| Request::new("GET", &format!("/connector-plugins/{class}/config"), None));
     let of_mongodb = validations
         .iter()
         .filter(|case| case.plugin.starts_with("com.mongodb."));
     let creations =
-        of_mongodb.map(|case| Request::of("PUT", "/connectors/checked/config", Some(json!(case.config))));
-    let others = keys.chain(creations).map(Script::of);
+        of_mongodb.map(|case| Request::new("PUT", "/connectors/checked/config", Some(json!(case.config))));
+    let others = keys.chain(creations).map(Script::from_request);
     Ok(validations
         .iter()
         .map(Validation::to_script)

@@ -13,7 +13,7 @@ use crate::differences::wanted_answer;
 use crate::systems::{Answer, Request, Side, Systems};
 
 /// How long a change may take to become visible.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the two systems' responses to a read may differ, since one system may be slower.
 const CATCH_UP: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -40,7 +40,7 @@ pub(crate) struct Step {
 }
 
 impl Script {
-    pub(crate) fn of(request: Request) -> Self {
+    pub(crate) fn from_request(request: Request) -> Self {
         Self {
             note: String::new(),
             steps: vec![Step { request, until: None }],
@@ -60,7 +60,7 @@ pub(crate) async fn run(systems: &Systems, script: &Script) -> Outcome<Vec<Diffe
     let mut differences = Vec::new();
     for step in &script.steps {
         let compared = compare(systems, step).await?;
-        let is_over = compared.never_came;
+        let is_over = compared.timed_out;
         if let Some(what) = compared.difference {
             let request = step.request.clone();
             differences.push(Difference { request, what });
@@ -76,7 +76,7 @@ pub(crate) async fn run(systems: &Systems, script: &Script) -> Outcome<Vec<Diffe
 struct Compared {
     difference: Option<String>,
     /// Whether the step timed out waiting for its `until` text.
-    never_came: bool,
+    timed_out: bool,
 }
 
 async fn compare(systems: &Systems, step: &Step) -> Outcome<Compared> {
@@ -94,11 +94,11 @@ async fn compare(systems: &Systems, step: &Step) -> Outcome<Compared> {
             !(is_there(&java) && is_there(&towpath)),
         );
         let found = found.filter(|_| wanted_answer(&java, &towpath).is_none());
-        let patience = if is_early { PATIENCE } else { CATCH_UP };
-        if !is_early && (found.is_none() || !is_read) || begun.elapsed() > patience {
+        let max_wait = if is_early { TIMEOUT } else { CATCH_UP };
+        if !is_early && (found.is_none() || !is_read) || begun.elapsed() > max_wait {
             return Ok(Compared {
                 difference: found.or_else(|| is_early.then(|| format!("neither came to {:?}", step.until))),
-                never_came: is_early,
+                timed_out: is_early,
             });
         }
         sleep(PAUSE).await;
@@ -112,7 +112,7 @@ async fn ask(systems: &Systems, side: Side, request: &Request) -> Outcome<Answer
         body: request
             .body
             .as_ref()
-            .map(|body| in_words_of(side, folder, body))
+            .map(|body| expand_placeholders(side, folder, body))
             .transpose()?,
         headers: request.headers.clone(),
     };
@@ -134,7 +134,7 @@ fn named(side: Side) -> String {
     format!("oracle-{}", side.letter())
 }
 
-fn in_words_of(side: Side, folder: &Path, body: &Json) -> Outcome<Json> {
+fn expand_placeholders(side: Side, folder: &Path, body: &Json) -> Outcome<Json> {
     let folder = folder.display().to_string();
     let text = body
         .to_string()

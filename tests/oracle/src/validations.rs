@@ -39,7 +39,7 @@ impl Validation {
     pub(crate) fn to_script(&self) -> Script {
         let path = format!("/connector-plugins/{}/config/validate", self.plugin);
         let config = self.config.clone().into_iter().collect();
-        Script::of(Request::of("PUT", &path, Some(Json::Object(config))))
+        Script::from_request(Request::new("PUT", &path, Some(Json::Object(config))))
     }
 }
 

@@ -138,8 +138,8 @@ impl World {
     }
 
     /// Repairs all faults and stops injecting new ones.
-    pub(crate) fn mend(&mut self) {
-        self.is_mended = true;
+    pub(crate) fn heal(&mut self) {
+        self.is_healed = true;
         self.note(|_| "everything is mended".to_owned());
         lock(&self.group).writes_may_fail = false;
         for node in 0..NODES {

@@ -147,14 +147,14 @@ impl Group {
         &newest.expect("there are three").state
     }
 
-    pub(crate) fn takes_itself_for_leader(&self, node: usize) -> bool {
+    pub(crate) fn believes_it_leads(&self, node: usize) -> bool {
         self.nodes[node].is_up && self.nodes[node].role == Role::Leader
     }
 
     /// Whether a majority has acknowledged the node recently enough that no other node can be the leader yet.
-    pub(crate) fn leads_surely(&self, node: usize) -> bool {
+    pub(crate) fn has_leader_lease(&self, node: usize) -> bool {
         let counts = self.leader == Some(node) || self.agenda.now() <= self.lost_at + STALE_LEADER_MS;
-        self.takes_itself_for_leader(node) && counts
+        self.believes_it_leads(node) && counts
     }
 
     /// Deposes the leader and schedules an election.

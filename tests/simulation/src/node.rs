@@ -28,9 +28,9 @@ const LEADER_METADATA: &str = "towpath-leader";
 
 /// The workers whose processes are alive. Each has one port, equal to its index.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Living(Arc<Mutex<BTreeSet<u16>>>);
+pub(crate) struct LiveProcesses(Arc<Mutex<BTreeSet<u16>>>);
 
-impl Living {
+impl LiveProcesses {
     pub(crate) fn note(&self, worker: usize, is_alive: bool) {
         let port = port_of(worker);
         let mut living = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -43,7 +43,7 @@ impl Living {
 }
 
 #[async_trait]
-impl WorkerPorts for Living {
+impl WorkerPorts for LiveProcesses {
     async fn answers(&self, at: WorkerPort, _worker: &str) -> bool {
         !self.is_closed(at).await
     }
@@ -78,7 +78,7 @@ impl Node {
     pub(crate) fn start(
         group: &SharedGroup,
         number: usize,
-        (agenda, living): (&Arc<Agenda>, &Living),
+        (agenda, living): (&Arc<Agenda>, &LiveProcesses),
         tasks: &mut JoinSet<()>,
     ) -> Self {
         let store = Arc::new(NodeStore::new(group, number));

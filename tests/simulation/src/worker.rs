@@ -72,7 +72,7 @@ pub(crate) struct Worker {
 
 impl Worker {
     /// Sets the timer to `at`. Returns `false` if it is already set to fire by then.
-    pub(crate) fn sets_alarm(&mut self, at: Millis, now: Millis) -> bool {
+    pub(crate) fn set_alarm(&mut self, at: Millis, now: Millis) -> bool {
         let is_set = self.alarm.is_some_and(|alarm| alarm > now && alarm <= at);
         if !is_set {
             self.alarm = Some(at);
@@ -95,9 +95,9 @@ pub(crate) struct Process {
     /// The lease of a new session that has not yet received its first assignment.
     early_lease: Option<Millis>,
     pub(crate) lease_is_lost: bool,
-    is_told: bool,
+    has_assignment: bool,
     /// Whether anything has changed since the worker last confirmed its releases.
-    looks_anew: bool,
+    must_confirm_releases: bool,
     next_flush: Millis,
     next_record: Millis,
     is_leaving: bool,
@@ -115,15 +115,15 @@ impl Process {
         Self {
             clock,
             policy,
-            session: Session::away(node, now),
+            session: Session::disconnected_at(node, now),
             outbox: Outbox::default(),
             wanted: Wanted::default(),
             runs: BTreeMap::new(),
             lease_until: None,
             early_lease: None,
             lease_is_lost: false,
-            is_told: false,
-            looks_anew: false,
+            has_assignment: false,
+            must_confirm_releases: false,
             next_flush: now,
             next_record: now,
             is_leaving: false,
@@ -141,7 +141,7 @@ impl Process {
 
     /// Whether the worker lacks a current assignment, and so may still be running units that it no longer owns.
     pub(crate) fn is_uninformed(&self) -> bool {
-        self.lease_is_lost || self.lease_until.is_none() || !self.is_told
+        self.lease_is_lost || self.lease_until.is_none() || !self.has_assignment
     }
 
     /// Whether the worker's units are guaranteed not to have been reassigned. A departing worker gives up its lease
@@ -180,7 +180,7 @@ impl Process {
         !self.runs.is_empty()
     }
 
-    pub(crate) fn departure_is_noted(&mut self) {
+    pub(crate) fn note_departure(&mut self) {
         self.departure_is_noted = true;
     }
 
@@ -196,26 +196,26 @@ impl Process {
         if self.lease_until.is_some_and(|until| until <= now) {
             self.lease_is_lost = true;
         }
-        self.make_equal(now);
+        self.reconcile(now);
         self.progress(now);
         // Units that have just stopped make way for their new runs.
-        self.make_equal(now);
+        self.reconcile(now);
     }
 
     /// The lease takes effect only with the session's first assignment, so that a stale assignment cannot start
     /// anything.
     fn set_lease(&mut self, until: Millis) {
-        if self.is_told {
+        if self.has_assignment {
             self.lease_until = Some(until);
             self.lease_is_lost = false;
-            self.looks_anew = true;
+            self.must_confirm_releases = true;
         } else {
             self.early_lease = Some(until);
         }
     }
 
-    fn is_told(&mut self) {
-        self.is_told = true;
+    fn mark_assignment_received(&mut self) {
+        self.has_assignment = true;
         if let Some(until) = self.early_lease.take() {
             self.set_lease(until);
         }

@@ -22,7 +22,7 @@ use crate::group::{Group, NODES, SharedGroup, Written, hash_of, lock};
 use crate::invariants::{
     Acknowledged, Check, Drains, Replay, StaleRuns, converged, leases_hold, moves_are_few, one_runner,
 };
-use crate::node::{Living, Node};
+use crate::node::{LiveProcesses, Node};
 use crate::users::{self, CLASSES, Users};
 use crate::worker::{LeaseLost, Worker};
 use crate::{Summary, Violation};
@@ -46,14 +46,14 @@ pub(crate) struct World {
     pub(crate) group: SharedGroup,
     nodes: Vec<Option<Node>>,
     pub(crate) workers: Vec<Worker>,
-    living: Living,
+    living: LiveProcesses,
     pub(crate) links: BTreeMap<LinkId, Link>,
     last_link: LinkId,
     users: Users,
     /// Workers waiting for their departure to be acknowledged, by request number.
     departures: BTreeMap<u64, (usize, u64)>,
     tasks: JoinSet<()>,
-    pub(crate) is_mended: bool,
+    pub(crate) is_healed: bool,
     stale_runs: StaleRuns,
     drains: Drains,
     acknowledged: Acknowledged,
@@ -71,7 +71,7 @@ impl World {
         let agenda = Arc::new(Agenda::new());
         let group = Arc::new(std::sync::Mutex::new(Group::new(&agenda, seed)));
         let mut tasks = JoinSet::new();
-        let living = Living::default();
+        let living = LiveProcesses::default();
         let nodes = (0..NODES)
             .map(|node| Some(Node::start(&group, node, (&agenda, &living), &mut tasks)))
             .collect();
@@ -104,7 +104,7 @@ impl World {
             links: BTreeMap::new(),
             last_link: 0,
             tasks,
-            is_mended: false,
+            is_healed: false,
             stale_runs: StaleRuns::default(),
             drains: Drains::default(),
             acknowledged: Acknowledged::default(),
@@ -124,7 +124,7 @@ impl World {
         self.plan_user();
         let end = self.rng.random_range(FAULTY_MS);
         self.until(end).await?;
-        self.mend();
+        self.heal();
         let converged_after_ms = self.converge(end).await?;
         self.check_history().await?;
         let group = lock(&self.group);
@@ -207,12 +207,12 @@ impl World {
                 }
                 None => Err("nobody leads".to_owned()),
             };
-            let patience = CONVERGENCE_MS + most_to_drain * DRAINED_UNIT_MS;
+            let time_limit = CONVERGENCE_MS + most_to_drain * DRAINED_UNIT_MS;
             match seen {
                 Ok(()) => return Ok(self.now() - begin),
-                Err(what) if self.now() > begin + patience => {
+                Err(what) if self.now() > begin + time_limit => {
                     return Err(self.violation(format!(
-                        "not as it should be {patience} ms after the last fault: {what}"
+                        "not as it should be {time_limit} ms after the last fault: {what}"
                     )));
                 }
                 Err(_) => {}
@@ -279,7 +279,7 @@ impl World {
                 let now = self.now();
                 self.users.read(number, found, is_answer, now);
             }
-            Event::Fault if self.is_mended => {}
+            Event::Fault if self.is_healed => {}
             Event::Fault => self.fault(),
         }
         self.fingerprint = hash_of(&(self.fingerprint, format!("{actor:?}"), self.now()));

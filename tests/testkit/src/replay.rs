@@ -20,7 +20,7 @@ use self::compare::Normalizer;
 use self::wanted::Expected;
 
 /// How long a response that depends on an earlier change may take to match.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The delay between retries of such a request.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The folder that the recorded requests name.
@@ -188,7 +188,7 @@ impl Replay {
         if line.request.contains("restart?") {
             self.settle(line).await;
         }
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
             let outcome = match self.send(line).await {
                 Ok(got) => self.compare(line.n, &expected, &got),
@@ -207,7 +207,7 @@ impl Replay {
         let path = line.request.split(' ').nth(1).unwrap_or_default();
         let status = path.split("/restart").next().unwrap_or_default();
         let url = format!("{}{status}/status", self.base_url);
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         while tokio::time::Instant::now() < deadline {
             let text = match self.client.get(&url).send().await {
                 Ok(response) => response.text().await.unwrap_or_default(),

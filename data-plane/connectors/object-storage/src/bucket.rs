@@ -21,12 +21,12 @@ use towpath_connect::{ConfigKey, ConnectorError, hosts};
 use tracing::warn;
 
 use crate::keys::{Flavour, number, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 use crate::stamp::{self, Stamp};
 use transport::{RequestError, Transport};
 
 /// After this time the runtime takes over retrying, and shows the reason in the task's status.
-const QUIET_RETRIES: Duration = Duration::from_secs(5);
+const CLIENT_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOUD_DOMAINS: [&str; 4] = [
     ".amazonaws.com",
     ".amazonaws.com.cn",
@@ -137,7 +137,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
 }
 
 impl Bucket {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let [bucket, endpoint, part_size, retries, backoff] = key_names(values.flavour);
         let bucket = label(values, bucket)?;
         let endpoint = values
@@ -145,7 +145,7 @@ impl Bucket {
             .map(|text| server(endpoint, text))
             .transpose()?;
         let init_backoff =
-            Duration::from_millis(values.long(backoff).max(1).unsigned_abs()).min(QUIET_RETRIES);
+            Duration::from_millis(values.long(backoff).max(1).unsigned_abs()).min(CLIENT_RETRY_TIMEOUT);
         let connection = Connection {
             bucket,
             transport: Transport::read(values, endpoint.as_ref())?,
@@ -153,11 +153,11 @@ impl Bucket {
             retry: RetryConfig {
                 backoff: BackoffConfig {
                     init_backoff,
-                    max_backoff: QUIET_RETRIES,
+                    max_backoff: CLIENT_RETRY_TIMEOUT,
                     base: 2.0,
                 },
                 max_retries: values.count(retries),
-                retry_timeout: QUIET_RETRIES,
+                retry_timeout: CLIENT_RETRY_TIMEOUT,
             },
         };
         let (class, store) = match values.flavour {
@@ -166,7 +166,10 @@ impl Bucket {
             Flavour::Azure => ("AzureBlobStorage", azure::store(values, connection)?),
         };
         if !["", class].contains(&values.class("storage.class")) {
-            return Err(Problem::unknown_class("storage.class", &format!("`{class}`")));
+            return Err(SettingError::unknown_class(
+                "storage.class",
+                &format!("`{class}`"),
+            ));
         }
         Ok(Self {
             name: bucket.to_owned(),
@@ -261,40 +264,40 @@ pub(crate) fn unused_keys(values: &Values<'_>) -> Vec<String> {
 }
 
 /// Reads a name that becomes part of a URL, rejecting characters that could change the URL's target.
-fn label<'a>(values: &'a Values<'_>, key: &str) -> Result<&'a str, Problem> {
+fn label<'a>(values: &'a Values<'_>, key: &str) -> Result<&'a str, SettingError> {
     Some(values.text(key))
         .filter(|name| name.starts_with(char::is_alphanumeric) && name.len() <= 255)
         .filter(|name| {
             name.chars()
                 .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
         })
-        .ok_or_else(|| Problem::new(key, "must be a name of letters, digits, `-`, `.` and `_`"))
+        .ok_or_else(|| SettingError::new(key, "must be a name of letters, digits, `-`, `.` and `_`"))
 }
 
-fn server(key: &str, text: &str) -> Result<Url, Problem> {
+fn server(key: &str, text: &str) -> Result<Url, SettingError> {
     let scheme = if text.contains("://") { "" } else { "https://" };
     Url::parse(&format!("{scheme}{text}"))
         .ok()
         .filter(|url| matches!(url.scheme(), "http" | "https") && !text.contains(['@', '?', '#']))
         .filter(|url| url.as_str().parse::<http::Uri>().is_ok())
-        .ok_or_else(|| Problem::new(key, "must be an http or https URL without a login or query"))
+        .ok_or_else(|| SettingError::new(key, "must be an http or https URL without a login or query"))
 }
 
 /// Returns the store's URL, without a final slash, if the worker lets connectors reach it.
-fn allowed(values: &Values<'_>, url: &str) -> Result<String, Problem> {
+fn allowed(values: &Values<'_>, url: &str) -> Result<String, SettingError> {
     let [bucket, endpoint, ..] = key_names(values.flavour);
     let key = values.optional(endpoint).map_or(bucket, |_| endpoint);
     check_host(key, &server(key, url)?)?;
     Ok(url.trim_end_matches('/').to_owned())
 }
 
-fn check_host(key: &str, url: &Url) -> Result<(), Problem> {
-    hosts::check(url.host_str(), url.port_or_known_default()).map_err(|error| Problem::new(key, error))
+fn check_host(key: &str, url: &Url) -> Result<(), SettingError> {
+    hosts::check(url.host_str(), url.port_or_known_default()).map_err(|error| SettingError::new(key, error))
 }
 
 /// Google and Azure tokens are bearer tokens, so the worker's own credentials are only ever sent to the cloud provider.
-fn needs_own_credentials(key: &str) -> Problem {
-    Problem::new(
+fn needs_own_credentials(key: &str) -> SettingError {
+    SettingError::new(
         key,
         "must be set with `store.url`, or a proxy and a trust store: the worker's own credentials go only to the cloud",
     )

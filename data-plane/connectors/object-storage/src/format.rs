@@ -22,7 +22,7 @@ use towpath_connect::{
 
 use crate::keys::{Flavour, choice, flag, text};
 use crate::projection;
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 use encoder::Encoder;
 use envelope::Envelope;
 
@@ -102,7 +102,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
 }
 
 impl Encoders {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         if values.flavour == Flavour::Aiven {
             return Ok(Self {
                 tombstones: Tombstones::Write,
@@ -128,7 +128,7 @@ impl Encoders {
         };
         let tombstones = match values.word("behavior.on.null.values").as_str() {
             "write" if parts.keys.is_none() => {
-                return Err(Problem::new(
+                return Err(SettingError::new(
                     "store.kafka.keys",
                     "must be `true` when `behavior.on.null.values` is `write`",
                 ));

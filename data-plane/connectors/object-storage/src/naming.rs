@@ -14,7 +14,7 @@ use object_store::path::Path;
 use towpath_connect::{ConfigKey, ConnectRecord, ConnectorError, Result, Schema, SinkRecord, Type, Value};
 
 use crate::keys::Flavour;
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 use partitioner::Partitioner;
 use template::Template;
 
@@ -46,7 +46,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
 }
 
 impl Naming {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let scheme = if values.flavour == Flavour::Aiven {
             Scheme::Aiven(Template::read(values)?)
         } else {
@@ -120,10 +120,10 @@ impl Name {
 const NOT_IN_NAMES: &str = "must not have control characters, `//`, or `.` or `..` as a directory";
 
 /// Checks text from the configuration that becomes part of every name.
-pub(crate) fn usable(key: &str, text: &str) -> Result<String, Problem> {
+pub(crate) fn usable(key: &str, text: &str) -> Result<String, SettingError> {
     Path::parse(text)
         .map(|_| text.to_owned())
-        .map_err(|_| Problem::new(key, NOT_IN_NAMES))
+        .map_err(|_| SettingError::new(key, NOT_IN_NAMES))
 }
 
 /// Keeps text from a record within one directory name. Hive, Spark and DuckDB undo this escaping.

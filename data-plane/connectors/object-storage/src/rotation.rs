@@ -8,7 +8,7 @@ use towpath_connect::data::logical::MILLIS_PER_DAY;
 use crate::batch::{Batch, Existing};
 use crate::keys::{Flavour, flag, number};
 use crate::naming::{Name, Timestamps};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 use crate::zone::Zone;
 
 pub(crate) struct Rotation {
@@ -80,7 +80,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
 }
 
 impl Rotation {
-    pub(crate) fn read(values: &Values<'_>, timestamps: Option<&Timestamps>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>, timestamps: Option<&Timestamps>) -> Result<Self, SettingError> {
         let limit = |key| {
             Some(values.count(key))
                 .filter(|limit| *limit > 0)

@@ -29,12 +29,12 @@ pub(crate) struct Values<'a> {
 
 /// An invalid setting. The message never includes the value, which may be a secret.
 #[derive(Debug)]
-pub(crate) struct Problem {
+pub(crate) struct SettingError {
     pub(crate) key: String,
     pub(crate) message: String,
 }
 
-impl Problem {
+impl SettingError {
     /// The message is the key's name followed by `rest`.
     pub(crate) fn new(key: &str, rest: impl std::fmt::Display) -> Self {
         Self {
@@ -67,14 +67,14 @@ impl Settings {
         })
     }
 
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Vec<Problem>> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Vec<SettingError>> {
         let refused = values
             .flavour
             .refused()
             .iter()
             .filter(|(key, _)| values.optional(key).is_some());
-        let mut problems: Vec<Problem> = refused
-            .map(|(key, advice)| Problem::new(key, format!("is not supported: {advice}")))
+        let mut problems: Vec<SettingError> = refused
+            .map(|(key, advice)| SettingError::new(key, format!("is not supported: {advice}")))
             .collect();
         let naming = Naming::read(values);
         let rotation = Rotation::read(values, naming.as_ref().ok().and_then(Naming::timestamps));

@@ -25,7 +25,7 @@ const UPLOAD_DELAY: Duration = Duration::from_millis(1);
 /// repeated after a crash.
 const COMMIT_PAUSE: Duration = Duration::from_secs(1);
 /// A call starts no new upload after this time, so that the runtime can commit, rebalance and stop between calls.
-const TURN: Duration = Duration::from_secs(1);
+const UPLOAD_TIME_SLICE: Duration = Duration::from_secs(1);
 /// A commit may be the task's last, so it continues a partly stored batch for this long. Rebalances wait meanwhile.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a replayed batch waits for the rest of the records of its stored copy, which may have been deleted from the
@@ -112,7 +112,7 @@ impl SinkTask for StorageSinkTask {
         task.take_waiting().await?;
         let now = zone::now();
         task.close_batches(|batch| batch.deadline.is_some_and(|deadline| deadline <= now));
-        task.upload(TURN).await?;
+        task.upload(UPLOAD_TIME_SLICE).await?;
         task.spill().await?;
         task.apply_backpressure();
         task.take(records).await?;
@@ -304,11 +304,15 @@ impl Running {
         }
         // Without clock-based rotation, the next task simply overwrites the objects of a partly stored batch.
         let depends_on_clock = self.settings.rotation.depends_on_clock();
-        self.upload(if depends_on_clock { FINISH_TIMEOUT } else { TURN })
-            .await
+        self.upload(if depends_on_clock {
+            FINISH_TIMEOUT
+        } else {
+            UPLOAD_TIME_SLICE
+        })
+        .await
     }
 
-    /// Uploads closed batches. Starts no new batch after [`TURN`], and stops a partly stored one after
+    /// Uploads closed batches. Starts no new batch after [`UPLOAD_TIME_SLICE`], and stops a partly stored one after
     /// `finish_timeout`.
     async fn upload(&mut self, finish_timeout: Duration) -> Result<()> {
         let Settings { bucket, rotation, .. } = &self.settings;
@@ -319,7 +323,7 @@ impl Running {
                 < if batch.is_partly_stored() {
                     finish_timeout
                 } else {
-                    TURN
+                    UPLOAD_TIME_SLICE
                 }
         {
             let uploaded = batch.upload_next(bucket).await;
@@ -344,7 +348,7 @@ impl Running {
             self.open.clear();
             self.closed.clear();
         }
-        while !self.closed.is_empty() && self.upload(TURN).await.is_ok() {}
+        while !self.closed.is_empty() && self.upload(UPLOAD_TIME_SLICE).await.is_ok() {}
     }
 
     fn first_unstored(&self) -> TopicPartitionOffsets {

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use chrono::{DateTime, FixedOffset, NaiveDateTime, Offset, TimeZone, Utc};
 use chrono_tz::Tz;
 
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Zone {
@@ -16,9 +16,9 @@ pub(crate) enum Zone {
 impl Zone {
     pub(crate) const UTC: Self = Self::Named(Tz::UTC);
 
-    pub(crate) fn read(values: &Values<'_>, key: &str) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>, key: &str) -> Result<Self, SettingError> {
         Self::parse(values.text(key)).ok_or_else(|| {
-            Problem::new(
+            SettingError::new(
                 key,
                 "must be set to a zone such as `UTC`, `Europe/Paris` or `+02:00`",
             )

@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use towpath_wire::v1;
-use towpath_wire::v1::control_message::Message as Heard;
-use towpath_wire::v1::worker_message::Message as Said;
+use towpath_wire::v1::control_message::Message as Inbound;
+use towpath_wire::v1::worker_message::Message as Outbound;
 use towpath_wire::v1::worker_sessions_client::WorkerSessionsClient;
 
 use crate::Outcome;
@@ -24,7 +24,7 @@ const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 const MAX_UNSENT: usize = 1_024;
 
 pub(crate) struct Worker {
-    says: mpsc::Sender<v1::WorkerMessage>,
+    sender: mpsc::Sender<v1::WorkerMessage>,
     committed: mpsc::Receiver<v1::OffsetCommitted>,
     running: Arc<Running>,
     commits: u64,
@@ -46,8 +46,10 @@ impl Worker {
         let Ok(client) = WorkerSessionsClient::connect(endpoint.to_owned()).await else {
             return Ok(None);
         };
-        let (says, outbound) = mpsc::channel(MAX_UNSENT);
-        says.send(message(Said::Register(registration(number)))).await?;
+        let (sender, outbound) = mpsc::channel(MAX_UNSENT);
+        sender
+            .send(message(Outbound::Register(registration(number))))
+            .await?;
         let mut client = client.max_decoding_message_size(MAX_MESSAGE_BYTES);
         let Ok(response) = client.open(ReceiverStream::new(outbound)).await else {
             return Ok(None);
@@ -56,17 +58,17 @@ impl Worker {
         let Ok(Some(first)) = inbound.message().await else {
             return Ok(None);
         };
-        let Some(Heard::Registered(registered)) = first.message else {
+        let Some(Inbound::Registered(registered)) = first.message else {
             return Err(format!("a registration was answered with {first:?}").into());
         };
         let interval = Duration::from_millis(registered.heartbeat_interval_ms.into());
         let running = Arc::new(Running::default());
         let (answers, committed) = mpsc::channel(MAX_UNSENT);
         let mut tasks = JoinSet::new();
-        tasks.spawn(beat(says.clone(), interval));
-        tasks.spawn(follow(inbound, says.clone(), Arc::clone(&running), answers));
+        tasks.spawn(send_heartbeats(sender.clone(), interval));
+        tasks.spawn(follow(inbound, sender.clone(), Arc::clone(&running), answers));
         Ok(Some(Self {
-            says,
+            sender,
             committed,
             running,
             commits: 0,
@@ -101,7 +103,7 @@ impl Worker {
             request_id: self.commits,
             units: units.collect(),
         };
-        self.says.send(message(Said::OffsetCommit(commit))).await?;
+        self.sender.send(message(Outbound::OffsetCommit(commit))).await?;
         let answer = self.committed.recv().await.ok_or("the session has ended")?;
         match answer.error {
             None if answer.refused.is_empty() => Ok(()),
@@ -130,25 +132,27 @@ impl Running {
     }
 
     /// Stores the new assignment and returns the units that are new, restarted or have a different target state.
-    fn take_up(&self, wanted: Vec<v1::DesiredUnit>) -> Vec<v1::DesiredUnit> {
+    fn update(&self, wanted: Vec<v1::DesiredUnit>) -> Vec<v1::DesiredUnit> {
         let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = std::mem::take(&mut *running);
-        let mut news = Vec::new();
+        let mut changed = Vec::new();
         for desired in wanted {
             let unit = desired.unit.clone().unwrap_or_default();
             let key = (unit.connector, unit.task);
             let now = (desired.epoch, desired.target_state);
             if before.get(&key) != Some(&now) {
-                news.push(desired);
+                changed.push(desired);
             }
             running.insert(key, now);
         }
-        news
+        changed
     }
 }
 
-fn message(said: Said) -> v1::WorkerMessage {
-    v1::WorkerMessage { message: Some(said) }
+fn message(outgoing: Outbound) -> v1::WorkerMessage {
+    v1::WorkerMessage {
+        message: Some(outgoing),
+    }
 }
 
 fn registration(number: usize) -> v1::Register {
@@ -168,13 +172,17 @@ fn registration(number: usize) -> v1::Register {
     }
 }
 
-async fn beat(says: mpsc::Sender<v1::WorkerMessage>, interval: Duration) {
+async fn send_heartbeats(sender: mpsc::Sender<v1::WorkerMessage>, interval: Duration) {
     for sequence in 0.. {
         let heartbeat = v1::Heartbeat {
             sequence,
             ..v1::Heartbeat::default()
         };
-        if says.send(message(Said::Heartbeat(heartbeat))).await.is_err() {
+        if sender
+            .send(message(Outbound::Heartbeat(heartbeat)))
+            .await
+            .is_err()
+        {
             return;
         }
         tokio::time::sleep(interval).await;
@@ -183,31 +191,31 @@ async fn beat(says: mpsc::Sender<v1::WorkerMessage>, interval: Duration) {
 
 async fn follow(
     mut inbound: Streaming<v1::ControlMessage>,
-    says: mpsc::Sender<v1::WorkerMessage>,
+    sender: mpsc::Sender<v1::WorkerMessage>,
     running: Arc<Running>,
     answers: mpsc::Sender<v1::OffsetCommitted>,
 ) {
-    while let Ok(Some(heard)) = inbound.message().await {
-        let said = match heard.message {
-            Some(Heard::Assignment(assignment)) => obey(assignment, &running),
-            Some(Heard::Request(request)) => vec![answer(&request)],
-            Some(Heard::OffsetCommitted(answer)) => {
+    while let Ok(Some(incoming)) = inbound.message().await {
+        let outgoing = match incoming.message {
+            Some(Inbound::Assignment(assignment)) => apply_assignment(assignment, &running),
+            Some(Inbound::Request(request)) => vec![answer(&request)],
+            Some(Inbound::OffsetCommitted(answer)) => {
                 if answers.send(answer).await.is_err() {
                     return;
                 }
                 continue;
             }
             Some(
-                Heard::Registered(_)
-                | Heard::Confirm(_)
-                | Heard::HeartbeatAck(_)
-                | Heard::OffsetsFound(_)
-                | Heard::AssignmentChange(_),
+                Inbound::Registered(_)
+                | Inbound::Confirm(_)
+                | Inbound::HeartbeatAck(_)
+                | Inbound::OffsetsFound(_)
+                | Inbound::AssignmentChange(_),
             )
             | None => continue,
         };
-        for said in said {
-            if says.send(message(said)).await.is_err() {
+        for outgoing in outgoing {
+            if sender.send(message(outgoing)).await.is_err() {
                 return;
             }
         }
@@ -215,24 +223,24 @@ async fn follow(
 }
 
 /// Builds the replies to an assignment: new units start immediately, and released units end immediately.
-fn obey(assignment: v1::Assignment, running: &Running) -> Vec<Said> {
-    let news = running.take_up(assignment.units);
+fn apply_assignment(assignment: v1::Assignment, running: &Running) -> Vec<Outbound> {
+    let changed = running.update(assignment.units);
     let ended = assignment.releases.into_iter().map(|release| v1::UnitReport {
         unit: release.unit,
         epoch: release.epoch,
         ended: true,
         ..v1::UnitReport::default()
     });
-    let reports: Vec<v1::UnitReport> = ended.chain(news.iter().map(report)).collect();
-    let mut said = Vec::new();
+    let reports: Vec<v1::UnitReport> = ended.chain(changed.iter().map(report)).collect();
+    let mut outgoing = Vec::new();
     if !reports.is_empty() {
-        said.push(Said::UnitReports(v1::UnitReports { reports }));
+        outgoing.push(Outbound::UnitReports(v1::UnitReports { reports }));
     }
-    let instances = news.iter().filter(|desired| {
+    let instances = changed.iter().filter(|desired| {
         desired.task_config.is_none() && desired.target_state() == v1::TargetState::Running
     });
-    said.extend(instances.map(|desired| Said::TaskConfigs(task_configs(desired))));
-    said
+    outgoing.extend(instances.map(|desired| Outbound::TaskConfigs(task_configs(desired))));
+    outgoing
 }
 
 fn report(desired: &v1::DesiredUnit) -> v1::UnitReport {
@@ -266,7 +274,7 @@ fn task_configs(desired: &v1::DesiredUnit) -> v1::TaskConfigs {
 }
 
 /// Answers a validation request. Every configuration is reported as valid.
-fn answer(request: &v1::WorkerRequest) -> Said {
+fn answer(request: &v1::WorkerRequest) -> Outbound {
     let valid = v1::ValidationAnswer {
         config_infos_json: format!(r#"{{"name":"{CLASS}","error_count":0,"groups":[],"configs":[]}}"#),
         error_count: 0,
@@ -276,7 +284,7 @@ fn answer(request: &v1::WorkerRequest) -> Said {
         implementation: "native".into(),
         warnings: Vec::new(),
     };
-    Said::Answer(v1::WorkerAnswer {
+    Outbound::Answer(v1::WorkerAnswer {
         request_id: request.request_id,
         answer: Some(v1::worker_answer::Answer::Validated(valid)),
     })

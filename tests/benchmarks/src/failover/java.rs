@@ -15,7 +15,7 @@ use crate::rest::Rest;
 const COUNT: usize = 2;
 const READY: Duration = Duration::from_secs(120);
 /// Covers a session timeout plus `scheduled.rebalance.max.delay.ms`, which defaults to five minutes.
-const PATIENCE: Duration = Duration::from_secs(420);
+const TIMEOUT: Duration = Duration::from_secs(420);
 
 struct Worker {
     port: u16,
@@ -39,7 +39,7 @@ impl Java {
         folder: &Path,
         (system, delay): (&'static str, Option<Duration>),
     ) -> Outcome<Self> {
-        let command_line = CommandLine::of(services.connect_url())?;
+        let command_line = CommandLine::find(services.connect_url())?;
         let settings = std::fs::read_to_string(command_line.properties())?;
         services.stop(Service::Connect).await?;
         let mut java = Self {
@@ -97,8 +97,8 @@ impl Workers for Java {
         self.workers[(worker + 1) % COUNT].rest.clone()
     }
 
-    fn patience(&self) -> Duration {
-        PATIENCE
+    fn max_wait(&self) -> Duration {
+        TIMEOUT
     }
 
     fn kill(&mut self, worker: usize) -> Outcome<()> {

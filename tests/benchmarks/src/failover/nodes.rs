@@ -17,9 +17,9 @@ use crate::rest::Rest;
 
 /// The connector that the API writes modify. It is stopped, so the writes start no tasks.
 const PROBE: &str = "probe";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to keep observing records and sending requests after a kill. The election and its effects are over by then.
-const AFTERMATH: Duration = Duration::from_secs(5);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(5);
 /// The delay before a client retries a rejected request.
 const RETRY: Duration = Duration::from_millis(10);
 /// The number of clients that send a steady stream of requests, and the pause between each client's requests.
@@ -36,7 +36,7 @@ pub(super) async fn kill_leader(
 ) -> Outcome<String> {
     let group = &mut towpath.group;
     put_probe(&group.nodes[0].rest).await?;
-    flow.catch_up(PATIENCE).await?;
+    flow.catch_up(TIMEOUT).await?;
     let starts = group.logged(TASK_STARTED, PROBE)?;
     let repeated = || flow.streams.iter().map(flow::Stream::repeated).sum::<usize>();
     let before = repeated();
@@ -56,11 +56,11 @@ pub(super) async fn kill_leader(
     group.kill_node(leader)?;
     let (written, attempts) = first_write(&rests, trial).await?;
     let written = written - killed;
-    let is_over = || async { killed.elapsed() > AFTERMATH };
-    wait_until("the aftermath to be over", PATIENCE, is_over).await?;
+    let is_over = || async { killed.elapsed() > OBSERVATION_PERIOD };
+    wait_until("the aftermath to be over", TIMEOUT, is_over).await?;
     let gap = flow.streams.iter().map(|stream| stream.longest_gap(killed)).max();
     let gap = gap.unwrap_or_default();
-    let lost = flow.catch_up(PATIENCE).await?;
+    let lost = flow.catch_up(TIMEOUT).await?;
     let restarts = group.logged(TASK_STARTED, PROBE)?.abs_diff(starts);
     figures.add("leader-kill", "towpath", written);
     figures.count(("leader-kill", "towpath"), "tasks restarted", restarts);
@@ -91,7 +91,7 @@ async fn put_probe(rest: &Rest) -> Outcome<()> {
         let shown = rest.get(&format!("/connectors/{PROBE}/status")).await;
         shown.is_some_and(|shown| shown["connector"]["state"] == "STOPPED")
     };
-    wait_until("the connector for writes to be stopped", PATIENCE, is_stopped).await?;
+    wait_until("the connector for writes to be stopped", TIMEOUT, is_stopped).await?;
     Ok(())
 }
 
@@ -109,7 +109,7 @@ fn config(number: usize) -> Value {
 
 /// Tries the nodes in turn until one accepts a write. Returns the time of success and the number of attempts.
 async fn first_write(rests: &[Rest], trial: usize) -> Outcome<(Instant, usize)> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let mut seen = String::new();
     for (attempt, rest) in (1..).zip(rests.iter().cycle()) {
         if Instant::now() > end {
@@ -122,7 +122,7 @@ async fn first_write(rests: &[Rest], trial: usize) -> Outcome<(Instant, usize)> 
         }
         tokio::time::sleep(RETRY).await;
     }
-    Err(format!("no write succeeded within {PATIENCE:?}; last answer {seen}").into())
+    Err(format!("no write succeeded within {TIMEOUT:?}; last answer {seen}").into())
 }
 
 /// Statistics of the steady stream of requests.
@@ -159,12 +159,12 @@ pub(super) async fn kill_follower(
         ));
     }
     let is_flowing = || async { stream.requests.load(Ordering::Relaxed) > 10 * CLIENTS };
-    wait_until("requests to be answered", PATIENCE, is_flowing).await?;
+    wait_until("requests to be answered", TIMEOUT, is_flowing).await?;
 
     let killed = Instant::now();
     group.kill_node(victim)?;
-    let is_over = || async { killed.elapsed() > AFTERMATH };
-    wait_until("the aftermath to be over", PATIENCE, is_over).await?;
+    let is_over = || async { killed.elapsed() > OBSERVATION_PERIOD };
+    wait_until("the aftermath to be over", TIMEOUT, is_over).await?;
     clients.shutdown().await;
     let micros = u64::try_from(stream.longest.load(Ordering::Relaxed))?;
     let longest = Duration::from_micros(micros);

@@ -10,9 +10,9 @@ use crate::flow::{Flow, Kind, Stream};
 use crate::rest::Rest;
 
 /// How often the API is polled.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the placement must stay unchanged to count as settled. Tasks move one after another.
-const CALM: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// The worker of each RUNNING task, by connector name. Each connector has one task.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -68,20 +68,20 @@ impl Placement {
 }
 
 /// Waits until every task is running and the placement has stopped changing.
-pub(super) async fn settled(rest: &Rest, flow: &Flow, patience: Duration) -> Outcome<Placement> {
+pub(super) async fn settled(rest: &Rest, flow: &Flow, max_wait: Duration) -> Outcome<Placement> {
     let mut last = (Placement::default(), Instant::now());
-    let end = Instant::now() + patience;
+    let end = Instant::now() + max_wait;
     while Instant::now() < end {
         let now = Placement::look(rest).await.unwrap_or_default();
         if now != last.0 {
             last = (now, Instant::now());
         }
-        if last.0.has_all(flow) && last.1.elapsed() >= CALM {
+        if last.0.has_all(flow) && last.1.elapsed() >= SETTLE_TIME {
             return Ok(last.0);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(format!("the tasks did not settle within {patience:?}: {:?}", last.0).into())
+    Err(format!("the tasks did not settle within {max_wait:?}: {:?}", last.0).into())
 }
 
 /// Waits until each stream has delivered a number written after `since`. Returns how long the slowest source and the
@@ -89,7 +89,7 @@ pub(super) async fn settled(rest: &Rest, flow: &Flow, patience: Duration) -> Out
 pub(super) async fn resumed(
     streams: &[Stream],
     since: Instant,
-    patience: Duration,
+    max_wait: Duration,
 ) -> Outcome<(Option<Duration>, Option<Duration>)> {
     let have_passed = || async {
         let waiting = streams
@@ -102,7 +102,7 @@ pub(super) async fn resumed(
             Err(waiting.join(", "))
         }
     };
-    wait_until("records to pass elsewhere", patience, have_passed).await?;
+    wait_until("records to pass elsewhere", max_wait, have_passed).await?;
     let last = |kind| {
         let of_kind = streams.iter().filter(|stream| stream.kind == kind);
         let passed = of_kind.filter_map(|stream| stream.passed_since(since));

@@ -10,7 +10,7 @@ use crate::rest::Rest;
 
 const COUNT: usize = 3;
 /// Twenty lease periods. Anything slower is treated as a failure.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Towpath {
     pub(super) group: Group,
@@ -36,8 +36,8 @@ impl Workers for Towpath {
         self.group.nodes[worker].rest.clone()
     }
 
-    fn patience(&self) -> Duration {
-        PATIENCE
+    fn max_wait(&self) -> Duration {
+        TIMEOUT
     }
 
     fn kill(&mut self, worker: usize) -> Outcome<()> {

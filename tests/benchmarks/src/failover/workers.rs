@@ -9,7 +9,7 @@ use crate::flow::{Flow, Kind, Stream};
 use crate::rest::Rest;
 
 /// How often the API is polled for the placement of a killed worker's tasks.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Each trial delays its kill by this much more than the previous one, to vary the time since the last heartbeat.
 const SHIFT: Duration = Duration::from_millis(370);
 
@@ -21,7 +21,7 @@ pub(super) trait Workers {
     /// A REST endpoint that stays available while `worker` is down.
     fn rest_without(&self, worker: usize) -> Rest;
     /// The longest that a worker's tasks may be unavailable, plus a margin.
-    fn patience(&self) -> Duration;
+    fn max_wait(&self) -> Duration;
     /// Sends SIGKILL.
     fn kill(&mut self, worker: usize) -> Outcome<()>;
     /// Sends SIGTERM and waits for the worker to exit.
@@ -36,19 +36,19 @@ pub(super) async fn kill(
     flow: &Flow,
     (trial, figures): (usize, &mut Figures),
 ) -> Outcome<String> {
-    let (system, patience, ids) = (cluster.system(), cluster.patience(), cluster.ids());
-    let placement = settled(&cluster.rest_without(0), flow, patience).await?;
+    let (system, max_wait, ids) = (cluster.system(), cluster.max_wait(), cluster.ids());
+    let placement = settled(&cluster.rest_without(0), flow, max_wait).await?;
     let victim = placement.victim(trial, (&ids, flow))?;
     let rest = cluster.rest_without(victim);
     let streams = placement.streams_of(&ids[victim], flow);
-    flow.catch_up(patience).await?;
+    flow.catch_up(max_wait).await?;
     tokio::time::sleep(SHIFT * u32::try_from(trial % 3)?).await;
 
     let killed = Instant::now();
     cluster.kill(victim)?;
     let watched = shown_until(&rest, &ids[victim], killed);
-    let (resumed, shown) = tokio::join!(resumed(&streams, killed, patience), async {
-        tokio::time::timeout(patience, watched).await.unwrap_or(patience)
+    let (resumed, shown) = tokio::join!(resumed(&streams, killed, max_wait), async {
+        tokio::time::timeout(max_wait, watched).await.unwrap_or(max_wait)
     });
     let (source, sink) = resumed?;
     for (case, time) in [
@@ -61,8 +61,8 @@ pub(super) async fn kill(
     figures.add("worker-kill-shown-running", system, shown);
 
     cluster.start(victim).await?;
-    settled(&rest, flow, patience).await?;
-    let lost = flow.catch_up(patience).await?;
+    settled(&rest, flow, max_wait).await?;
+    let lost = flow.catch_up(max_wait).await?;
     figures.count(("worker-kill", system), "lost", lost);
     Ok(format!(
         "{} of {} tasks, sources {source:.1?}, sinks {sink:.1?}, shown as running for {shown:.1?}, lost {lost}",
@@ -80,7 +80,7 @@ async fn shown_until(rest: &Rest, worker: &str, killed: Instant) -> Duration {
             Some(_still) => last = killed.elapsed(),
             None => {}
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -90,18 +90,18 @@ pub(super) async fn stop(
     flow: &Flow,
     (trial, figures): (usize, &mut Figures),
 ) -> Outcome<String> {
-    let (system, patience, ids) = (cluster.system(), cluster.patience(), cluster.ids());
-    let placement = settled(&cluster.rest_without(0), flow, patience).await?;
+    let (system, max_wait, ids) = (cluster.system(), cluster.max_wait(), cluster.ids());
+    let placement = settled(&cluster.rest_without(0), flow, max_wait).await?;
     let victim = placement.victim(trial, (&ids, flow))?;
     let streams = placement.streams_of(&ids[victim], flow);
-    flow.catch_up(patience).await?;
+    flow.catch_up(max_wait).await?;
     let repeated = || flow.streams.iter().map(Stream::repeated).sum::<usize>();
     let before = repeated();
 
     let stopped = Instant::now();
     cluster.stop(victim).await?;
     // The worker has exited, so any record that arrives from now on proves that its task has moved.
-    resumed(&streams, Instant::now(), patience).await?;
+    resumed(&streams, Instant::now(), max_wait).await?;
     let gap = |kind| {
         let of_kind = streams.iter().filter(move |stream| stream.kind == kind);
         of_kind
@@ -110,7 +110,7 @@ pub(super) async fn stop(
             .unwrap_or_default()
     };
     let (source, sink) = (gap(Kind::Source), gap(Kind::Sink));
-    let lost = flow.catch_up(patience).await?;
+    let lost = flow.catch_up(max_wait).await?;
     let twice = repeated() - before;
     figures.add("worker-stop", system, source.max(sink));
     figures.count(("worker-stop", system), "repeated", twice);

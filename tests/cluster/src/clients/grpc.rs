@@ -9,12 +9,12 @@ use towpath_testkit::linearizable::Answer;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
 
-use super::{Change, Request, Told, VALUE, configuration, had_no_effect};
+use super::{Change, Request, RequestResult, VALUE, configuration, had_no_effect};
 
 /// Short, so that the channel reconnects soon after an unavailable node returns.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for the harness's own requests, as opposed to those of the simulated clients.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone)]
 pub struct Grpc {
@@ -57,7 +57,7 @@ impl Grpc {
         }
     }
 
-    pub(super) async fn ask(&self, request: &Request, template: &[(String, String)]) -> Told {
+    pub(super) async fn ask(&self, request: &Request, template: &[(String, String)]) -> RequestResult {
         match self.call(request, template).await {
             Ok(answer) => Ok(answer),
             Err(status) => match (status.code(), &request.change) {
@@ -134,7 +134,7 @@ fn was_not_sent(status: &Status) -> bool {
 
 fn limited<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
-    request.set_timeout(PATIENCE);
+    request.set_timeout(REQUEST_TIMEOUT);
     request
 }
 

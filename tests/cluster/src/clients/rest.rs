@@ -4,7 +4,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use towpath_testkit::linearizable::Answer;
 
-use super::{Change, Request, Told, VALUE, configuration, had_no_effect};
+use super::{Change, Request, RequestResult, VALUE, configuration, had_no_effect};
 
 #[derive(Debug, Clone)]
 pub struct Rest {
@@ -40,7 +40,7 @@ impl Rest {
         Ok((status, serde_json::from_str(&text).unwrap_or(Value::Null)))
     }
 
-    pub(super) async fn ask(&self, request: &Request, template: &[(String, String)]) -> Told {
+    pub(super) async fn ask(&self, request: &Request, template: &[(String, String)]) -> RequestResult {
         let (method, path, body) = in_http(request, template);
         let (status, body) = match self.call(method, &path, body.as_ref()).await {
             Ok(answer) => answer,

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use towpath_testkit::{Process, free_port, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 /// Control-A, in WebDriver's key codes.
 const SELECT_ALL: &str = "\u{e009}a\u{e000}";
@@ -33,7 +33,7 @@ impl Browser {
         let mut driver = Process::spawn(command, folder.path().join("driver.log"))
             .expect("tests/run installs chromium-driver");
         driver
-            .wait_for_line("started successfully", PATIENCE)
+            .wait_for_line("started successfully", TIMEOUT)
             .await
             .unwrap();
         let mut browser = Self {
@@ -76,7 +76,7 @@ impl Browser {
         let look = || async {
             Some(self.run(script, arguments).await).filter(|value| !value.is_null() && *value != false)
         };
-        match wait_until(&format!("{script} with {arguments:?}"), PATIENCE, look).await {
+        match wait_until(&format!("{script} with {arguments:?}"), TIMEOUT, look).await {
             Ok(value) => value,
             Err(error) => panic!(
                 "{error}\n{}",

@@ -13,12 +13,12 @@ use towpath_testkit::{Service, Services, repository_root, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::news::{Index, merge, search};
-use crate::numbers::of_this_run;
+use crate::numbers::unique_name;
 
 const EVENTS: &str = include_str!("change_events.jsonl");
 /// The number of snapshot events: one for each of the initial rows.
 pub(crate) const SNAPSHOT: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns one line per record: the key and value as JsonConverter writes them, separated by a tab.
 pub(crate) fn events() -> Vec<String> {
@@ -81,7 +81,7 @@ async fn rows_are_inserted_updated_and_deleted_as_in_the_table() {
         .await
         .unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    let topic = of_this_run("shop.shop.orders");
+    let topic = unique_name("shop.shop.orders");
     let events = events();
     let (snapshot, changes) = events.split_at(SNAPSHOT);
     produce(&topic, snapshot).await;
@@ -106,11 +106,9 @@ async fn rows_are_inserted_updated_and_deleted_as_in_the_table() {
         [2, "Zoë 😀", null, "new"],
         [3, "Grace", 0.1, "paid"]
     ]);
-    wait_until_eq("the rows of the snapshot", PATIENCE, at_the_start, || {
-        rows(&index)
-    })
-    .await
-    .unwrap();
+    wait_until_eq("the rows of the snapshot", TIMEOUT, at_the_start, || rows(&index))
+        .await
+        .unwrap();
 
     produce(&topic, changes).await;
     let at_the_end = json!([
@@ -119,7 +117,7 @@ async fn rows_are_inserted_updated_and_deleted_as_in_the_table() {
         [5, "Barbara", 7.25, "new"],
         [40, "Linus", 99.99, "new"]
     ]);
-    let done = wait_until_eq("the rows as they are in the end", PATIENCE, at_the_end, || {
+    let done = wait_until_eq("the rows as they are in the end", TIMEOUT, at_the_end, || {
         rows(&index)
     })
     .await;

@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
 use crate::java_plugins::worker_lines;
 use crate::news::merge;
-use crate::numbers::{connector, of_this_run};
+use crate::numbers::{connector, unique_name};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const JAVA_SINK: &str = "towpath.tests.PickySink";
@@ -43,7 +43,7 @@ impl Destinations {
         let routes = axum::Router::new().fallback(async || StatusCode::UNAUTHORIZED);
         let mut serving = JoinSet::new();
         serving.spawn(axum::serve(listener, routes).into_future());
-        let topic = of_this_run(name);
+        let topic = unique_name(name);
         let index = format!("{}/{topic}", services.opensearch_url());
         let client = reqwest::Client::new();
         for request in [client.put(&index), client.post(format!("{index}/_close"))] {
@@ -137,7 +137,7 @@ async fn no_sink_skips_or_commits_a_record_while_its_pipeline_is_broken() {
         ] {
             let mut config = destinations.broken(&class).await;
             merge(&mut config, errors);
-            names.push(of_this_run(&format!("{class}-{suffix}")));
+            names.push(unique_name(&format!("{class}-{suffix}")));
             cluster.rest.create(names.last().unwrap(), config).await;
         }
     }

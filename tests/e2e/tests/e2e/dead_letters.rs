@@ -10,9 +10,9 @@ use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::news::{Index, merge, search};
-use crate::numbers::of_this_run;
+use crate::numbers::unique_name;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const RECORDS: usize = 10_000;
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
@@ -56,7 +56,7 @@ async fn a_sink_keeps_bad_records(name: &str, kills: u64) {
         .await
         .unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    let topic = of_this_run(name);
+    let topic = unique_name(name);
     let (mut text, mut bad) = (String::new(), BTreeSet::new());
     for number in 0..RECORDS {
         let (line, is_good) = line(number);
@@ -71,7 +71,7 @@ async fn a_sink_keeps_bad_records(name: &str, kills: u64) {
         "connector.class": "FileStreamSource", "tasks.max": "1", "file": input, "topic": topic,
         "key.converter": STRING, "value.converter": STRING,
     });
-    cluster.rest.create(&of_this_run("lines"), source).await;
+    cluster.rest.create(&unique_name("lines"), source).await;
 
     let dead_letters = format!("{topic}-dead");
     let mut config = search(&services, &json!({ "topics": topic }));
@@ -85,17 +85,17 @@ async fn a_sink_keeps_bad_records(name: &str, kills: u64) {
             "transforms.cast.spec": "count:int32",
         }),
     );
-    let sink = of_this_run(&format!("{name}-sink"));
+    let sink = unique_name(&format!("{name}-sink"));
     cluster.rest.create(&sink, config).await;
     let all = u64::try_from(RECORDS).unwrap();
     for kill in 1..=kills {
         let is_on_its_way = || async { committed(&cluster, &sink).await >= all * kill / (kills + 2) };
-        wait_until("the sink to come on", PATIENCE, is_on_its_way)
+        wait_until("the sink to come on", TIMEOUT, is_on_its_way)
             .await
             .unwrap();
         cluster.kill_worker(0);
     }
-    wait_until_eq("the last offset", PATIENCE, all, || committed(&cluster, &sink))
+    wait_until_eq("the last offset", TIMEOUT, all, || committed(&cluster, &sink))
         .await
         .unwrap();
 
@@ -127,7 +127,7 @@ async fn a_sink_that_is_killed_keeps_all_bad_records_and_no_others() {
 
 /// Runs a source over numeric lines, of which one in a hundred is not a number. Returns the dead letters.
 async fn a_source_keeps_bad_records(cluster: &mut Cluster, services: &Services, kills: usize) -> Vec<String> {
-    let topic = of_this_run(&format!("dead-source-{kills}"));
+    let topic = unique_name(&format!("dead-source-{kills}"));
     let is_bad = |number: &usize| number % 100 == 7;
     let text: String = (0..RECORDS)
         .map(|number| {
@@ -156,12 +156,12 @@ async fn a_source_keeps_bad_records(cluster: &mut Cluster, services: &Services, 
     };
     for kill in 1..=kills {
         let is_on_its_way = || async { position(cluster).await >= text.len() * kill / (kills + 2) };
-        wait_until("the source to come on", PATIENCE, is_on_its_way)
+        wait_until("the source to come on", TIMEOUT, is_on_its_way)
             .await
             .unwrap();
         cluster.kill_worker(0);
     }
-    wait_until_eq("the last offset", PATIENCE, text.len(), || position(cluster))
+    wait_until_eq("the last offset", TIMEOUT, text.len(), || position(cluster))
         .await
         .unwrap();
 
@@ -189,7 +189,7 @@ async fn a_source_that_is_killed_keeps_all_bad_records_and_no_others() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exactly_once_source_keeps_each_bad_record_once_though_it_is_killed() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let offsets = of_this_run("dead-offsets");
+    let offsets = unique_name("dead-offsets");
     let mut cluster = Cluster::start_exactly_once(services.kafka_bootstrap(), &offsets).await;
     let letters = a_source_keeps_bad_records(&mut cluster, &services, 3).await;
     assert_eq!(letters.len(), RECORDS / 100, "each once");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use towpath_testkit::{Process, Service, Services, binary};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn demo(folder: &std::path::Path, more: &[&str]) -> Process {
     let mut command = Command::new(binary("towpath").expect("tests/run builds the binaries"));
@@ -27,7 +27,7 @@ fn demo(folder: &std::path::Path, more: &[&str]) -> Process {
 async fn the_demo_runs_on_a_bare_machine_and_ends_when_every_row_is_through() {
     let folder = tempfile::tempdir().unwrap();
     let mut towpath = demo(folder.path(), &["--rows", "1000"]);
-    let ended = towpath.wait(PATIENCE).await.unwrap();
+    let ended = towpath.wait(TIMEOUT).await.unwrap();
     let output = towpath.output().unwrap();
     assert!(ended.success(), "{output}");
     assert!(
@@ -56,7 +56,7 @@ async fn a_log_that_cannot_be_written_stops_nothing() {
 async fn more_rows_than_the_built_in_broker_keeps_get_through_too() {
     let folder = tempfile::tempdir().unwrap();
     let mut towpath = demo(folder.path(), &["--rows", "120000"]);
-    let ended = towpath.wait(PATIENCE).await.unwrap();
+    let ended = towpath.wait(TIMEOUT).await.unwrap();
     assert!(ended.success(), "{}", towpath.output().unwrap());
 }
 
@@ -73,7 +73,7 @@ async fn the_demo_runs_on_a_real_cluster_too() {
             services.kafka_bootstrap(),
         ],
     );
-    let ended = towpath.wait(PATIENCE).await.unwrap();
+    let ended = towpath.wait(TIMEOUT).await.unwrap();
     let output = towpath.output().unwrap();
     assert!(ended.success(), "{output}");
     assert!(!output.contains("in memory"), "{output}");
@@ -83,8 +83,8 @@ async fn the_demo_runs_on_a_real_cluster_too() {
 async fn a_demo_that_is_stopped_early_says_so_and_fails() {
     let folder = tempfile::tempdir().unwrap();
     let mut towpath = demo(folder.path(), &["--rows", "100000000"]);
-    towpath.wait_for_line("rows/s", PATIENCE).await.unwrap();
-    let ended = towpath.terminate(PATIENCE).await.unwrap();
+    towpath.wait_for_line("rows/s", TIMEOUT).await.unwrap();
+    let ended = towpath.terminate(TIMEOUT).await.unwrap();
     assert_eq!(ended.code(), Some(1));
     assert!(
         towpath.output().unwrap().contains("stopped with"),

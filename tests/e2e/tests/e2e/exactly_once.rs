@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::files::append;
 use crate::rest::Rest;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 /// How many times the worker is killed. `TOWPATH_EOS_KILLS` overrides it.
 const KILLS: usize = 4;
@@ -63,7 +63,7 @@ async fn position(rest: &Rest, connector: &str) -> usize {
 
 async fn wait_position(cluster: &Cluster, connector: &str, at_least: usize) {
     let reached = || async { position(&cluster.rest, connector).await >= at_least };
-    let waited = wait_until("the source to come on", PATIENCE, reached).await;
+    let waited = wait_until("the source to come on", TIMEOUT, reached).await;
     if let Err(error) = waited {
         panic!("{error}; {}", cluster.rest.traces(connector).await);
     }
@@ -73,7 +73,7 @@ async fn stop(rest: &Rest, connector: &str) {
     let path = format!("/connectors/{connector}/stop");
     assert_eq!(rest.call(Method::PUT, &path, None).await.0, 204);
     let stopped = || async { rest.states(connector).await == Some(("STOPPED".to_owned(), Vec::new())) };
-    wait_until("the stop", PATIENCE, stopped).await.unwrap();
+    wait_until("the stop", TIMEOUT, stopped).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,7 +149,7 @@ async fn a_worker_that_was_frozen_in_the_middle_of_its_work_repeats_nothing() {
         let is_running = cluster.rest.states(&name).await == Some(("RUNNING".into(), vec!["RUNNING".into()]));
         is_running && worker_of(&cluster.rest, &name).await != frozen
     };
-    wait_until("the task to run elsewhere", PATIENCE, moved)
+    wait_until("the task to run elsewhere", TIMEOUT, moved)
         .await
         .unwrap();
     // The thawed worker tries to finish the write that it had started.
@@ -177,7 +177,7 @@ async fn a_lost_control_plane_stops_no_source_that_kafka_fences() {
 
     cluster.control_plane.kill().unwrap();
     let log =
-        cluster.workers[0].wait_for_line("the control plane has not answered within the lease", PATIENCE);
+        cluster.workers[0].wait_for_line("the control plane has not answered within the lease", TIMEOUT);
     log.await.unwrap();
     append(&input, &lines(10..500));
     let end = || async {
@@ -196,7 +196,7 @@ async fn a_lost_control_plane_stops_no_source_that_kafka_fences() {
             .unwrap()
             >= 500
     };
-    wait_until("the lines while nobody controls", PATIENCE, is_there)
+    wait_until("the lines while nobody controls", TIMEOUT, is_there)
         .await
         .unwrap();
     cluster.kill_control_plane().await;

@@ -11,7 +11,7 @@ use towpath_testkit::{Process, Service, Services, binary, free_port, wait_until_
 
 use crate::cluster::Cluster;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Appends to a file that a source is reading. `fs::write` would truncate it first, which the source could mistake for
 /// a rotation.
@@ -35,7 +35,7 @@ async fn lines_go_through_kafka_and_pause_stop_and_restart_do_what_they_say() {
     cluster.rest.create("files-source", source).await;
     cluster.rest.create("files-sink", sink).await;
     let content = || async { std::fs::read_to_string(&output).unwrap_or_default() };
-    wait_until_eq("the lines", PATIENCE, "one\ntwo\n".to_owned(), content)
+    wait_until_eq("the lines", TIMEOUT, "one\ntwo\n".to_owned(), content)
         .await
         .unwrap();
 
@@ -43,21 +43,16 @@ async fn lines_go_through_kafka_and_pause_stop_and_restart_do_what_they_say() {
     assert_eq!(put("/connectors/files-source/pause").await.0, 202);
     let state = || async { cluster.rest.states("files-source").await };
     let paused = Some(("PAUSED".to_owned(), vec!["PAUSED".to_owned()]));
-    wait_until_eq("the pause", PATIENCE, paused, state).await.unwrap();
+    wait_until_eq("the pause", TIMEOUT, paused, state).await.unwrap();
     append(&input, "three\n");
     assert_eq!(put("/connectors/files-source/resume").await.0, 202);
-    wait_until_eq(
-        "the third line",
-        PATIENCE,
-        "one\ntwo\nthree\n".to_owned(),
-        content,
-    )
-    .await
-    .unwrap();
+    wait_until_eq("the third line", TIMEOUT, "one\ntwo\nthree\n".to_owned(), content)
+        .await
+        .unwrap();
 
     assert_eq!(put("/connectors/files-source/stop").await.0, 204);
     let stopped = Some(("STOPPED".to_owned(), Vec::new()));
-    wait_until_eq("the stop", PATIENCE, stopped, state).await.unwrap();
+    wait_until_eq("the stop", TIMEOUT, stopped, state).await.unwrap();
     append(&input, "four\n");
     assert_eq!(put("/connectors/files-source/resume").await.0, 202);
     cluster.rest.wait_running("files-source", 1).await;
@@ -68,7 +63,7 @@ async fn lines_go_through_kafka_and_pause_stop_and_restart_do_what_they_say() {
     );
     wait_until_eq(
         "all lines, each once",
-        PATIENCE,
+        TIMEOUT,
         "one\ntwo\nthree\nfour\n".to_owned(),
         content,
     )
@@ -78,7 +73,7 @@ async fn lines_go_through_kafka_and_pause_stop_and_restart_do_what_they_say() {
     let expected = json!({ "offsets": [{
         "partition": { "kafka_partition": 0, "kafka_topic": "files-lines" }, "offset": { "kafka_offset": 4 },
     }]});
-    wait_until_eq("the sink's offsets", PATIENCE, expected, committed)
+    wait_until_eq("the sink's offsets", TIMEOUT, expected, committed)
         .await
         .unwrap();
 }
@@ -129,7 +124,7 @@ impl Standalone {
 
     async fn wait_for_output(&self, lines: &str) {
         let content = || async { std::fs::read_to_string(self.file("out.txt")).unwrap_or_default() };
-        wait_until_eq("the output", PATIENCE, lines.to_owned(), content)
+        wait_until_eq("the output", TIMEOUT, lines.to_owned(), content)
             .await
             .unwrap();
     }
@@ -150,7 +145,7 @@ impl Standalone {
         };
         let partition = json!({ "filename": self.file("in.txt") });
         let expected = json!({ "offsets": [{ "partition": partition, "offset": { "position": bytes } }] });
-        wait_until_eq("the offset", PATIENCE, Some(expected), shown)
+        wait_until_eq("the offset", TIMEOUT, Some(expected), shown)
             .await
             .unwrap();
     }
@@ -173,14 +168,14 @@ async fn standalone_takes_the_files_of_connect_standalone_and_goes_on_after_a_re
     };
     wait_until_eq(
         "both connectors",
-        PATIENCE,
+        TIMEOUT,
         vec!["local-file-sink".to_owned(), "local-file-source".to_owned()],
         list,
     )
     .await
     .unwrap();
     standalone.wait_for_position(4).await;
-    assert!(towpath.terminate(PATIENCE).await.unwrap().success());
+    assert!(towpath.terminate(TIMEOUT).await.unwrap().success());
 
     // With the input moved away, the reported offset can only come from the offset file.
     let elsewhere = tempfile::NamedTempFile::new().unwrap();
@@ -191,7 +186,7 @@ async fn standalone_takes_the_files_of_connect_standalone_and_goes_on_after_a_re
     std::fs::rename(&elsewhere, &input).unwrap();
     standalone.wait_for_output("one\ntwo\n").await;
     standalone.wait_for_position(8).await;
-    assert!(towpath.terminate(PATIENCE).await.unwrap().success());
+    assert!(towpath.terminate(TIMEOUT).await.unwrap().success());
 
     std::fs::write(
         standalone.file("source.properties"),
@@ -199,7 +194,7 @@ async fn standalone_takes_the_files_of_connect_standalone_and_goes_on_after_a_re
     )
     .unwrap();
     let mut towpath = standalone.start(&connectors, "third.log");
-    let ended = towpath.wait(PATIENCE).await.unwrap();
+    let ended = towpath.wait(TIMEOUT).await.unwrap();
     assert_eq!(ended.code(), Some(3), "{}", towpath.output().unwrap());
 }
 
@@ -212,7 +207,7 @@ async fn standalone_keeps_offsets_that_cannot_be_written_until_they_can() {
     std::fs::create_dir(&in_the_way).unwrap();
     let mut towpath = standalone.start(&["source.properties"], "log");
     let refused = format!("{} cannot be written", standalone.file("offsets").display());
-    towpath.wait_for_line(&refused, PATIENCE).await.unwrap();
+    towpath.wait_for_line(&refused, TIMEOUT).await.unwrap();
     assert!(!standalone.file("offsets").exists());
 
     std::fs::remove_dir(&in_the_way).unwrap();
@@ -221,10 +216,10 @@ async fn standalone_keeps_offsets_that_cannot_be_written_until_they_can() {
         let position = br#"{"position":4,"#;
         kept.windows(position.len()).any(|part| part == position)
     };
-    wait_until_eq("the offset in the file", PATIENCE, true, is_kept)
+    wait_until_eq("the offset in the file", TIMEOUT, true, is_kept)
         .await
         .unwrap();
-    assert!(towpath.terminate(PATIENCE).await.unwrap().success());
+    assert!(towpath.terminate(TIMEOUT).await.unwrap().success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -232,7 +227,7 @@ async fn standalone_starts_a_file_with_a_blocking_key_and_logs_the_warning() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let standalone = Standalone::new(
         services.kafka_bootstrap(),
-        &crate::numbers::of_this_run("blocking"),
+        &crate::numbers::unique_name("blocking"),
     );
     let key = "producer.override.partitioner.class";
     append(

@@ -7,17 +7,17 @@ use serde_json::Value;
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
+use crate::numbers::{Arrivals, Numbers, connector, unique_name};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of records that must arrive before the next step, so that every step happens under load.
 const SOME: usize = 300;
 
 /// Starts two workers with a source and a sink that carry a steady stream of numbers.
 async fn under_load(services: &Services, name: &str) -> (Cluster, Numbers, Arrivals) {
-    let topic = of_this_run(name);
+    let topic = unique_name(name);
     let cluster = Cluster::start(services.kafka_bootstrap(), 2).await;
-    wait_until_eq("both workers", PATIENCE, 2, || async {
+    wait_until_eq("both workers", TIMEOUT, 2, || async {
         workers(&cluster).await.len()
     })
     .await
@@ -36,7 +36,7 @@ async fn under_load(services: &Services, name: &str) -> (Cluster, Numbers, Arriv
         cluster.rest.wait_running(&format!("{topic}-{kind}"), 1).await;
     }
     let arrivals = Arrivals::at(&output);
-    arrivals.grow_by(SOME).await;
+    arrivals.wait_for_more(SOME).await;
     (cluster, numbers, arrivals)
 }
 
@@ -63,16 +63,16 @@ async fn a_drain_under_load_loses_nothing_and_repeats_nothing() {
             stdout.ends_with(&format!("Drained worker {drained}\n")),
             "{stdout}"
         );
-        for name in ["source", "sink"].map(|kind| format!("{}-{kind}", of_this_run("drained"))) {
+        for name in ["source", "sink"].map(|kind| format!("{}-{kind}", unique_name("drained"))) {
             cluster.rest.wait_running(&name, 1).await;
             let status = cluster.rest.get(&format!("/connectors/{name}/status")).await;
             assert_eq!(status["tasks"][0]["worker_id"], other);
         }
-        arrivals.grow_by(SOME).await;
+        arrivals.wait_for_more(SOME).await;
         let (code, ..) = cluster.kcctl(&["worker", "undrain", drained]).await;
         assert_eq!(code, Some(0));
     }
-    arrivals.are_exactly(numbers.stop().await).await;
+    arrivals.expect_exactly_once(numbers.stop().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,18 +80,18 @@ async fn a_worker_that_is_stopped_under_load_loses_nothing_and_repeats_nothing()
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let (mut cluster, numbers, arrivals) = under_load(&services, "stopped").await;
     cluster.stop_worker(1).await;
-    arrivals.grow_by(SOME).await;
+    arrivals.wait_for_more(SOME).await;
     // Restart the stopped worker, then stop the other one, which now runs all units.
     cluster.add_worker();
-    wait_until_eq("both workers", PATIENCE, 2, || async {
+    wait_until_eq("both workers", TIMEOUT, 2, || async {
         workers(&cluster).await.len()
     })
     .await
     .unwrap();
-    arrivals.grow_by(SOME).await;
+    arrivals.wait_for_more(SOME).await;
     cluster.stop_worker(0).await;
-    arrivals.grow_by(SOME).await;
-    arrivals.are_exactly(numbers.stop().await).await;
+    arrivals.wait_for_more(SOME).await;
+    arrivals.expect_exactly_once(numbers.stop().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,22 +101,22 @@ async fn what_a_killed_worker_had_goes_on_elsewhere_and_waits_for_no_session_of_
     for killed in [0, 1] {
         cluster.workers[killed].kill().unwrap();
         // Wait for more records than could have been in flight when the worker died.
-        arrivals.grow_by(10 * SOME).await;
+        arrivals.wait_for_more(10 * SOME).await;
         cluster.add_worker();
-        wait_until_eq("both workers", PATIENCE, 2, || async {
+        wait_until_eq("both workers", TIMEOUT, 2, || async {
             workers(&cluster).await.len()
         })
         .await
         .unwrap();
     }
-    arrivals.hold_all(numbers.stop().await).await;
+    arrivals.expect_at_least_once(numbers.stop().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_selector_chooses_workers_by_their_labels() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 2).await;
-    wait_until_eq("both workers", PATIENCE, 2, || async {
+    wait_until_eq("both workers", TIMEOUT, 2, || async {
         workers(&cluster).await.len()
     })
     .await
@@ -138,7 +138,7 @@ async fn a_selector_chooses_workers_by_their_labels() {
     sink["worker.selector"] = "number!=1".into();
     let path = "/connectors/selected/config";
     cluster.rest.call(reqwest::Method::PUT, path, Some(&sink)).await;
-    wait_until("the units to move", PATIENCE, || runs_on("worker-0:8083"))
+    wait_until("the units to move", TIMEOUT, || runs_on("worker-0:8083"))
         .await
         .unwrap();
 
@@ -158,7 +158,7 @@ async fn a_selector_chooses_workers_by_their_labels() {
 async fn a_worker_of_another_kafka_stops_its_tasks_and_logs_how_to_admit_it() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    let name = of_this_run("foreign");
+    let name = unique_name("foreign");
     let sink = connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &name));
     cluster.rest.create(&name, sink).await;
     cluster.rest.wait_running(&name, 1).await;
@@ -176,7 +176,7 @@ async fn a_worker_of_another_kafka_stops_its_tasks_and_logs_how_to_admit_it() {
     );
     let log = || cluster.workers[0].output().unwrap();
     let has_ended = || async { log().contains(&format!("unit ended unit={name}-0 ")) };
-    wait_until("the sink task to stop", PATIENCE, has_ended)
+    wait_until("the sink task to stop", TIMEOUT, has_ended)
         .await
         .unwrap();
     for part in [
@@ -191,7 +191,7 @@ async fn a_worker_of_another_kafka_stops_its_tasks_and_logs_how_to_admit_it() {
         .kcctl(&["cluster", "identity", "--kafka-cluster-id", own_id])
         .await;
     let has_restarted = || async { log().matches("task started").count() == 2 };
-    wait_until("the sink task to start again", PATIENCE, has_restarted)
+    wait_until("the sink task to start again", TIMEOUT, has_restarted)
         .await
         .unwrap();
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services};
 
 use crate::cluster::Cluster;
-use crate::numbers::{connector, of_this_run};
+use crate::numbers::{connector, unique_name};
 
 async fn output(cluster: &Cluster, expected_code: i32, line: &str) -> String {
     let (code, stdout, stderr) = cluster.kcctl(&line.split(' ').collect::<Vec<_>>()).await;
@@ -19,7 +19,7 @@ async fn a_change_is_seen_and_undone_with_its_secrets_after_a_crash() {
     let mut config = connector(
         "FileStreamSource",
         &cluster.file("in.txt"),
-        ("topic", &of_this_run("undone")),
+        ("topic", &unique_name("undone")),
     );
     config["db.password"] = "s3cret".repeat(50).into();
     let file = cluster.folder.path().join("orders.json");

@@ -12,9 +12,9 @@ use towpath_testkit::{Service, Services, wait_until_eq};
 use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
 use crate::news::merge;
-use crate::numbers::of_this_run;
+use crate::numbers::unique_name;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// More than fit in the sink's queue, so that slow responses make it pause and resume.
 const ORDERS: u64 = 2500;
 const SLOW: [u64; 3] = [0, 1, 2];
@@ -53,7 +53,7 @@ async fn values(cluster: &Cluster, topic: &str, count: usize) -> Vec<String> {
     });
     cluster.rest.create(topic, config).await;
     let read = || std::fs::read_to_string(&file).unwrap_or_default();
-    wait_until_eq(topic, PATIENCE, count, || async { read().matches('\n').count() })
+    wait_until_eq(topic, TIMEOUT, count, || async { read().matches('\n').count() })
         .await
         .unwrap();
     read().lines().map(str::to_owned).collect()
@@ -72,7 +72,7 @@ async fn generated_orders_arrive_in_order_or_become_dead_letters() {
     serving.spawn(axum::serve(listener, routes).into_future());
 
     let [topic, sink, dead, results, errors] =
-        ["orders", "sink", "dead", "results", "errors"].map(|name| of_this_run(&format!("http-{name}")));
+        ["orders", "sink", "dead", "results", "errors"].map(|name| unique_name(&format!("http-{name}")));
     let source = json!({
         "connector.class": "Datagen", "kafka.topic": topic, "quickstart": "orders",
         "iterations": ORDERS.to_string(), "max.interval": "0",
@@ -99,7 +99,7 @@ async fn generated_orders_arrive_in_order_or_become_dead_letters() {
         let (_, offsets) = cluster.rest.call(reqwest::Method::GET, &path, None).await;
         offsets["offsets"][0]["offset"]["kafka_offset"].as_u64()
     };
-    wait_until_eq("the last offset", PATIENCE, Some(ORDERS), committed)
+    wait_until_eq("the last offset", TIMEOUT, Some(ORDERS), committed)
         .await
         .unwrap();
 

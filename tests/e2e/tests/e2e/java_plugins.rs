@@ -20,10 +20,10 @@ use towpath_testkit::process::children_of;
 use towpath_testkit::{Process, Service, Services, repository_root, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::numbers::{connector, of_this_run};
+use crate::numbers::{connector, unique_name};
 
 /// A JVM starts within seconds; a busy machine takes longer.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 /// Starts a worker with the Java connectors that `tests/services` downloads. `more_lines` overrides earlier settings.
@@ -103,7 +103,7 @@ async fn kafka_s_own_file_connectors_run_and_go_on_after_their_jvm_was_killed() 
         "{listed}"
     );
 
-    let topic = of_this_run("java-lines");
+    let topic = unique_name("java-lines");
     let (input, output) = (cluster.file("in.txt"), cluster.file("out.txt"));
     std::fs::write(&input, "one\ntwo\n").unwrap();
     let source = java_file("Source", json!({ "file": input, "topic": topic }));
@@ -111,7 +111,7 @@ async fn kafka_s_own_file_connectors_run_and_go_on_after_their_jvm_was_killed() 
     let sink = java_file("Sink", json!({ "file": output, "topics": topic }));
     cluster.rest.create("java-sink", sink).await;
     let content = || async { std::fs::read_to_string(&output).unwrap_or_default() };
-    let arrived = wait_until_eq("the lines", PATIENCE, "one\ntwo\n".to_owned(), content).await;
+    let arrived = wait_until_eq("the lines", TIMEOUT, "one\ntwo\n".to_owned(), content).await;
     if let Err(error) = arrived {
         panic!("{error}\n{}", cluster.logs());
     }
@@ -123,14 +123,14 @@ async fn kafka_s_own_file_connectors_run_and_go_on_after_their_jvm_was_killed() 
     ] {
         let path = format!("/connectors/{name}/offsets");
         let committed = || async { cluster.rest.get(&path).await["offsets"][0]["offset"].clone() };
-        wait_until_eq("the committed offset", PATIENCE, offset, committed)
+        wait_until_eq("the committed offset", TIMEOUT, offset, committed)
             .await
             .unwrap();
     }
     kill_java(&cluster.workers[0]);
     crate::files::append(&input, "three\n");
     let all = "one\ntwo\nthree\n".to_owned();
-    let arrived = wait_until_eq("the line written after the kill", PATIENCE, all, content).await;
+    let arrived = wait_until_eq("the line written after the kill", TIMEOUT, all, content).await;
     if let Err(error) = arrived {
         panic!("{error}\n{}", cluster.logs());
     }
@@ -147,7 +147,7 @@ async fn what_a_java_sink_reports_late_becomes_a_dead_letter_as_it_was_read() {
         folder.path().display()
     );
     let cluster = start(&services, &provider).await;
-    let (topic, letters) = (of_this_run("java-picky"), of_this_run("java-picky-letters"));
+    let (topic, letters) = (unique_name("java-picky"), unique_name("java-picky-letters"));
     std::fs::write(cluster.file("in.txt"), "one\nbad two\nthree\n").unwrap();
     let lines = connector("FileStreamSource", &cluster.file("in.txt"), ("topic", &topic));
     cluster.rest.create("picky-lines", lines).await;
@@ -250,7 +250,7 @@ fn typed_row() -> String {
 async fn a_java_sink_sees_the_values_that_a_native_one_sees() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start(&services, "java.options=-Xmx128m -Duser.timezone=UTC\n").await;
-    let topic = of_this_run("java-values");
+    let topic = unique_name("java-values");
     std::fs::write(cluster.file("in.txt"), typed_row() + "\n").unwrap();
     let source = json!({
         "connector.class": "FileStreamSource", "file": cluster.file("in.txt"), "topic": topic, "value.converter": STRING,
@@ -286,7 +286,7 @@ async fn a_source_and_a_sink_in_python_go_on_where_their_worker_was_killed() {
     let examples = repository_root().join("data-plane/plugin-host/examples");
     let lines = format!("plugin.path={}\n", examples.display());
     let mut cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
-    let topic = of_this_run("python-numbers");
+    let topic = unique_name("python-numbers");
     let source = json!({ "connector.class": "example.Counter", "topic": topic, "value.converter": STRING });
     cluster.rest.create("python", source).await;
     let output = cluster.file("out.txt");
@@ -322,7 +322,7 @@ async fn a_source_and_a_sink_in_python_go_on_where_their_worker_was_killed() {
 
 /// Waits for a condition, and prints the cluster's logs on timeout.
 async fn until<F: Future<Output = bool>>(cluster: &Cluster, what: &str, look: impl FnMut() -> F) {
-    if let Err(error) = wait_until(what, PATIENCE, look).await {
+    if let Err(error) = wait_until(what, TIMEOUT, look).await {
         panic!("{error}\n{}", cluster.logs());
     }
 }

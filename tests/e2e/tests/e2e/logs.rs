@@ -7,9 +7,9 @@ use serde_json::Value;
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
-use crate::numbers::{Numbers, connector, of_this_run};
+use crate::numbers::{Numbers, connector, unique_name};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn json(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
     let (_, stdout, stderr) = cluster.kcctl(arguments).await;
@@ -20,7 +20,7 @@ async fn json(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
 /// Starts a cluster and waits until both of its workers have registered.
 async fn cluster_of_two(services: &Services) -> Cluster {
     let cluster = Cluster::start(services.kafka_bootstrap(), 2).await;
-    wait_until_eq("both workers", PATIENCE, 2, || async {
+    wait_until_eq("both workers", TIMEOUT, 2, || async {
         json(&cluster, &["get", "workers", "-o", "json"]).await.len()
     })
     .await
@@ -37,7 +37,7 @@ fn counted(text: &str) -> BTreeMap<&str, usize> {
     counts
 }
 
-async fn move_away(cluster: &Cluster, name: &str, worker: &str) {
+async fn drain_and_undrain(cluster: &Cluster, name: &str, worker: &str) {
     let (code, stdout, stderr) = cluster.kcctl(&["worker", "drain", worker]).await;
     assert_eq!(code, Some(0), "{stdout}{stderr}");
     cluster.rest.wait_running(name, 1).await;
@@ -49,18 +49,18 @@ async fn move_away(cluster: &Cluster, name: &str, worker: &str) {
 async fn a_log_is_followed_without_gaps_where_its_task_goes_and_whoever_leads() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = cluster_of_two(&services).await;
-    let name = of_this_run("followed");
+    let name = unique_name("followed");
     let source = connector("FileStreamSource", &cluster.file("in.txt"), ("topic", &name));
     cluster.rest.create(&name, source).await;
     cluster.rest.wait_running(&name, 1).await;
     let arguments = ["--quiet", "logs", "--follow", &name, "-o", "json"];
     let mut follower = cluster.start_kcctl(&arguments, "followed.txt");
 
-    move_away(&cluster, &name, "worker-0:8083").await;
-    move_away(&cluster, &name, "worker-1:8083").await;
+    drain_and_undrain(&cluster, &name, "worker-0:8083").await;
+    drain_and_undrain(&cluster, &name, "worker-1:8083").await;
     cluster.kill_control_plane().await;
     cluster.rest.wait_running(&name, 1).await;
-    move_away(&cluster, &name, "worker-0:8083").await;
+    drain_and_undrain(&cluster, &name, "worker-0:8083").await;
     let (code, ..) = cluster.kcctl(&["stop", "connector", &name]).await;
     assert_eq!(code, Some(0));
 
@@ -84,7 +84,7 @@ async fn a_log_is_followed_without_gaps_where_its_task_goes_and_whoever_leads() 
             Err(format!("{count} times, but {:?}: {line}", followed.get(line)))
         })
     };
-    wait_until("every line, as often as it was logged", PATIENCE, is_complete)
+    wait_until("every line, as often as it was logged", TIMEOUT, is_complete)
         .await
         .unwrap();
     follower.kill().unwrap();
@@ -94,7 +94,7 @@ async fn a_log_is_followed_without_gaps_where_its_task_goes_and_whoever_leads() 
 async fn top_shows_what_moves_and_where() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = cluster_of_two(&services).await;
-    let topic = of_this_run("busy");
+    let topic = unique_name("busy");
     let numbers = Numbers::write_to(&cluster.file("in.txt"));
     let source = connector("FileStreamSource", &cluster.file("in.txt"), ("topic", &topic));
     let sink = connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &topic));
@@ -111,7 +111,7 @@ async fn top_shows_what_moves_and_where() {
                     .all(|rate| connector[rate].as_f64().is_some_and(|rate| rate > 0.0))
             })
     };
-    wait_until("records in and out of both", PATIENCE, moves)
+    wait_until("records in and out of both", TIMEOUT, moves)
         .await
         .unwrap();
     let workers = json(&cluster, &["top", "--workers", "-o", "json"]).await;

@@ -10,10 +10,10 @@ use towpath_testkit::{Service, Services, free_port, repository_root, wait_until}
 use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
 use crate::news::merge;
-use crate::numbers::of_this_run;
+use crate::numbers::unique_name;
 
 /// Kafka clients report their statistics every ten seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 const LINES: usize = 500;
@@ -270,7 +270,7 @@ async fn a_dashboard_for_kafka_connect_finds_what_it_asks_for() {
     let worker = Worker {
         address: format!("http://127.0.0.1:{port}/metrics"),
     };
-    create_connectors(&cluster, &of_this_run("metrics")).await;
+    create_connectors(&cluster, &unique_name("metrics")).await;
 
     let lines = f64::from(u32::try_from(LINES).unwrap());
     let lag = "kafka_consumer_fetch_manager_records_lag";
@@ -285,7 +285,7 @@ async fn a_dashboard_for_kafka_connect_finds_what_it_asks_for() {
             && now.value(sent, &[("clientid", "connector-producer")]) >= Some(lines)
             && now.value("kafka_connect_connector_task_status", &failed) == Some(1.0)
     };
-    wait_until("clients to have told of themselves", PATIENCE, is_told)
+    wait_until("clients to have told of themselves", TIMEOUT, is_told)
         .await
         .unwrap();
 

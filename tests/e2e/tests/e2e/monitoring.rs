@@ -12,10 +12,10 @@ use towpath_testkit::{Service, Services, free_port, repository_root, wait_until}
 use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
 use crate::news::merge;
-use crate::numbers::{Numbers, connector, of_this_run};
+use crate::numbers::{Numbers, connector, unique_name};
 
 /// Kafka clients report their statistics every ten seconds, and a rate needs two samples.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 
 /// The targets and rules that one test has added to the shared Prometheus. They are removed when this is dropped.
@@ -29,7 +29,7 @@ struct Watch {
 impl Watch {
     /// Makes Prometheus scrape the worker and the control plane.
     fn start(services: &Services, name: &str, targets: &[String]) -> Self {
-        let cluster = of_this_run(name);
+        let cluster = unique_name(name);
         let file = services
             .prometheus_folder()
             .join(format!("targets/{cluster}.json"));
@@ -108,7 +108,7 @@ async fn cluster(kafka: &str) -> (Cluster, Vec<String>) {
 /// Every record fails in the `bad` sinks, because they require a schema. Names include `test`, because sinks with the
 /// same name would share a consumer group.
 async fn run_connectors(cluster: &Cluster, test: &str, bad: &[(&str, Value)]) -> Numbers {
-    let named = |name: &str| of_this_run(&format!("{test}-{name}"));
+    let named = |name: &str| unique_name(&format!("{test}-{name}"));
     let topic = named("topic");
     let input = cluster.file("in.txt");
     let numbers = Numbers::write_to(&input);
@@ -142,7 +142,7 @@ async fn every_panel_of_the_dashboard_has_data() {
         .unwrap();
     let (cluster, targets) = cluster(services.kafka_bootstrap()).await;
     let watch = Watch::start(&services, "panels", &targets);
-    let letters = ("letters", tolerant(&of_this_run("panels-dead")));
+    let letters = ("letters", tolerant(&unique_name("panels-dead")));
     let _numbers = run_connectors(&cluster, "panels", &[letters]).await;
 
     let dashboard: Value = serde_json::from_str(&deployed("towpath.json")).unwrap();
@@ -157,7 +157,7 @@ async fn every_panel_of_the_dashboard_has_data() {
             .replace("$__range", "5m");
         assert!(!query.contains('$'), "{title}: {query}");
         // Allow at least two attempts, however long the earlier panels took.
-        let left = PATIENCE
+        let left = TIMEOUT
             .saturating_sub(began.elapsed())
             .max(Duration::from_secs(1));
         // Some panels show API requests, so keep sending them.
@@ -183,7 +183,7 @@ async fn fire(watch: &Watch, expected: &[&str]) {
             Err(format!("{missing:?} do not fire, but {firing:?}"))
         }
     };
-    wait_until("alerts", PATIENCE, missing).await.unwrap();
+    wait_until("alerts", TIMEOUT, missing).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,7 +206,7 @@ async fn alerts_fire_when_their_cause_is_made() {
     let bad = [
         ("failing", json!({})),
         ("skipping", json!({ "errors.tolerance": "all" })),
-        ("letters", tolerant(&of_this_run("alerts-dead"))),
+        ("letters", tolerant(&unique_name("alerts-dead"))),
     ];
     let _numbers = run_connectors(&cluster, "alerts", &bad).await;
     fire(&watch, &["TaskFailed", "RecordsLeftOut", "DeadLetters"]).await;

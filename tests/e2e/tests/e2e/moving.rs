@@ -15,7 +15,7 @@ use towpath_testkit::{Process, Service, Services, binary, free_port, wait_until,
 
 use crate::rest::Rest;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Simulates a Kafka Connect user's machine, which runs one worker at a time, of either kind, from the same
 /// configuration file.
@@ -76,7 +76,8 @@ impl Machine {
         command
             .args(["kafka-tool", "org.apache.kafka.connect.cli.ConnectDistributed"])
             .arg(self.folder.path().join("worker.properties"))
-            // The launcher's own argument. This class ignores everything after its configuration file.
+            // Keeps the launcher from prepending its own `--bootstrap-server`. This class ignores everything after its
+            // configuration file.
             .args(["--bootstrap-server", "none"]);
         self.spawn(command);
         self.wait_ready().await;
@@ -101,7 +102,7 @@ impl Machine {
             let answer = reqwest::get(format!("{}/health", self.rest.base)).await;
             answer.is_ok_and(|answer| answer.status().is_success())
         };
-        if let Err(error) = wait_until("the worker's port to be healthy", PATIENCE, healthy).await {
+        if let Err(error) = wait_until("the worker's port to be healthy", TIMEOUT, healthy).await {
             panic!("{error}\n{}", self.logs());
         }
     }
@@ -109,7 +110,7 @@ impl Machine {
     /// Sends SIGTERM to each process, starting with the worker.
     async fn stop(&mut self) {
         while let Some(mut process) = self.running.pop() {
-            process.terminate(PATIENCE).await.unwrap();
+            process.terminate(TIMEOUT).await.unwrap();
         }
     }
 
@@ -131,7 +132,7 @@ fn lines(count: usize) -> String {
 
 async fn wait_lines(machine: &Machine, output: &Path, count: usize) {
     let copied = || async { std::fs::read_to_string(output).unwrap_or_default() };
-    let waited = wait_until_eq("each line once", PATIENCE, lines(count), copied).await;
+    let waited = wait_until_eq("each line once", TIMEOUT, lines(count), copied).await;
     if let Err(error) = waited {
         panic!("{error}\n{}", machine.logs());
     }

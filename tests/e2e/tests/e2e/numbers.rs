@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use towpath_testkit::wait_until;
 
 /// How long numbers may take to arrive after a disruption, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval between numbers, which is slow enough for a busy machine to keep up with.
 const PAUSE: Duration = Duration::from_millis(2);
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
@@ -68,28 +68,28 @@ impl Arrivals {
     }
 
     /// Waits until `more` additional numbers have arrived, which shows that records are flowing.
-    pub(crate) async fn grow_by(&self, more: usize) {
+    pub(crate) async fn wait_for_more(&self, more: usize) {
         let wanted = self.lines().len() + more;
         let what = format!("{more} more numbers");
         let have_grown = || async { self.lines().len() >= wanted };
-        wait_until(&what, PATIENCE, have_grown).await.unwrap();
+        wait_until(&what, TIMEOUT, have_grown).await.unwrap();
     }
 
     /// Waits until all `count` numbers have arrived. Duplicates are allowed.
-    pub(crate) async fn hold_all(&self, count: u64) {
+    pub(crate) async fn expect_at_least_once(&self, count: u64) {
         let missing = || async {
             let arrived: HashSet<String> = self.lines().into_iter().collect();
             let missing = (0..count).find(|number| !arrived.contains(&number.to_string()));
             missing.map_or(Ok(()), |number| Err(format!("{number} of {count} is missing")))
         };
-        wait_until("all numbers", PATIENCE, missing).await.unwrap();
+        wait_until("all numbers", TIMEOUT, missing).await.unwrap();
     }
 
     /// Waits until all `count` numbers have arrived, and asserts that each arrived exactly once and in order.
-    pub(crate) async fn are_exactly(&self, count: u64) {
+    pub(crate) async fn expect_exactly_once(&self, count: u64) {
         let last = count.checked_sub(1).expect("there are some").to_string();
         let last_arrived = || async { self.lines().last() == Some(&last) };
-        wait_until("the last number", PATIENCE, last_arrived)
+        wait_until("the last number", TIMEOUT, last_arrived)
             .await
             .unwrap();
         let lines = self.lines();
@@ -105,7 +105,7 @@ impl Arrivals {
 }
 
 /// Makes a name unique to this test run, because the topics and groups of earlier runs remain in the shared Kafka.
-pub(crate) fn of_this_run(name: &str) -> String {
+pub(crate) fn unique_name(name: &str) -> String {
     format!("{name}-{}", std::process::id())
 }
 

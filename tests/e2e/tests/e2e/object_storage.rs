@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::exactly_once::setting;
 use crate::news::merge;
 
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 const HOUR_MS: usize = 3_600_000;
 /// For each of two topics. The batches do not end on the hour, so there are about 80 objects.
 const BATCHES: usize = 20;
@@ -77,7 +77,7 @@ async fn wait_committed(cluster: &Cluster, name: &str, key: &str, total: usize) 
             .filter_map(|entry| entry["offset"][key].as_u64())
             .sum::<u64>()
     };
-    wait_until_eq(&path, PATIENCE, total as u64, committed)
+    wait_until_eq(&path, TIMEOUT, total as u64, committed)
         .await
         .unwrap();
 }
@@ -146,7 +146,7 @@ async fn copy_and_kill(store: Store, count: usize, schedule_ms: Option<u32>) {
     let mut peaks = Vec::new();
     for kill in 1..=5 {
         let is_stuck = || async { relay.lock().unwrap().stored.len() >= kill * OBJECTS_BETWEEN_KILLS };
-        wait_until("an unanswered upload", PATIENCE, is_stuck)
+        wait_until("an unanswered upload", TIMEOUT, is_stuck)
             .await
             .unwrap();
         peaks.push(peak_mb(&cluster));

@@ -97,10 +97,10 @@ async fn create_with_a_typo(cluster: &Cluster, browser: &Browser) {
     browser.sees(".card .warn", "did you mean `tasks.max`?").await;
 }
 
-async fn mend_a_dead_letter(cluster: &Cluster, browser: &Browser) {
+async fn edit_a_dead_letter(cluster: &Cluster, browser: &Browser) {
     let name = format!("{}-letters", unique(cluster));
     let pipeline = Pipeline::start(cluster, &name, &[MARKUP]).await;
-    pipeline.has_letters(&[1]).await;
+    pipeline.expect_dead_letters(&[1]).await;
     browser.click(&name).await;
     browser.click("Dead letters").await;
     browser.sees("h2", "Value converter: 1 letter").await;
@@ -110,7 +110,7 @@ async fn mend_a_dead_letter(cluster: &Cluster, browser: &Browser) {
     browser.click("Send again").await;
     browser.click("Send").await;
     browser.sees("#notice", "Sent 1").await;
-    pipeline.has_delivered(&[7]).await;
+    pipeline.expect_delivered(&[7]).await;
     browser.click("Records").await;
     browser.sees(".timeline", r#"{"n":7}"#).await;
 }
@@ -152,7 +152,7 @@ async fn a_connector_is_created_mended_paused_restarted_and_deleted_and_its_name
     browser.sees("dialog", MARKUP).await;
     browser.click("Delete connector").await;
     browser.sees("button", "All 2").await;
-    mend_a_dead_letter(&cluster, &browser).await;
+    edit_a_dead_letter(&cluster, &browser).await;
     browser.assert_no_faults().await;
     let write_markup = "try { document.body.innerHTML = arguments[0] } catch (error) { return error.name }";
     assert_eq!(

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::news::{News, merge, search};
 use crate::traces::{drawn, exporting_to, received};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const ROW: &str = "\
 towpath-worker: poll rows (internal)
@@ -45,5 +45,5 @@ async fn one_trace_leads_from_a_row_to_its_document() {
         let drawn = drawn(&of_trace, "", 0);
         if drawn == ROW { Ok(()) } else { Err(drawn) }
     };
-    wait_until("the trace", PATIENCE, has_arrived).await.unwrap();
+    wait_until("the trace", TIMEOUT, has_arrived).await.unwrap();
 }

@@ -7,7 +7,7 @@ use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The recorded request about a MirrorMaker connector, which this worker does not have.
 const MIRROR_MAKER: u32 = 18;
 
@@ -22,7 +22,7 @@ async fn a_real_worker_gives_every_recorded_answer() {
     lines.retain(|line| line.n != MIRROR_MAKER);
     // Unlike the recorded worker, this one registers before it knows the Kafka cluster ID.
     let knows_kafka = || async { cluster.rest.get("/").await["kafka_cluster_id"] != "" };
-    wait_until("the id of the Kafka cluster", PATIENCE, knows_kafka)
+    wait_until("the id of the Kafka cluster", TIMEOUT, knows_kafka)
         .await
         .unwrap();
     let replay = Replay::new(cluster.rest.base.clone(), cluster.folder.path());

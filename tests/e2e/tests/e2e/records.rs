@@ -10,9 +10,9 @@ use towpath_testkit::{Service, Services, wait_until_eq};
 use crate::cluster::Cluster;
 use crate::dead_letters::tolerant;
 use crate::news::merge;
-use crate::numbers::of_this_run;
+use crate::numbers::unique_name;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A file of JSON lines, a topic of three partitions, and a sink that needs a number in `n`.
 pub(crate) struct Pipeline<'a> {
@@ -46,14 +46,14 @@ impl<'a> Pipeline<'a> {
                 .unwrap()
                 .len()
         };
-        wait_until_eq("the source's records", PATIENCE, lines.len(), tapped)
+        wait_until_eq("the source's records", TIMEOUT, lines.len(), tapped)
             .await
             .unwrap();
         cluster.rest.create(name, pipeline.sink()).await;
         pipeline
     }
 
-    pub(crate) async fn has_delivered(&self, numbers: &[u32]) {
+    pub(crate) async fn expect_delivered(&self, numbers: &[u32]) {
         let delivered = || async {
             let text = std::fs::read_to_string(self.cluster.file("out.txt")).unwrap_or_default();
             let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
@@ -61,13 +61,13 @@ impl<'a> Pipeline<'a> {
             lines
         };
         let expected: Vec<_> = numbers.iter().map(|n| format!("{{n={n}}}")).collect();
-        wait_until_eq("the sink's file", PATIENCE, expected, delivered)
+        wait_until_eq("the sink's file", TIMEOUT, expected, delivered)
             .await
             .unwrap();
     }
 
     /// Waits until the dead letters have these counts per cause.
-    pub(crate) async fn has_letters(&self, counts: &[usize]) {
+    pub(crate) async fn expect_dead_letters(&self, counts: &[usize]) {
         let counted = || async {
             let listed = self.get("/dead-letters").await;
             let causes = listed["causes"].as_array().unwrap().iter();
@@ -75,7 +75,7 @@ impl<'a> Pipeline<'a> {
                 .map(|cause| cause["letters"].as_array().unwrap().len())
                 .collect::<Vec<_>>()
         };
-        wait_until_eq("the dead letters", PATIENCE, counts.to_vec(), counted)
+        wait_until_eq("the dead letters", TIMEOUT, counts.to_vec(), counted)
             .await
             .unwrap();
     }
@@ -148,7 +148,7 @@ async fn tap(pipeline: &Pipeline<'_>) {
             .lines()
             .count()
     };
-    wait_until_eq("the old records", PATIENCE, 4, followed)
+    wait_until_eq("the old records", TIMEOUT, 4, followed)
         .await
         .unwrap();
     let first = pipeline.get("/records").await;
@@ -157,7 +157,7 @@ async fn tap(pipeline: &Pipeline<'_>) {
         "transaction markers are not waited for"
     );
     pipeline.append(&[r#"{"n":2}"#, r#"{"n":3}"#]);
-    wait_until_eq("each new record once", PATIENCE, 6, followed)
+    wait_until_eq("each new record once", TIMEOUT, 6, followed)
         .await
         .unwrap();
     let next = pipeline
@@ -170,7 +170,7 @@ async fn tap(pipeline: &Pipeline<'_>) {
     assert!(next["skipped"].as_i64() >= Some(1), "{next}");
 }
 
-async fn mend(pipeline: &Pipeline<'_>) {
+async fn edit_and_replay(pipeline: &Pipeline<'_>) {
     let causes = &pipeline.get("/dead-letters").await["causes"];
     let [cause, broken] = [&causes[0]["id"], &causes[1]["letters"][0]].map(|id| id.as_str().unwrap());
     assert!(
@@ -210,13 +210,13 @@ async fn mend(pipeline: &Pipeline<'_>) {
         ))
         .await
         .unwrap();
-    pipeline.has_delivered(&[1, 2, 3, 4]).await;
+    pipeline.expect_delivered(&[1, 2, 3, 4]).await;
     // These are replayed unchanged, so they fail again.
     pipeline
         .run(&format!("replay SINK --cause {cause} --limit 1"))
         .await
         .unwrap();
-    pipeline.has_letters(&[4, 1]).await;
+    pipeline.expect_dead_letters(&[4, 1]).await;
 
     let records = pipeline.get("/records").await["records"]
         .as_array()
@@ -232,9 +232,9 @@ async fn mend(pipeline: &Pipeline<'_>) {
     }
 }
 
-async fn set_back(pipeline: &Pipeline<'_>) {
+async fn rewind(pipeline: &Pipeline<'_>) {
     pipeline.append(&[r#"{"n":5}"#]);
-    pipeline.has_delivered(&[1, 2, 3, 4, 5]).await;
+    pipeline.expect_delivered(&[1, 2, 3, 4, 5]).await;
     let newest = pipeline.read("tap SINK --limit 1").await;
     let patch = format!(
         "patch offsets SINK --to-time {}",
@@ -250,7 +250,7 @@ async fn set_back(pipeline: &Pipeline<'_>) {
     for line in ["stop connector SINK", &patch, "resume connector SINK"] {
         pipeline.run(line).await.unwrap();
     }
-    pipeline.has_delivered(&[1, 2, 3, 4, 5, 5]).await;
+    pipeline.expect_delivered(&[1, 2, 3, 4, 5, 5]).await;
 }
 
 async fn stay_within_the_connector(pipeline: &Pipeline<'_>) {
@@ -278,17 +278,17 @@ async fn records_are_tapped_dead_letters_mended_and_a_sink_set_back() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     // Transactions leave offsets that hold no record.
     let cluster =
-        Cluster::start_exactly_once(services.kafka_bootstrap(), &of_this_run("tapped-offsets")).await;
-    let name = of_this_run("tapped");
+        Cluster::start_exactly_once(services.kafka_bootstrap(), &unique_name("tapped-offsets")).await;
+    let name = unique_name("tapped");
     let pipeline = Pipeline::start(
         &cluster,
         &name,
         &[r#"{ "n": 1 }"#, "{broken", r#"{"n":"one"}"#, r#"{"n":"two"}"#],
     )
     .await;
-    pipeline.has_letters(&[2, 1]).await;
+    pipeline.expect_dead_letters(&[2, 1]).await;
     tap(&pipeline).await;
-    mend(&pipeline).await;
-    set_back(&pipeline).await;
+    edit_and_replay(&pipeline).await;
+    rewind(&pipeline).await;
     stay_within_the_connector(&pipeline).await;
 }

@@ -10,7 +10,7 @@ use towpath_testkit::{Process, Service, Services, binary, wait_until};
 use crate::cluster::Cluster;
 use crate::news::{News, merge};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn message(body: &Value) -> &str {
     body["message"].as_str().unwrap_or_default()
@@ -38,16 +38,16 @@ async fn a_mistyped_log_level_silences_nothing() {
         let mut command = Command::new(binary(name).unwrap());
         command.args(arguments).env("TOWPATH_LOG", "inof");
         let mut process = Process::spawn(command, folder.path().join(name)).unwrap();
-        let ended = process.wait(PATIENCE).await.unwrap();
-        let told = process.output().unwrap();
+        let ended = process.wait(TIMEOUT).await.unwrap();
+        let printed = process.output().unwrap();
         assert!(!ended.success(), "{name}");
         assert!(
-            told.contains("`inof` says nothing about what to log"),
-            "{name}: {told}"
+            printed.contains("`inof` says nothing about what to log"),
+            "{name}: {printed}"
         );
         assert!(
-            told.contains("TOWPATH_LOG") || told.contains("--log"),
-            "{name}: {told}"
+            printed.contains("TOWPATH_LOG") || printed.contains("--log"),
+            "{name}: {printed}"
         );
     }
 }
@@ -58,11 +58,11 @@ async fn a_log_in_a_file_is_plain_text() {
     let mut command = Command::new(binary("towpath-worker").unwrap());
     command.arg("no-such.properties");
     let mut process = Process::spawn(command, folder.path().join("log")).unwrap();
-    process.wait(PATIENCE).await.unwrap();
-    let told = process.output().unwrap();
+    process.wait(TIMEOUT).await.unwrap();
+    let printed = process.output().unwrap();
     assert!(
-        told.contains("no-such.properties") && !told.contains('\x1b'),
-        "{told:?}"
+        printed.contains("no-such.properties") && !printed.contains('\x1b'),
+        "{printed:?}"
     );
 }
 
@@ -123,7 +123,7 @@ async fn a_table_that_is_not_there_yet_is_waited_for() {
     );
     cluster.rest.create("missing", config).await;
     let warned = || async { cluster.logs().contains("not_there") };
-    wait_until("a warning that names the table", PATIENCE, warned)
+    wait_until("a warning that names the table", TIMEOUT, warned)
         .await
         .unwrap();
     news.create_table(&services, "not_there").await;
@@ -132,7 +132,7 @@ async fn a_table_that_is_not_there_yet_is_waited_for() {
         cluster.rest.get("/connectors/missing/topics").await["missing"]["topics"]
             == json!(["missing-not_there"])
     };
-    wait_until("its rows in Kafka", PATIENCE, used).await.unwrap();
+    wait_until("its rows in Kafka", TIMEOUT, used).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,7 +178,7 @@ async fn two_hundred_connectors_in_a_loop_all_run() {
         all.as_object()
             .is_some_and(|all| all.len() == 200 && all.values().all(is_running))
     };
-    wait_until("all tasks to be RUNNING", PATIENCE, all_run)
+    wait_until("all tasks to be RUNNING", TIMEOUT, all_run)
         .await
         .unwrap();
     assert_eq!(

@@ -12,9 +12,9 @@ use towpath_testkit::{Service, Services};
 
 use crate::cluster::Cluster;
 use crate::news::merge;
-use crate::numbers::{Arrivals, connector, of_this_run};
+use crate::numbers::{Arrivals, connector, unique_name};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of rows that must arrive before the next step, which takes about a second.
 const SOME: usize = 200;
 
@@ -102,22 +102,22 @@ fn avro(url: &str) -> Value {
 }
 
 /// A source of the rows, and a sink that writes their numbers to a file.
-struct Way {
+struct Pipeline {
     source: String,
     sink: String,
     topic: String,
     arrivals: Arrivals,
 }
 
-impl Way {
+impl Pipeline {
     /// `more` applies to both connectors. The source and the sink each get their own registry URL.
     async fn start(
         cluster: &Cluster,
         load: &Load,
         name: &str,
-        ([of_source, of_sink], more): ([&str; 2], &Value),
+        ([source_url, sink_url], more): ([&str; 2], &Value),
     ) -> Self {
-        let name = of_this_run(name);
+        let name = unique_name(name);
         let file = cluster.file(&name);
         let way = Self {
             source: format!("{name}-source"),
@@ -132,13 +132,13 @@ impl Way {
             "transforms.id.field": "id",
         });
         merge(&mut sink, number);
-        for (config, url) in [(&mut source, of_source), (&mut sink, of_sink)] {
+        for (config, url) in [(&mut source, source_url), (&mut sink, sink_url)] {
             merge(config, avro(url));
             merge(config, more.clone());
         }
         cluster.rest.create(&way.source, source).await;
         cluster.rest.create(&way.sink, sink).await;
-        way.arrivals.grow_by(SOME).await;
+        way.arrivals.wait_for_more(SOME).await;
         way
     }
 }

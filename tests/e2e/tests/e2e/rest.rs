@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use towpath_testkit::wait_until;
 
 /// How long a connector may take to reach its target state on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Rest {
@@ -77,7 +77,7 @@ impl Rest {
     pub(crate) async fn wait_running(&self, name: &str, tasks: usize) {
         let wanted = Some(("RUNNING".to_owned(), vec!["RUNNING".to_owned(); tasks]));
         let what = format!("connector {name} with {tasks} tasks to be RUNNING");
-        let waited = wait_until(&what, PATIENCE, || async { self.states(name).await == wanted }).await;
+        let waited = wait_until(&what, TIMEOUT, || async { self.states(name).await == wanted }).await;
         if let Err(error) = waited {
             panic!(
                 "{error}; status: {}",

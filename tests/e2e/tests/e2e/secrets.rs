@@ -14,10 +14,10 @@ use towpath_testkit::{Service, Services, wait_until};
 use crate::cluster::Cluster;
 use crate::java_plugins::worker_lines;
 use crate::news::merge;
-use crate::numbers::{connector, of_this_run};
+use crate::numbers::{connector, unique_name};
 use crate::traces::exporting_to;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The marker in every value that comes from a config provider.
 const PROVIDED: &str = "Pr0v1dedMarker";
 /// The marker in every password that is written directly into a configuration.
@@ -67,7 +67,7 @@ impl Endpoint {
 
     async fn wait_for(&self, count: usize) -> Vec<String> {
         let have_come = || async { self.requests.lock().unwrap().len() >= count };
-        wait_until("the requests", PATIENCE, have_come).await.unwrap();
+        wait_until("the requests", TIMEOUT, have_come).await.unwrap();
         self.requests.lock().unwrap().clone()
     }
 }
@@ -164,7 +164,7 @@ async fn secrets_are_only_where_the_user_wrote_them() {
     let lines = worker_lines(&services, &["debezium-postgres"]).await + PROVIDER;
     let mut cluster = Cluster::launch_in(environment, services.kafka_bootstrap(), 1, (&[], lines)).await;
     let [topic, failing, tolerating, errors] =
-        ["lines", "failing", "tolerating", "errors"].map(|name| of_this_run(&format!("marked-{name}")));
+        ["lines", "failing", "tolerating", "errors"].map(|name| unique_name(&format!("marked-{name}")));
     let endpoint = Endpoint::start().await;
     let mut connectors = Vec::from(database_connectors(&cluster, &services, &topic).await);
     let token = reference(&cluster, "token");
@@ -194,7 +194,7 @@ async fn secrets_are_only_where_the_user_wrote_them() {
         let reports = std::fs::read_to_string(&reports).unwrap_or_default();
         reports.contains("you sent Bearer [hidden]") && cluster.rest.traces(&failing).await.contains(&token)
     };
-    wait_until("the masked answers", PATIENCE, are_quoted)
+    wait_until("the masked answers", TIMEOUT, are_quoted)
         .await
         .unwrap();
 
@@ -209,7 +209,7 @@ async fn secrets_are_only_where_the_user_wrote_them() {
     cluster.stop_worker(0).await;
     cluster.lose_control_plane();
     let traces = || contents(&services.otelcol().received);
-    wait_until("the traces", PATIENCE, || async { traces().contains(&failing) })
+    wait_until("the traces", TIMEOUT, || async { traces().contains(&failing) })
         .await
         .unwrap();
     assert_absent(&[PROVIDED, CLEAR], "a trace", &traces());
@@ -225,7 +225,7 @@ async fn secrets_are_only_where_the_user_wrote_them() {
 async fn a_changed_secret_reaches_a_running_task_unless_reload_is_off() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), PROVIDER.to_owned()).await;
-    let topic = of_this_run("rotated");
+    let topic = unique_name("rotated");
     std::fs::write(cluster.file("secrets"), "token=old").unwrap();
     produce(&cluster, &topic, "one\n").await;
     let (keeping, following) = (Endpoint::start().await, Endpoint::start().await);
@@ -240,7 +240,7 @@ async fn a_changed_secret_reaches_a_running_task_unless_reload_is_off() {
         let is_start = |line: &&str| line.contains("-restart-0") && line.ends_with("task started");
         cluster.logs().lines().filter(is_start).count() == 2
     };
-    wait_until("the restart", PATIENCE, has_restarted).await.unwrap();
+    wait_until("the restart", TIMEOUT, has_restarted).await.unwrap();
     crate::files::append(&cluster.file("in.txt"), "two\n");
     assert_eq!(following.wait_for(2).await, ["one Bearer old", "two Bearer new"]);
     assert_eq!(keeping.wait_for(2).await, ["one Bearer old", "two Bearer old"]);
@@ -252,7 +252,7 @@ async fn a_changed_secret_reaches_a_running_task_unless_reload_is_off() {
         .call(Method::POST, &format!("/connectors/{name}/tasks/0/restart"), None)
         .await;
     let has_failed = || async { cluster.rest.traces(&name).await.contains("Could not read") };
-    wait_until("the task to miss its file", PATIENCE, has_failed)
+    wait_until("the task to miss its file", TIMEOUT, has_failed)
         .await
         .unwrap();
     std::fs::write(cluster.file("secrets"), "token=back").unwrap();
@@ -268,7 +268,7 @@ async fn connectors_reach_only_the_allowed_hosts() {
         allowed.url.replace("http://", "").replace('/', "")
     );
     let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
-    let topic = of_this_run("allowed-hosts");
+    let topic = unique_name("allowed-hosts");
     produce(&cluster, &topic, "one\n").await;
     let changes = [
         json!({ "http.api.url": other.url }),
@@ -287,7 +287,7 @@ async fn connectors_reach_only_the_allowed_hosts() {
         if status.is_success() {
             let path = format!("/connectors/{name}/status");
             let has_failed = || async { names_the_key(cluster.rest.call(Method::GET, &path, None).await.1) };
-            wait_until(&name, PATIENCE, has_failed).await.unwrap();
+            wait_until(&name, TIMEOUT, has_failed).await.unwrap();
         } else {
             assert!(names_the_key(answer.clone()), "{answer}");
         }

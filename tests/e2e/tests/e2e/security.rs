@@ -10,7 +10,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use towpath_testkit::{Process, Service, Services, binary, free_port, repository_root, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const CURL: &str = "curl -sS --max-time 60 --cacert certs/ca.pem";
 
 /// A directory in which shell commands run, with Towpath's binaries on the `PATH`.
@@ -73,7 +73,7 @@ impl Shell {
     }
 
     async fn until(&self, script: &str) {
-        if let Err(error) = wait_until(script, PATIENCE, || async { self.run(script) }).await {
+        if let Err(error) = wait_until(script, TIMEOUT, || async { self.run(script) }).await {
             panic!("{error}\n{}", self.run("tail -n 30 *.log").unwrap_or_default());
         }
     }
@@ -178,10 +178,7 @@ async fn kafka_connects_keys_guard_a_standalone_worker() {
         "alone",
         "env KAFKA_OPTS=-Djava.security.auth.login.config=jaas towpath standalone alone.properties",
     );
-    alone
-        .wait_for_line("standalone is ready", PATIENCE)
-        .await
-        .unwrap();
+    alone.wait_for_line("standalone is ready", TIMEOUT).await.unwrap();
     let curl = format!("{CURL} https://127.0.0.1:{port}/connector-plugins");
     let certified = format!("{curl} --cert certs/user-admin.pem");
     shell.prints(&format!("{certified} -u ann:s3cret"), "FileStreamSource");

@@ -9,7 +9,7 @@ use towpath_testkit::{Service, Services, wait_until};
 use crate::cluster::Cluster;
 use crate::news::{News, merge};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_tables_make_three_tasks_that_are_spread_over_two_workers() {
@@ -41,7 +41,7 @@ async fn three_tables_make_three_tasks_that_are_spread_over_two_workers() {
         .collect();
     assert_eq!(tables.len(), 3, "one table each: {tasks}");
     let spread = || async { workers(&cluster.rest.get("/connectors/spread/status").await).len() == 2 };
-    wait_until("the tasks to be on both workers", PATIENCE, spread)
+    wait_until("the tasks to be on both workers", TIMEOUT, spread)
         .await
         .unwrap();
     let all_topics = || async {
@@ -50,7 +50,7 @@ async fn three_tables_make_three_tasks_that_are_spread_over_two_workers() {
             .as_array()
             .is_some_and(|topics| topics.len() == 3)
     };
-    wait_until("records of all three tables", PATIENCE, all_topics)
+    wait_until("records of all three tables", TIMEOUT, all_topics)
         .await
         .unwrap();
 }
@@ -66,7 +66,7 @@ async fn the_tasks_of_a_worker_that_is_stopped_go_elsewhere_without_waiting_for_
     cluster.rest.create("leaving", sink).await;
     cluster.rest.wait_running("leaving", 2).await;
     let spread = || async { workers(&cluster.rest.get("/connectors/leaving/status").await).len() == 2 };
-    wait_until("the tasks to be on both workers", PATIENCE, spread)
+    wait_until("the tasks to be on both workers", TIMEOUT, spread)
         .await
         .unwrap();
 
@@ -74,7 +74,7 @@ async fn the_tasks_of_a_worker_that_is_stopped_go_elsewhere_without_waiting_for_
 
     let stayed = BTreeSet::from([r#""worker-0:8083""#.to_owned()]);
     let moved = || async { workers(&cluster.rest.get("/connectors/leaving/status").await) == stayed };
-    wait_until("the tasks to be on the worker that stayed", PATIENCE, moved)
+    wait_until("the tasks to be on the worker that stayed", TIMEOUT, moved)
         .await
         .unwrap();
     cluster.rest.wait_running("leaving", 2).await;

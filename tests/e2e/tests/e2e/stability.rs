@@ -7,9 +7,9 @@ use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::files::Standalone;
-use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
+use crate::numbers::{Arrivals, Numbers, connector, unique_name};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of records to wait for, which takes a second or two.
 const MANY: usize = 1_000;
 const SINKS: usize = 8;
@@ -19,39 +19,34 @@ async fn sinks_go_on_without_a_control_plane_and_everything_runs_again_when_it_i
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     // A standalone worker produces the records, so it does not depend on the control plane.
-    let topic = of_this_run("stable-numbers");
+    let topic = unique_name("stable-numbers");
     let producer = Standalone::new(services.kafka_bootstrap(), &topic);
     let numbers = Numbers::write_to(&producer.file("in.txt"));
     let _producer = producer.start(&["source.properties"], "producer.log");
     let (input, output) = (cluster.file("lines.txt"), cluster.file("out.txt"));
     std::fs::write(&input, "0\n").unwrap();
     let sink = connector("FileStreamSink", &output, ("topics", &topic));
-    let sink_name = of_this_run("stable-sink");
+    let sink_name = unique_name("stable-sink");
     cluster.rest.create(&sink_name, sink).await;
     let source = connector("FileStreamSource", &input, ("topic", "stable-lines"));
     cluster.rest.create("stable-source", source).await;
     cluster.rest.wait_running(&sink_name, 1).await;
     cluster.rest.wait_running("stable-source", 1).await;
     let arrivals = Arrivals::at(&output);
-    arrivals.grow_by(MANY).await;
+    arrivals.wait_for_more(MANY).await;
 
     cluster.lose_control_plane();
     let source_ended = || async { times(&cluster, "unit ended", "stable-source-0") };
-    wait_until_eq(
-        "the source task to stop with the lease",
-        PATIENCE,
-        1,
-        source_ended,
-    )
-    .await
-    .unwrap();
-    arrivals.grow_by(2 * MANY).await;
+    wait_until_eq("the source task to stop with the lease", TIMEOUT, 1, source_ended)
+        .await
+        .unwrap();
+    arrivals.wait_for_more(2 * MANY).await;
 
     cluster.start_control_plane().await;
     cluster.rest.wait_running("stable-source", 1).await;
     cluster.rest.wait_running(&sink_name, 1).await;
-    arrivals.grow_by(MANY).await;
-    arrivals.are_exactly(numbers.stop().await).await;
+    arrivals.wait_for_more(MANY).await;
+    arrivals.expect_exactly_once(numbers.stop().await).await;
     for unit in ["stable-sink", "stable-sink-0", "stable-source"] {
         assert_eq!(
             times(&cluster, "unit ended", unit),
@@ -84,7 +79,7 @@ async fn sinks_that_cannot_leave_their_groups_hold_up_nothing_else() {
         cluster.rest.create(name, sink).await;
     }
     for name in &names {
-        Arrivals::at(&cluster.file(name)).grow_by(MANY).await;
+        Arrivals::at(&cluster.file(name)).wait_for_more(MANY).await;
     }
 
     services.kill(Service::Kafka).await.unwrap();
@@ -97,13 +92,13 @@ async fn sinks_that_cannot_leave_their_groups_hold_up_nothing_else() {
         assert_eq!(cluster.rest.call(Method::PUT, &path, None).await.0, 204);
     }
     let ended = || count("unit ended");
-    wait_until_eq("the tasks to end", PATIENCE, SINKS, ended)
+    wait_until_eq("the tasks to end", TIMEOUT, SINKS, ended)
         .await
         .unwrap();
     assert_eq!(count("did not stop in time").await, SINKS);
     for name in &names {
         let stopped = || async { cluster.rest.states(name).await == Some(("STOPPED".into(), Vec::new())) };
-        wait_until("the control plane to know", PATIENCE, stopped)
+        wait_until("the control plane to know", TIMEOUT, stopped)
             .await
             .unwrap();
     }
@@ -117,15 +112,15 @@ async fn sinks_that_cannot_leave_their_groups_hold_up_nothing_else() {
 async fn a_sink_whose_place_in_its_group_is_taken_takes_it_back() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    let (topic, name) = (of_this_run("taken"), of_this_run("taken-sink"));
+    let (topic, name) = (unique_name("taken"), unique_name("taken-sink"));
     let (input, output) = (cluster.file("in.txt"), cluster.file("out.txt"));
     let numbers = Numbers::write_to(&input);
     let source = connector("FileStreamSource", &input, ("topic", &topic));
-    cluster.rest.create(&of_this_run("taken-source"), source).await;
+    cluster.rest.create(&unique_name("taken-source"), source).await;
     let sink = connector("FileStreamSink", &output, ("topics", &topic));
     cluster.rest.create(&name, sink).await;
     let arrivals = Arrivals::at(&output);
-    arrivals.grow_by(MANY).await;
+    arrivals.wait_for_more(MANY).await;
 
     let group = format!("connect-{name}");
     let members = [
@@ -159,11 +154,11 @@ async fn a_sink_whose_place_in_its_group_is_taken_takes_it_back() {
     let fenced = || async { times(&cluster, "fenced; starting over", &unit) > 0 };
     let (_driven_out, noticed) = tokio::join!(
         services.tool(Service::Kafka, &other),
-        wait_until("the task to be fenced", PATIENCE, fenced)
+        wait_until("the task to be fenced", TIMEOUT, fenced)
     );
     noticed.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
-    arrivals.grow_by(MANY).await;
-    arrivals.hold_all(numbers.stop().await).await;
+    arrivals.wait_for_more(MANY).await;
+    arrivals.expect_at_least_once(numbers.stop().await).await;
     cluster.rest.wait_running(&name, 1).await;
 }
 

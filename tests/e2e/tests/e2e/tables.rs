@@ -8,9 +8,9 @@ use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 use crate::change_events::{SNAPSHOT, events, produce};
 use crate::cluster::Cluster;
 use crate::news::merge;
-use crate::numbers::{Numbers, connector, of_this_run};
+use crate::numbers::{Numbers, connector, unique_name};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const CLASS: &str = "io.confluent.connect.jdbc.JdbcSinkConnector";
 
 async fn sql(services: &Services, sql: &str) -> String {
@@ -48,7 +48,7 @@ async fn no_number_is_lost_or_doubled_when_the_worker_is_killed() {
         .await
         .unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    let topic = of_this_run("numbers-into-tables");
+    let topic = unique_name("numbers-into-tables");
     let input = cluster.file("numbers.txt");
     let numbers = Numbers::write_to(&input);
     let source = connector("FileStreamSource", &input, ("topic", &topic));
@@ -74,9 +74,7 @@ async fn no_number_is_lost_or_doubled_when_the_worker_is_killed() {
         for table in [&by_key, &by_offset] {
             let before = count(&services, table).await;
             let has_grown = || async { count(&services, table).await > before + 300 };
-            wait_until("the table to grow", PATIENCE, has_grown)
-                .await
-                .unwrap();
+            wait_until("the table to grow", TIMEOUT, has_grown).await.unwrap();
         }
         cluster.kill_worker(0);
     }
@@ -88,7 +86,7 @@ async fn no_number_is_lost_or_doubled_when_the_worker_is_killed() {
                 ((SELECT count(*) FROM {table}) = (SELECT max(__connect_offset) + 1 FROM {by_key}))"
         );
         let all_once = format!("{written} true");
-        let found = wait_until_eq("each record once", PATIENCE, all_once, || sql(&services, &query));
+        let found = wait_until_eq("each record once", TIMEOUT, all_once, || sql(&services, &query));
         if let Err(error) = found.await {
             panic!("{error}; {}", cluster.rest.traces(table).await);
         }
@@ -106,7 +104,7 @@ async fn a_table_follows_change_events_without_a_transform() {
         .await
         .unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
-    let topic = of_this_run("tables.shop.orders");
+    let topic = unique_name("tables.shop.orders");
     let events = events();
     let (snapshot, changes) = events.split_at(SNAPSHOT);
     produce(&topic, snapshot).await;
@@ -129,19 +127,14 @@ async fn a_table_follows_change_events_without_a_transform() {
         }
     };
     let at_the_start = "1|Ada|12.50|new\n2|Zoë 😀||new\n3|Grace|0.10|paid";
-    wait_until_eq(
-        "the rows of the snapshot",
-        PATIENCE,
-        at_the_start.to_owned(),
-        rows,
-    )
-    .await
-    .unwrap();
+    wait_until_eq("the rows of the snapshot", TIMEOUT, at_the_start.to_owned(), rows)
+        .await
+        .unwrap();
     produce(&topic, changes).await;
     let at_the_end = "1|Ada|13.00|sent\n2|Zoë 😀||new\n5|Barbara|7.25|new\n40|Linus|99.99|new";
     let done = wait_until_eq(
         "the rows as they are in the end",
-        PATIENCE,
+        TIMEOUT,
         at_the_end.to_owned(),
         rows,
     )

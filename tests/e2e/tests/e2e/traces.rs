@@ -9,7 +9,7 @@ use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::{Cluster, Environment};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Span kinds, indexed by their OTLP numbers.
 const KINDS: [&str; 6] = [
     "unspecified",
@@ -213,5 +213,5 @@ async fn wait_for_shape(spans: impl Fn() -> Vec<Span>, parent: &str, shape: &str
         let drawn = drawn(&spans, parent, 0);
         if drawn == shape { Ok(spans) } else { Err(drawn) }
     };
-    wait_until("the trace", PATIENCE, has_arrived).await.unwrap()
+    wait_until("the trace", TIMEOUT, has_arrived).await.unwrap()
 }

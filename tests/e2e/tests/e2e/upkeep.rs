@@ -11,10 +11,10 @@ use tokio::task::JoinSet;
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::nodes::{Group, READY, control_plane, kcctl, source};
-use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
+use crate::numbers::{Arrivals, Numbers, connector, unique_name};
 use crate::rest::Rest;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of changes or records that must complete before the next step, so that every step happens under load.
 const SOME: usize = 20;
 
@@ -53,7 +53,7 @@ impl Writer {
     async fn more(&self, changes: usize) {
         let wanted = self.written.load(Ordering::Relaxed) + changes;
         let is_written = || async { self.written.load(Ordering::Relaxed) >= wanted };
-        wait_until("more changes", PATIENCE, is_written).await.unwrap();
+        wait_until("more changes", TIMEOUT, is_written).await.unwrap();
     }
 
     /// Stops the writer and returns the number of changes.
@@ -117,7 +117,7 @@ fn idle(group: &Group) -> Value {
 
 /// Starts a source and a sink that carry a steady stream of numbers.
 async fn streaming(group: &Group, name: &str) -> (Numbers, Arrivals) {
-    let topic = of_this_run(name);
+    let topic = unique_name(name);
     let (input, output) = (group.path("numbers.txt"), group.path("arrived.txt"));
     let numbers = Numbers::write_to(&input);
     let rest = &group.nodes[0].rest;
@@ -129,7 +129,7 @@ async fn streaming(group: &Group, name: &str) -> (Numbers, Arrivals) {
         rest.wait_running(&format!("{topic}-{kind}"), 1).await;
     }
     let arrivals = Arrivals::at(&output);
-    arrivals.grow_by(SOME).await;
+    arrivals.wait_for_more(SOME).await;
     (numbers, arrivals)
 }
 
@@ -156,9 +156,9 @@ async fn three_nodes_are_restarted_one_by_one_and_no_request_fails_and_no_task_i
         writer.more(SOME).await;
     }
     assert!(writer.stop().await > 8 * SOME);
-    arrivals.are_exactly(numbers.stop().await).await;
+    arrivals.expect_exactly_once(numbers.stop().await).await;
     for unit in ["source-0", "sink-0"] {
-        let unit = format!("unit={}-{unit} ", of_this_run("restarted"));
+        let unit = format!("unit={}-{unit} ", unique_name("restarted"));
         let log = group.worker_log();
         let ends = log
             .lines()
@@ -210,7 +210,7 @@ async fn a_node_whose_disk_is_full_stops_and_says_so_and_the_others_go_on() {
             // A leader that dies while handling the request responds with 503.
             (status != StatusCode::SERVICE_UNAVAILABLE).then_some((status, answer))
         };
-        let (status, answer) = wait_until("an answer", PATIENCE, put).await.unwrap();
+        let (status, answer) = wait_until("an answer", TIMEOUT, put).await.unwrap();
         assert!(status.is_success(), "{number}: {status} {answer}");
         acknowledged = config;
         assert!(number < 200, "the disk is not full");
@@ -251,10 +251,10 @@ async fn a_backup_is_all_that_it_takes_after_every_folder_is_lost() {
     let mut group = Group::start(services.kafka_bootstrap()).await;
     let (numbers, arrivals) = streaming(&group, "restored").await;
     let rest = group.nodes[0].rest.clone();
-    let source_name = format!("{}-source", of_this_run("restored"));
+    let source_name = format!("{}-source", unique_name("restored"));
     let position = format!("/connectors/{source_name}/offsets");
     let has_position = || async { rest.get(&position).await["offsets"] != json!([]) };
-    wait_until("an offset", PATIENCE, has_position).await.unwrap();
+    wait_until("an offset", TIMEOUT, has_position).await.unwrap();
     rest.create("idle", source(&group.file("in.txt"), "restored-idle"))
         .await;
     rest.call(Method::PUT, "/connectors/idle/stop", None).await;
@@ -285,15 +285,15 @@ async fn a_backup_is_all_that_it_takes_after_every_folder_is_lost() {
     }
     let stopped = Some(("STOPPED".to_owned(), Vec::new()));
     let state = || async { rest.states("idle").await == stopped };
-    wait_until("the stopped connector to be stopped", PATIENCE, state)
+    wait_until("the stopped connector to be stopped", TIMEOUT, state)
         .await
         .unwrap();
     for kind in ["source", "sink"] {
-        rest.wait_running(&format!("{}-{kind}", of_this_run("restored")), 1)
+        rest.wait_running(&format!("{}-{kind}", unique_name("restored")), 1)
             .await;
     }
-    arrivals.grow_by(SOME).await;
-    arrivals.hold_all(numbers.stop().await).await;
+    arrivals.wait_for_more(SOME).await;
+    arrivals.expect_at_least_once(numbers.stop().await).await;
 
     // A restore is refused now that the data directory is in use.
     group.nodes[0].process.terminate(READY).await.unwrap();
@@ -314,9 +314,9 @@ async fn one_surviving_data_directory_recovers_a_cluster_that_has_lost_its_major
     let (numbers, arrivals) = streaming(&group, "recovered").await;
     let survivor = (group.leading().await + 1) % 3;
     let rest = group.nodes[survivor].rest.clone();
-    let offsets = format!("/connectors/{}-source/offsets", of_this_run("recovered"));
+    let offsets = format!("/connectors/{}-source/offsets", unique_name("recovered"));
     let has_offset = || async { rest.get(&offsets).await["offsets"] != json!([]) };
-    wait_until("an offset", PATIENCE, has_offset).await.unwrap();
+    wait_until("an offset", TIMEOUT, has_offset).await.unwrap();
     // With the third node gone, whatever is acknowledged is on the survivor's disk.
     group.nodes[(survivor + 1) % 3].process.kill().unwrap();
     rest.create("last", idle(&group)).await;
@@ -350,7 +350,7 @@ async fn one_surviving_data_directory_recovers_a_cluster_that_has_lost_its_major
     group.nodes[survivor].wait_plugins().await;
     assert_eq!(rest.get("/connectors").await, connectors);
     assert!(has_offset().await);
-    arrivals.hold_all(numbers.stop().await).await;
+    arrivals.expect_at_least_once(numbers.stop().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -361,16 +361,16 @@ async fn a_control_plane_that_is_down_for_longer_than_the_lease_causes_no_duplic
     for node in &mut group.nodes {
         node.process.kill().unwrap();
     }
-    let ended = format!("unit ended unit={}-source-0 ", of_this_run("outage"));
+    let ended = format!("unit ended unit={}-source-0 ", unique_name("outage"));
     let has_ended = || async { group.worker_log().contains(&ended) };
-    wait_until("the source task to stop with the lease", PATIENCE, has_ended)
+    wait_until("the source task to stop with the lease", TIMEOUT, has_ended)
         .await
         .unwrap();
     for index in 0..3 {
         group.restart(index);
     }
-    arrivals.grow_by(SOME).await;
-    arrivals.are_exactly(numbers.stop().await).await;
+    arrivals.wait_for_more(SOME).await;
+    arrivals.expect_exactly_once(numbers.stop().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -394,7 +394,7 @@ async fn a_node_that_the_others_cannot_reach_is_not_healthy() {
     group.restart(follower);
     group.nodes[follower].wait_plugins().await;
     let is_healthy = || async { rest.call(Method::GET, "/health", None).await.0 == StatusCode::OK };
-    wait_until("the node to be healthy", PATIENCE, is_healthy)
+    wait_until("the node to be healthy", TIMEOUT, is_healthy)
         .await
         .unwrap();
 }

@@ -7,7 +7,7 @@ use towpath_testkit::{Service, Services};
 
 use crate::cluster::Cluster;
 use crate::news::merge;
-use crate::numbers::{connector, of_this_run};
+use crate::numbers::{connector, unique_name};
 
 const VALIDATE: &str = "/connector-plugins/FileStreamSource/config/validate";
 const INTERCEPTORS: &str = "producer.override.interceptor.classes";
@@ -21,7 +21,7 @@ fn source(cluster: &Cluster, name: &str, more: Value) -> Value {
     let mut config = connector(
         "FileStreamSource",
         &cluster.file("in.txt"),
-        ("topic", &of_this_run(name)),
+        ("topic", &unique_name(name)),
     );
     merge(&mut config, json!({ "name": name }));
     merge(&mut config, more);

@@ -14,7 +14,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    pub(super) fn of(config: &ConfigMap) -> Self {
+    pub(super) fn from_config(config: &ConfigMap) -> Self {
         Self {
             file: config.get(JOURNAL).unwrap_or_default().into(),
         }

@@ -46,7 +46,7 @@ struct RecordSinkTask {
 #[async_trait]
 impl SinkTask for RecordSinkTask {
     async fn start(&mut self, _context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
-        self.journal = Journal::of(config);
+        self.journal = Journal::from_config(config);
         Ok(())
     }
 

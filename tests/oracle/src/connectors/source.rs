@@ -52,7 +52,7 @@ struct RecordSourceTask {
 #[async_trait]
 impl SourceTask for RecordSourceTask {
     async fn start(&mut self, _context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
-        self.journal = Journal::of(config);
+        self.journal = Journal::from_config(config);
         let text = std::fs::read_to_string(config.get(INPUT).unwrap_or_default()).map_err(|cause| {
             ConnectorError::config("the file of records cannot be read").with_source(cause)
         })?;

@@ -15,7 +15,7 @@ const DAY_MS: i64 = 86_400_000;
 const DAMAGE: [&str; 12] = ["", "\"", "{", "[", ",", "0", "-", "null", "x", "\\", " ", "1.5"];
 
 /// Generates a message for this value.
-pub(super) fn of(rng: &mut StdRng, (schema, value): (&Json, &Json), has_schemas: bool) -> Json {
+pub(super) fn generate(rng: &mut StdRng, (schema, value): (&Json, &Json), has_schemas: bool) -> Json {
     let payload = payload(schema, value);
     let is_tombstone = schema.is_null() && value.is_null();
     let text = match (has_schemas, is_tombstone) {

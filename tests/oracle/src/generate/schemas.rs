@@ -59,7 +59,7 @@ impl Shape {
             return (Json::Null, Json::Null);
         }
         match self {
-            Self::Schema(schema) => (schema.clone(), values::of(rng, schema)),
+            Self::Schema(schema) => (schema.clone(), values::generate(rng, schema)),
             Self::Free => (Json::Null, values::free_map(rng)),
             Self::Any => {
                 let schema = match rng.random_range(0..4) {
@@ -70,7 +70,7 @@ impl Shape {
                 let value = if schema.is_null() {
                     values::free(rng, 2)
                 } else {
-                    values::of(rng, &schema)
+                    values::generate(rng, &schema)
                 };
                 (schema, value)
             }
@@ -89,7 +89,7 @@ pub(super) fn plain(rng: &mut StdRng) -> Json {
 }
 
 /// Generates a named struct whose field names are valid in Avro.
-pub(super) fn of_names(rng: &mut StdRng) -> Json {
+pub(super) fn for_avro(rng: &mut StdRng) -> Json {
     let mut schema = struct_of(rng);
     if let Some(Json::Array(fields)) = schema.get_mut("fields") {
         // The resolver used with Apicurio's converter cannot register nested records, which maps with non-string keys

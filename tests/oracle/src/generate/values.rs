@@ -42,7 +42,7 @@ const EDGES: [i64; 12] = [
 ];
 
 /// Generates a value for a schema, occasionally null if the schema allows it.
-pub(super) fn of(rng: &mut StdRng, schema: &Json) -> Json {
+pub(super) fn generate(rng: &mut StdRng, schema: &Json) -> Json {
     let is_optional = schema["optional"] == true || schema.as_str().is_some_and(|text| text.ends_with('?'));
     if (is_optional || schema.get("default").is_some()) && rng.random_bool(0.25) {
         return Json::Null;
@@ -80,7 +80,7 @@ pub(super) fn not_null(rng: &mut StdRng, schema: &Json) -> Json {
             let fields = fields.map(|field| {
                 (
                     field[0].as_str().unwrap_or_default().to_owned(),
-                    of(rng, &field[1]),
+                    generate(rng, &field[1]),
                 )
             });
             // Leave null fields unset so that their default applies. An explicit null would be invalid.
@@ -88,7 +88,7 @@ pub(super) fn not_null(rng: &mut StdRng, schema: &Json) -> Json {
             Json::Object(fields.collect())
         }
         (_, "array") => (0..rng.random_range(0..3))
-            .map(|_| of(rng, &schema["values"]))
+            .map(|_| generate(rng, &schema["values"]))
             .collect(),
         (_, "map") => map(rng, schema),
         _ => primitive(rng, kind),
@@ -98,11 +98,11 @@ pub(super) fn not_null(rng: &mut StdRng, schema: &Json) -> Json {
 fn map(rng: &mut StdRng, schema: &Json) -> Json {
     let count = rng.random_range(0..3);
     if schema["keys"] == "string" {
-        let entries = (0..count).map(|number| (format!("k{number}"), of(rng, &schema["values"])));
+        let entries = (0..count).map(|number| (format!("k{number}"), generate(rng, &schema["values"])));
         return Json::Object(entries.collect());
     }
     let pairs: Vec<Json> = (0..count)
-        .map(|number| json!([number, of(rng, &schema["values"])]))
+        .map(|number| json!([number, generate(rng, &schema["values"])]))
         .collect();
     json!({ "$map": pairs })
 }

@@ -6,14 +6,14 @@ use super::outcome::RecordError;
 const BEGIN: &str = "Error encountered in task ";
 
 /// The errors of a connector's only task, in the order of the log.
-pub(super) fn of(connector: &str, log: &str) -> Vec<RecordError> {
+pub(super) fn parse(connector: &str, log: &str) -> Vec<RecordError> {
     let entries = log.split(BEGIN).skip(1);
     entries
-        .filter_map(|entry| of_entry(entry.strip_prefix(connector)?))
+        .filter_map(|entry| parse_entry(entry.strip_prefix(connector)?))
         .collect()
 }
 
-fn of_entry(entry: &str) -> Option<RecordError> {
+fn parse_entry(entry: &str) -> Option<RecordError> {
     let (head, exception) = entry.split_once(".LogReporter")?;
     let (_, exception) = exception.split_once('\n')?;
     Some(RecordError {
@@ -53,12 +53,12 @@ mod tests {
                    ConnectRecord{topic='a'}. (org.apache.kafka.connect.runtime.errors.LogReporter$Source)\n\
                    org.apache.kafka.connect.errors.DataException: Invalid type: x\n\tat org.X.y(X.java:1)\n\
                    [2026-01-01 00:00:00,000] WARN other (x)\n";
-        let errors = of("j1-0", log);
+        let errors = parse("j1-0", log);
         assert_eq!(errors.len(), 1);
         assert_eq!(
             (errors[0].number, errors[0].message.as_str()),
             (3, "Invalid type: x")
         );
-        assert!(of("j12-0", log).is_empty());
+        assert!(parse("j12-0", log).is_empty());
     }
 }

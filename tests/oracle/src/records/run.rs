@@ -19,10 +19,10 @@ use crate::keys::{INPUT, JOURNAL, SINK, SOURCE, TOPIC_PREFIX};
 use crate::systems::{Side, Systems};
 
 /// How long the records of a batch may take.
-const PATIENCE: Duration = Duration::from_secs(90);
-const LOOK: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the API is polled for failed connectors.
-const STATUS_LOOK: Duration = Duration::from_secs(1);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of concurrent requests to one system.
 const REQUESTS: usize = 4;
 /// The topic that sinks read, and the default topic of sources.
@@ -179,8 +179,8 @@ impl<'s> Runner<'s> {
     }
 
     async fn await_done(&self, side: Side, batch: &Batch<'_>, outcomes: &mut [CaseOutcome]) -> Outcome<()> {
-        let deadline = Instant::now() + PATIENCE;
-        let mut next_status = Instant::now() + STATUS_LOOK;
+        let deadline = Instant::now() + TIMEOUT;
+        let mut next_status = Instant::now() + STATUS_POLL_INTERVAL;
         let is_open = |outcome: &CaseOutcome| outcome.refused.is_none() && outcome.failed.is_none();
         let mut open: Vec<usize> = (0..outcomes.len())
             .filter(|index| is_open(&outcomes[*index]))
@@ -188,7 +188,7 @@ impl<'s> Runner<'s> {
         while !open.is_empty() {
             if Instant::now() >= next_status {
                 self.note_failures(side, batch, outcomes).await;
-                next_status = Instant::now() + STATUS_LOOK;
+                next_status = Instant::now() + STATUS_POLL_INTERVAL;
             }
             let mut still_open = Vec::new();
             for index in open {
@@ -204,7 +204,7 @@ impl<'s> Runner<'s> {
                 }
                 break;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -226,14 +226,14 @@ impl<'s> Runner<'s> {
                 .filter(|unit| unit["state"] == "FAILED");
             if let Some(unit) = failed.next() {
                 let trace = unit["trace"].as_str().unwrap_or_default();
-                outcome.failed = Some(self.in_common_words(side, number, trace));
+                outcome.failed = Some(self.normalize_names(side, number, trace));
             }
         }
     }
 
     /// Waits until the tasks have stopped, at which point Kafka has everything that they sent.
     async fn await_stopped(&self, side: Side, batch: &Batch<'_>, outcomes: &[CaseOutcome]) -> Outcome<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for (number, outcome) in (batch.first..).zip(outcomes) {
             let name = self.name(side.letter(), number);
             let has_run = outcome.refused.is_none() && outcome.failed.is_none();
@@ -241,14 +241,14 @@ impl<'s> Runner<'s> {
                 if Instant::now() > deadline {
                     return Err(format!("connector {name} of {} does not stop", side.name()).into());
                 }
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())
     }
 
     /// Replaces the names that differ between the systems with placeholders.
-    fn in_common_words(&self, side: Side, number: usize, text: &str) -> String {
+    fn normalize_names(&self, side: Side, number: usize, text: &str) -> String {
         let text = text
             .replace(&self.name(side.letter(), number), "@")
             .replace(&self.name('c', number), "@")
@@ -258,7 +258,7 @@ impl<'s> Runner<'s> {
     }
 
     fn common(&self, side: Side, number: usize, json: &Json) -> Outcome<Json> {
-        Ok(serde_json::from_str(&self.in_common_words(
+        Ok(serde_json::from_str(&self.normalize_names(
             side,
             number,
             &json.to_string(),
@@ -282,7 +282,7 @@ impl<'s> Runner<'s> {
             }
             let connector = header(&record, "connector.name");
             if let Some((side, number)) = begins.get(&connector).copied() {
-                self.take_letter(&record, (side, number), batch)?;
+                self.add_dead_letter(&record, (side, number), batch)?;
             }
         }
         for (side, number) in begins.into_values() {
@@ -302,7 +302,7 @@ impl<'s> Runner<'s> {
         Ok(())
     }
 
-    fn take_letter(
+    fn add_dead_letter(
         &self,
         record: &ConsumedRecord,
         (side, number): (Side, usize),
@@ -323,7 +323,7 @@ impl<'s> Runner<'s> {
             number: place,
             stage: header(record, "stage"),
             class: header(record, "class.name"),
-            message: self.in_common_words(side, number, &header(record, "exception.message")),
+            message: self.normalize_names(side, number, &header(record, "exception.message")),
         };
         let outcome = batch.outcome(side, number);
         outcome.errors.push(error);
@@ -340,9 +340,9 @@ impl<'s> Runner<'s> {
         for (number, case) in (batch.first..).zip(batch.cases) {
             if case.way == Way::Source {
                 let name = self.name(Side::Java.letter(), number);
-                let mut errors = java_errors::of(&format!("{name}-0"), &log);
+                let mut errors = java_errors::parse(&format!("{name}-0"), &log);
                 for error in &mut errors {
-                    error.message = self.in_common_words(Side::Java, number, &error.message);
+                    error.message = self.normalize_names(Side::Java, number, &error.message);
                 }
                 batch.outcome(Side::Java, number).errors = errors;
             }

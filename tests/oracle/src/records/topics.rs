@@ -18,7 +18,7 @@ use towpath_runtime::clients::{
 use crate::Outcome;
 
 /// The timeout for any Kafka operation.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const READ_WAIT: Duration = Duration::from_millis(500);
 /// The key of the marker record that ends a topic.
 const END: &[u8] = b"the end of the oracle's batch";
@@ -45,7 +45,7 @@ impl Topics {
         }
         producer.flush();
         let mut deliveries = Vec::new();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while deliveries.len() < records.len() {
             timeout(deadline - Instant::now(), producer.delivered()).await?;
             producer.drain_deliveries(&mut deliveries);
@@ -78,7 +78,7 @@ impl Topics {
         self.write(&ends).await?;
         let subscription = Subscription::Topics(topics.into_keys().collect());
         let records = self.read_to(ends.len(), &subscription, reader);
-        let mut records = timeout(PATIENCE, records).await??;
+        let mut records = timeout(TIMEOUT, records).await??;
         records.sort_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
         Ok(records)
     }

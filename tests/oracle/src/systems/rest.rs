@@ -91,7 +91,7 @@ impl Rest {
 
     /// Returns `None` unless the system responds with 200.
     pub(crate) async fn get(&self, path: &str) -> Option<Json> {
-        let answer = self.send(&Request::of("GET", path, None)).await.ok()?;
+        let answer = self.send(&Request::new("GET", path, None)).await.ok()?;
         (answer.status == 200).then_some(answer.body)
     }
 
@@ -99,7 +99,7 @@ impl Rest {
     pub(crate) async fn create(&self, name: &str, config: &Json) -> Outcome<Result<(), String>> {
         let document = json!({ "name": name, "config": config });
         let answer = self
-            .send(&Request::of("POST", "/connectors", Some(document)))
+            .send(&Request::new("POST", "/connectors", Some(document)))
             .await?;
         Ok(match answer.status {
             201 => Ok(()),
@@ -111,14 +111,14 @@ impl Rest {
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Outcome<()> {
-        self.send(&Request::of("DELETE", &format!("/connectors/{name}"), None))
+        self.send(&Request::new("DELETE", &format!("/connectors/{name}"), None))
             .await?;
         Ok(())
     }
 }
 
 impl Request {
-    pub(crate) fn of(method: &str, path: &str, body: Option<Json>) -> Self {
+    pub(crate) fn new(method: &str, path: &str, body: Option<Json>) -> Self {
         Self {
             request: format!("{method} {path}"),
             body,

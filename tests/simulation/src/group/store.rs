@@ -37,7 +37,7 @@ impl NodeStore {
         if !replica.is_up || replica.incarnation != self.incarnation {
             return Err(self.stopped());
         }
-        if group.takes_itself_for_leader(self.node) {
+        if group.believes_it_leads(self.node) {
             return Ok(());
         }
         let leader = replica.leader.map(|leader| Leader {
@@ -92,7 +92,7 @@ impl ClusterStore for NodeStore {
     }
 
     fn leads_now(&self) -> bool {
-        lock(&self.group).leads_surely(self.node)
+        lock(&self.group).has_leader_lease(self.node)
     }
 
     async fn shutdown(&self) {}

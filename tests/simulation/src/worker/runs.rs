@@ -45,7 +45,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn of(assignment: v1::Assignment) -> Self {
+    pub(super) fn from_assignment(assignment: v1::Assignment) -> Self {
         let units = assignment.units.into_iter();
         let releases = assignment.releases.into_iter();
         let id = |unit| required_unit(unit).expect("the control plane names units");
@@ -85,7 +85,7 @@ impl Run {
 }
 
 impl Process {
-    pub(super) fn make_equal(&mut self, now: Millis) {
+    pub(super) fn reconcile(&mut self, now: Millis) {
         if self.is_leaving {
             self.stop_where(now, |_, _| true);
             if self.departure_is_noted {
@@ -107,8 +107,8 @@ impl Process {
                 Some(_) => {}
             }
         }
-        let looks_anew = std::mem::take(&mut self.looks_anew);
-        for (unit, epoch) in wanted.releases.iter().filter(|_| looks_anew) {
+        let must_confirm_releases = std::mem::take(&mut self.must_confirm_releases);
+        for (unit, epoch) in wanted.releases.iter().filter(|_| must_confirm_releases) {
             if !self.runs.contains_key(unit) {
                 self.outbox.ended(unit, *epoch);
             }
@@ -130,7 +130,7 @@ impl Process {
 
     fn stop_where(&mut self, now: Millis, is_over: impl Fn(&UnitId, &Run) -> bool) {
         let lease_ends_it = self.sources_must_end();
-        let patience = if lease_ends_it {
+        let time_limit = if lease_ends_it {
             STOP_AFTER_LEASE_MS
         } else {
             MAX_STOP_MS
@@ -140,13 +140,13 @@ impl Process {
                 // If the lease expires while the unit is stopping, its deadline moves up.
                 Phase::Stopping { until } => {
                     if lease_ends_it && run.is_unfenced(unit) {
-                        let until = until.min(now + self.clock.takes(patience));
+                        let until = until.min(now + self.clock.takes(time_limit));
                         run.phase = Phase::Stopping { until };
                     }
                 }
                 Phase::Starting { .. } | Phase::Reading | Phase::Running | Phase::Failed => {
                     if is_over(unit, run) {
-                        let until = now + self.clock.takes(self.rng.random_range(0..=patience));
+                        let until = now + self.clock.takes(self.rng.random_range(0..=time_limit));
                         run.phase = Phase::Stopping { until };
                         if run.is_unfenced(unit) && run.position > run.offered {
                             run.offered = run.position;
@@ -253,7 +253,7 @@ impl Process {
         match run.phase {
             Phase::Stopping { .. } => {
                 self.runs.remove(unit);
-                self.looks_anew = true;
+                self.must_confirm_releases = true;
                 self.outbox.forget(unit);
             }
             Phase::Starting { .. } if fails => {
@@ -274,7 +274,7 @@ impl Process {
     }
 
     /// Resumes a task from its stored offset.
-    pub(super) fn go_on(&mut self, unit: &UnitId, epoch: Epoch, offset: u64) {
+    pub(super) fn resume_at(&mut self, unit: &UnitId, epoch: Epoch, offset: u64) {
         let Some(run) = self.runs.get_mut(unit) else {
             return;
         };

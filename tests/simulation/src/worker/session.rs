@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use rand::Rng;
 use towpath_types::{Epoch, UnitId};
 use towpath_wire::v1;
-use towpath_wire::v1::control_message::Message as Heard;
-use towpath_wire::v1::worker_message::Message as Said;
+use towpath_wire::v1::control_message::Message as Inbound;
+use towpath_wire::v1::worker_message::Message as Outbound;
 
 use super::runs::Wanted;
 use super::{Act, Clock, Process};
@@ -20,7 +20,7 @@ const SESSION_STOP_MS: Millis = 1_000;
 
 #[derive(Debug)]
 pub(super) enum Session {
-    Away {
+    Disconnected {
         node: usize,
         retry: Millis,
         tries: u32,
@@ -57,8 +57,8 @@ pub(super) struct Stream {
 }
 
 impl Session {
-    pub(super) fn away(node: usize, now: Millis) -> Self {
-        Self::Away {
+    pub(super) fn disconnected_at(node: usize, now: Millis) -> Self {
+        Self::Disconnected {
             node,
             retry: now,
             tries: 0,
@@ -67,7 +67,7 @@ impl Session {
 
     pub(super) fn due(&self, clock: &Clock) -> Option<Millis> {
         match self {
-            Self::Away { retry, .. } => Some(*retry),
+            Self::Disconnected { retry, .. } => Some(*retry),
             Self::Opening { since, .. } => Some(since + clock.takes(REGISTRATION_TIMEOUT_MS)),
             Self::Open(stream) => Some(
                 stream
@@ -80,7 +80,7 @@ impl Session {
 
     fn link(&self) -> Option<LinkId> {
         match self {
-            Self::Away { .. } => None,
+            Self::Disconnected { .. } => None,
             Self::Opening { link, .. } => *link,
             Self::Open(stream) => Some(stream.link),
             Self::Leaving { link, .. } => Some(*link),
@@ -100,7 +100,7 @@ impl Stream {
         self.next_id
     }
 
-    fn say(&self, acts: &mut Vec<Act>, message: Said) {
+    fn say(&self, acts: &mut Vec<Act>, message: Outbound) {
         let message = v1::WorkerMessage {
             message: Some(message),
         };
@@ -112,11 +112,13 @@ impl Process {
     /// Opens a session, keeps it alive, or gives it up.
     pub(super) fn keep_session(&mut self, identity: &v1::Register, now: Millis) {
         match &mut self.session {
-            Session::Away { .. } | Session::Opening { .. } if self.is_leaving && self.runs.is_empty() => {
+            Session::Disconnected { .. } | Session::Opening { .. }
+                if self.is_leaving && self.runs.is_empty() =>
+            {
                 self.acts.push(Act::Exit);
             }
             Session::Leaving { until, .. } if *until <= now => self.acts.push(Act::Exit),
-            Session::Away { node, retry, tries } if *retry <= now => {
+            Session::Disconnected { node, retry, tries } if *retry <= now => {
                 let (node, tries) = (*node, *tries);
                 self.session = Session::Opening {
                     node,
@@ -140,9 +142,12 @@ impl Process {
                     sequence,
                     kafka_cluster_id: identity.kafka_cluster_id.clone(),
                 };
-                stream.say(&mut self.acts, Said::Heartbeat(heartbeat));
+                stream.say(&mut self.acts, Outbound::Heartbeat(heartbeat));
             }
-            Session::Away { .. } | Session::Opening { .. } | Session::Open(_) | Session::Leaving { .. } => {}
+            Session::Disconnected { .. }
+            | Session::Opening { .. }
+            | Session::Open(_)
+            | Session::Leaving { .. } => {}
         }
     }
 
@@ -163,7 +168,7 @@ impl Process {
             ..identity.clone()
         };
         let message = v1::WorkerMessage {
-            message: Some(Said::Register(register)),
+            message: Some(Outbound::Register(register)),
         };
         self.acts.push(Act::Say(link, Box::new(message)));
     }
@@ -181,9 +186,11 @@ impl Process {
         if let Some(link) = self.session.link() {
             self.acts.push(Act::Close(link));
         }
-        let before = std::mem::replace(&mut self.session, Session::away(0, now));
+        let before = std::mem::replace(&mut self.session, Session::disconnected_at(0, now));
         let (node, tries) = match before {
-            Session::Away { node, tries, .. } | Session::Opening { node, tries, .. } => (node, tries + 1),
+            Session::Disconnected { node, tries, .. } | Session::Opening { node, tries, .. } => {
+                (node, tries + 1)
+            }
             Session::Open(stream) => {
                 // The requests in flight on this stream will never be answered.
                 for (unit, epoch) in stream.reads.into_values() {
@@ -198,9 +205,9 @@ impl Process {
         };
         let wait = (50 << tries.min(5)).min(MAX_RECONNECT_MS);
         let wait = self.rng.random_range(wait / 2..=wait);
-        self.is_told = false;
+        self.has_assignment = false;
         self.early_lease = None;
-        self.session = Session::Away {
+        self.session = Session::Disconnected {
             node: leader.unwrap_or((node + 1) % NODES),
             retry: now + self.clock.takes(wait),
             tries,
@@ -212,14 +219,14 @@ impl Process {
             return;
         }
         match message.message {
-            Some(Heard::Confirm(_)) => {
+            Some(Inbound::Confirm(_)) => {
                 let confirmed = v1::WorkerMessage {
-                    message: Some(Said::Confirmed(v1::Confirmed {})),
+                    message: Some(Outbound::Confirmed(v1::Confirmed {})),
                 };
                 self.acts.push(Act::Say(link, Box::new(confirmed)));
             }
-            Some(Heard::Registered(registered)) => self.registered(link, &registered, now),
-            Some(Heard::HeartbeatAck(ack)) => {
+            Some(Inbound::Registered(registered)) => self.registered(link, &registered, now),
+            Some(Inbound::HeartbeatAck(ack)) => {
                 if let Session::Open(stream) = &mut self.session
                     && let Some(sent) = stream.sent_heartbeats.remove(&ack.sequence)
                 {
@@ -231,14 +238,14 @@ impl Process {
                     self.set_lease(until);
                 }
             }
-            Some(Heard::Assignment(assignment)) => {
-                self.wanted = Wanted::of(assignment);
-                self.looks_anew = true;
-                self.is_told();
+            Some(Inbound::Assignment(assignment)) => {
+                self.wanted = Wanted::from_assignment(assignment);
+                self.must_confirm_releases = true;
+                self.mark_assignment_received();
             }
-            Some(Heard::OffsetCommitted(answer)) => self.committed(&answer),
-            Some(Heard::OffsetsFound(answer)) => self.found(answer),
-            Some(Heard::Request(_) | Heard::AssignmentChange(_)) | None => {}
+            Some(Inbound::OffsetCommitted(answer)) => self.committed(&answer),
+            Some(Inbound::OffsetsFound(answer)) => self.found(answer),
+            Some(Inbound::Request(_) | Inbound::AssignmentChange(_)) | None => {}
         }
     }
 
@@ -293,7 +300,7 @@ impl Process {
             .iter()
             .find(|offset| offset.partition_json == partition);
         let offset = found.and_then(|found| offset_of(found.offset_json.as_deref()?));
-        self.go_on(&unit, epoch, offset.unwrap_or(0));
+        self.resume_at(&unit, epoch, offset.unwrap_or(0));
     }
 
     /// Sends all pending messages.
@@ -303,10 +310,10 @@ impl Process {
         };
         let reports = self.outbox.take_reports();
         if !reports.is_empty() {
-            stream.say(&mut self.acts, Said::UnitReports(v1::UnitReports { reports }));
+            stream.say(&mut self.acts, Outbound::UnitReports(v1::UnitReports { reports }));
         }
         for configs in self.outbox.take_configs() {
-            stream.say(&mut self.acts, Said::TaskConfigs(configs));
+            stream.say(&mut self.acts, Outbound::TaskConfigs(configs));
         }
         for unit in std::mem::take(&mut self.outbox.reads) {
             let Some(run) = self.runs.get(&unit) else { continue };
@@ -317,7 +324,7 @@ impl Process {
                 request_id,
                 connector,
             };
-            stream.say(&mut self.acts, Said::OffsetRead(read));
+            stream.say(&mut self.acts, Outbound::OffsetRead(read));
         }
         if stream.commit.is_none() && !self.outbox.commits.is_empty() {
             let commits = std::mem::take(&mut self.outbox.commits);
@@ -336,14 +343,14 @@ impl Process {
                 request_id,
                 units: units.collect(),
             };
-            stream.say(&mut self.acts, Said::OffsetCommit(message));
+            stream.say(&mut self.acts, Outbound::OffsetCommit(message));
             let waiting = commits
                 .into_iter()
                 .map(|(unit, (epoch, offset))| (unit, epoch, offset));
             stream.commit = Some((request_id, waiting.collect()));
         }
         if self.is_leaving && self.runs.is_empty() && stream.commit.is_none() {
-            stream.say(&mut self.acts, Said::Goodbye(v1::Goodbye {}));
+            stream.say(&mut self.acts, Outbound::Goodbye(v1::Goodbye {}));
             self.session = Session::Leaving {
                 link: stream.link,
                 until: now + self.clock.takes(SESSION_STOP_MS),

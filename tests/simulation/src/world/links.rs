@@ -47,7 +47,7 @@ impl World {
             unread: Unread::new(),
             rng: StdRng::seed_from_u64(self.rng.random()),
         };
-        let reaches = self.is_mended || link.rng.random_bool(0.95);
+        let reaches = self.is_healed || link.rng.random_bool(0.95);
         let mut tasks = std::mem::take(&mut self.tasks);
         link.connection = self
             .node(node)
@@ -147,7 +147,7 @@ impl World {
     }
 
     /// Delivers the messages that arrived while the worker was frozen.
-    pub(super) fn hear_what_waits(&mut self, worker: usize) {
+    pub(super) fn deliver_unread(&mut self, worker: usize) {
         for id in self.links_of(worker) {
             let unread = self
                 .links

@@ -56,7 +56,7 @@ impl World {
     }
 
     pub(super) fn let_user_act(&mut self) {
-        if self.is_mended {
+        if self.is_healed {
             return;
         }
         let workers: Vec<String> = self.workers.iter().map(|worker| worker.id.clone()).collect();
@@ -70,9 +70,7 @@ impl World {
     pub(super) fn ask(&mut self, number: u64, request: users::Request) {
         let leading: Vec<usize> = {
             let group = lock(&self.group);
-            (0..NODES)
-                .filter(|node| group.takes_itself_for_leader(*node))
-                .collect()
+            (0..NODES).filter(|node| group.believes_it_leads(*node)).collect()
         };
         let node = match leading.len() {
             0 => self.rng.random_range(0..NODES),

@@ -28,7 +28,7 @@ impl World {
         worker.incarnation += 1;
         worker.alarm = None;
         let mut process = Process::new(rng, now, node, worker.policy);
-        if self.is_mended {
+        if self.is_healed {
             process.stop_failing();
         }
         worker.process = Some(process);
@@ -68,10 +68,10 @@ impl World {
         // Messages are waiting in its sockets and its timers are overdue. Either may be handled first.
         let hears_first = self.rng.random_bool(0.5);
         if hears_first {
-            self.hear_what_waits(number);
+            self.deliver_unread(number);
         }
         self.step_worker(number);
-        self.hear_what_waits(number);
+        self.deliver_unread(number);
     }
 
     /// Announces the departure only once, whereas the real worker retries. A worker whose announcement is lost still
@@ -99,7 +99,7 @@ impl World {
         let worker = &mut self.workers[number];
         let is_noted = matches!(answer, Ok(Ok(_))) && worker.incarnation == incarnation;
         if let Some(process) = worker.process.as_mut().filter(|_| is_noted) {
-            process.departure_is_noted();
+            process.note_departure();
             self.step_worker(number);
         }
     }
@@ -123,7 +123,7 @@ impl World {
                     worker: number,
                     incarnation,
                 };
-                if worker.sets_alarm(at, now) {
+                if worker.set_alarm(at, now) {
                     self.agenda.add(at, Actor::Worker(number), wake);
                 }
                 return;

@@ -16,7 +16,7 @@ const PLUGIN_LISTS: &[u32] = &[6, 7, 8];
 /// Lines whose responses depend on the data that was written. Only their shape is compared.
 const SHAPES: &[u32] = &[97, 98, 107, 108, 138, 162, 180];
 /// Lines that read a connector right after its creation, when it may not have tasks yet.
-const TASKS_IN_THE_MAKING: &[u32] = &[63, 72, 75, 84];
+const TASKS_PENDING: &[u32] = &[63, 72, 75, 84];
 /// A line recorded after the task with the only partition had failed, but before the partition's next owner failed.
 const ONE_FAILED: u32 = 212;
 /// Lines whose `config` Kafka Connect keeps in an unordered map.
@@ -58,8 +58,8 @@ impl Normalizer {
         };
         let (mut expected, mut got) = (expected.clone(), self.in_recorded_words(got));
         prepare(n, &mut expected, &mut got);
-        level(&mut expected);
-        level(&mut got);
+        normalize(&mut expected);
+        normalize(&mut got);
         keep_common_recommendations(&mut expected, &mut got);
         if expected != got {
             return Err(format!("body: expected {expected}\n           got {got}"));
@@ -124,7 +124,7 @@ fn prepare(n: u32, expected: &mut Value, got: &mut Value) {
     if SHAPES.contains(&n) {
         (*expected, *got) = (shape(expected), shape(got));
     }
-    if TASKS_IN_THE_MAKING.contains(&n) {
+    if TASKS_PENDING.contains(&n) {
         for side in [&mut *expected, &mut *got] {
             side["tasks"] = Value::Null;
         }
@@ -197,21 +197,21 @@ fn shape(value: &Value) -> Value {
 }
 
 /// Normalizes the values that differ between servers and between runs.
-fn level(value: &mut Value) {
+fn normalize(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(level),
+        Value::Array(items) => items.iter_mut().for_each(normalize),
         Value::Object(members) => {
             members.shift_remove("towpath_version");
-            level_plugin_version(members);
+            normalize_plugin_version(members);
             for (key, member) in members.iter_mut() {
-                level_member(key, member);
+                normalize_member(key, member);
             }
         }
         _ => {}
     }
 }
 
-fn level_member(key: &str, member: &mut Value) {
+fn normalize_member(key: &str, member: &mut Value) {
     let constant = match key {
         "worker_id" | "version" | "commit" | "kafka_cluster_id" | "documentation" => key,
         "trace" => "trace",
@@ -219,7 +219,7 @@ fn level_member(key: &str, member: &mut Value) {
             *member = Value::Null;
             return;
         }
-        _ => return level(member),
+        _ => return normalize(member),
     };
     if member.is_string() {
         *member = constant.into();
@@ -227,7 +227,7 @@ fn level_member(key: &str, member: &mut Value) {
 }
 
 /// Normalizes `*.plugin.version` in both the key's definition and its value.
-fn level_plugin_version(members: &mut Map<String, Value>) {
+fn normalize_plugin_version(members: &mut Map<String, Value>) {
     let is_version = members
         .get("name")
         .and_then(Value::as_str)

@@ -23,7 +23,7 @@ use tracing::warn;
 
 use super::transport::Transport;
 use crate::keys::{Flavour, number, secret, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 use instance::InstanceRole;
 
 const ID: &str = "aws.access.key.id";
@@ -63,7 +63,7 @@ struct DefaultChain {
 
 /// Reads the files and runs the `credential_process` programs that the worker's AWS profile refers to.
 #[derive(Debug)]
-struct Machine;
+struct LocalSystem;
 
 fn class_key(flavour: Flavour) -> &'static str {
     flavour.pick("s3.credentials.provider.class", "aws.credentials.provider")
@@ -134,13 +134,13 @@ fn is_default_class(class: &str) -> bool {
 pub(super) fn context(transport: Transport) -> Context {
     Context::new()
         .with_env(OsEnv)
-        .with_file_read(Machine)
-        .with_command_execute(Machine)
+        .with_file_read(LocalSystem)
+        .with_command_execute(LocalSystem)
         .with_http_send(transport)
 }
 
 impl Credentials {
-    pub(super) fn read(values: &Values<'_>, region: &str, context: Context) -> Result<Self, Problem> {
+    pub(super) fn read(values: &Values<'_>, region: &str, context: Context) -> Result<Self, SettingError> {
         let role = |name| role_key(values.flavour, name);
         let mut provider = source(values)?;
         if let Some(arn) = values.optional(&role("arn")) {
@@ -160,7 +160,7 @@ impl Credentials {
             }
             provider = Arc::new(assumed);
         } else if values.class(class_key(values.flavour)) == ASSUME_ROLE {
-            return Err(Problem::new(
+            return Err(SettingError::new(
                 &role("arn"),
                 format!("must be set for `{ASSUME_ROLE}`"),
             ));
@@ -246,13 +246,18 @@ impl ProvideCredential for DefaultChain {
     }
 }
 
-fn source(values: &Values<'_>) -> Result<Provider, Problem> {
+fn source(values: &Values<'_>) -> Result<Provider, SettingError> {
     let key = class_key(values.flavour);
     Ok(match values.class(key) {
         class if is_default_class(class) => match (values.optional(ID), values.optional(SECRET)) {
             (Some(id), Some(secret)) => Arc::new(aws::StaticCredentialProvider::new(id, secret)),
             (None, None) => Arc::new(DefaultChain::new()),
-            _ => return Err(Problem::new(ID, format!("and `{SECRET}` must be set together"))),
+            _ => {
+                return Err(SettingError::new(
+                    ID,
+                    format!("and `{SECRET}` must be set together"),
+                ));
+            }
         },
         "EnvironmentVariableCredentialsProvider" => Arc::new(aws::EnvCredentialProvider::new()),
         "ProfileCredentialsProvider" => Arc::new(aws::ProfileCredentialProvider::new()),
@@ -262,7 +267,7 @@ fn source(values: &Values<'_>) -> Result<Provider, Problem> {
             Arc::new(aws::AssumeRoleWithWebIdentityCredentialProvider::new())
         }
         _ => {
-            return Err(Problem::unknown_class(
+            return Err(SettingError::unknown_class(
                 key,
                 "a standard provider, such as `DefaultCredentialsProvider`",
             ));
@@ -296,7 +301,7 @@ impl CredentialProvider for Credentials {
     }
 }
 
-impl FileRead for Machine {
+impl FileRead for LocalSystem {
     async fn file_read(&self, path: &str) -> reqsign_core::Result<Vec<u8>> {
         tokio::fs::read(path)
             .await
@@ -304,7 +309,7 @@ impl FileRead for Machine {
     }
 }
 
-impl CommandExecute for Machine {
+impl CommandExecute for LocalSystem {
     async fn command_execute(
         &self,
         program: &str,

@@ -6,7 +6,7 @@ use towpath_connect::ConfigKey;
 
 use super::{Connection, allowed, label, needs_own_credentials};
 use crate::keys::secret;
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 
 const ACCOUNT: &str = "azblob.account.name";
 const KEY: &str = "azblob.account.key";
@@ -27,23 +27,23 @@ pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
 pub(super) fn store(
     values: &Values<'_>,
     connection: Connection<'_>,
-) -> Result<Box<dyn ObjectStore>, Problem> {
+) -> Result<Box<dyn ObjectStore>, SettingError> {
     let (builder, problem) = if let Some(key) = values.optional(KEY) {
         (
             MicrosoftAzureBuilder::new().with_access_key(key),
-            Problem::new(KEY, "must be Base64"),
+            SettingError::new(KEY, "must be Base64"),
         )
     } else if let Some(token) = values.optional(SAS) {
         (
             MicrosoftAzureBuilder::new().with_config(AzureConfigKey::SasKey, token),
-            Problem::new(SAS, "must be a query such as `sv=…&sig=…`"),
+            SettingError::new(SAS, "must be a query such as `sv=…&sig=…`"),
         )
-    } else if connection.endpoint.is_some() || super::transport::is_open_to_proxy(values) {
+    } else if connection.endpoint.is_some() || super::transport::proxy_can_intercept_tls(values) {
         return Err(needs_own_credentials(KEY));
     } else {
         (
             MicrosoftAzureBuilder::from_env(),
-            Problem::new(
+            SettingError::new(
                 KEY,
                 "must be set: the worker's `AZURE_*` variables cannot be used",
             ),

@@ -6,7 +6,7 @@ use towpath_connect::ConfigKey;
 
 use super::{Connection, allowed, needs_own_credentials};
 use crate::keys::{secret, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 
 const PATH: &str = "gcs.credentials.path";
 const JSON: &str = "gcs.credentials.json";
@@ -25,18 +25,18 @@ pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
 pub(super) fn store(
     values: &Values<'_>,
     connection: Connection<'_>,
-) -> Result<Box<dyn ObjectStore>, Problem> {
+) -> Result<Box<dyn ObjectStore>, SettingError> {
     let (builder, problem) = if let Some(json) = values.optional(JSON) {
         (
             GoogleCloudStorageBuilder::new().with_service_account_key(json),
-            Problem::new(JSON, "must be the text of a service account's key file"),
+            SettingError::new(JSON, "must be the text of a service account's key file"),
         )
-    } else if connection.endpoint.is_some() || super::transport::is_open_to_proxy(values) {
+    } else if connection.endpoint.is_some() || super::transport::proxy_can_intercept_tls(values) {
         return Err(needs_own_credentials(JSON));
     } else if let Some(path) = values.optional(PATH) {
         (
             GoogleCloudStorageBuilder::new().with_application_credentials(path),
-            Problem::new(
+            SettingError::new(
                 PATH,
                 "must be a readable file with the key of a service account or user",
             ),
@@ -44,7 +44,7 @@ pub(super) fn store(
     } else {
         (
             GoogleCloudStorageBuilder::from_env(),
-            Problem::new(
+            SettingError::new(
                 PATH,
                 "must be set: the worker's default credentials cannot be used",
             ),

@@ -10,7 +10,7 @@ use super::aws_credentials::{self, Credentials};
 use super::canned_acl::{self, CannedAcl};
 use super::{Connection, allowed, label};
 use crate::keys::{Flavour, choice, flag, list, secret, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 
 const PATH_STYLE: &str = "s3.path.style.access.enabled";
 const TAGS: &str = "s3.object.tagging.key.value.pairs";
@@ -75,7 +75,7 @@ pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
 pub(super) fn store(
     values: &Values<'_>,
     connection: Connection<'_>,
-) -> Result<Box<dyn ObjectStore>, Problem> {
+) -> Result<Box<dyn ObjectStore>, SettingError> {
     let region = label(values, values.flavour.pick("s3.region", "aws.s3.region"))?;
     let context = aws_credentials::context(connection.transport.clone());
     let credentials = Arc::new(Credentials::read(values, region, context)?);
@@ -103,18 +103,18 @@ pub(super) fn store(
     let store = encrypted(builder, values)?
         .build()
         .map_err(|_| match values.optional(CUSTOMER_KEY) {
-            Some(_) => Problem::new(CUSTOMER_KEY, "must be Base64"),
-            None => Problem::new(KMS_KEY, "must be a key's ID or ARN"),
+            Some(_) => SettingError::new(CUSTOMER_KEY, "must be Base64"),
+            None => SettingError::new(KMS_KEY, "must be a key's ID or ARN"),
         })?;
     Ok(Box::new(store))
 }
 
-fn acl(values: &Values<'_>) -> Result<Option<&'static str>, Problem> {
+fn acl(values: &Values<'_>) -> Result<Option<&'static str>, SettingError> {
     let known = |given: &str| {
         let name = canned_acl::NAMES
             .into_iter()
             .find(|name| name.eq_ignore_ascii_case(given));
-        name.ok_or_else(|| Problem::new(ACL, format!("must be one of {}", canned_acl::NAMES.join(", "))))
+        name.ok_or_else(|| SettingError::new(ACL, format!("must be one of {}", canned_acl::NAMES.join(", "))))
     };
     values.optional(ACL).map(known).transpose()
 }
@@ -138,7 +138,7 @@ fn bucket_url(values: &Values<'_>, connection: &Connection<'_>, region: &str) ->
     }
 }
 
-fn encrypted(builder: AmazonS3Builder, values: &Values<'_>) -> Result<AmazonS3Builder, Problem> {
+fn encrypted(builder: AmazonS3Builder, values: &Values<'_>) -> Result<AmazonS3Builder, SettingError> {
     let key = values.flavour.pick("s3.ssea.name", "aws.s3.sse.algorithm");
     Ok(
         match (
@@ -157,7 +157,7 @@ fn encrypted(builder: AmazonS3Builder, values: &Values<'_>) -> Result<AmazonS3Bu
                 name,
             ),
             _ => {
-                return Err(Problem::new(
+                return Err(SettingError::new(
                     key,
                     format!(
                         "must be {ALGORITHMS}: the first for `{CUSTOMER_KEY}`, the others for `{KMS_KEY}`"
@@ -168,7 +168,7 @@ fn encrypted(builder: AmazonS3Builder, values: &Values<'_>) -> Result<AmazonS3Bu
     )
 }
 
-pub(super) fn tags(values: &Values<'_>) -> Result<Option<TagSet>, Problem> {
+pub(super) fn tags(values: &Values<'_>) -> Result<Option<TagSet>, SettingError> {
     if !values.flag("s3.object.tagging") {
         return Ok(None);
     }
@@ -176,7 +176,7 @@ pub(super) fn tags(values: &Values<'_>) -> Result<Option<TagSet>, Problem> {
     for pair in values.list(TAGS) {
         let (key, value) = pair
             .split_once(':')
-            .ok_or_else(|| Problem::new(TAGS, "must have each tag as `key:value`"))?;
+            .ok_or_else(|| SettingError::new(TAGS, "must have each tag as `key:value`"))?;
         tags.push(key, value);
     }
     Ok(Some(tags))

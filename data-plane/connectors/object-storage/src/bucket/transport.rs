@@ -17,7 +17,7 @@ use towpath_connect::error::Chain;
 use towpath_key_stores::{trusted_authorities, with_tls};
 
 use crate::keys::{Flavour, number, secret, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -118,7 +118,7 @@ pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
 }
 
 impl Transport {
-    pub(super) fn read(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Self, Problem> {
+    pub(super) fn read(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Self, SettingError> {
         let timeout = values.long(&key(values.flavour, "connection.timeout.ms"));
         let mut builder = Client::builder()
             .redirect(Policy::none())
@@ -128,14 +128,14 @@ impl Transport {
         if let Some(proxy) = proxy(values, endpoint)? {
             builder = builder.proxy(proxy);
         }
-        let authorities =
-            trusted_authorities(|key| values.optional(key)).map_err(|(key, rest)| Problem::new(key, rest))?;
+        let authorities = trusted_authorities(|key| values.optional(key))
+            .map_err(|(key, rest)| SettingError::new(key, rest))?;
         with_tls(builder, authorities.as_deref(), None)
             .map_err(|(_, cause)| cause)
             .and_then(reqwest::ClientBuilder::build)
             .map(Self)
             .map_err(|cause| {
-                Problem::new(
+                SettingError::new(
                     "ssl.truststore.location",
                     format!("cannot be used: {}", Chain(&cause)),
                 )
@@ -179,7 +179,7 @@ impl HttpService for Transport {
                 None => Ok(answer.map(|body| summary(&body).into())),
             },
             Err(cause) if matches!(find_cause(&cause), Some(rustls::Error::InvalidCertificate(_))) => {
-                Err(classified(RequestError::Certificate(described(cause))))
+                Err(classified(RequestError::Certificate(describe_without_url(cause))))
             }
             Err(cause) => {
                 let kind = if cause.is_connect() {
@@ -187,7 +187,7 @@ impl HttpService for Transport {
                 } else {
                     HttpErrorKind::Interrupted
                 };
-                Err(HttpError::new_boxed(kind, described(cause).into()))
+                Err(HttpError::new_boxed(kind, describe_without_url(cause).into()))
             }
         }
     }
@@ -198,12 +198,12 @@ impl reqsign_core::HttpSend for Transport {
         let answer = self
             .send(request.map(Body::from), Some(CREDENTIALS_TIMEOUT))
             .await;
-        answer.map_err(|cause| reqsign_core::Error::unexpected(described(cause)))
+        answer.map_err(|cause| reqsign_core::Error::unexpected(describe_without_url(cause)))
     }
 }
 
 /// Formats the error without its URL, which may contain a token.
-fn described(cause: reqwest::Error) -> String {
+fn describe_without_url(cause: reqwest::Error) -> String {
     Chain(&cause.without_url()).to_string()
 }
 
@@ -219,12 +219,12 @@ fn summary(body: &[u8]) -> String {
 }
 
 /// Whether the configuration sets both a proxy and a trust store, which would let the proxy intercept TLS.
-pub(super) fn is_open_to_proxy(values: &Values<'_>) -> bool {
+pub(super) fn proxy_can_intercept_tls(values: &Values<'_>) -> bool {
     values.optional(&key(values.flavour, "proxy.url")).is_some()
         && values.optional("ssl.truststore.location").is_some()
 }
 
-fn proxy(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Option<Proxy>, Problem> {
+fn proxy(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Option<Proxy>, SettingError> {
     let key = |name| key(values.flavour, name);
     let Some(text) = values.optional(&key("proxy.url")) else {
         return Ok(None);
@@ -232,7 +232,7 @@ fn proxy(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Option<Proxy>, P
     let mut url = Url::parse(text)
         .ok()
         .filter(|url| matches!(url.scheme(), "http" | "https"))
-        .ok_or_else(|| Problem::new(&key("proxy.url"), "must be an http or https URL"))?;
+        .ok_or_else(|| SettingError::new(&key("proxy.url"), "must be an http or https URL"))?;
     super::check_host(&key("proxy.url"), &url)?;
     if let Some(user) = values.optional(&key("proxy.user")) {
         let password = values.text(&key("proxy.password"));

@@ -13,7 +13,7 @@ use super::parquet::{self, Table};
 use super::{FileWriter, avro, plain_json};
 use crate::keys::{choice, flag, number, text};
 use crate::naming::usable;
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 
 pub(super) const CLASSES: &str = "`JsonFormat`, `AvroFormat`, `ParquetFormat` or `ByteArrayFormat`";
 /// How many layouts are remembered. Forgetting one only costs the time to make it again.
@@ -98,7 +98,7 @@ pub(super) fn keys() -> Vec<ConfigKey> {
 
 impl Encoder {
     /// `part` is `keys`, `headers`, or none for values.
-    pub(super) fn read(values: &Values<'_>, part: Option<&'static str>) -> Result<Self, Problem> {
+    pub(super) fn read(values: &Values<'_>, part: Option<&'static str>) -> Result<Self, SettingError> {
         let key = part.map_or("format.class".to_owned(), |part| format!("{part}.format.class"));
         let terminated = |end: &str, extension: &str| {
             let compression = Compression::read(values)?;
@@ -115,7 +115,7 @@ impl Encoder {
                 (Format::Json(lines, Box::new(converter)), extension)
             }
             "ByteArrayFormat" if part == Some("headers") => {
-                return Err(Problem::new(
+                return Err(SettingError::new(
                     &key,
                     "must be `JsonFormat`, `AvroFormat` or `ParquetFormat`",
                 ));
@@ -133,8 +133,9 @@ impl Encoder {
                 let mut mapping =
                     ConfigMap::from_iter(AVRO_KEYS.map(|(key, _)| (key, values.flag(key).to_string())));
                 mapping.insert("ignore.default.for.nullables", "true");
-                let codec = avro::Codec::named(&values.word("avro.codec"))
-                    .ok_or_else(|| Problem::unknown_value("avro.codec", "`null`, `deflate` or `snappy`"))?;
+                let codec = avro::Codec::named(&values.word("avro.codec")).ok_or_else(|| {
+                    SettingError::unknown_value("avro.codec", "`null`, `deflate` or `snappy`")
+                })?;
                 (Format::Avro(mapping, codec), ".avro".to_owned())
             }
             "ParquetFormat" => {
@@ -151,7 +152,7 @@ impl Encoder {
                     format!("{extension}.parquet"),
                 )
             }
-            _ => return Err(Problem::unknown_class(&key, CLASSES)),
+            _ => return Err(SettingError::unknown_class(&key, CLASSES)),
         };
         Ok(Self {
             format,

@@ -12,7 +12,7 @@ use towpath_connect::{ConfigKey, Result, SinkRecord, Value};
 use super::encoder::{File, Layout, Row, raw};
 use super::lines::{Compression, Lines, joined, json, json_converter};
 use crate::keys::{choice, flag, list, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 
 #[derive(Clone, Copy)]
 enum Field {
@@ -68,7 +68,7 @@ pub(super) fn keys() -> Vec<ConfigKey> {
 }
 
 impl Envelope {
-    pub(super) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(super) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let key = "format.output.fields";
         let fields: Option<Vec<_>> = values
             .list(key)
@@ -76,7 +76,7 @@ impl Envelope {
             .map(|name| FIELDS.into_iter().find(|(known, _)| known == name))
             .collect();
         let fields = fields.filter(|fields| !fields.is_empty()).ok_or_else(|| {
-            Problem::new(
+            SettingError::new(
                 key,
                 "must list some of `key`, `value`, `offset`, `timestamp` and `headers`",
             )
@@ -86,7 +86,7 @@ impl Envelope {
             "csv" if values.word("format.output.fields.value.encoding") == "none" => Style::CsvWithPlainValue,
             "csv" => Style::Csv,
             other if !["json", "jsonl"].contains(&other) => {
-                return Err(Problem::unknown_value(
+                return Err(SettingError::unknown_value(
                     "format.output.type",
                     "`csv`, `json` or `jsonl`",
                 ));
@@ -94,7 +94,7 @@ impl Envelope {
             _ if values.flag("format.output.envelope") => Style::JsonObject,
             _ if fields.len() == 1 => Style::BareJson,
             _ => {
-                return Err(Problem::new(
+                return Err(SettingError::new(
                     key,
                     "must be one field when `format.output.envelope` is `false`",
                 ));

@@ -10,7 +10,7 @@ use towpath_connect::{ConfigKey, ConfigMap, Converter, ConverterRole, Result, Sc
 
 use super::{FileWriter, unwritable};
 use crate::keys::{Flavour, number, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 
 /// Compressors are slow with small writes.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -71,7 +71,7 @@ pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
 }
 
 impl Compression {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let type_key = key(values.flavour, "type");
         Ok(match values.word(&type_key).as_str() {
             "gzip" => {
@@ -80,7 +80,7 @@ impl Compression {
             }
             "zstd" => Self::Zstd,
             "none" => Self::None,
-            _ => return Err(Problem::unknown_value(&type_key, "`none`, `gzip` or `zstd`")),
+            _ => return Err(SettingError::unknown_value(&type_key, "`none`, `gzip` or `zstd`")),
         })
     }
 

@@ -8,7 +8,7 @@ use towpath_connect::{ConfigKey, ConnectRecord, Result, SinkRecord, Type, Value}
 use super::path_format::PathFormat;
 use super::{Name, Timestamps, escaped, field, field_error, usable};
 use crate::keys::{choice, list, number, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 use crate::zone::Zone;
 
 pub(crate) struct Partitioner {
@@ -89,12 +89,12 @@ pub(super) fn keys() -> Vec<ConfigKey> {
 }
 
 impl Partitioner {
-    pub(super) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(super) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let part = |key| usable(key, values.text(key));
         let slash = part("directory.delim")?;
         let plus = part("file.delim")?;
         if plus.chars().all(|c| c.is_ascii_digit()) {
-            return Err(Problem::new(
+            return Err(SettingError::new(
                 "file.delim",
                 "must not be empty or a number: different objects would get the same name",
             ));
@@ -124,7 +124,7 @@ impl Partitioner {
         let record = &sink_record.record;
         let time = self
             .timestamps()
-            .map_or(Ok(now), |timestamps| timestamps.of(record, now))?;
+            .map_or(Ok(now), |timestamps| timestamps.extract(record, now))?;
         let (origin, partition) = (sink_record.original_topic(), sink_record.original_partition());
         let Self {
             root, slash, plus, ..
@@ -168,8 +168,8 @@ impl Partitioner {
 }
 
 impl By {
-    fn read(values: &Values<'_>, slash: &str) -> Result<Self, Problem> {
-        let missing = |key| Problem::new(key, "must be set for this `partitioner.class`");
+    fn read(values: &Values<'_>, slash: &str) -> Result<Self, SettingError> {
+        let missing = |key| SettingError::new(key, "must be set for this `partitioner.class`");
         let daily = format!("'year='YYYY'{slash}month='MM'{slash}day='dd");
         let (duration_ms, pattern) = match values.class("partitioner.class") {
             "DefaultPartitioner" => return Ok(Self::Partition),
@@ -191,16 +191,16 @@ impl By {
                     .trim_start_matches('/')
                     .to_owned(),
             ),
-            _ => return Err(Problem::unknown_class("partitioner.class", CLASSES)),
+            _ => return Err(SettingError::unknown_class("partitioner.class", CLASSES)),
         };
-        let format = PathFormat::parse(&pattern).map_err(|rest| Problem::new("path.format", rest))?;
+        let format = PathFormat::parse(&pattern).map_err(|rest| SettingError::new("path.format", rest))?;
         match format.format(0, Zone::UTC).unwrap_or_default().as_str() {
             "" => return Err(missing("path.format")),
             example => usable("path.format", &format!("topic{slash}{example}{slash}object"))?,
         };
         let locale = values.word("locale");
         if format.has_words && !matches!(locale.split(['-', '_']).next(), Some("" | "en" | "us")) {
-            return Err(Problem::new(
+            return Err(SettingError::new(
                 "locale",
                 "must be English when `path.format` has names of months or days",
             ));

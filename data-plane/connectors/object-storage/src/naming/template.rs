@@ -6,7 +6,7 @@ use super::path_format::PathFormat;
 use super::{Name, Timestamps, usable};
 use crate::format::Compression;
 use crate::keys::{choice, text};
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 use crate::zone::Zone;
 
 pub(crate) struct Template {
@@ -70,7 +70,7 @@ pub(super) fn keys() -> Vec<ConfigKey> {
 }
 
 impl Template {
-    pub(super) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(super) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let extension = Compression::read(values)?.extension();
         let (key, template) = if let Some(prefix) = values.optional("aws.s3.prefix") {
             (
@@ -93,7 +93,7 @@ impl Template {
         };
         let has_prefix = key == "aws.s3.prefix";
         let variables = if has_prefix { PREFIX_VARIABLES } else { VARIABLES };
-        let pieces = parse(&usable(key, &template)?).ok_or_else(|| Problem::new(key, variables))?;
+        let pieces = parse(&usable(key, &template)?).ok_or_else(|| SettingError::new(key, variables))?;
         let has_time = pieces.iter().any(|piece| matches!(piece, Piece::Time(_)));
         // The prefix has keys of its own, which take precedence.
         let [source, zone] = ["timestamp.source", "timestamp.timezone"].map(|own| {
@@ -108,7 +108,7 @@ impl Template {
             timestamps: match values.word(&source).as_str() {
                 "event" => Timestamps::Record,
                 "wallclock" => Timestamps::WallClock,
-                _ => return Err(Problem::unknown_value(&source, "`wallclock` or `event`")),
+                _ => return Err(SettingError::unknown_value(&source, "`wallclock` or `event`")),
             },
             zone: Zone::read(values, &zone)?,
         })
@@ -124,7 +124,7 @@ impl Template {
                     name.after += &format!("{:0digits$}", record.original_partition());
                 }
                 Piece::Time(format) => {
-                    let time = self.timestamps.of(&record.record, now)?;
+                    let time = self.timestamps.extract(&record.record, now)?;
                     name.after += &format.format(self.zone.local(time), self.zone)?;
                 }
                 Piece::UtcDate(format) => name.after += &format.format(now, Zone::UTC)?,

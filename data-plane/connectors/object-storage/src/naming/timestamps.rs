@@ -3,7 +3,7 @@
 use chrono::{DateTime, NaiveDate, NaiveTime, Utc};
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Type, Value};
 
-use crate::settings::{Problem, Values};
+use crate::settings::{SettingError, Values};
 use crate::zone::{number_below, parse_offset};
 
 pub(crate) enum Timestamps {
@@ -13,13 +13,13 @@ pub(crate) enum Timestamps {
 }
 
 impl Timestamps {
-    pub(super) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(super) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let key = "timestamp.extractor";
         match values.class(key).trim_end_matches("TimestampExtractor") {
             "Wallclock" => Ok(Self::WallClock),
             "Record" => Ok(Self::Record),
             "RecordField" => Ok(Self::Field(values.text("timestamp.field").to_owned())),
-            _ => Err(Problem::unknown_class(
+            _ => Err(SettingError::unknown_class(
                 key,
                 "`Wallclock`, `Record` or `RecordField`",
             )),
@@ -27,7 +27,7 @@ impl Timestamps {
     }
 
     /// In milliseconds since 1970.
-    pub(super) fn of(&self, record: &ConnectRecord, now: i64) -> Result<i64> {
+    pub(super) fn extract(&self, record: &ConnectRecord, now: i64) -> Result<i64> {
         match self {
             Self::WallClock => Ok(now),
             Self::Field(name) if !record.value.is_null() => {

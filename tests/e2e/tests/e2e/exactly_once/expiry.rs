@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::json;
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{PATIENCE, committed, lines, source, unique, wait_position};
+use super::{TIMEOUT, committed, lines, source, unique, wait_position};
 use crate::cluster::Cluster;
 
 /// Settings that keep one transaction open until the task is paused, which is longer than the transaction timeout.
@@ -45,11 +45,11 @@ async fn frozen(services: &Services, name: &str, arguments: &'static [&'static s
         end.trim().ends_with(":100") || end.trim().ends_with(":101")
     };
     // The records are in Kafka but uncommitted, so `read_committed` consumers do not see them.
-    wait_until("the lines to be sent", PATIENCE, is_sent)
+    wait_until("the lines to be sent", TIMEOUT, is_sent)
         .await
         .unwrap();
     cluster.workers[0].pause().unwrap();
-    wait_until("Kafka to abort the transaction", PATIENCE, || {
+    wait_until("Kafka to abort the transaction", TIMEOUT, || {
         is_over(services, name)
     })
     .await
@@ -75,9 +75,7 @@ async fn a_task_whose_transaction_has_expired_fails_with_advice_and_repeats_noth
             .await
             .is_some_and(|(_, tasks)| tasks == ["FAILED"])
     };
-    wait_until("the task to fail", PATIENCE, has_failed)
-        .await
-        .unwrap();
+    wait_until("the task to fail", TIMEOUT, has_failed).await.unwrap();
     let trace = rest.traces(&name).await;
     let advice = format!(
         "The task {name}-0 was unable to finish writing records to Kafka before its producer transaction expired."
@@ -100,7 +98,7 @@ async fn a_worker_that_was_taken_for_dead_meanwhile_begins_anew_and_repeats_noth
         let states = cluster.rest.states(&name).await;
         states.is_some_and(|(_, tasks)| tasks == ["UNASSIGNED"])
     };
-    wait_until("the worker to be taken for dead", PATIENCE, is_dead)
+    wait_until("the worker to be taken for dead", TIMEOUT, is_dead)
         .await
         .unwrap();
     cluster.workers[0].resume().unwrap();

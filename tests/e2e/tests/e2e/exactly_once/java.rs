@@ -5,7 +5,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{PATIENCE, committed, lines, source, stop, unique, wait_position};
+use super::{TIMEOUT, committed, lines, source, stop, unique, wait_position};
 use crate::cluster::Cluster;
 use crate::rest::Rest;
 
@@ -14,17 +14,17 @@ const JAVAS: &str = "java-connect-offsets";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_goes_over_from_the_java_runtime_and_back_without_a_duplicate() {
-    there_and_back("eos-java", JAVAS, json!({})).await;
+    round_trip("eos-java", JAVAS, json!({})).await;
 }
 
 /// The two workers share only the connector's own offsets topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_with_an_offsets_topic_of_its_own_goes_over_with_it() {
     let own = json!({ "offsets.storage.topic": unique("eos-java-own-offsets") });
-    there_and_back("eos-java-own", &unique("eos-java-own-worker"), own).await;
+    round_trip("eos-java-own", &unique("eos-java-own-worker"), own).await;
 }
 
-async fn there_and_back(name: &str, offsets_topic: &str, more: Value) {
+async fn round_trip(name: &str, offsets_topic: &str, more: Value) {
     let services = Services::require(&[Service::Kafka, Service::Connect])
         .await
         .unwrap();
@@ -40,7 +40,7 @@ async fn there_and_back(name: &str, offsets_topic: &str, more: Value) {
     std::fs::write(&input, lines(0..100)).unwrap();
     java.create(&name, config.clone()).await;
     let all = || async { committed(&services, &name).await.len() == 100 };
-    wait_until("the lines of the Java runtime", PATIENCE, all)
+    wait_until("the lines of the Java runtime", TIMEOUT, all)
         .await
         .unwrap();
     // The last offset is written when the connector is stopped.
@@ -55,7 +55,7 @@ async fn there_and_back(name: &str, offsets_topic: &str, more: Value) {
     let (status, _) = java.call(Method::PUT, &format!("{path}/resume"), None).await;
     assert_eq!(status, 202);
     let all = || async { committed(&services, &name).await.len() >= 300 };
-    wait_until("the last lines", PATIENCE, all).await.unwrap();
+    wait_until("the last lines", TIMEOUT, all).await.unwrap();
     let seen = committed(&services, &name).await;
     assert!(seen.iter().copied().eq(0..300), "{} lines: {seen:?}", seen.len());
     let (status, _) = java.call(Method::DELETE, &path, None).await;

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{PATIENCE, STRING, committed, lines, source, stop, unique, wait_position};
+use super::{STRING, TIMEOUT, committed, lines, source, stop, unique, wait_position};
 use crate::cluster::Cluster;
 use crate::rest::Rest;
 
@@ -115,7 +115,7 @@ async fn a_sink_goes_on_from_where_the_user_has_set_its_group() {
             std::fs::read_to_string(&output).unwrap_or_default() == text
                 && shown["offsets"][0]["offset"]["kafka_offset"] == committed
         };
-        let waited = wait_until("the sink to have written and committed", PATIENCE, done).await;
+        let waited = wait_until("the sink to have written and committed", TIMEOUT, done).await;
         if let Err(error) = waited {
             panic!(
                 "{error}; {:?}; {}",

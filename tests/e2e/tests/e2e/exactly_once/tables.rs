@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{PATIENCE, STRING, committed, unique};
+use super::{STRING, TIMEOUT, committed, unique};
 use crate::cluster::Cluster;
 use crate::news::{News, merge};
 
@@ -84,7 +84,7 @@ impl Copy {
 
     async fn wait_progress(&self, at_least: u64) {
         let reached = || async { self.progress().await >= at_least };
-        let waited = wait_until("the source to come on", PATIENCE, reached).await;
+        let waited = wait_until("the source to come on", TIMEOUT, reached).await;
         if let Err(error) = waited {
             panic!("{error}; {}", self.cluster.rest.traces(&self.name).await);
         }

@@ -7,7 +7,7 @@ use towpath_testkit::{Service, Services, free_port};
 use super::probe::{Probe, wait_offset};
 use super::{start_with, until};
 use crate::cluster::{Cluster, exactly_once_lines};
-use crate::numbers::of_this_run;
+use crate::numbers::unique_name;
 
 fn drop_everything() -> Value {
     json!({ "transforms": "drop", "transforms.drop.type": "org.apache.kafka.connect.transforms.Filter" })
@@ -42,7 +42,7 @@ async fn records_are_confirmed(cluster: &Cluster, name: &str) {
 async fn a_source_learns_where_records_went_and_its_offsets_pass_filtered_ones() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     records_are_confirmed(&start_with(&services, &["picky"], "").await, "java-confirmed").await;
-    let lines = exactly_once_lines("enabled", &of_this_run("java-confirmed-offsets"));
+    let lines = exactly_once_lines("enabled", &unique_name("java-confirmed-offsets"));
     records_are_confirmed(
         &start_with(&services, &["picky"], &lines).await,
         "java-confirmed-eos",
@@ -128,7 +128,7 @@ async fn sinks_seek_pause_and_filter(cluster: &Cluster, topic: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_acts_on_commits_is_not_polled_ahead_of_them() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let lines = exactly_once_lines("enabled", &of_this_run("java-queue-offsets"));
+    let lines = exactly_once_lines("enabled", &unique_name("java-queue-offsets"));
     // Select the garbage collector that Kafka's scripts use, which must override the default one.
     let lines = lines + "java.options=-Xmx256m -XX:+UseG1GC\n";
     let cluster = start_with(&services, &["picky"], &lines).await;

@@ -8,7 +8,7 @@ use towpath_testkit::{Service, Services, free_port};
 use super::probe::offset;
 use super::{STRING, kill_java, start, until};
 use crate::cluster::Cluster;
-use crate::numbers::of_this_run;
+use crate::numbers::unique_name;
 
 pub(crate) const ROWS: usize = 1000;
 
@@ -20,7 +20,7 @@ pub(crate) struct Shop<'s> {
 
 impl<'s> Shop<'s> {
     pub(crate) async fn create(services: &'s Services, name: &str) -> Self {
-        let database = of_this_run(name).replace('-', "_");
+        let database = unique_name(name).replace('-', "_");
         let create = format!("CREATE DATABASE {database}");
         let arguments = ["-d", "app", "-c", &create];
         services.tool(Service::Postgres, &arguments).await.unwrap();

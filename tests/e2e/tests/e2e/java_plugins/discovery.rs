@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use towpath_testkit::{Service, Services, repository_root, wait_until_eq};
 
-use super::{PATIENCE, STRING, kill_java, refusal, start};
+use super::{STRING, TIMEOUT, kill_java, refusal, start};
 use crate::cluster::Cluster;
 use crate::news::merge;
-use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
+use crate::numbers::{Arrivals, Numbers, connector, unique_name};
 
 const GREETER: &str = "acme.Greeter";
 const JDBC: &str = "io.aiven.connect.jdbc.JdbcSourceConnector";
@@ -95,7 +95,7 @@ async fn expect<F: Future<Output = Value>>(
     wanted: Value,
     look: impl FnMut() -> F,
 ) {
-    if let Err(error) = wait_until_eq(what, PATIENCE, wanted, look).await {
+    if let Err(error) = wait_until_eq(what, TIMEOUT, wanted, look).await {
         panic!("{error}\n{}", cluster.logs());
     }
 }
@@ -142,7 +142,7 @@ async fn conflicting_libraries_and_two_versions_run_side_by_side_and_new_plugins
     assert_eq!(versions().await, json!(["1.9"]));
 
     // The source needs the old library and its transform the new one.
-    let (topic, output) = (of_this_run("java-greetings"), cluster.file("out.txt"));
+    let (topic, output) = (unique_name("java-greetings"), cluster.file("out.txt"));
     let greeter = json!({ "connector.class": GREETER, "topic.prefix": topic, "value.converter": STRING });
     cluster.rest.create("first", with(greeter.clone(), shout())).await;
     let sink = connector("FileStreamSink", &output, ("topics", &topic));
@@ -180,7 +180,7 @@ async fn a_transform_comes_from_the_connector_s_folder_unless_a_version_is_asked
     shop.compile("plugins/a-newer", &["new/Words", "Sign"]);
     shop.compile("plugins/greeter", &["old/Words", "Greeter", "Sign"]);
     let cluster = shop.cluster(&services, &["plugins"]).await;
-    let (topic, output) = (of_this_run("java-signed"), cluster.file("out.txt"));
+    let (topic, output) = (unique_name("java-signed"), cluster.file("out.txt"));
     let signed = json!({
         "connector.class": GREETER, "topic.prefix": topic, "value.converter": STRING,
         "transforms": "sign", "transforms.sign.type": "acme.Sign",
@@ -226,7 +226,7 @@ async fn a_new_connector_is_native_if_it_can_be_and_an_existing_one_keeps_its_im
     fs::write(shop.at("shop.db"), "").unwrap();
     let sqlite = json!({
         "connector.class": JDBC, "connection.url": format!("jdbc:sqlite:{}", shop.at("shop.db").display()),
-        "mode": "bulk", "query": "SELECT 1 AS one", "topic.prefix": of_this_run("java-choice"),
+        "mode": "bulk", "query": "SELECT 1 AS one", "topic.prefix": unique_name("java-choice"),
     });
     let oracle = json!({ "connection.url": ORACLE });
     for (name, more, implementation) in [
@@ -283,7 +283,7 @@ async fn no_record_is_skipped_as_bad_when_the_jvm_of_its_transform_is_killed() {
     let (input, output, topic) = (
         cluster.file("in.txt"),
         cluster.file("out.txt"),
-        of_this_run("java-shouted"),
+        unique_name("java-shouted"),
     );
     let numbers = Numbers::write_to(&input);
     let tolerant = with(shout(), json!({ "errors.tolerance": "all" }));
@@ -295,8 +295,8 @@ async fn no_record_is_skipped_as_bad_when_the_jvm_of_its_transform_is_killed() {
     let sink = connector("FileStreamSink", &output, ("topics", &topic));
     cluster.rest.create(&topic, with(sink, tolerant)).await;
     let arrivals = Arrivals::at(&output);
-    arrivals.grow_by(200).await;
+    arrivals.wait_for_more(200).await;
     kill_java(&cluster.workers[0]);
-    arrivals.grow_by(200).await;
-    arrivals.hold_all(numbers.stop().await).await;
+    arrivals.wait_for_more(200).await;
+    arrivals.expect_at_least_once(numbers.stop().await).await;
 }

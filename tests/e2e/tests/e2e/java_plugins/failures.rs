@@ -11,7 +11,7 @@ use towpath_testkit::{Service, Services};
 use super::probe::{Probe, add_worker, request, wait_offset, worker_command};
 use super::{java_file, kill_java, signal_java, start_with, until};
 use crate::cluster::{Cluster, exactly_once_lines};
-use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
+use crate::numbers::{Arrivals, Numbers, connector, unique_name};
 
 /// Tracks the longest time for which the file did not grow.
 async fn measure_gaps(file: &Path, longest: &mut Duration) -> Infallible {
@@ -30,9 +30,9 @@ async fn measure_gaps(file: &Path, longest: &mut Duration) -> Infallible {
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_kills_of_the_jvm_lose_nothing_and_do_not_touch_native_connectors() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
-    let lines = exactly_once_lines("enabled", &of_this_run("java-eos-offsets"));
+    let lines = exactly_once_lines("enabled", &unique_name("java-eos-offsets"));
     let cluster = start_with(&services, &["file", "picky"], &lines).await;
-    let [from_java, native, to_java] = ["java-eos", "java-beside", "java-killed-sink"].map(of_this_run);
+    let [from_java, native, to_java] = ["java-eos", "java-beside", "java-killed-sink"].map(unique_name);
     let input = cluster.file("in.txt");
     let numbers = Numbers::write_to(&input);
     // Java's file source holds back lines beyond a full batch until the file grows.
@@ -60,7 +60,11 @@ async fn ten_kills_of_the_jvm_lose_nothing_and_do_not_touch_native_connectors() 
     let native_file = cluster.file(&native);
     let [from_java, native, to_java] =
         [from_java, native, to_java].map(|name| Arrivals::at(&cluster.file(&name)));
-    tokio::join!(from_java.grow_by(200), native.grow_by(200), to_java.grow_by(200));
+    tokio::join!(
+        from_java.wait_for_more(200),
+        native.wait_for_more(200),
+        to_java.wait_for_more(200)
+    );
 
     let kills = async {
         for kill in 1..=10 {
@@ -73,7 +77,7 @@ async fn ten_kills_of_the_jvm_lose_nothing_and_do_not_touch_native_connectors() 
                     > kill
             };
             until(&cluster, "the next JVM", is_back).await;
-            from_java.grow_by(200).await;
+            from_java.wait_for_more(200).await;
         }
     };
     let mut gap = Duration::ZERO;
@@ -83,9 +87,9 @@ async fn ten_kills_of_the_jvm_lose_nothing_and_do_not_touch_native_connectors() 
     }
     println!("longest gap of the native connectors: {gap:?}");
     let count = numbers.stop().await;
-    from_java.are_exactly(count).await;
-    native.are_exactly(count).await;
-    to_java.hold_all(count).await;
+    from_java.expect_exactly_once(count).await;
+    native.expect_exactly_once(count).await;
+    to_java.expect_at_least_once(count).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

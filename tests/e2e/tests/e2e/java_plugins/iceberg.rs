@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until_eq};
 
 use super::probe::{Probe, request};
-use super::{PATIENCE, STRING, start_with};
-use crate::numbers::of_this_run;
+use super::{STRING, TIMEOUT, start_with};
+use crate::numbers::unique_name;
 
 /// How many rows the table's newest snapshot has.
 fn rows(warehouse: &Path) -> Option<u64> {
@@ -38,7 +38,7 @@ async fn each_record_is_committed_to_the_table_through_a_rebalance() {
         json!({ "topic.creation.default.partitions": "2", "topic.creation.default.replication.factor": "1" });
     source.create_source(two).await;
     source.wait_for("committed {next=100}").await;
-    let (name, warehouse) = (of_this_run("java-lake"), cluster.file("warehouse"));
+    let (name, warehouse) = (unique_name("java-lake"), cluster.file("warehouse"));
     let sink = json!({
         "connector.class": "org.apache.iceberg.connect.IcebergSinkConnector",
         "tasks.max": "2",
@@ -60,7 +60,7 @@ async fn each_record_is_committed_to_the_table_through_a_rebalance() {
     });
     cluster.rest.create(&name, sink).await;
     let wait_rows = async |count| {
-        let waited = wait_until_eq("the table's rows", PATIENCE, Some(count), || async {
+        let waited = wait_until_eq("the table's rows", TIMEOUT, Some(count), || async {
             rows(&warehouse)
         })
         .await;

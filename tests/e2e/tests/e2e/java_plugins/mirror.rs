@@ -6,7 +6,7 @@ use towpath_testkit::{Service, Services};
 
 use super::probe::wait_offset;
 use super::start_with;
-use crate::numbers::{Arrivals, connector, of_this_run};
+use crate::numbers::{Arrivals, connector, unique_name};
 
 const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 const LINES: u64 = 20;
@@ -34,8 +34,8 @@ fn mirror(services: &Services, kind: &str, name: &str) -> Value {
         "connector.class": format!("org.apache.kafka.connect.mirror.Mirror{kind}Connector"),
         "key.converter": BYTES,
         "value.converter": BYTES,
-        "source.cluster.alias": of_this_run("far"),
-        "target.cluster.alias": of_this_run("near"),
+        "source.cluster.alias": unique_name("far"),
+        "target.cluster.alias": unique_name("near"),
         "target.cluster.bootstrap.servers": services.kafka_bootstrap(),
         "topics": name,
         "groups": name,
@@ -58,7 +58,7 @@ async fn a_topic_and_its_group_are_copied_between_two_brokers() {
         .await
         .unwrap();
     let cluster = start_with(&services, &["mirror"], "").await;
-    let name = of_this_run("java-mirrored");
+    let name = unique_name("java-mirrored");
     let lines: String = (0..LINES).map(|number| format!("{number}\n")).collect();
     std::fs::write(cluster.file("in.txt"), lines).unwrap();
     let writer = connector("FileStreamSource", &cluster.file("in.txt"), ("topic", &name));
@@ -91,7 +91,7 @@ async fn a_topic_and_its_group_are_copied_between_two_brokers() {
         .rest
         .create("heartbeats", mirror(&services, "Heartbeat", &name))
         .await;
-    let copy = format!("{}.{name}", of_this_run("far"));
+    let copy = format!("{}.{name}", unique_name("far"));
     cluster
         .rest
         .create(
@@ -99,7 +99,9 @@ async fn a_topic_and_its_group_are_copied_between_two_brokers() {
             connector("FileStreamSink", &cluster.file("copy.txt"), ("topics", &copy)),
         )
         .await;
-    Arrivals::at(&cluster.file("copy.txt")).are_exactly(LINES).await;
+    Arrivals::at(&cluster.file("copy.txt"))
+        .expect_exactly_once(LINES)
+        .await;
     wait_offset(&cluster, "heartbeats", json!({ "offset": 0 })).await;
 
     // This sink never runs, so its group's offset can only come from MirrorMaker.

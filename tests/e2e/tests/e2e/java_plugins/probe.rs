@@ -6,10 +6,10 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::wait_until_eq;
 
-use super::{PATIENCE, STRING, until};
+use super::{STRING, TIMEOUT, until};
 use crate::cluster::Cluster;
 use crate::news::merge;
-use crate::numbers::of_this_run;
+use crate::numbers::unique_name;
 
 pub(super) struct Probe<'c> {
     cluster: &'c Cluster,
@@ -24,7 +24,7 @@ impl<'c> Probe<'c> {
         std::fs::create_dir(&folder).unwrap();
         Self {
             cluster,
-            name: of_this_run(name),
+            name: unique_name(name),
             folder,
         }
     }
@@ -79,7 +79,7 @@ impl<'c> Probe<'c> {
         .await;
         let tasks = vec![state.to_owned(); usize::from(state != "STOPPED")];
         let states = || self.cluster.rest.states(&self.name);
-        wait_until_eq(verb, PATIENCE, Some((state.to_owned(), tasks)), states)
+        wait_until_eq(verb, TIMEOUT, Some((state.to_owned(), tasks)), states)
             .await
             .unwrap();
     }
@@ -96,7 +96,7 @@ pub(super) async fn offset(cluster: &Cluster, name: &str) -> Value {
 }
 
 pub(super) async fn wait_offset(cluster: &Cluster, name: &str, wanted: Value) {
-    let waited = wait_until_eq(name, PATIENCE, wanted, || offset(cluster, name)).await;
+    let waited = wait_until_eq(name, TIMEOUT, wanted, || offset(cluster, name)).await;
     waited.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
 }
 

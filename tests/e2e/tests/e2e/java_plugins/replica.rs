@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until_eq};
 
 use super::probe::{add_worker, offset, request, worker_command};
-use super::{PATIENCE, start_with, until};
+use super::{TIMEOUT, start_with, until};
 use crate::cluster::Cluster;
 use crate::news::merge;
-use crate::numbers::{connector, of_this_run};
+use crate::numbers::{connector, unique_name};
 use crate::tables;
 
 fn source(services: &Services, kafka: &str, name: &str) -> Value {
@@ -57,7 +57,7 @@ async fn a_table_is_replicated_through_a_restart_and_a_move() {
     let services = Services::require(&[Service::Kafka, Service::MariaDb, Service::Postgres])
         .await
         .unwrap();
-    let name = of_this_run("java_replica").replace('-', "_");
+    let name = unique_name("java_replica").replace('-', "_");
     let create = format!("CREATE DATABASE {name}");
     services.tool(Service::MariaDb, &["-e", &create]).await.unwrap();
     services
@@ -73,7 +73,7 @@ async fn a_table_is_replicated_through_a_restart_and_a_move() {
     let wait_rows = async |cluster: &Cluster, wanted: &str| {
         let query = ["-d", &name, "-t", "-A", "-c", "SELECT * FROM items ORDER BY id"];
         let rows = || async { services.tool(Service::Postgres, &query).await.unwrap_or_default() };
-        let waited = wait_until_eq("the replica", PATIENCE, wanted.to_owned(), rows).await;
+        let waited = wait_until_eq("the replica", TIMEOUT, wanted.to_owned(), rows).await;
         waited.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
     };
     change(
@@ -144,7 +144,7 @@ async fn the_native_sink_keeps_tables_equal_while_both_databases_restart() {
     let databases = Services::private(&[Service::MariaDb, Service::Postgres])
         .await
         .unwrap();
-    let name = of_this_run("native_replica").replace('-', "_");
+    let name = unique_name("native_replica").replace('-', "_");
     let mariadb = async |sql: &str| {
         let sql = format!("CREATE DATABASE IF NOT EXISTS {name}; USE {name}; {sql}");
         databases.tool(Service::MariaDb, &["-Ne", &sql]).await.unwrap()
@@ -182,9 +182,7 @@ async fn the_native_sink_keeps_tables_equal_while_both_databases_restart() {
                     .await
                     .unwrap_or_default()
             };
-            wait_until_eq(table, PATIENCE, wanted.clone(), rows)
-                .await
-                .unwrap();
+            wait_until_eq(table, TIMEOUT, wanted.clone(), rows).await.unwrap();
         }
     };
     wait_equal("id, label, price").await;

@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, free_port, wait_until_eq};
 
 use super::probe::{Probe, offset, wait_offset};
-use super::{PATIENCE, STRING, start_with, until};
+use super::{STRING, TIMEOUT, start_with, until};
 use crate::cluster::{Cluster, exactly_once_lines};
 use crate::news::merge;
-use crate::numbers::{connector, of_this_run};
+use crate::numbers::{connector, unique_name};
 
 const PACKING: &str = "towpath.tests.Parcel$Packing";
 
 /// Creates a topic with these values and returns its name.
 async fn topic_with(cluster: &Cluster, name: &str, values: &[&str]) -> String {
-    let (topic, file) = (of_this_run(name), cluster.file(&format!("{name}.txt")));
+    let (topic, file) = (unique_name(name), cluster.file(&format!("{name}.txt")));
     std::fs::write(&file, values.join("\n") + "\n").unwrap();
     let source = connector("FileStreamSource", &file, ("topic", &topic));
     cluster.rest.create(&format!("{name}-feed"), source).await;
@@ -27,7 +27,7 @@ async fn expect_values(cluster: &Cluster, topic: &str, wanted: &[&str]) {
     let sink = connector("FileStreamSink", &file, ("topics", topic));
     cluster.rest.create(&format!("{topic}-out"), sink).await;
     let written = || async { std::fs::read_to_string(&file).unwrap_or_default() };
-    let arrived = wait_until_eq(topic, PATIENCE, wanted.join("\n") + "\n", written).await;
+    let arrived = wait_until_eq(topic, TIMEOUT, wanted.join("\n") + "\n", written).await;
     arrived.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
 }
 
@@ -76,7 +76,7 @@ fn events_after(probe: &Probe<'_>, prefix: &str) -> Vec<String> {
 
 /// Creates an `OddSource` and returns its name, which is also its topic.
 async fn odd_source(cluster: &Cluster, name: &str, values: &str, more: Value) -> String {
-    let name = of_this_run(name);
+    let name = unique_name(name);
     let mut config = json!({
         "connector.class": "towpath.tests.OddSource", "topic": name, "values": values, "value.converter": STRING,
     });
@@ -93,7 +93,7 @@ async fn a_sink_gets_values_of_its_converter_s_class_and_errors_are_handled_reco
     let topic = topic_with(&cluster, "java-staged", &values).await;
     let (sink, letters) = (
         Probe::new(&cluster, "java-staged-sink"),
-        of_this_run("java-staged-letters"),
+        unique_name("java-staged-letters"),
     );
     let config = json!({
         "topics": topic, "value.converter": PACKING,
@@ -138,12 +138,12 @@ async fn what_is_not_a_record_s_fault_fails_the_task_with_nothing_committed() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;
     let topic = topic_with(&cluster, "java-broken", &["missing", "two"]).await;
-    let letters = of_this_run("java-broken-letters");
+    let letters = unique_name("java-broken-letters");
 
     let lacking = Probe::new(&cluster, "java-lacking");
     let config = stamps(&lacking, &["a"], json!({ "topics": topic }));
     lacking.create_sink(tolerant(&letters, config)).await;
-    let native = of_this_run("java-to-native");
+    let native = unique_name("java-to-native");
     let mut config = connector("FileStreamSink", &cluster.file("native"), ("topics", &topic));
     config["value.converter"] = json!(PACKING);
     cluster.rest.create(&native, tolerant(&letters, config)).await;
@@ -219,7 +219,7 @@ async fn java_and_native_transforms_alternate_and_one_gives_a_record_its_topic()
 
 async fn a_source_runs_with_its_stages(cluster: &Cluster, name: &str) {
     let probe = Probe::new(cluster, name);
-    let letters = of_this_run(&format!("{name}-letters"));
+    let letters = unique_name(&format!("{name}-letters"));
     let config = stamps(
         &probe,
         &["a", "b"],
@@ -247,7 +247,7 @@ async fn a_source_passes_its_own_values_on_in_a_jvm_of_its_own_although_the_shar
     std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
     drop(cluster);
 
-    let lines = exactly_once_lines("enabled", &of_this_run("java-together-offsets"));
+    let lines = exactly_once_lines("enabled", &unique_name("java-together-offsets"));
     let cluster = start_with(&services, &["picky"], &lines).await;
     a_source_runs_with_its_stages(&cluster, "java-together-eos").await;
 }
@@ -273,7 +273,7 @@ async fn a_sink_gets_the_pause_it_asks_for_and_a_commit_before_kept_records_fill
     let topic = topic_with(&cluster, "java-large", &vec![&*large; 140]).await;
     let sink = Probe::new(&cluster, "java-keeping");
     let config = stamps(&sink, &["a"], json!({ "topics": topic }));
-    sink.create_sink(tolerant(&of_this_run("java-large-letters"), config))
+    sink.create_sink(tolerant(&unique_name("java-large-letters"), config))
         .await;
     let has_committed = || async { offset(&cluster, &sink.name).await["kafka_offset"].as_i64() > Some(0) };
     until(&cluster, "a commit before the interval is over", has_committed).await;
@@ -302,6 +302,6 @@ async fn reused_values_and_struct_defaults_survive_the_java_stages() {
     merge(&mut config, stamps(&probe, &["never"], passing));
     cluster.rest.create(&topic, config).await;
     let written = || async { std::fs::read_to_string(&file).unwrap_or_default() };
-    let arrived = wait_until_eq(&topic, PATIENCE, "Struct{a=[Struct{x=2}]}\n".to_owned(), written).await;
+    let arrived = wait_until_eq(&topic, TIMEOUT, "Struct{a=[Struct{x=2}]}\n".to_owned(), written).await;
     arrived.unwrap_or_else(|error| panic!("{error}\n{}", cluster.logs()));
 }

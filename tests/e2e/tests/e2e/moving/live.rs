@@ -9,10 +9,10 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Process, Service, Services, binary, wait_until, wait_until_eq};
 
-use super::{Machine, PATIENCE};
+use super::{Machine, TIMEOUT};
 use crate::java_plugins::debezium::{ROWS, Shop};
 use crate::java_plugins::worker_lines;
-use crate::numbers::{Arrivals, Numbers, connector, of_this_run};
+use crate::numbers::{Arrivals, Numbers, connector, unique_name};
 
 /// Each pipeline is a source and a sink that carry ascending numbers into a file.
 const PIPELINES: [&str; 5] = ["file1", "file2", "file3", "table1", "table2"];
@@ -25,16 +25,16 @@ struct Migration {
 }
 
 fn source(pipeline: &str) -> String {
-    of_this_run(&format!("live-{pipeline}-source"))
+    unique_name(&format!("live-{pipeline}-source"))
 }
 
 fn sink(pipeline: &str) -> String {
-    of_this_run(&format!("live-{pipeline}-sink"))
+    unique_name(&format!("live-{pipeline}-sink"))
 }
 
 /// The two machines have different offsets topics, so a source starts over unless its offsets are copied.
 async fn machine(services: &Services, name: &str, plugins: &[&str]) -> Machine {
-    let machine = Machine::new(services.kafka_bootstrap(), &of_this_run(name));
+    let machine = Machine::new(services.kafka_bootstrap(), &unique_name(name));
     let file = machine.folder.path().join("worker.properties");
     let lines = std::fs::read_to_string(&file).unwrap()
         + &worker_lines(services, plugins).await
@@ -45,7 +45,7 @@ async fn machine(services: &Services, name: &str, plugins: &[&str]) -> Machine {
 
 async fn wait_state(machine: &Machine, name: &str, expected: &str) {
     let state = || async { machine.rest.states(name).await.unwrap_or_default().0 };
-    wait_until_eq(name, PATIENCE, expected.to_owned(), state)
+    wait_until_eq(name, TIMEOUT, expected.to_owned(), state)
         .await
         .unwrap();
 }
@@ -74,7 +74,7 @@ impl Migration {
     async fn create(&self, pipeline: &str, mut config: Value, topic: &str) {
         // The first source of each kind has an offsets topic that both runtimes share.
         if pipeline.ends_with('1') {
-            config["offsets.storage.topic"] = json!(of_this_run("live-shared"));
+            config["offsets.storage.topic"] = json!(unique_name("live-shared"));
         }
         self.old.rest.create(&source(pipeline), config).await;
         let output = PathBuf::from("out").join(pipeline);
@@ -120,7 +120,7 @@ impl Migration {
 
     async fn migrate(&self, arguments: &[&str], code: i32) -> String {
         let mut kcctl = self.spawn(arguments);
-        let status = kcctl.wait(3 * PATIENCE).await.unwrap();
+        let status = kcctl.wait(3 * TIMEOUT).await.unwrap();
         let output = kcctl.output().unwrap();
         println!("kcctl migrate {}\n{output}", arguments.join(" "));
         assert_eq!(
@@ -135,7 +135,7 @@ impl Migration {
 
     async fn records_flow(&self) {
         for pipeline in PIPELINES {
-            self.arrivals(pipeline).grow_by(1).await;
+            self.arrivals(pipeline).wait_for_more(1).await;
         }
     }
 
@@ -169,7 +169,7 @@ impl Migration {
         let output = self.migrate(&["run", &name, "--watch=3s"], 1).await;
         assert!(output.contains("in Towpath, task 0 is FAILED"));
         wait_state(&self.new, &name, "STOPPED").await;
-        self.arrivals("file1").grow_by(1).await;
+        self.arrivals("file1").wait_for_more(1).await;
         std::os::unix::fs::symlink(self.file("out"), self.new.folder.path().join("out")).unwrap();
     }
 
@@ -251,7 +251,10 @@ async fn ten_connectors_move_under_load_and_every_record_arrives_once() {
     }
     for pipeline in tables {
         migration.copy_table(pipeline, &shop).await;
-        migration.arrivals(pipeline).hold_all(ROWS as u64).await;
+        migration
+            .arrivals(pipeline)
+            .expect_at_least_once(ROWS as u64)
+            .await;
     }
 
     let is_done = Cell::new(false);
@@ -269,17 +272,17 @@ async fn ten_connectors_move_under_load_and_every_record_arrives_once() {
 
     for (pipeline, numbers) in files.iter().zip(writers) {
         let lines = numbers.stop().await;
-        migration.arrivals(pipeline).are_exactly(lines).await;
+        migration.arrivals(pipeline).expect_exactly_once(lines).await;
         println!("{pipeline}: {lines} lines, each once");
     }
     for pipeline in tables {
-        migration.arrivals(pipeline).are_exactly(rows).await;
+        migration.arrivals(pipeline).expect_exactly_once(rows).await;
         println!("{pipeline}: {rows} rows, each once");
     }
     tokio::join!(migration.old.stop(), migration.new.stop());
     let drop = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = current_database()";
     let arguments = ["-d", &shop.database, "-c", drop];
-    wait_until("the slots to be free", PATIENCE, || {
+    wait_until("the slots to be free", TIMEOUT, || {
         services.tool(Service::Postgres, &arguments)
     })
     .await

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{Machine, PATIENCE};
+use super::{Machine, TIMEOUT};
 
 /// Writes offset records in the format of Confluent's connector, given as one `KEY|VALUE` per line.
 fn write_offsets(topic: &str, records: &str) {
@@ -69,7 +69,7 @@ async fn tables_are_copied_from_the_rows_on_that_kafka_connect_has_not_read() {
             let seen = services.tool(Service::Kafka, &arguments).await;
             seen.is_ok_and(|seen| seen == expected)
         };
-        let waited = wait_until("the rows that were not read yet", PATIENCE, copied).await;
+        let waited = wait_until("the rows that were not read yet", TIMEOUT, copied).await;
         if let Err(error) = waited {
             panic!("{table}: {error}\n{}", machine.logs());
         }

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
-use super::{Load, PATIENCE, SOME, Way};
+use super::{Load, Pipeline, SOME, TIMEOUT};
 use crate::cluster::Cluster;
 use crate::dead_letters::{records, tolerant};
 
@@ -26,18 +26,18 @@ async fn a_schema_may_change_under_load_and_a_change_that_is_refused_is_named_an
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let rest = &cluster.rest;
     let load = Load::start(&services, "registry_changes").await;
-    let strict = Way::start(&cluster, &load, "strict", ([registry; 2], &json!({}))).await;
+    let strict = Pipeline::start(&cluster, &load, "strict", ([registry; 2], &json!({}))).await;
     let dead_letters = format!("{}-dead", strict.topic);
     let lenient = tolerant(&dead_letters);
-    let lenient = Way::start(&cluster, &load, "lenient", ([registry; 2], &lenient)).await;
+    let lenient = Pipeline::start(&cluster, &load, "lenient", ([registry; 2], &lenient)).await;
 
     load.alter("ADD COLUMN note VARCHAR(20)").await;
     for way in [&strict, &lenient] {
         let is_registered = || versions(&services, &way.topic);
-        wait_until_eq("the second version", PATIENCE, json!([1, 2]), is_registered)
+        wait_until_eq("the second version", TIMEOUT, json!([1, 2]), is_registered)
             .await
             .unwrap();
-        way.arrivals.grow_by(SOME).await;
+        way.arrivals.wait_for_more(SOME).await;
     }
 
     load.alter("MODIFY COLUMN amount VARCHAR(20)").await;
@@ -46,7 +46,7 @@ async fn a_schema_may_change_under_load_and_a_change_that_is_refused_is_named_an
         strict.topic
     );
     let is_named = || async { rest.traces(&strict.source).await.contains(&refused) };
-    wait_until("the task to name the schema", PATIENCE, is_named)
+    wait_until("the task to name the schema", TIMEOUT, is_named)
         .await
         .unwrap();
     let failed = Some(("RUNNING".to_owned(), vec!["FAILED".to_owned()]));
@@ -54,13 +54,13 @@ async fn a_schema_may_change_under_load_and_a_change_that_is_refused_is_named_an
     let diagnostics = format!("/connectors/{}/diagnostics", lenient.source);
     let kept = || async { rest.get(&diagnostics).await["units"][1]["record_error_count"].as_u64() };
     let are_kept = || async { kept().await >= Some(20) };
-    wait_until("dead letters", PATIENCE, are_kept).await.unwrap();
+    wait_until("dead letters", TIMEOUT, are_kept).await.unwrap();
     let rows = load.stop().await;
 
     // All rows from the change on, and no others, are dead letters.
     let offsets = format!("/connectors/{}/offsets", lenient.source);
     let last = || async { rest.get(&offsets).await["offsets"][0]["offset"]["incrementing"].as_u64() };
-    wait_until_eq("the last row", PATIENCE, Some(rows - 1), last)
+    wait_until_eq("the last row", TIMEOUT, Some(rows - 1), last)
         .await
         .unwrap();
     let letters = records(&services, &dead_letters).await;
@@ -71,7 +71,7 @@ async fn a_schema_may_change_under_load_and_a_change_that_is_refused_is_named_an
     let letters: Vec<u64> = letters.collect();
     let arrived = rows - letters.len() as u64;
     assert_eq!(letters, (arrived..rows).collect::<Vec<u64>>());
-    lenient.arrivals.are_exactly(arrived).await;
+    lenient.arrivals.expect_exactly_once(arrived).await;
 
     // An operator allows the schema change and restarts the task.
     let config = format!("{registry}/config/{}-value", strict.topic);
@@ -80,5 +80,5 @@ async fn a_schema_may_change_under_load_and_a_change_that_is_refused_is_named_an
     assert!(allowed.unwrap().status().is_success());
     let restart = format!("/connectors/{}/tasks/0/restart", strict.source);
     assert_eq!(rest.call(Method::POST, &restart, None).await.0, 204);
-    strict.arrivals.are_exactly(rows).await;
+    strict.arrivals.expect_exactly_once(rows).await;
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use towpath_testkit::link::Link;
 use towpath_testkit::{Service, Services, wait_until};
 
-use super::{Load, PATIENCE, SOME, Way};
+use super::{Load, Pipeline, SOME, TIMEOUT};
 use crate::cluster::Cluster;
 
 /// Returns a link to the registry that can be cut, and the registry's URL through that link.
@@ -22,8 +22,8 @@ async fn link(services: &Services) -> (Link, String) {
 }
 
 /// Waits until the connector's only task has `state`, with a trace that contains `what` and the connection error.
-async fn tells(cluster: &Cluster, connector: &str, state: &str, what: &str) {
-    let told = || async {
+async fn expect_status(cluster: &Cluster, connector: &str, state: &str, what: &str) {
+    let is_reported = || async {
         let (_, tasks) = cluster.rest.states(connector).await.unwrap_or_default();
         let trace = cluster.rest.traces(connector).await;
         match tasks == [state] && trace.contains(what) && trace.contains("cannot be connected to") {
@@ -31,7 +31,9 @@ async fn tells(cluster: &Cluster, connector: &str, state: &str, what: &str) {
             false => Err(format!("{connector} is {tasks:?}: {trace}")),
         }
     };
-    wait_until("the status to say it", PATIENCE, told).await.unwrap();
+    wait_until("the status to say it", TIMEOUT, is_reported)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,14 +45,14 @@ async fn a_registry_that_is_cut_off_under_load_loses_and_doubles_no_record() {
         Service::Toxiproxy,
     ];
     let services = Arc::new(Services::require(&needed).await.unwrap());
-    let (to_sources, of_sources) = link(&services).await;
-    let (to_sinks, of_sinks) = link(&services).await;
-    let urls = [of_sources.as_str(), of_sinks.as_str()];
+    let (to_sources, sources_url) = link(&services).await;
+    let (to_sinks, sinks_url) = link(&services).await;
+    let urls = [sources_url.as_str(), sinks_url.as_str()];
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let load = Load::start(&services, "registry_outages").await;
     let for_ever = json!({ "errors.retry.timeout": "-1" });
-    let patient = Way::start(&cluster, &load, "patient", (urls, &for_ever)).await;
-    let by_default = Way::start(&cluster, &load, "by-default", (urls, &json!({}))).await;
+    let patient = Pipeline::start(&cluster, &load, "patient", (urls, &for_ever)).await;
+    let by_default = Pipeline::start(&cluster, &load, "by-default", (urls, &json!({}))).await;
 
     for (link, column, waiting, failing) in [
         (&to_sources, "first", &patient.source, &by_default.source),
@@ -59,25 +61,25 @@ async fn a_registry_that_is_cut_off_under_load_loses_and_doubles_no_record() {
         link.cut().await.unwrap();
         // Cached schemas do not need the registry.
         for way in [&patient, &by_default] {
-            way.arrivals.grow_by(SOME).await;
+            way.arrivals.wait_for_more(SOME).await;
         }
         load.alter(&format!("ADD COLUMN {column} INT")).await;
-        tells(
+        expect_status(
             &cluster,
             waiting,
             "RUNNING",
             "cannot be processed now; trying again",
         )
         .await;
-        tells(&cluster, failing, "FAILED", "`errors.retry.timeout` is over").await;
+        expect_status(&cluster, failing, "FAILED", "`errors.retry.timeout` is over").await;
         link.restore().await.unwrap();
         // The failed task is restarted automatically.
         for way in [&patient, &by_default] {
-            way.arrivals.grow_by(SOME).await;
+            way.arrivals.wait_for_more(SOME).await;
         }
     }
     let rows = load.stop().await;
     for way in [&patient, &by_default] {
-        way.arrivals.are_exactly(rows).await;
+        way.arrivals.expect_exactly_once(rows).await;
     }
 }

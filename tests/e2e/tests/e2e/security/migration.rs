@@ -31,7 +31,7 @@ async fn records_flow_while_a_cluster_moves_to_tls() {
         all.map(|[_, grpc, _]| format!("127.0.0.1:{grpc}")).join(",")
     );
     let mut plain = shell.worker("plain", &endpoints);
-    plain.wait_for_line("registered with", PATIENCE).await.unwrap();
+    plain.wait_for_line("registered with", TIMEOUT).await.unwrap();
     let (rest, topic) = (
         Rest::new(format!("http://127.0.0.1:{}", all[0][0])),
         format!("tls{}", shell.folder.path().file_name().unwrap().display()),
@@ -49,7 +49,7 @@ async fn records_flow_while_a_cluster_moves_to_tls() {
         let starts = || worker.output().unwrap().matches("task started").count();
         let before = starts();
         for (index, node) in nodes.iter_mut().enumerate() {
-            node.terminate(PATIENCE).await.unwrap();
+            node.terminate(TIMEOUT).await.unwrap();
             a_record_flows(&shell).await;
             let number = index + 1;
             *node = shell.node(
@@ -72,8 +72,8 @@ async fn records_flow_while_a_cluster_moves_to_tls() {
         "w1",
         &format!("{endpoints} {}", worker_tls("certs/worker-w1.pem")),
     );
-    secured.wait_for_line("registered with", PATIENCE).await.unwrap();
-    plain.terminate(PATIENCE).await.unwrap();
+    secured.wait_for_line("registered with", TIMEOUT).await.unwrap();
+    plain.terminate(TIMEOUT).await.unwrap();
     a_record_flows(&shell).await;
 
     restart_each(
@@ -85,6 +85,6 @@ async fn records_flow_while_a_cluster_moves_to_tls() {
         shell.prints(&format!("{CURL} http://127.0.0.1:{rest}/"), "requires TLS");
     }
     // A worker needs no role to hand its own tasks over.
-    secured.terminate(PATIENCE).await.unwrap();
+    secured.terminate(TIMEOUT).await.unwrap();
     shell.prints("grep worker.drain audit", r#""target":"w1","outcome":"done""#);
 }

@@ -36,8 +36,8 @@ async fn start(shell: &Shell, ports: Ports) -> Process {
 
 /// Waits until the process has logged `said` and the audit log contains `audited`, then kills the process and clears
 /// the audit log.
-async fn is_refused(shell: &Shell, mut process: Process, (said, audited): (&str, &str)) {
-    process.wait_for_line(said, PATIENCE).await.unwrap();
+async fn expect_refused(shell: &Shell, mut process: Process, (said, audited): (&str, &str)) {
+    process.wait_for_line(said, TIMEOUT).await.unwrap();
     shell
         .until(&format!("grep refused audit | grep '{audited}'"))
         .await;
@@ -61,7 +61,7 @@ async fn strangers_are_refused_told_and_audited() {
         ports(),
         &format!("--tls-ca both.pem --tls-cert other/node-2.pem --join 127.0.0.1:{grpc}"),
     );
-    is_refused(&shell, foreign, ("UnknownCA", "UnknownIssuer")).await;
+    expect_refused(&shell, foreign, ("UnknownCA", "UnknownIssuer")).await;
     for (id, lines, refusal) in [
         ("w1", String::new(), ("requires TLS", "requires TLS")),
         (
@@ -80,15 +80,15 @@ async fn strangers_are_refused_told_and_audited() {
             ("not for worker", "worker:w1.*w2"),
         ),
     ] {
-        is_refused(&shell, worker(id, lines), refusal).await;
+        expect_refused(&shell, worker(id, lines), refusal).await;
     }
     shell.prints("kcctl get workers -o json | tr -d ' '", "[]");
     shell.prints("kcctl cluster members -o json | grep -c '\"node\"'", "1");
 
     let mut known = worker("w1", worker_tls("certs/worker-w1.pem"));
-    known.wait_for_line("registered with", PATIENCE).await.unwrap();
+    known.wait_for_line("registered with", TIMEOUT).await.unwrap();
     shell.run("towpath certs revoke certs/worker-w1.pem").unwrap();
-    is_refused(&shell, known, ("CertificateRevoked", "worker:w1.*Revoked")).await;
+    expect_refused(&shell, known, ("CertificateRevoked", "worker:w1.*Revoked")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,7 +119,7 @@ async fn a_join_token_works_once_even_across_a_restart() {
         ),
     );
     joined
-        .wait_for_line("this node is a member", PATIENCE)
+        .wait_for_line("this node is a member", TIMEOUT)
         .await
         .unwrap();
     // The follower forwards the identity from the client's certificate to the leader.
@@ -185,7 +185,7 @@ async fn a_node_does_not_start_with_settings_that_would_leave_it_open() {
         (TLS, "--audit-log no/folder", "`--audit-log` names"),
     ] {
         let mut node = shell.node(1, [0; 3], &format!("{tls} {flags}"));
-        assert_eq!(node.wait(PATIENCE).await.unwrap().code(), Some(64), "{flags}");
+        assert_eq!(node.wait(TIMEOUT).await.unwrap().code(), Some(64), "{flags}");
         let output = node.output().unwrap();
         assert!(output.contains(said), "{flags}: {output}");
     }

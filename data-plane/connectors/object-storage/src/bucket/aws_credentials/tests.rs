@@ -42,7 +42,7 @@ async fn a_role_is_assumed_with_the_key_of_a_profile_and_renewed_before_it_expir
     let sts = Sts::default();
     let context = Context::new()
         .with_env(environment)
-        .with_file_read(Machine)
+        .with_file_read(LocalSystem)
         .with_http_send(sts.clone());
     let config = ConfigMap::from_iter([
         ("aws.s3.bucket.name", "lake"),
@@ -105,7 +105,7 @@ fn mocked(keys: &[(&str, &str)], variables: &[(&str, &str)], answer: Box<Answer>
     };
     let context = Context::new()
         .with_env(environment)
-        .with_file_read(Machine)
+        .with_file_read(LocalSystem)
         .with_http_send(Mock(answer));
     let required = [
         ("s3.bucket.name", "lake"),

@@ -26,7 +26,7 @@ pub(super) enum Scalar {
 }
 
 impl Scalar {
-    pub(super) fn of(schema: &Schema, default_precision: i32) -> Result<Self> {
+    pub(super) fn from_schema(schema: &Schema, default_precision: i32) -> Result<Self> {
         Ok(match schema.name() {
             Some(logical::DECIMAL) => {
                 let scale = logical::decimal_scale(schema)?;
@@ -53,23 +53,24 @@ impl Scalar {
     }
 
     pub(super) fn column(self, name: &str) -> PrimitiveTypeBuilder<'_> {
-        let of = |physical, logical| PrimitiveTypeBuilder::new(name, physical).with_logical_type(logical);
+        let builder =
+            |physical, logical| PrimitiveTypeBuilder::new(name, physical).with_logical_type(logical);
         match self {
-            Self::Plain(Type::Boolean) => of(Physical::BOOLEAN, None),
-            Self::Plain(Type::Int8 | Type::Int16 | Type::Int32) => of(Physical::INT32, None),
-            Self::Plain(Type::Int64) => of(Physical::INT64, None),
-            Self::Plain(Type::Float32) => of(Physical::FLOAT, None),
-            Self::Plain(Type::Float64) => of(Physical::DOUBLE, None),
-            Self::Plain(Type::String) => of(Physical::BYTE_ARRAY, Some(LogicalType::String)),
-            Self::Plain(_) | Self::Unscaled { .. } => of(Physical::BYTE_ARRAY, None),
+            Self::Plain(Type::Boolean) => builder(Physical::BOOLEAN, None),
+            Self::Plain(Type::Int8 | Type::Int16 | Type::Int32) => builder(Physical::INT32, None),
+            Self::Plain(Type::Int64) => builder(Physical::INT64, None),
+            Self::Plain(Type::Float32) => builder(Physical::FLOAT, None),
+            Self::Plain(Type::Float64) => builder(Physical::DOUBLE, None),
+            Self::Plain(Type::String) => builder(Physical::BYTE_ARRAY, Some(LogicalType::String)),
+            Self::Plain(_) | Self::Unscaled { .. } => builder(Physical::BYTE_ARRAY, None),
             Self::Decimal { scale, precision } => {
-                of(Physical::BYTE_ARRAY, Some(LogicalType::decimal(scale, precision)))
+                builder(Physical::BYTE_ARRAY, Some(LogicalType::decimal(scale, precision)))
                     .with_scale(scale)
                     .with_precision(precision)
             }
-            Self::Date => of(Physical::INT32, Some(LogicalType::Date)),
-            Self::Time => of(Physical::INT32, Some(LogicalType::time(true, TimeUnit::MILLIS))),
-            Self::Timestamp => of(
+            Self::Date => builder(Physical::INT32, Some(LogicalType::Date)),
+            Self::Time => builder(Physical::INT32, Some(LogicalType::time(true, TimeUnit::MILLIS))),
+            Self::Timestamp => builder(
                 Physical::INT64,
                 Some(LogicalType::timestamp(true, TimeUnit::MILLIS)),
             ),

@@ -104,7 +104,7 @@ impl Node {
         let scalar = schema
             .kind()
             .is_primitive()
-            .then(|| Scalar::of(schema, options.precision))
+            .then(|| Scalar::from_schema(schema, options.precision))
             .transpose()?;
         let mut columns = first_column..first_column + u16::from(scalar.is_some());
         let mut children = Vec::new();
