@@ -74,7 +74,7 @@ async fn make_runs(args: &Args) -> io::Result<ExitCode> {
     }
     writeln!(
         io::stdout(),
-        "{passed} runs passed, {failed} failed, {not_made} could not be made"
+        "{passed} runs passed, {failed} failed, {not_made} could not be executed"
     )?;
     Ok(match (failed, not_made) {
         (0, 0) => ExitCode::SUCCESS,
@@ -94,7 +94,7 @@ fn tell(seed: u64, outcome: &Result<Report, RunError>, took: Duration) -> io::Re
             };
             writeln!(
                 out,
-                "seed {seed}: {verdict} after {:.0} s: {} faults, {} numbers, {} of them again, {} requests, settled \
+                "seed {seed}: {verdict} after {:.0} s: {} faults, {} numbers, {} duplicates, {} requests, settled \
                  after {:.1} s",
                 took.as_secs_f64(),
                 report.faults,
@@ -122,7 +122,7 @@ fn tell(seed: u64, outcome: &Result<Report, RunError>, took: Duration) -> io::Re
             }
         }
         Err(error) => {
-            writeln!(out, "seed {seed}: could not be made: {error}")?;
+            writeln!(out, "seed {seed}: could not be executed: {error}")?;
             let mut cause = std::error::Error::source(error);
             while let Some(error) = cause {
                 writeln!(out, "  because {error}")?;

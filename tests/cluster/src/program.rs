@@ -170,9 +170,9 @@ impl Program {
         self.process = None;
         self.watch.ended(self.spec.place);
         let errors: Vec<&str> = output.lines().filter(|line| line.contains(" ERROR ")).collect();
-        let (place, last) = (self.spec.place, errors.last().unwrap_or(&"nothing of an error"));
+        let (place, last) = (self.spec.place, errors.last().unwrap_or(&"none"));
         Ok(Some(ProcessExit {
-            how: format!("{place} ended by itself ({status}) and said: {last}"),
+            how: format!("{place} exited on its own ({status}); last error: {last}"),
             was_expected: self.may_end && errors.iter().any(|error| error.contains(STORE_STOPPED)),
         }))
     }

@@ -31,9 +31,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 pub enum RunError {
     #[error("the cluster could not be set up")]
     SetUp(#[from] ClusterError),
-    #[error("the cluster did not get to work before anything was broken")]
+    #[error("the cluster did not become ready before the first fault")]
     NotReady(#[from] TimedOut),
-    #[error("a fault could not be carried out")]
+    #[error("a fault could not be injected or repaired")]
     Fault(#[from] FaultError),
     #[error("a file of the run could not be written")]
     File(#[from] std::io::Error),
@@ -136,7 +136,7 @@ impl Run<'_> {
         }
         let mut users = self.users.begin(self.plan.seed, &stop);
         faults::carry_out(self.plan, &self.cluster, &self.journal).await?;
-        self.journal.note("everything is whole again");
+        self.journal.note("all faults are repaired");
         self.report.faults = self.plan.faults.len();
         stop.cancel();
         while users.join_next().await.is_some() {}
@@ -156,7 +156,7 @@ impl Run<'_> {
             self.unless_hanging(error, again).await;
         }
         self.report.settled_after = self.journal.now() - from;
-        self.journal.note("everything runs as it is wanted");
+        self.journal.note("all units are in their target states");
         if let Err(error) = self.work.wait_for_all(written).await {
             let again = async |run: &Self| run.work.wait_for_all(written).await;
             self.unless_hanging(error, again).await;

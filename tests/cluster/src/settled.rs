@@ -34,7 +34,7 @@ pub async fn wait(api: &Api, watch: &Watch) -> Result<(), TimedOut> {
         }
         Ok::<(), String>(())
     };
-    wait_until("everything to run as it is wanted", SETTLE, look).await
+    wait_until("all units to reach their target states", SETTLE, look).await
 }
 
 /// Deletes all connectors and waits until nothing is running.
@@ -160,7 +160,7 @@ fn unit(
     let place = (0..WORKERS)
         .map(Place::Worker)
         .find(|place| status.worker_id == format!("{place}:8083"));
-    let place = place.ok_or_else(|| format!("{name} is on nobody: `{}`", status.worker_id))?;
+    let place = place.ok_or_else(|| format!("{name} is on an unknown worker: `{}`", status.worker_id))?;
     Ok((name.to_owned(), place))
 }
 

@@ -140,7 +140,7 @@ impl World {
     /// Repairs all faults and stops injecting new ones.
     pub(crate) fn heal(&mut self) {
         self.is_healed = true;
-        self.note(|_| "everything is mended".to_owned());
+        self.note(|_| "all faults are repaired".to_owned());
         lock(&self.group).writes_may_fail = false;
         for node in 0..NODES {
             self.start_node(node);

@@ -68,7 +68,7 @@ fn main() -> io::Result<ExitCode> {
     }
     writeln!(
         out,
-        "\n{} commands written, {} runs of source tasks begun, {} sessions; at most {} ms until all was well again; {:.1} s",
+        "\n{} commands written, {} runs of source tasks begun, {} sessions; at most {} ms to converge; {:.1} s",
         total.written,
         total.begun,
         total.sessions,

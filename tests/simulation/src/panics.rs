@@ -27,7 +27,7 @@ pub(crate) fn noticed<T>(run: impl FnOnce() -> T + UnwindSafe) -> Result<T, Stri
     match (outcome, FIRST.take()) {
         (Ok(answer), None) => Ok(answer),
         (Ok(_) | Err(_), Some(first)) => Err(first),
-        (Err(_), None) => Err("it panicked without a word".to_owned()),
+        (Err(_), None) => Err("the run panicked without a message".to_owned()),
     }
 }
 

@@ -205,14 +205,14 @@ impl World {
                     most_to_drain = most_to_drain.max(to_drain(state));
                     converged(state, &self.workers)
                 }
-                None => Err("nobody leads".to_owned()),
+                None => Err("there is no leader".to_owned()),
             };
             let time_limit = CONVERGENCE_MS + most_to_drain * DRAINED_UNIT_MS;
             match seen {
                 Ok(()) => return Ok(self.now() - begin),
                 Err(what) if self.now() > begin + time_limit => {
                     return Err(self.violation(format!(
-                        "not as it should be {time_limit} ms after the last fault: {what}"
+                        "not converged {time_limit} ms after the last fault: {what}"
                     )));
                 }
                 Err(_) => {}

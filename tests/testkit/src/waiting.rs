@@ -12,7 +12,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A condition was not met in time. Describes what was awaited and what was last observed.
 #[derive(Debug, thiserror::Error)]
-#[error("waited {deadline:?} for {what}, in vain; last seen: {last_seen}")]
+#[error("timed out after waiting {deadline:?} for {what}; last seen: {last_seen}")]
 pub struct TimedOut {
     pub what: String,
     pub deadline: Duration,
@@ -52,7 +52,7 @@ impl<T, E: Display> Look for Result<T, E> {
     }
 }
 
-/// Polls until the condition holds, and returns its value. `what` completes the message "waited 10s for …". A poll that
+/// Polls until the condition holds, and returns its value. `what` completes the message "waiting 10s for …". A poll that
 /// hangs is also cancelled at the deadline.
 pub async fn wait_until<L, F, Fut>(what: &str, deadline: Duration, mut look: F) -> Result<L::Value, TimedOut>
 where
@@ -134,7 +134,7 @@ mod tests {
             .unwrap_err();
         assert_eq!(
             error.to_string(),
-            "waited 10s for the count to be 10, in vain; last seen: 9"
+            "timed out after waiting 10s for the count to be 10; last seen: 9"
         );
 
         let error = wait_until("an answer", DEADLINE, || async {

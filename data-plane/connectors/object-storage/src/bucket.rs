@@ -99,7 +99,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     let [bucket, endpoint, part_size, retries, backoff] = key_names(flavour);
     let bucket = ConfigKey::string(bucket)
         .high()
-        .doc("Where objects go. It must exist.");
+        .doc("The bucket or container to write to. It must already exist.");
     let shared = vec![
         match flavour {
             Flavour::Azure => bucket.default("default"),
@@ -107,7 +107,11 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             Flavour::Aiven => bucket.default(""),
             Flavour::S3 | Flavour::Gcs => bucket,
         },
-        text(endpoint, "", "A server to use instead of the cloud's own."),
+        text(
+            endpoint,
+            "",
+            "A custom endpoint to use instead of the cloud provider's.",
+        ),
         number(
             part_size,
             flavour.pick("26214400", "5242880"),
@@ -121,11 +125,16 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             0,
             "Retries of a request before the upload starts over.",
         ),
-        number(backoff, "200", 0, "The first wait between those retries."),
+        number(
+            backoff,
+            "200",
+            0,
+            "The initial backoff between retries of a request, in milliseconds.",
+        ),
         text(
             "storage.class",
             "",
-            "Optional; it follows from `connector.class`.",
+            "Optional; the storage class is derived from `connector.class`.",
         ),
     ];
     let own = match flavour {

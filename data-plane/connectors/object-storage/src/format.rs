@@ -91,8 +91,16 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
         ),
         flag("store.kafka.keys", "false", "Also write objects of keys."),
         flag("store.kafka.headers", "false", "Also write objects of headers."),
-        text("keys.format.class", "AvroFormat", "For `store.kafka.keys`."),
-        text("headers.format.class", "AvroFormat", "For `store.kafka.headers`."),
+        text(
+            "keys.format.class",
+            "AvroFormat",
+            "The format of key objects, if `store.kafka.keys` is set.",
+        ),
+        text(
+            "headers.format.class",
+            "AvroFormat",
+            "The format of header objects, if `store.kafka.headers` is set.",
+        ),
     ];
     [
         flavour.pick([confluent, encoder::keys()].concat(), envelope::keys()),

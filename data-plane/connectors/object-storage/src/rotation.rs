@@ -37,7 +37,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             "partitioner.max.open.files",
             "10000",
             -1,
-            "Upload a partition's objects when there are this many.",
+            "Upload a partition's objects when this many are open.",
         ),
         flag(
             "enable.conditional.writes",
@@ -55,7 +55,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
                     "rotate.interval.ms",
                     "-1",
                     -1,
-                    "The span of timestamps in an object. Needs a time-based partitioner.",
+                    "The maximum range of record timestamps in an object. Needs a time-based partitioner.",
                 ),
                 flag(
                     "rotate.file.on.partition.change",
@@ -73,7 +73,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             "file.max.records",
             "0",
             0,
-            "The most records in an object; 0 is no limit.",
+            "The maximum number of records in an object; 0 means no limit.",
         )],
     ));
     keys

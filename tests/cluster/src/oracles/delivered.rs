@@ -62,7 +62,7 @@ pub fn check(delivery: Delivery, partitions: u32, written: &Written, lines: &[Li
             .get(&line.source)
             .is_none_or(|count| line.number >= *count)
         {
-            wrong.push(format!("nobody has written {line:?}"));
+            wrong.push(format!("{line:?} arrived but was never written"));
         }
     }
     for source in written.keys() {

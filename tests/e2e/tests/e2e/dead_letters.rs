@@ -90,7 +90,7 @@ async fn a_sink_keeps_bad_records(name: &str, kills: u64) {
     let all = u64::try_from(RECORDS).unwrap();
     for kill in 1..=kills {
         let is_on_its_way = || async { committed(&cluster, &sink).await >= all * kill / (kills + 2) };
-        wait_until("the sink to come on", TIMEOUT, is_on_its_way)
+        wait_until("the sink to make progress", TIMEOUT, is_on_its_way)
             .await
             .unwrap();
         cluster.kill_worker(0);
@@ -156,7 +156,7 @@ async fn a_source_keeps_bad_records(cluster: &mut Cluster, services: &Services, 
     };
     for kill in 1..=kills {
         let is_on_its_way = || async { position(cluster).await >= text.len() * kill / (kills + 2) };
-        wait_until("the source to come on", TIMEOUT, is_on_its_way)
+        wait_until("the source to make progress", TIMEOUT, is_on_its_way)
             .await
             .unwrap();
         cluster.kill_worker(0);

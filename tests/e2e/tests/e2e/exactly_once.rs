@@ -63,7 +63,7 @@ async fn position(rest: &Rest, connector: &str) -> usize {
 
 async fn wait_position(cluster: &Cluster, connector: &str, at_least: usize) {
     let reached = || async { position(&cluster.rest, connector).await >= at_least };
-    let waited = wait_until("the source to come on", TIMEOUT, reached).await;
+    let waited = wait_until("the source to make progress", TIMEOUT, reached).await;
     if let Err(error) = waited {
         panic!("{error}; {}", cluster.rest.traces(connector).await);
     }

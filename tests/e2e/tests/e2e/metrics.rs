@@ -285,7 +285,7 @@ async fn a_dashboard_for_kafka_connect_finds_what_it_asks_for() {
             && now.value(sent, &[("clientid", "connector-producer")]) >= Some(lines)
             && now.value("kafka_connect_connector_task_status", &failed) == Some(1.0)
     };
-    wait_until("clients to have told of themselves", TIMEOUT, is_told)
+    wait_until("clients to report their statistics", TIMEOUT, is_told)
         .await
         .unwrap();
 

@@ -79,12 +79,16 @@ fn role_key(flavour: Flavour, name: &str) -> String {
 pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     let role = |name| role_key(flavour, name);
     let mut keys = vec![
-        text(ID, "", "An access key; by default, the worker's credentials."),
-        secret(SECRET, "The secret of that key."),
+        text(
+            ID,
+            "",
+            "The AWS access key ID. By default, the worker's credentials are used.",
+        ),
+        secret(SECRET, "The AWS secret access key."),
         text(
             class_key(flavour),
             "",
-            "The AWS SDK's class for one source of credentials; by default, all are tried.",
+            "The AWS SDK credentials provider class. By default, all standard providers are tried.",
         ),
         text(&role("arn"), "", "A role to assume."),
         text(

@@ -15,7 +15,10 @@ const SAS: &str = "azblob.sas.token";
 pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         ConfigKey::string(ACCOUNT).high().doc("The storage account."),
-        secret(KEY, "Its key; by default, the worker's identity is used."),
+        secret(
+            KEY,
+            "The storage account's key. By default, the worker's identity is used.",
+        ),
         secret(SAS, "A shared access signature, instead of the key."),
     ]
 }

@@ -13,7 +13,11 @@ const JSON: &str = "gcs.credentials.json";
 
 pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
-        text(PATH, "", "A credentials file; by default, the worker's own."),
+        text(
+            PATH,
+            "",
+            "The path of a credentials file. By default, the worker's credentials are used.",
+        ),
         secret(JSON, "The text of a service account's key file."),
     ]
 }

@@ -39,7 +39,10 @@ pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             "",
             &format!("Server-side encryption: {ALGORITHMS}."),
         ),
-        secret(CUSTOMER_KEY, "Your own key for `AES256`, in Base64."),
+        secret(
+            CUSTOMER_KEY,
+            "The customer-provided key (SSE-C) for `AES256`, in Base64.",
+        ),
         text(KMS_KEY, "", "The key for `aws:kms` and `aws:kms:dsse`."),
         flag("s3.object.tagging", "false", "Tag objects with their offsets."),
         list(TAGS, "", "More tags for `s3.object.tagging`, as `key:value`."),

@@ -86,17 +86,17 @@ pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             &key(flavour, "connection.timeout.ms"),
             "120000",
             1,
-            "The time allowed for one request, including its part.",
+            "The timeout for one request, including the upload of its body.",
         ),
         text(&key(flavour, "proxy.url"), "", "An HTTP proxy."),
         text(&key(flavour, "proxy.user"), "", "The user for the proxy."),
-        secret(&key(flavour, "proxy.password"), "That user's password."),
+        secret(&key(flavour, "proxy.password"), "The password for the proxy."),
         text(
             "ssl.truststore.location",
             "",
             "A PEM, JKS or PKCS#12 file with the authorities to trust.",
         ),
-        secret("ssl.truststore.password", "The password of that file."),
+        secret("ssl.truststore.password", "The password of the trust store."),
     ]
 }
 

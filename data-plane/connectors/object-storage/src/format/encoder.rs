@@ -66,18 +66,22 @@ pub(super) fn keys() -> Vec<ConfigKey> {
             "parquet.decimal.precision",
             "38",
             1,
-            "The digits of decimals whose schema names none. Spark and Trino read at most 38.",
+            "The precision of decimals whose schema does not declare one. Spark and Trino read at most 38.",
         ),
         choice(
             "json.decimal.format",
             &["BASE64", "NUMERIC"],
             "How `JsonFormat` writes decimals.",
         ),
-        text("format.bytearray.extension", ".bin", "For `ByteArrayFormat`."),
+        text(
+            "format.bytearray.extension",
+            ".bin",
+            "The file extension for `ByteArrayFormat`.",
+        ),
         text(
             "format.bytearray.separator",
             "\n",
-            "What follows each value in `ByteArrayFormat`.",
+            "The separator written after each value by `ByteArrayFormat`.",
         ),
         text(
             "avro.codec",

@@ -62,7 +62,7 @@ pub(super) fn keys() -> Vec<ConfigKey> {
         flag(
             "format.output.envelope",
             "true",
-            "Whether JSON has an object around a single field.",
+            "Whether a single output field is wrapped in a JSON object.",
         ),
     ]
 }

@@ -41,13 +41,17 @@ const CLASSES: &str = "`DefaultPartitioner`, `FieldPartitioner`, `TimeBasedParti
 pub(super) fn keys() -> Vec<ConfigKey> {
     vec![
         text("topics.dir", "topics", "The top directory; may be empty."),
-        text("directory.delim", "/", "What separates directories."),
-        text("file.delim", "+", "What separates topic, partition and offset."),
+        text("directory.delim", "/", "The delimiter between directories."),
+        text(
+            "file.delim",
+            "+",
+            "The delimiter between topic, partition and offset.",
+        ),
         number(
             "filename.offset.zero.pad.width",
             "10",
             0,
-            "The digits of the offset.",
+            "The width to which offsets in object names are zero-padded.",
         )
         .valid(Validator::Between(0, 40)),
         text(
@@ -68,7 +72,11 @@ pub(super) fn keys() -> Vec<ConfigKey> {
             "The Joda-Time pattern of a directory, for `TimeBasedPartitioner` only.",
         ),
         text("locale", "", "The language of words in `path.format`."),
-        text("timezone", "", "For time-based partitioners and schedules."),
+        text(
+            "timezone",
+            "",
+            "The time zone for time-based partitioners and scheduled rotation.",
+        ),
         text(
             "timestamp.extractor",
             "Wallclock",

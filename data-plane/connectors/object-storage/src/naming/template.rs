@@ -44,27 +44,27 @@ pub(super) fn keys() -> Vec<ConfigKey> {
         text(
             "aws.s3.prefix",
             "",
-            "What comes before topic, partition and offset.",
+            "The prefix of object names, before the topic, partition and offset.",
         ),
         text(
             "file.name.timestamp.timezone",
             "UTC",
-            "The zone of `{{timestamp}}`.",
+            "The time zone of `{{timestamp}}`.",
         ),
         choice(
             "file.name.timestamp.source",
             &["wallclock", "event"],
-            "The time of `{{timestamp}}`.",
+            "The source of `{{timestamp}}`.",
         ),
         text(
             "timestamp.timezone",
             "",
-            "The zone of `{{timestamp}}` in `aws.s3.prefix`.",
+            "The time zone of `{{timestamp}}` in `aws.s3.prefix`.",
         ),
         text(
             "timestamp.source",
             "",
-            "The time of `{{timestamp}}` in `aws.s3.prefix`: `wallclock` or `event`.",
+            "The source of `{{timestamp}}` in `aws.s3.prefix`: `wallclock` or `event`.",
         ),
     ]
 }

@@ -84,7 +84,7 @@ impl Copy {
 
     async fn wait_progress(&self, at_least: u64) {
         let reached = || async { self.progress().await >= at_least };
-        let waited = wait_until("the source to come on", TIMEOUT, reached).await;
+        let waited = wait_until("the source to make progress", TIMEOUT, reached).await;
         if let Err(error) = waited {
             panic!("{error}; {}", self.cluster.rest.traces(&self.name).await);
         }
