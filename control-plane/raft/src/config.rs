@@ -43,7 +43,7 @@ pub struct Timing {
     /// The election timeout: how long followers wait for the leader before they elect another. A leader stops acting as
     /// one after this long without a response from a majority. It spans several heartbeats, so that a late one does not
     /// start an election.
-    pub silence: Duration,
+    pub election_timeout: Duration,
     /// Timeout for sending one snapshot chunk. For the last chunk, it includes installing the snapshot.
     pub snapshot_part: Duration,
     /// How long a proposal or a linearizable read may wait for a majority.
@@ -54,11 +54,11 @@ pub const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(800);
 
 impl Timing {
     /// Derives all timeouts from the election timeout. A disk write must take less than a quarter of it.
-    pub fn with_election_timeout(silence: Duration) -> Self {
-        let long_operation = Duration::from_secs(10).max(4 * silence);
+    pub fn with_election_timeout(election_timeout: Duration) -> Self {
+        let long_operation = Duration::from_secs(10).max(4 * election_timeout);
         Self {
-            heartbeat: silence / 4,
-            silence,
+            heartbeat: election_timeout / 4,
+            election_timeout,
             snapshot_part: long_operation,
             quorum: long_operation,
         }
@@ -106,7 +106,7 @@ impl RaftConfig {
     pub(crate) fn to_openraft(&self) -> Result<openraft::Config, Box<openraft::ConfigError>> {
         let Timing {
             heartbeat,
-            silence,
+            election_timeout,
             snapshot_part,
             quorum: _,
         } = &self.timing;
@@ -117,8 +117,8 @@ impl RaftConfig {
             // how long a node refuses votes after hearing from a leader. The lease must expire before our election
             // timeout does.
             enable_elect: false,
-            election_timeout_min: millis(*silence / 2),
-            election_timeout_max: millis(*silence * 3 / 4),
+            election_timeout_min: millis(*election_timeout / 2),
+            election_timeout_max: millis(*election_timeout * 3 / 4),
             install_snapshot_timeout: millis(*snapshot_part),
             max_payload_entries: ENTRIES_PER_MESSAGE,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.log.snapshot_every),

@@ -30,7 +30,7 @@ use crate::types::{LogId, Member, Raft};
 /// How often a node checks whether there is a leader.
 const CHECK_EVERY: Duration = Duration::from_millis(25);
 /// Timeout for a pre-vote response. Once a majority has agreed, the remaining nodes are not awaited.
-const ANSWER: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// Delay before the next pre-vote, multiplied by the node's rank so that nodes do not all retry at once.
 const STAGGER: Duration = Duration::from_millis(40);
 
@@ -61,7 +61,7 @@ pub(crate) struct PreVoteAnswer {
 /// Tracks when this node last heard from a leader, and which candidate it granted a pre-vote.
 #[derive(Debug)]
 pub(crate) struct ElectionTimer {
-    silence: Duration,
+    election_timeout: Duration,
     /// After granting a pre-vote, a node refuses other candidates and starts no election itself for this long. This
     /// covers the time that the candidate needs to persist its vote.
     promise: Duration,
@@ -82,7 +82,7 @@ struct State {
 impl ElectionTimer {
     pub(crate) fn new(timing: &Timing) -> Self {
         Self {
-            silence: timing.silence,
+            election_timeout: timing.election_timeout,
             promise: timing.heartbeat,
             state: Mutex::new(State {
                 leader_heard_at: Instant::now(),
@@ -102,7 +102,7 @@ impl ElectionTimer {
     /// Whether a message from a leader has arrived within the election timeout.
     pub(crate) fn is_reached_by_leader(&self) -> bool {
         let reached_at = self.lock().reached_at;
-        reached_at.is_some_and(|at| at.elapsed() < self.silence)
+        reached_at.is_some_and(|at| at.elapsed() < self.election_timeout)
     }
 
     fn restart(&self) {
@@ -115,7 +115,7 @@ impl ElectionTimer {
     }
 
     fn has_run_out(&self) -> bool {
-        self.lock().leader_heard_at.elapsed() >= self.silence
+        self.lock().leader_heard_at.elapsed() >= self.election_timeout
     }
 
     fn may_stand(&self) -> bool {
@@ -174,8 +174,8 @@ pub(crate) async fn run(
             timer.restart();
         } else if is_due(&metrics, &timer) {
             tokio::select! {
-                stood = stand(&raft, &peer_disks, &metrics) => match stood {
-                    Ok(true) => pause = timer.silence / 2,
+                stood = try_start_election(&raft, &peer_disks, &metrics) => match stood {
+                    Ok(true) => pause = timer.election_timeout / 2,
                     Ok(false) => pause = STAGGER * rank(&metrics),
                     Err(_stopped) => return,
                 },
@@ -204,7 +204,11 @@ fn rank(metrics: &Metrics) -> u32 {
 }
 
 /// Starts an election if this node wins the pre-vote. Returns whether it started one.
-async fn stand(raft: &Raft, peer_disks: &Arc<PeerDisks>, metrics: &Metrics) -> Result<bool, Fatal<u64>> {
+async fn try_start_election(
+    raft: &Raft,
+    peer_disks: &Arc<PeerDisks>,
+    metrics: &Metrics,
+) -> Result<bool, Fatal<u64>> {
     let question = PreVote {
         candidate: metrics.id,
         last_log_id: last_log_id(raft),
@@ -233,7 +237,7 @@ async fn wins_pre_vote(peer_disks: &Arc<PeerDisks>, metrics: &Metrics, question:
     let peer = |other| Some(Peer::new(other, membership.get_node(&other)?, peer_disks.clone()));
     let peers = others.filter_map(peer);
     let mut answers: FuturesUnordered<_> = peers
-        .map(async |peer| (peer.target(), peer.pre_vote(question, ANSWER).await))
+        .map(async |peer| (peer.target(), peer.pre_vote(question, RESPONSE_TIMEOUT).await))
         .collect();
     while !is_majority(&supporters) {
         match answers.next().await {

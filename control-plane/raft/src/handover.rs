@@ -39,7 +39,7 @@ pub(crate) fn is_possible(raft: &Raft) -> bool {
 /// Transfers leadership. Returns when another node is the leader, or on a timeout or failure. Call it only when no
 /// proposal is in flight, because the successor needs the complete log.
 pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDisks>, timing: &Timing) {
-    let Some(heir) = heir(raft, timing.silence).await else {
+    let Some(heir) = heir(raft, timing.election_timeout).await else {
         return;
     };
     let metrics = raft.metrics().borrow().clone();
@@ -71,7 +71,7 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
     }
     let is_led = |metrics: &Metrics| metrics.current_leader.is_some_and(|leader| leader != node.get());
     let waited = raft
-        .wait(Some(2 * timing.silence))
+        .wait(Some(2 * timing.election_timeout))
         .metrics(is_led, "another leader")
         .await;
     match waited {
@@ -82,14 +82,14 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
 
 /// Chooses the successor: a follower with the complete log or, if none catches up in time, the most up-to-date one.
 /// Returns `None` if there is no candidate or this node is not the leader.
-async fn heir(raft: &Raft, patience: Duration) -> Option<u64> {
+async fn heir(raft: &Raft, timeout: Duration) -> Option<u64> {
     let is_settled = |metrics: &Metrics| {
         metrics.state != ServerState::Leader
             || furthest(metrics).is_none_or(|(matched, _)| matched >= metrics.last_log_index)
     };
     // Proceed even after a timeout: openraft never elects a node that lacks a committed entry.
     let settled = raft
-        .wait(Some(patience))
+        .wait(Some(timeout))
         .metrics(is_settled, "a follower with all of the log")
         .await;
     let metrics = settled.unwrap_or_else(|_| raft.metrics().borrow().clone());
@@ -110,7 +110,7 @@ fn furthest(metrics: &Metrics) -> Option<(Option<u64>, u64)> {
 }
 
 /// Handles a leadership transfer message.
-pub(crate) async fn obey(raft: &Raft, node: u64, message: &HandOver) -> Result<(), Fatal<u64>> {
+pub(crate) async fn on_hand_over(raft: &Raft, node: u64, message: &HandOver) -> Result<(), Fatal<u64>> {
     // A delayed message must not start an election.
     let current_term = raft.metrics().borrow().current_term;
     let asked_term = message.vote.leader_id().term;

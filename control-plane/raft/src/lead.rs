@@ -10,17 +10,17 @@ use tokio::time::Instant;
 use crate::types::Member;
 
 #[derive(Debug)]
-pub(crate) struct Lead {
-    silence: Duration,
+pub(crate) struct LeaderLease {
+    election_timeout: Duration,
     /// A lower bound on when the last request that a majority acknowledged was sent. `None` if this node is not the
     /// leader. A std mutex: never held across an await.
     answered: Mutex<Option<Instant>>,
 }
 
-impl Lead {
-    pub(crate) fn new(silence: Duration) -> Self {
+impl LeaderLease {
+    pub(crate) fn new(election_timeout: Duration) -> Self {
         Self {
-            silence,
+            election_timeout,
             answered: Mutex::new(None),
         }
     }
@@ -39,7 +39,7 @@ impl Lead {
     /// timeout has passed, and a new leader grants every worker a full lease from then on.
     pub(crate) fn is_certain(&self) -> bool {
         let answered = *self.answered.lock().unwrap_or_else(PoisonError::into_inner);
-        answered.is_some_and(|answered| answered.elapsed() <= self.silence)
+        answered.is_some_and(|answered| answered.elapsed() <= self.election_timeout)
     }
 }
 
@@ -47,7 +47,7 @@ impl Lead {
 mod tests {
     use super::*;
 
-    const SILENCE: Duration = Duration::from_millis(800);
+    const ELECTION_TIMEOUT: Duration = Duration::from_millis(800);
 
     fn metrics(state: ServerState, silent: Option<u64>) -> RaftMetrics<u64, Member> {
         let mut metrics = RaftMetrics::new_initial(1);
@@ -58,7 +58,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_counts_from_when_it_was_asked_for_however_late_it_is_looked_at() {
-        let lead = Lead::new(SILENCE);
+        let lead = LeaderLease::new(ELECTION_TIMEOUT);
         assert!(!lead.is_certain());
         let before = Instant::now();
         lead.note(&metrics(ServerState::Leader, Some(99)), before);
@@ -75,7 +75,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_no_majority_has_answered_or_that_follows_is_no_leader() {
-        let lead = Lead::new(SILENCE);
+        let lead = LeaderLease::new(ELECTION_TIMEOUT);
         tokio::time::advance(Duration::from_secs(60)).await;
         let now = Instant::now();
         for (state, silent) in [

@@ -9,12 +9,11 @@
 //!                            peers (gRPC)│ └─▶ machine ─▶ ClusterState in memory, snapshots on disk
 //! ```
 
-mod answer;
-mod attendance;
 mod channels;
 mod config;
 mod disk;
 mod election;
+mod error_mapper;
 #[cfg(test)]
 mod golden;
 mod handover;
@@ -29,6 +28,7 @@ mod origins;
 mod peer_disks;
 mod peers;
 mod proposals;
+mod reachability;
 mod recovery;
 mod service;
 mod store;

@@ -38,7 +38,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        let entries = self.disk.run(move |disk| disk.some_entries(start, end)).await;
+        let entries = self.disk.run(move |disk| disk.limited_entries(start, end)).await;
         entries.map_err(|error| storage_error(ErrorSubject::Logs, ErrorVerb::Read, &error))
     }
 }

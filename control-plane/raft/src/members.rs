@@ -9,18 +9,18 @@ use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use towpath_types::NodeId;
 
-use crate::answer::Answers;
 use crate::election::PreVoteAnswer;
+use crate::error_mapper::ErrorMapper;
 use crate::peer_disks::PeerDisks;
 use crate::peers::Peer;
 use crate::types::{Member, Raft};
 use crate::{GroupMember, StoreError};
 
 /// Timeout for a new node to catch up with the state and the log. The node keeps its progress, so a retry resumes.
-const CATCH_UP: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for probing whether a member is up and still has its original disk.
-const GREETING: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) fn list(raft: &Raft) -> Vec<GroupMember> {
     let metrics = raft.metrics().borrow().clone();
@@ -40,7 +40,7 @@ pub(crate) fn list(raft: &Raft) -> Vec<GroupMember> {
 pub(crate) async fn add(
     raft: &Raft,
     peer_disks: &Arc<PeerDisks>,
-    answers: &Answers,
+    errors: &ErrorMapper,
     node: NodeId,
     member: Member,
 ) -> Result<(), StoreError> {
@@ -55,36 +55,39 @@ pub(crate) async fn add(
         }
         // An existing member asks to join only if its disk is empty, so it may have lost its data.
         let peer = Peer::new(node.get(), &member, peer_disks.clone());
-        if let Some(reason) = peer.objection(GREETING).await {
+        if let Some(reason) = peer.rejection_reason(PROBE_TIMEOUT).await {
             return Err(StoreError::Membership { reason });
         }
         if known.has_vote {
             return Ok(());
         }
     } else if let Err(error) = peer_disks.forget(node.get()).await {
-        return Err(answers.stopped(&error));
+        return Err(errors.stopped(&error));
     }
-    let caught_up = tokio::time::timeout(CATCH_UP, raft.add_learner(node.get(), member.clone(), true));
+    let caught_up = tokio::time::timeout(
+        CATCH_UP_TIMEOUT,
+        raft.add_learner(node.get(), member.clone(), true),
+    );
     match caught_up.await {
         Ok(Ok(_)) => {}
-        Ok(Err(error)) => return Err(refused(answers, error)),
+        Ok(Err(error)) => return Err(refused(errors, error)),
         Err(_) => {
             return Err(StoreError::Membership {
                 reason: format!(
                     "node {node} at {} has not caught up within {} s: see that it runs and can be reached, then ask again",
                     member.peer_address,
-                    CATCH_UP.as_secs()
+                    CATCH_UP_TIMEOUT.as_secs()
                 ),
             });
         }
     }
-    change(raft, answers, ChangeMembers::AddVoterIds([node.get()].into())).await
+    change(raft, errors, ChangeMembers::AddVoterIds([node.get()].into())).await
 }
 
 pub(crate) async fn remove(
     raft: &Raft,
     peer_disks: &Arc<PeerDisks>,
-    answers: &Answers,
+    errors: &ErrorMapper,
     node: NodeId,
 ) -> Result<(), StoreError> {
     let members = list(raft);
@@ -109,15 +112,15 @@ pub(crate) async fn remove(
     }
     let id = BTreeSet::from([node.get()]);
     if leaving.has_vote {
-        change(raft, answers, ChangeMembers::RemoveVoters(id)).await
+        change(raft, errors, ChangeMembers::RemoveVoters(id)).await
     } else {
-        change(raft, answers, ChangeMembers::RemoveNodes(id)).await
+        change(raft, errors, ChangeMembers::RemoveNodes(id)).await
     }
 }
 
 /// Whether all members can read multi-part commands. During a rolling upgrade, some may not.
-pub(crate) async fn all_read_parts(raft: &Raft, peer_disks: &Arc<PeerDisks>, patience: Duration) -> bool {
-    let answers = ask_all(raft, peer_disks, patience).await;
+pub(crate) async fn all_read_parts(raft: &Raft, peer_disks: &Arc<PeerDisks>, timeout: Duration) -> bool {
+    let answers = ask_all(raft, peer_disks, timeout).await;
     let all_read_parts = all_can(&answers, |answer| answer.reads_parts);
     if !all_read_parts {
         tracing::warn!("a long change is written in one piece, because a node has an older version");
@@ -139,7 +142,7 @@ pub(crate) fn all_can(
 pub(crate) async fn ask_all(
     raft: &Raft,
     peer_disks: &Arc<PeerDisks>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Vec<(u64, Option<PreVoteAnswer>)> {
     let members = list(raft);
     let others = members
@@ -148,7 +151,7 @@ pub(crate) async fn ask_all(
     let asked = others.map(async |known| {
         let node = known.node.get();
         let peer = Peer::new(node, &known.member, peer_disks.clone());
-        (node, peer.introduction(patience).await)
+        (node, peer.capabilities(timeout).await)
     });
     join_all(asked).await
 }
@@ -162,11 +165,11 @@ async fn check_majority(
 ) -> Result<(), StoreError> {
     let silent = join_all(remaining.iter().map(async |known| {
         let node = known.node.get();
-        let is_there = node == peer_disks.node()
+        let is_reachable = node == peer_disks.node()
             || Peer::new(node, &known.member, peer_disks.clone())
-                .is_there(GREETING)
+                .is_reachable(PROBE_TIMEOUT)
                 .await;
-        (!is_there).then(|| node.to_string())
+        (!is_reachable).then(|| node.to_string())
     }));
     let silent: Vec<String> = silent.await.into_iter().flatten().collect();
     if (remaining.len() - silent.len()) * 2 > remaining.len() {
@@ -184,18 +187,18 @@ async fn check_majority(
 
 async fn change(
     raft: &Raft,
-    answers: &Answers,
+    errors: &ErrorMapper,
     changes: ChangeMembers<u64, Member>,
 ) -> Result<(), StoreError> {
-    let changed = tokio::time::timeout(answers.patience, raft.change_membership(changes, false));
+    let changed = tokio::time::timeout(errors.timeout, raft.change_membership(changes, false));
     match changed.await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(refused(answers, error)),
-        Err(_) => Err(answers.no_quorum()),
+        Ok(Err(error)) => Err(refused(errors, error)),
+        Err(_) => Err(errors.no_quorum()),
     }
 }
 
-fn refused(answers: &Answers, error: RaftError<u64, ClientWriteError<u64, Member>>) -> StoreError {
+fn refused(errors: &ErrorMapper, error: RaftError<u64, ClientWriteError<u64, Member>>) -> StoreError {
     if let RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(
         _,
     ))) = &error
@@ -204,5 +207,5 @@ fn refused(answers: &Answers, error: RaftError<u64, ClientWriteError<u64, Member
             reason: "another change of the members is under way: wait for it, then ask again".to_owned(),
         };
     }
-    answers.of_write(error)
+    errors.write_error(error)
 }

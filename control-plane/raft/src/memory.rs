@@ -18,7 +18,7 @@ pub struct MemoryStore {
     applied: watch::Sender<Revision>,
     metrics: watch::Sender<StoreMetrics>,
     /// The injected error that proposals and linearizable reads return while it is set.
-    trouble: Mutex<Option<StoreError>>,
+    injected_error: Mutex<Option<StoreError>>,
 }
 
 impl Default for MemoryStore {
@@ -47,15 +47,15 @@ impl MemoryStore {
             applied: watch::Sender::new(state.revision()),
             state: RwLock::new(state),
             metrics: watch::Sender::new(metrics),
-            trouble: Mutex::new(None),
+            injected_error: Mutex::new(None),
         }
     }
 
     /// Makes every proposal and linearizable read fail until called with `None`. Simulates a lost quorum or a leader
     /// change.
-    pub fn set_trouble(&self, trouble: Option<StoreError>) {
-        let is_leader = trouble.is_none();
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
+    pub fn set_injected_error(&self, injected_error: Option<StoreError>) {
+        let is_leader = injected_error.is_none();
+        *self.injected_error.lock().unwrap_or_else(PoisonError::into_inner) = injected_error;
         self.metrics.send_modify(|metrics| {
             metrics.role = if is_leader { Role::Leader } else { Role::Follower };
             metrics.leader = is_leader.then(|| Leader {
@@ -80,8 +80,8 @@ impl MemoryStore {
     }
 
     fn check(&self) -> Result<(), StoreError> {
-        match &*self.trouble.lock().unwrap_or_else(PoisonError::into_inner) {
-            Some(trouble) => Err(trouble.clone()),
+        match &*self.injected_error.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(injected_error) => Err(injected_error.clone()),
             None => Ok(()),
         }
     }
@@ -114,7 +114,7 @@ impl ClusterStore for MemoryStore {
     }
 
     async fn shutdown(&self) {
-        self.set_trouble(Some(StoreError::Stopped {
+        self.set_injected_error(Some(StoreError::Stopped {
             node: NODE,
             reason: "it was shut down".to_owned(),
         }));

@@ -17,17 +17,17 @@ use towpath_state::{ClusterState, Command, Origin, Outcome};
 use towpath_types::{NodeId, Revision};
 use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
-use crate::answer::Answers;
-use crate::attendance::Attendance;
 use crate::disk::DiskError;
 use crate::election::{self, ElectionTimer};
-use crate::lead::Lead;
+use crate::error_mapper::ErrorMapper;
+use crate::lead::LeaderLease;
 use crate::log_store::LogStore;
 use crate::machine::{Applied, Machine};
 use crate::opening::{OpenError, open_disk};
 use crate::peer_disks::PeerDisks;
 use crate::peers::{Peer, Peers};
-use crate::proposals::{self, Proposal, Reply, WAITING, WAITING_KIB};
+use crate::proposals::{self, MAX_PENDING, MAX_PENDING_KIB, Proposal, Reply};
+use crate::reachability::Reachability;
 use crate::service::PeerService;
 use crate::summary::{publish, summary};
 use crate::types::{Member, Raft};
@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// How often a node that starts alone checks whether others have joined.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long shutdown waits for the disk to be released.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,10 +57,10 @@ pub struct RaftStore {
     peer_disks: Arc<PeerDisks>,
     timing: Timing,
     metrics: watch::Receiver<StoreMetrics>,
-    lead: Arc<Lead>,
-    answers: Answers,
+    lead: Arc<LeaderLease>,
+    errors: ErrorMapper,
     unsupported: Arc<origins::Unsupported>,
-    attendance: Arc<Attendance>,
+    reachability: Arc<Reachability>,
     stop: CancellationToken,
     /// Cancelled when the disk is closed.
     closed: CancellationToken,
@@ -91,7 +91,7 @@ impl RaftStore {
         });
         let loaded = loaded
             .await
-            .map_err(|broken_off| OpenError::Disk(DiskError::of_work(&config.dir, broken_off)))?;
+            .map_err(|join_error| OpenError::Disk(DiskError::from_join_error(&config.dir, join_error)))?;
         let (machine, peer_disks) = loaded.map_err(OpenError::Load)?;
         let peer_disks = Arc::new(peer_disks);
         let applied = machine.applied();
@@ -111,7 +111,7 @@ impl RaftStore {
         let asking = origins::run(
             store.raft.clone(),
             store.peer_disks.clone(),
-            (store.unsupported.clone(), store.attendance.clone()),
+            (store.unsupported.clone(), store.reachability.clone()),
             store.stop.clone(),
         );
         store.tasks().spawn(asking);
@@ -126,18 +126,19 @@ impl RaftStore {
         closed: CancellationToken,
     ) -> Self {
         let node = config.node;
-        let answers = Answers {
+        let errors = ErrorMapper {
             node,
-            patience: config.timing.quorum,
+            timeout: config.timing.quorum,
         };
         let stop = CancellationToken::new();
-        let (proposals, queue) = mpsc::channel(WAITING);
-        let (published, metrics) = watch::channel(summary(&raft.metrics().borrow(), config.timing.silence));
+        let (proposals, queue) = mpsc::channel(MAX_PENDING);
+        let (published, metrics) =
+            watch::channel(summary(&raft.metrics().borrow(), config.timing.election_timeout));
         let election_timer = Arc::new(ElectionTimer::new(&config.timing));
         let mut tasks = JoinSet::new();
-        tasks.spawn(proposals::run(raft.clone(), answers.clone(), queue, stop.clone()));
-        let lead = Arc::new(Lead::new(config.timing.silence));
-        let told = (config.timing.silence, lead.clone());
+        tasks.spawn(proposals::run(raft.clone(), errors.clone(), queue, stop.clone()));
+        let lead = Arc::new(LeaderLease::new(config.timing.election_timeout));
+        let told = (config.timing.election_timeout, lead.clone());
         tasks.spawn(publish(raft.metrics(), published, told));
         tasks.spawn(election::run(
             raft.clone(),
@@ -151,16 +152,16 @@ impl RaftStore {
             inherited: None,
             applied,
             proposals,
-            room: Arc::new(Semaphore::new(WAITING_KIB)),
+            room: Arc::new(Semaphore::new(MAX_PENDING_KIB)),
             proposing: TaskTracker::new(),
             election_timer,
             peer_disks,
             timing: config.timing.clone(),
             metrics,
             lead,
-            answers,
+            errors,
             unsupported: Arc::default(),
-            attendance: Arc::new(Attendance::new(node.get())),
+            reachability: Arc::new(Reachability::new(node.get())),
             stop,
             closed,
             tasks: Mutex::new(tasks),
@@ -178,7 +179,7 @@ impl RaftStore {
         applied
             .await
             .map(drop)
-            .map_err(|_stopped| self.answers.no_quorum())
+            .map_err(|_stopped| self.errors.no_quorum())
     }
 
     fn tasks(&self) -> MutexGuard<'_, JoinSet<()>> {
@@ -194,7 +195,7 @@ impl RaftStore {
         if self.is_in_group().await? {
             return Ok(());
         }
-        self.introduce(&members).await?;
+        self.check_disk_identity(&members).await?;
         if !self.peer_disks.begin().await? {
             // A leader has contacted this node in the meantime, so it already belongs to a group.
             return Ok(());
@@ -209,14 +210,14 @@ impl RaftStore {
 
     /// Fails if a member knows this node ID with a different disk. Call it on the first start, which is locally
     /// indistinguishable from a start after data loss. Does nothing once the node is in a group.
-    pub async fn introduce(&self, members: &BTreeMap<NodeId, Member>) -> Result<(), OpenError> {
+    pub async fn check_disk_identity(&self, members: &BTreeMap<NodeId, Member>) -> Result<(), OpenError> {
         if self.is_in_group().await? {
             return Ok(());
         }
         let others = members.iter().filter(|(other, _)| **other != self.node);
         let asked = others.map(async |(other, member)| {
             let peer = Peer::new(other.get(), member, self.peer_disks.clone());
-            peer.objection(self.timing.silence).await
+            peer.rejection_reason(self.timing.election_timeout).await
         });
         match join_all(asked).await.into_iter().flatten().next() {
             Some(reason) => Err(OpenError::Replaced { reason }),
@@ -248,7 +249,7 @@ impl RaftStore {
         let disk = Arc::new(open_disk(&config.dir).await?);
         let closed = disk.closed();
         let members = numbered(members);
-        let begun = disk.run(move |disk| disk.begin_with(members, &state)).await;
+        let begun = disk.run(move |disk| disk.bootstrap(members, &state)).await;
         drop(disk);
         closed.cancelled().await;
         if begun? {
@@ -263,7 +264,7 @@ impl RaftStore {
     /// the group since.
     pub async fn open_single(config: RaftConfig) -> Result<Self, OpenError> {
         let members = BTreeMap::from([(config.node, config.member.clone())]);
-        let (patience, began) = (config.timing.quorum, Instant::now());
+        let (timeout, began) = (config.timing.quorum, Instant::now());
         let store = Self::open(config).await?;
         store.form_group(members).await?;
         let mut metrics = store.metrics();
@@ -271,11 +272,11 @@ impl RaftStore {
         // If the group has grown, the election depends on the other nodes, so do not wait for it.
         let is_alone = |store: &Self| store.members().iter().all(|member| member.node == store.node);
         while is_alone(&store) {
-            let leads = tokio::time::timeout(LOOK, metrics.wait_for(is_settled)).await;
+            let leads = tokio::time::timeout(POLL_INTERVAL, metrics.wait_for(is_settled)).await;
             if matches!(leads, Ok(Ok(_))) {
                 break;
             }
-            if began.elapsed() > patience {
+            if began.elapsed() > timeout {
                 return Err(OpenError::Start("it did not become the leader".to_owned()));
             }
         }
@@ -299,10 +300,10 @@ impl RaftStore {
 
     async fn write(&self, command: Command, origin: Option<Box<Origin>>) -> Result<Outcome, StoreError> {
         let bytes = proposals::command_bytes(&command);
-        let mut work = proposals::divide(&self.raft, &self.peer_disks, command, bytes).await?;
+        let mut work = proposals::split_if_large(&self.raft, &self.peer_disks, command, bytes).await?;
         work.add_bytes(origin.as_ref().map_or(0, proposals::json_bytes));
-        let mut answers = self.answers.clone();
-        answers.patience += work.extra_patience();
+        let mut errors = self.errors.clone();
+        errors.timeout += work.extra_timeout();
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX);
         let room = self.room.clone().try_acquire_many_owned(kib);
         let room = room.map_err(|_| StoreError::Overloaded)?;
@@ -312,16 +313,16 @@ impl RaftStore {
         let (to, answer) = oneshot::channel();
         let reply = Reply { to, room };
         self.enqueue(Proposal { work, origin, reply })?;
-        match tokio::time::timeout(answers.patience, answer).await {
+        match tokio::time::timeout(errors.timeout, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(self.stopped()),
-            Err(_) => Err(answers.no_quorum()),
+            Err(_) => Err(errors.no_quorum()),
         }
     }
 
     fn enqueue(&self, proposal: Proposal) -> Result<(), StoreError> {
         if self.stop.is_cancelled() {
-            return Err(self.answers.shut_down());
+            return Err(self.errors.shut_down());
         }
         if self.proposing.is_closed() {
             let leader = self.metrics.borrow().leader.clone();
@@ -343,7 +344,7 @@ impl RaftStore {
                 node: self.node,
                 reason: reason.clone(),
             },
-            None => self.answers.shut_down(),
+            None => self.errors.shut_down(),
         }
     }
 }
@@ -367,12 +368,12 @@ impl ClusterStore for RaftStore {
                     Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
                         tokio::time::sleep(self.timing.heartbeat).await;
                     }
-                    Err(error) => return Err(self.answers.of_read(error)),
+                    Err(error) => return Err(self.errors.read_error(error)),
                 }
             }
         };
-        let answered = tokio::time::timeout(self.answers.patience, asked).await;
-        answered.unwrap_or_else(|_| Err(self.answers.no_quorum()))
+        let answered = tokio::time::timeout(self.errors.timeout, asked).await;
+        answered.unwrap_or_else(|_| Err(self.errors.no_quorum()))
     }
 
     fn with_state(&self, look: &mut dyn FnMut(&ClusterState)) {
@@ -398,17 +399,17 @@ impl ClusterStore for RaftStore {
     fn members(&self) -> Vec<GroupMember> {
         let mut members = members::list(&self.raft);
         for member in &mut members {
-            member.is_silent = self.attendance.is_silent(member.node.get());
+            member.is_silent = self.reachability.is_silent(member.node.get());
         }
         members
     }
 
     async fn add_member(&self, node: NodeId, member: Member) -> Result<(), StoreError> {
-        members::add(&self.raft, &self.peer_disks, &self.answers, node, member).await
+        members::add(&self.raft, &self.peer_disks, &self.errors, node, member).await
     }
 
     async fn remove_member(&self, node: NodeId) -> Result<(), StoreError> {
-        members::remove(&self.raft, &self.peer_disks, &self.answers, node).await
+        members::remove(&self.raft, &self.peer_disks, &self.errors, node).await
     }
 
     async fn hand_over(&self) {
@@ -420,7 +421,7 @@ impl ClusterStore for RaftStore {
         }
         self.proposing.close();
         // The next leader may still commit the proposals that are pending after this timeout.
-        let decided = tokio::time::timeout(self.timing.silence, self.proposing.wait());
+        let decided = tokio::time::timeout(self.timing.election_timeout, self.proposing.wait());
         if decided.await.is_err() {
             tracing::warn!(node = %self.node, undecided = self.proposing.len(), "handing over while changes are undecided");
         }

@@ -12,7 +12,7 @@ use crate::peer_disks::IdentityError;
 
 /// How long to wait for a locked data directory. A process that was just killed, or a store that was just shut down,
 /// may still be closing it.
-const LOCK_PATIENCE: Duration = Duration::from_secs(2);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const LOCK_RETRY: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,7 @@ pub enum OpenError {
 }
 
 pub(crate) async fn open_disk(dir: &Path) -> Result<Disk, DiskError> {
-    let deadline = Instant::now() + LOCK_PATIENCE;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         let opened = tokio::task::spawn_blocking({
             let dir = dir.to_owned();
@@ -57,9 +57,9 @@ pub(crate) async fn open_disk(dir: &Path) -> Result<Disk, DiskError> {
         });
         match opened
             .await
-            .map_err(|broken_off| DiskError::of_work(dir, broken_off))?
+            .map_err(|join_error| DiskError::from_join_error(dir, join_error))?
         {
-            Err(error) if error.may_pass() && Instant::now() < deadline => {
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
                 tokio::time::sleep(LOCK_RETRY).await;
             }
             opened => return opened,

@@ -14,14 +14,14 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use towpath_state::Origin;
 
-use crate::attendance::Attendance;
 use crate::election::PreVoteAnswer;
 use crate::members;
 use crate::peer_disks::PeerDisks;
+use crate::reachability::Reachability;
 use crate::types::Raft;
 
 const ASK_EVERY: Duration = Duration::from_secs(2);
-const ANSWER: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The features that at least one member lacks. Initially none, so that a new group records everything from the start.
 #[derive(Debug, Default)]
@@ -54,13 +54,13 @@ impl Unsupported {
 pub(crate) async fn run(
     raft: Raft,
     peer_disks: Arc<PeerDisks>,
-    (unsupported, attendance): (Arc<Unsupported>, Arc<Attendance>),
+    (unsupported, reachability): (Arc<Unsupported>, Arc<Reachability>),
     stop: CancellationToken,
 ) {
     let ask = async {
         loop {
-            let answers = members::ask_all(&raft, &peer_disks, ANSWER).await;
-            attendance.note(answers.iter().map(|(node, answer)| (*node, answer.is_some())));
+            let answers = members::ask_all(&raft, &peer_disks, RESPONSE_TIMEOUT).await;
+            reachability.note(answers.iter().map(|(node, answer)| (*node, answer.is_some())));
             if unsupported.note(&answers) {
                 let node = peer_disks.node();
                 tracing::info!(node, ?unsupported, "the versions in the group have changed");

@@ -147,7 +147,7 @@ impl PeerDisks {
     /// reassigned to another disk. Ignores a message that is older than one already seen.
     pub(crate) async fn adopt(self: &Arc<Self>, term: u64, told: &PeerRequest) -> Result<(), IdentityError> {
         let at = (term, told.revision);
-        if !self.is_newest(at) {
+        if !self.record_if_newest(at) {
             return Ok(());
         }
         let mut disks = told.disks.clone();
@@ -156,7 +156,7 @@ impl PeerDisks {
         let group = Some(told.group.clone()).filter(|group| !group.is_empty());
         let peer_disks = self.clone();
         self.change(move |known| {
-            if !peer_disks.is_newest(at) {
+            if !peer_disks.record_if_newest(at) {
                 return;
             }
             known.group = known.group.take().or_else(|| group.clone());
@@ -166,7 +166,7 @@ impl PeerDisks {
     }
 
     /// Records a message's term and revision. Returns false if a newer message has already been seen.
-    fn is_newest(&self, message: (u64, u64)) -> bool {
+    fn record_if_newest(&self, message: (u64, u64)) -> bool {
         let mut kept = self.lock();
         kept.newest = kept.newest.max(message);
         kept.newest == message

@@ -112,33 +112,33 @@ impl Peer {
 
     /// Returns the peer's reason for rejecting this node because one of the two has lost its disk. Returns `None` if
     /// the peer accepts messages or does not respond.
-    pub(crate) async fn objection(&self, timeout: Duration) -> Option<String> {
-        let refused = self.greet(timeout).await.err()?;
+    pub(crate) async fn rejection_reason(&self, timeout: Duration) -> Option<String> {
+        let refused = self.probe(timeout).await.err()?;
         (refused.code() == Code::AlreadyExists).then(|| refused.message().to_owned())
     }
 
     /// Whether the peer is reachable and accepts this node's messages.
-    pub(crate) async fn is_there(&self, timeout: Duration) -> bool {
-        self.greet(timeout).await.is_ok()
+    pub(crate) async fn is_reachable(&self, timeout: Duration) -> bool {
+        self.probe(timeout).await.is_ok()
     }
 
     /// Returns the capabilities of the peer's version, or `None` if it does not respond.
-    pub(crate) async fn introduction(&self, timeout: Duration) -> Option<PreVoteAnswer> {
-        self.pre_vote(&self.greeting(), timeout).await.ok()
+    pub(crate) async fn capabilities(&self, timeout: Duration) -> Option<PreVoteAnswer> {
+        self.pre_vote(&self.probe_message(), timeout).await.ok()
     }
 
     /// A pre-vote that serves as a probe: every node responds, but no node with a log grants it, so it has no effect.
-    fn greeting(&self) -> PreVote {
+    fn probe_message(&self) -> PreVote {
         PreVote {
             candidate: self.peer_disks.node(),
             last_log_id: None,
         }
     }
 
-    async fn greet(&self, timeout: Duration) -> Result<(), Status> {
+    async fn probe(&self, timeout: Duration) -> Result<(), Status> {
         let client = self.client::<Infallible>();
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
-        match client.canvass(self.request(&self.greeting(), timeout)).await {
+        match client.canvass(self.request(&self.probe_message(), timeout)).await {
             // An older node without pre-vote support.
             Err(status) if status.code() == Code::Unimplemented => Ok(()),
             answer => answer.map(drop),
@@ -173,7 +173,7 @@ impl Peer {
     }
 
     /// Builds a request that only a leader sends. It includes all known disk IDs.
-    fn order(&self, body: &impl Serialize, timeout: Duration) -> Request<PeerRequest> {
+    fn leader_request(&self, body: &impl Serialize, timeout: Duration) -> Request<PeerRequest> {
         let known = self.peer_disks.known();
         let mut request = self.request_of(&known, body, timeout);
         let disks = &mut request.get_mut().disks;
@@ -188,7 +188,7 @@ impl Peer {
         E: std::error::Error + DeserializeOwned,
     {
         let answer = answer.map_err(|status| self.refused(&status))?.into_inner();
-        check_format(answer.format_version).map_err(|status| unsent(&status))?;
+        check_format(answer.format_version).map_err(|status| to_peer_error(&status))?;
         let recognized = self.peer_disks.recognize(self.target, &answer.disk).await;
         recognized.map_err(|error| Unreachable::new(&error))?;
         let answer: Result<T, E> =
@@ -200,12 +200,12 @@ impl Peer {
         if status.code() == Code::AlreadyExists {
             self.peer_disks.log_refusal(self.target, status);
         }
-        unsent(status)
+        to_peer_error(status)
     }
 }
 
 /// Converts a gRPC failure. openraft backs off after `Unreachable`, and retries other errors immediately.
-fn unsent<E: std::error::Error>(status: &Status) -> PeerError<E> {
+fn to_peer_error<E: std::error::Error>(status: &Status) -> PeerError<E> {
     match status.code() {
         Code::Unavailable
         | Code::FailedPrecondition
@@ -222,7 +222,7 @@ impl RaftNetwork<TypeConfig> for Peer {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, PeerError<RaftError<u64>>> {
-        let request = self.order(&rpc, option.hard_ttl());
+        let request = self.leader_request(&rpc, option.hard_ttl());
         let answer = self.client()?.append_entries(request).await;
         self.answer(answer).await
     }
@@ -234,7 +234,7 @@ impl RaftNetwork<TypeConfig> for Peer {
     ) -> Result<InstallSnapshotResponse<u64>, PeerError<RaftError<u64, InstallSnapshotError>>> {
         // Send the data as an attachment: JSON encodes bytes as an array of numbers, which is four times as long.
         let part = std::mem::take(&mut rpc.data);
-        let mut request = self.order(&rpc, option.hard_ttl());
+        let mut request = self.leader_request(&rpc, option.hard_ttl());
         request.get_mut().attachment = part;
         let answer = self.client()?.install_snapshot(request).await;
         self.answer(answer).await

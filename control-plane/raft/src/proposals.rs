@@ -14,16 +14,16 @@ use tokio_util::sync::CancellationToken;
 use towpath_state::{Command, CommandPart, Origin, Outcome};
 use uuid::Uuid;
 
-use crate::answer::Answers;
+use crate::error_mapper::ErrorMapper;
 use crate::peer_disks::PeerDisks;
 use crate::types::{Batch, Item, ItemOutcome, ItemWork, Raft};
 use crate::{StoreError, members};
 
 /// Maximum number of queued proposals. Further ones are rejected immediately, which callers handle better than a long
 /// wait.
-pub(crate) const WAITING: usize = 4_096;
+pub(crate) const MAX_PENDING: usize = 4_096;
 /// Maximum total size of queued proposals, in KiB.
-pub(crate) const WAITING_KIB: usize = 128 * 1024;
+pub(crate) const MAX_PENDING_KIB: usize = 128 * 1024;
 
 /// Limits for one entry, excluding the part of a large command that it may also carry.
 const BATCH_COMMANDS: usize = 512;
@@ -41,7 +41,7 @@ pub(crate) const UNDIVIDED_BYTES: usize = 8 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) to: oneshot::Sender<Result<Outcome, StoreError>>,
-    /// The proposal's share of [`WAITING_KIB`].
+    /// The proposal's share of [`MAX_PENDING_KIB`].
     pub(crate) room: OwnedSemaphorePermit,
 }
 
@@ -67,10 +67,10 @@ pub(crate) enum Work {
 }
 
 /// Added to the proposal timeout for each part of a large command.
-const PART_PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT_PER_PART: Duration = Duration::from_millis(250);
 
 /// Timeout for asking a peer whether it can read parts.
-const QUESTION: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Work {
     /// Counts extra bytes stored with the command, such as its origin. Parts already leave room for them.
@@ -80,16 +80,16 @@ impl Work {
         }
     }
 
-    pub(crate) fn extra_patience(&self) -> Duration {
+    pub(crate) fn extra_timeout(&self) -> Duration {
         match self {
             Self::Whole { .. } => Duration::ZERO,
-            Self::Parts(parts) => PART_PATIENCE * u32::try_from(parts.len()).unwrap_or(u32::MAX),
+            Self::Parts(parts) => TIMEOUT_PER_PART * u32::try_from(parts.len()).unwrap_or(u32::MAX),
         }
     }
 }
 
 /// Splits the command into parts if it is large and all members can read parts.
-pub(crate) async fn divide(
+pub(crate) async fn split_if_large(
     raft: &Raft,
     peer_disks: &Arc<PeerDisks>,
     command: Command,
@@ -100,7 +100,7 @@ pub(crate) async fn divide(
         return too_large(MAX_COMMAND_BYTES);
     }
     if bytes > PART_BYTES {
-        if members::all_read_parts(raft, peer_disks, QUESTION).await {
+        if members::all_read_parts(raft, peer_disks, PROBE_TIMEOUT).await {
             let id = Uuid::new_v4().to_string();
             return Ok(Work::Parts(CommandPart::cut(&command, &id, PART_BYTES)));
         }
@@ -115,7 +115,7 @@ pub(crate) async fn divide(
 /// The batching task. Runs until the store is shut down or dropped.
 pub(crate) async fn run(
     raft: Raft,
-    answers: Answers,
+    errors: ErrorMapper,
     queue: mpsc::Receiver<Proposal>,
     stop: CancellationToken,
 ) {
@@ -125,7 +125,7 @@ pub(crate) async fn run(
         long: VecDeque::new(),
     };
     // Stopping drops the reply senders, so waiting callers report that the node has stopped.
-    let write_all = async { while waiting.write_next(&raft, &answers).await {} };
+    let write_all = async { while waiting.write_next(&raft, &errors).await {} };
     tokio::select! { () = stop.cancelled() => {}, () = write_all => {} }
 }
 
@@ -155,12 +155,12 @@ struct Long {
 
 impl Waiting {
     /// Waits for proposals and writes one entry. Returns false once the queue is closed.
-    async fn write_next(&mut self, raft: &Raft, answers: &Answers) -> bool {
+    async fn write_next(&mut self, raft: &Raft, errors: &ErrorMapper) -> bool {
         if self.next.is_none() && self.long.is_empty() {
             let Some(proposal) = self.queue.recv().await else {
                 return false;
             };
-            self.sort(proposal);
+            self.admit(proposal);
         }
         let (mut items, replies) = self.take_short();
         let part = self.next_part();
@@ -181,7 +181,7 @@ impl Waiting {
             }
             Err(error) => {
                 // The queued multi-part commands would hit the same error, so fail them too.
-                let error = answers.of_write(error);
+                let error = errors.write_error(error);
                 let long = self.long.drain(..).map(|long| long.reply);
                 for reply in replies.into_iter().chain(long) {
                     reply.send(Err(error.clone()));
@@ -191,7 +191,7 @@ impl Waiting {
         true
     }
 
-    fn sort(&mut self, Proposal { work, origin, reply }: Proposal) {
+    fn admit(&mut self, Proposal { work, origin, reply }: Proposal) {
         match work {
             Work::Whole { command, bytes } => {
                 let work = ItemWork::Command(command);
@@ -216,7 +216,7 @@ impl Waiting {
         while items.len() < BATCH_COMMANDS {
             let Some(next) = self.next.take() else {
                 match self.queue.try_recv() {
-                    Ok(proposal) => self.sort(proposal),
+                    Ok(proposal) => self.admit(proposal),
                     Err(_) => break,
                 }
                 continue;

@@ -33,11 +33,13 @@ async fn replay(dir: &Path, disk: Arc<Disk>) -> Result<Option<ClusterState>, Ope
         let disk = disk.clone();
         move || Machine::load(&disk)
     });
-    let loaded: Result<Machine, LoadError> = loading.await.map_err(|error| DiskError::of_work(dir, error))?;
+    let loaded: Result<Machine, LoadError> = loading
+        .await
+        .map_err(|error| DiskError::from_join_error(dir, error))?;
     let mut machine = loaded.map_err(OpenError::Load)?;
     loop {
         let next = machine.next_index();
-        let entries = disk.run(move |disk| disk.some_entries(next, u64::MAX)).await?;
+        let entries = disk.run(move |disk| disk.limited_entries(next, u64::MAX)).await?;
         if entries.is_empty() {
             break;
         }

@@ -52,7 +52,7 @@ impl PeerService {
 
     /// Resets the election timer and adopts the leader's disk IDs, unless the message is from an earlier term. Call it
     /// before writing to the log, which can be slow.
-    async fn hear(&self, vote: &Vote, request: &PeerRequest) -> Result<(), Status> {
+    async fn on_leader_message(&self, vote: &Vote, request: &PeerRequest) -> Result<(), Status> {
         let term = vote.leader_id().term;
         if term >= self.raft.metrics().borrow().current_term {
             self.election_timer.note_leader_message();
@@ -64,7 +64,7 @@ impl PeerService {
 
     /// Refuses to vote while this node has no log, because it may have lost entries that the others rely on. The
     /// exception is forming a new group: the candidate then has only term 0 entries, which no leader wrote.
-    fn check_experience(&self, candidate: Option<LogId>) -> Result<(), Status> {
+    fn check_may_vote(&self, candidate: Option<LogId>) -> Result<(), Status> {
         let is_empty = self.raft.data_metrics().borrow().last_log.is_none();
         if is_empty && candidate.is_some_and(|last| last.leader_id.term > 0) {
             return Err(Status::failed_precondition(format!(
@@ -103,13 +103,13 @@ impl RaftPeers for PeerService {
     async fn append_entries(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let request = request.into_inner();
         let message: AppendEntriesRequest<TypeConfig> = self.open(&request)?;
-        self.hear(&message.vote, &request).await?;
+        self.on_leader_message(&message.vote, &request).await?;
         Ok(self.answered(&self.raft.append_entries(message).await))
     }
 
     async fn vote(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message: VoteRequest<u64> = self.open(request.get_ref())?;
-        self.check_experience(message.last_log_id)?;
+        self.check_may_vote(message.last_log_id)?;
         Ok(self.answered(&self.raft.vote(message).await))
     }
 
@@ -117,13 +117,13 @@ impl RaftPeers for PeerService {
         let mut request = request.into_inner();
         let mut message: InstallSnapshotRequest<TypeConfig> = self.open(&request)?;
         message.data = std::mem::take(&mut request.attachment);
-        self.hear(&message.vote, &request).await?;
+        self.on_leader_message(&message.vote, &request).await?;
         Ok(self.answered(&self.raft.install_snapshot(message).await))
     }
 
     async fn hand_over(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message = self.open(request.get_ref())?;
-        handover::obey(&self.raft, self.node, &message)
+        handover::on_hand_over(&self.raft, self.node, &message)
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(self.answered(&Ok::<(), Infallible>(())))
@@ -132,7 +132,7 @@ impl RaftPeers for PeerService {
     /// Handles a pre-vote. `canvass` is its name on the wire.
     async fn canvass(&self, request: Request<PeerRequest>) -> Result<Response<PeerAnswer>, Status> {
         let message: PreVote = self.open(request.get_ref())?;
-        self.check_experience(message.last_log_id)?;
+        self.check_may_vote(message.last_log_id)?;
         let answer = election::answer(&self.raft, &self.election_timer, &message);
         Ok(self.answered(&Ok::<_, Infallible>(answer)))
     }

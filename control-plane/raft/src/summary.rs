@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use towpath_types::NodeId;
 
-use crate::answer::failure;
-use crate::lead::Lead;
+use crate::error_mapper::failure;
+use crate::lead::LeaderLease;
 use crate::types::Member;
 use crate::{Leader, Role, StoreMetrics};
 
@@ -17,7 +17,7 @@ use crate::{Leader, Role, StoreMetrics};
 pub(crate) async fn publish(
     mut source: watch::Receiver<RaftMetrics<u64, Member>>,
     published: watch::Sender<StoreMetrics>,
-    (deaf_after, lead): (Duration, Arc<Lead>),
+    (election_timeout, lead): (Duration, Arc<LeaderLease>),
 ) {
     // The metrics read in one iteration were written after the previous iteration started.
     let mut before = None;
@@ -28,7 +28,7 @@ pub(crate) async fn publish(
             if let Some(before) = before.replace(begun) {
                 lead.note(&metrics, before);
             }
-            summary(&metrics, deaf_after)
+            summary(&metrics, election_timeout)
         };
         if let Some(reason) = &now.failure {
             tracing::error!(node = %now.node, reason, "the node stops, because it cannot keep its log");
@@ -44,10 +44,10 @@ pub(crate) async fn publish(
 /// Converts the metrics, reporting a leader without a recent quorum acknowledgement as a candidate. openraft reports it
 /// as the leader until it hears of another one. But a new leader may already be reassigning the workers' units, so the
 /// old one must not renew leases.
-pub(crate) fn summary(metrics: &RaftMetrics<u64, Member>, deaf_after: Duration) -> StoreMetrics {
+pub(crate) fn summary(metrics: &RaftMetrics<u64, Member>, election_timeout: Duration) -> StoreMetrics {
     let failure = metrics.running_state.as_ref().err().and_then(failure);
     let silence = metrics.millis_since_quorum_ack.map(Duration::from_millis);
-    let hears_majority = silence.is_some_and(|silence| silence <= deaf_after);
+    let hears_majority = silence.is_some_and(|silence| silence <= election_timeout);
     let role = match metrics.state {
         _ if metrics.running_state.is_err() => Role::Stopped,
         ServerState::Leader if !hears_majority => Role::Candidate,

@@ -64,7 +64,7 @@ impl Trimming {
     fn due(&mut self, metrics: &RaftMetrics<u64, Member>) -> Due {
         let last = metrics.snapshot.map(|log_id| log_id.index);
         let applied = metrics.last_applied.map(|log_id| log_id.index);
-        let limit = self.limits.snapshot_every_bytes.max(self.size.of_snapshot());
+        let limit = self.limits.snapshot_every_bytes.max(self.size.snapshot_bytes());
         let snapshot = applied > last && self.size.after(last) > limit && self.asked_after != Some(last);
         if snapshot {
             self.asked_after = Some(last);

@@ -44,7 +44,7 @@ pub(crate) use cluster::Health;
 pub(crate) use connectors::{Created, NewConnector};
 pub(crate) use error::ApiError;
 pub use error::Chain;
-pub(crate) use events::{EventQuery, by_itself, now_ms};
+pub(crate) use events::{EventQuery, automatic_origin, now_ms};
 pub(crate) use lifecycle::RestartOptions;
 pub(crate) use loggers::LoggerView;
 pub(crate) use logs::{LogQuery, LogReader};

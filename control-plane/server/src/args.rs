@@ -183,7 +183,7 @@ pub(crate) enum SettingsError {
 }
 
 #[derive(Debug)]
-pub(crate) struct Chosen {
+pub(crate) struct ResolvedSettings {
     pub(crate) config: Config,
     pub(crate) log: LogLevels,
     pub(crate) log_format: LogFormat,
@@ -192,7 +192,7 @@ pub(crate) struct Chosen {
 }
 
 impl Args {
-    pub(crate) fn choose(self) -> Result<Chosen, SettingsError> {
+    pub(crate) fn choose(self) -> Result<ResolvedSettings, SettingsError> {
         let file = self.config.map(read).transpose()?.unwrap_or_default();
         self.settings.or(file).complete(self.export_backup)
     }
@@ -259,7 +259,7 @@ impl Settings {
         })
     }
 
-    fn complete(self, export_backup: Option<PathBuf>) -> Result<Chosen, SettingsError> {
+    fn complete(self, export_backup: Option<PathBuf>) -> Result<ResolvedSettings, SettingsError> {
         let security = self.security()?;
         let members = self.initial_members.as_deref().map(parse_members).transpose()?;
         let group = match (self.restore, members, self.join) {
@@ -267,7 +267,7 @@ impl Settings {
                 backup,
                 members: members.unwrap_or_default(),
             },
-            (None, Some(members), _) => Group::Of(members),
+            (None, Some(members), _) => Group::Members(members),
             (None, None, Some(via)) => Group::Join(via),
             (None, None, None) => Group::Alone,
         };
@@ -298,7 +298,7 @@ impl Settings {
             security,
             rest_listeners: Vec::new(),
         };
-        Ok(Chosen {
+        Ok(ResolvedSettings {
             config,
             export_backup,
             log: or(self.log, DEFAULT_LOG).parse()?,
@@ -326,7 +326,7 @@ mod tests {
         .unwrap();
         let path = file.path().to_str().unwrap();
         let args = Args::parse_from(["x", "--config", path, "--rest-address", "0.0.0.0:9"]);
-        let Chosen { config, log, .. } = args.choose().unwrap();
+        let ResolvedSettings { config, log, .. } = args.choose().unwrap();
         assert_eq!(
             (
                 config.rest_address.as_str(),

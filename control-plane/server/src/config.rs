@@ -74,7 +74,7 @@ pub enum Group {
     #[default]
     Alone,
     /// Forms a group of these members, which include this node.
-    Of(BTreeMap<NodeId, Member>),
+    Members(BTreeMap<NodeId, Member>),
     /// Joins an existing group through the node with this gRPC address (`host:port`).
     Join(String),
     /// Forms a group from the state in a backup file. If `members` is empty, the group has only this node. Otherwise

@@ -39,7 +39,7 @@ use crate::config::{Config, ConfigError, check_election_timeout, checked_lease};
 use crate::forward::{self, Forward};
 use crate::grpc::{self, MAX_MESSAGE_BYTES};
 use crate::guard::{Guard, Port};
-use crate::metrics::{Measured, Metrics};
+use crate::metrics::{MeteredStore, Metrics};
 use crate::rest;
 use crate::scheduler::Scheduler;
 use crate::sessions::{NoProbe, Sessions, TcpPorts, WorkerPorts};
@@ -52,9 +52,9 @@ const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 pub enum StartError {
     #[error("the configuration cannot be used")]
     Config(#[from] ConfigError),
-    #[error("the {face} address `{address}` cannot be listened at")]
+    #[error("the {api} address `{address}` cannot be listened at")]
     Listen {
-        face: &'static str,
+        api: &'static str,
         address: String,
         #[source]
         source: std::io::Error,
@@ -120,7 +120,7 @@ impl ControlPlane {
         let (rest_address, grpc_address) = (address_of(&rest_listeners[0].0)?, address_of(&grpc_listener)?);
         let timing = Timing::with_election_timeout(config.election_timeout);
         let opened = storage::open(&config.storage, grpc_address, security.dialer(), timing).await?;
-        let measured = Measured::new(opened.cluster);
+        let measured = MeteredStore::new(opened.cluster);
         let store: Arc<dyn ClusterStore> = Arc::clone(&measured) as _;
         let stop = CancellationToken::new();
         let scheduler = Scheduler::new(
@@ -139,16 +139,16 @@ impl ControlPlane {
         let app = Arc::new(app.with_authority(security.authority.clone()));
         let metrics = Metrics::new(&measured, scheduler.directory());
         let streams = scheduler.streams();
-        let face = grpc::Face::new(Arc::clone(&app), streams.clone(), stop.clone());
+        let api = grpc::GrpcApi::new(Arc::clone(&app), streams.clone(), stop.clone());
         let mut parts = JoinSet::new();
         let sessions = scheduler.service();
         parts.spawn(ran(scheduler.run()));
         let forward = Forward::new(Arc::clone(&store), security.dialer());
         let rest = || rest::router(Arc::clone(&app), forward.clone(), guard.audit());
-        let (services, health) = grpc_services(face, sessions)?;
+        let (services, health) = grpc_services(api, sessions)?;
         report_serving(&health).await;
         parts.spawn(ran(report_replication(health, Arc::clone(&store), stop.clone())));
-        let grpc = metrics.of_grpc(forward::routes(services, rest(), forward.clone()));
+        let grpc = metrics.instrument_grpc(forward::routes(services, rest(), forward.clone()));
         let mut serve = |port, routes, (listener, protection)| {
             warn_if_exposed(&listener, &protection, &config);
             parts.spawn(ran(guard
@@ -156,7 +156,7 @@ impl ControlPlane {
                 .run(listener, stop.clone())));
         };
         for listener in rest_listeners {
-            serve(Port::Rest, metrics.of_rest(rest()), listener);
+            serve(Port::Rest, metrics.instrument_rest(rest()), listener);
         }
         serve(Port::Grpc, grpc, (grpc_listener, security.protection()));
         if let Some(peers) = opened.peers {
@@ -249,10 +249,10 @@ async fn ran(part: impl Future<Output = ()>) -> Result<(), RunError> {
     Ok(())
 }
 
-pub(crate) async fn listen(face: &'static str, address: &str) -> Result<TcpListener, StartError> {
+pub(crate) async fn listen(api: &'static str, address: &str) -> Result<TcpListener, StartError> {
     let bound = TcpListener::bind(address).await;
     bound.map_err(|source| StartError::Listen {
-        face,
+        api,
         address: address.to_owned(),
         source,
     })
@@ -261,7 +261,7 @@ pub(crate) async fn listen(face: &'static str, address: &str) -> Result<TcpListe
 pub(crate) fn address_of(listener: &TcpListener) -> Result<SocketAddr, StartError> {
     let address = listener.local_addr();
     address.map_err(|source| StartError::Listen {
-        face: "bound",
+        api: "bound",
         address: "?".to_owned(),
         source,
     })
@@ -296,7 +296,7 @@ fn warn_if_exposed(listener: &TcpListener, protection: &Protection, config: &Con
 }
 
 fn grpc_services(
-    face: grpc::Face,
+    api: grpc::GrpcApi,
     sessions: WorkerSessionsServer<impl WorkerSessions>,
 ) -> Result<(Router, HealthReporter), StartError> {
     let described = || {
@@ -313,29 +313,29 @@ fn grpc_services(
         .add_service(health_service)
         .add_service(reflection)
         .add_service(older_reflection)
-        .add_service(ConnectorsServer::new(face.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
-        .add_service(PluginsServer::new(face.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
-        .add_service(ClusterServer::new(face.clone()))
-        .add_service(EventsServer::new(face.clone()))
-        .add_service(HistoryServer::new(face.clone()))
-        .add_service(MembersServer::new(face.clone()))
-        .add_service(MonitoringServer::new(face.clone()))
-        .add_service(RecordsServer::new(face.clone()))
-        .add_service(WorkersServer::new(face))
+        .add_service(ConnectorsServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
+        .add_service(PluginsServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
+        .add_service(ClusterServer::new(api.clone()))
+        .add_service(EventsServer::new(api.clone()))
+        .add_service(HistoryServer::new(api.clone()))
+        .add_service(MembersServer::new(api.clone()))
+        .add_service(MonitoringServer::new(api.clone()))
+        .add_service(RecordsServer::new(api.clone()))
+        .add_service(WorkersServer::new(api))
         .add_service(sessions);
     Ok((services.routes().into_axum_router(), health))
 }
 
 async fn report_serving(health: &HealthReporter) {
-    health.set_serving::<ConnectorsServer<grpc::Face>>().await;
-    health.set_serving::<PluginsServer<grpc::Face>>().await;
-    health.set_serving::<ClusterServer<grpc::Face>>().await;
-    health.set_serving::<EventsServer<grpc::Face>>().await;
-    health.set_serving::<HistoryServer<grpc::Face>>().await;
-    health.set_serving::<MembersServer<grpc::Face>>().await;
-    health.set_serving::<MonitoringServer<grpc::Face>>().await;
-    health.set_serving::<RecordsServer<grpc::Face>>().await;
-    health.set_serving::<WorkersServer<grpc::Face>>().await;
+    health.set_serving::<ConnectorsServer<grpc::GrpcApi>>().await;
+    health.set_serving::<PluginsServer<grpc::GrpcApi>>().await;
+    health.set_serving::<ClusterServer<grpc::GrpcApi>>().await;
+    health.set_serving::<EventsServer<grpc::GrpcApi>>().await;
+    health.set_serving::<HistoryServer<grpc::GrpcApi>>().await;
+    health.set_serving::<MembersServer<grpc::GrpcApi>>().await;
+    health.set_serving::<MonitoringServer<grpc::GrpcApi>>().await;
+    health.set_serving::<RecordsServer<grpc::GrpcApi>>().await;
+    health.set_serving::<WorkersServer<grpc::GrpcApi>>().await;
     health.set_serving::<WorkerSessionsServer<Sessions>>().await;
 }
 

@@ -31,9 +31,9 @@ pub(crate) const REST_PREFIX: &str = "/towpath.v1.Rest";
 /// Marks a request that another node has forwarded. The guard removes it from all other requests.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("towpath-forwarded");
 /// A response header (or gRPC metadata key) meaning that the node did nothing because it is not the leader.
-pub(crate) const NOT_LED: &str = "towpath-not-led";
+pub(crate) const NOT_LEADER_HEADER: &str = "towpath-not-led";
 /// The gRPC services that only the leader handles.
-const LED: &[&str] = &[
+const LEADER_ONLY_SERVICES: &[&str] = &[
     "/towpath.v1.Connectors/",
     "/towpath.v1.Plugins/",
     "/towpath.v1.Cluster/",
@@ -49,11 +49,11 @@ const MAX_GRPC_REQUESTS: usize = 4_096;
 /// A leader that does not accept a connection within this time is considered unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a request waits for a leader. Longer than an election takes.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a forwarded request waits for the receiving node to become the leader.
-const ELECTED: Duration = Duration::from_secs(2);
+const ELECTION_GRACE: Duration = Duration::from_secs(2);
 /// Delay between attempts to reach the leader, unless a new leader becomes known.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Keepalive interval and timeout. An unreachable leader is detected within twice this time.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
@@ -82,7 +82,7 @@ enum Answering {
 enum Sent {
     Answered(Response),
     /// The request did not reach the other node.
-    Not,
+    NotDelivered,
     /// It is unknown whether the request was executed.
     Lost,
 }
@@ -116,43 +116,47 @@ impl Forward {
         here: impl Fn() -> F,
     ) -> Result<Response, ApiError> {
         if head.headers.contains_key(FORWARDED) {
-            self.lead_here().await?;
+            self.await_leadership().await?;
             return Ok(here().await);
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + LEADER_WAIT_TIMEOUT;
         loop {
             let mut answer = match self.answering(deadline).await? {
                 Answering::Here => here().await,
                 Answering::There(channel) => match send(channel, request(head, path, body)?).await {
                     Sent::Answered(response) => response,
-                    Sent::Not if self.turn(deadline).await => continue,
-                    Sent::Not => return Err(leader::unreachable(&*self.store)),
-                    Sent::Lost if may_be_repeated(&head.method) && self.turn(deadline).await => continue,
+                    Sent::NotDelivered if self.pause_before_retry(deadline).await => continue,
+                    Sent::NotDelivered => return Err(leader::unreachable(&*self.store)),
+                    Sent::Lost
+                        if may_be_repeated(&head.method) && self.pause_before_retry(deadline).await =>
+                    {
+                        continue;
+                    }
                     Sent::Lost => return Err(ApiError::LeaderLost),
                 },
             };
-            let is_led = answer.headers_mut().remove(NOT_LED).is_none();
-            if is_led || !self.turn(deadline).await {
+            let is_led = answer.headers_mut().remove(NOT_LEADER_HEADER).is_none();
+            if is_led || !self.pause_before_retry(deadline).await {
                 return Ok(answer);
             }
         }
     }
 
     /// Drops the cached connection and pauses before the next attempt. Returns false if the deadline has passed.
-    async fn turn(&self, deadline: Instant) -> bool {
+    async fn pause_before_retry(&self, deadline: Instant) -> bool {
         *self.lock() = None;
         let mut metrics = self.store.metrics();
         metrics.mark_unchanged();
         tokio::select! {
             _changed = metrics.changed() => {}
-            () = tokio::time::sleep(PAUSE) => {}
+            () = tokio::time::sleep(RETRY_DELAY) => {}
         }
         Instant::now() < deadline
     }
 
     /// Checks that this node is the leader. Waits briefly, because other nodes may learn an election's result before
     /// the winner does.
-    async fn lead_here(&self) -> Result<(), ApiError> {
+    async fn await_leadership(&self) -> Result<(), ApiError> {
         let mut metrics = self.store.metrics();
         let node = metrics.borrow().node;
         let is_settled = |now: &StoreMetrics| {
@@ -163,7 +167,7 @@ impl Forward {
             let settled = metrics.wait_for(is_settled).await;
             settled.is_ok_and(|now| matches!(now.role, Role::Leader | Role::Stopped))
         };
-        if tokio::time::timeout(ELECTED, leads).await.unwrap_or(false) {
+        if tokio::time::timeout(ELECTION_GRACE, leads).await.unwrap_or(false) {
             return Ok(());
         }
         Err(leader::elsewhere(&*self.store))
@@ -187,7 +191,7 @@ impl Forward {
             }
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() { return Ok(Answering::Here) },
-                () = tokio::time::sleep(PAUSE) => {}
+                () = tokio::time::sleep(RETRY_DELAY) => {}
             }
         }
     }
@@ -262,7 +266,7 @@ async fn send(mut channel: Channel, mut request: Request<tonic::body::Body>) -> 
             operation.failed("not_answered".to_owned(), error.to_string());
             tracing::debug!(path, error = %Chain(&error), "the leader went away");
             if was_not_connected(&error) {
-                Sent::Not
+                Sent::NotDelivered
             } else {
                 Sent::Lost
             }
@@ -279,7 +283,7 @@ fn request(head: &Parts, path: &str, body: &Bytes) -> Result<Request<tonic::body
     headers.extend(
         head.headers
             .iter()
-            .filter(|(name, _)| travels(name))
+            .filter(|(name, _)| is_forwardable(name))
             .map(|(name, value)| (name.clone(), value.clone())),
     );
     // Responses may contain links, which must use the host name that the caller used.
@@ -294,7 +298,7 @@ fn request(head: &Parts, path: &str, body: &Bytes) -> Result<Request<tonic::body
 }
 
 /// Whether a header is forwarded. Hop-by-hop headers are not.
-fn travels(name: &HeaderName) -> bool {
+fn is_forwardable(name: &HeaderName) -> bool {
     ![CONNECTION, TRANSFER_ENCODING, UPGRADE, CONTENT_LENGTH].contains(name) && *name != "keep-alive"
 }
 
@@ -325,17 +329,20 @@ pub(crate) fn routes(services: Router, rest: Router, forward: Forward) -> Router
 
 async fn to_leader(State(forward): State<Forward>, request: Request<Body>, next: Next) -> Response {
     let path = request.uri().path().to_owned();
-    if !LED.iter().any(|service| path.starts_with(service)) {
+    if !LEADER_ONLY_SERVICES
+        .iter()
+        .any(|service| path.starts_with(service))
+    {
         return next.run(request).await;
     }
     let operation = Operation::rpc_server(request.headers(), &path);
-    let answer = operation.run(led(forward, request, next)).await;
+    let answer = operation.run(handle_on_leader(forward, request, next)).await;
     operation.rpc_answered(answer.headers());
     answer
 }
 
 /// Handles a gRPC request on the leader, whether that is this node or another.
-async fn led(forward: Forward, request: Request<Body>, next: Next) -> Response {
+async fn handle_on_leader(forward: Forward, request: Request<Body>, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let (head, body) = request.into_parts();
     let body = match grpc::read_body(body).await {

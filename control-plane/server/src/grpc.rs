@@ -37,14 +37,14 @@ const REQUEST_ID_METADATA: &str = "towpath-request-id";
 
 /// Implements the gRPC services that clients call.
 #[derive(Debug, Clone)]
-pub(crate) struct Face {
+pub(crate) struct GrpcApi {
     app: Arc<App>,
     watchers: Arc<Semaphore>,
     tracker: TaskTracker,
     stop: CancellationToken,
 }
 
-impl Face {
+impl GrpcApi {
     pub(crate) fn new(app: Arc<App>, tracker: TaskTracker, stop: CancellationToken) -> Self {
         Self {
             app,
@@ -96,8 +96,8 @@ pub(crate) fn to_status(error: ApiError) -> Status {
     if let Some(pause) = error.retry_after() {
         metadata.insert(RETRY_AFTER_METADATA, pause.as_secs().into());
     }
-    if error.is_not_led() {
-        metadata.insert(forward::NOT_LED, MetadataValue::from_static("1"));
+    if error.is_not_leader() {
+        metadata.insert(forward::NOT_LEADER_HEADER, MetadataValue::from_static("1"));
     }
     status
 }

@@ -35,8 +35,8 @@ use self::denial::Denial;
 use self::limits::{Limits, Slot};
 use self::login::Logins;
 use self::origin::Origin;
-use self::permit::Trail;
-use self::table::{Asked, Need, Target};
+use self::permit::AuditTrail;
+use self::table::{Need, RequestedAction, Target};
 use crate::security::Security;
 use crate::{grpc, rest};
 
@@ -110,7 +110,7 @@ impl Guard {
 
 async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Request, next: Next) -> Response {
     let (mut head, mut body) = request.into_parts();
-    let asked = Asked::of(port, &head);
+    let asked = RequestedAction::from_request(port, &head);
     let connection = head
         .extensions
         .get::<Connection>()
@@ -140,14 +140,18 @@ async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Reques
     }
     let permit = Arc::new(permit);
     head.extensions.insert(Arc::clone(&permit));
-    let trail = Trail::begin(permit);
+    let trail = AuditTrail::begin(permit);
     let response = next.run(Request::from_parts(head, body)).await;
     trail.end(&response);
     response
 }
 
 /// Extracts the target name from the body exactly as the handler will, and returns the body for reuse.
-async fn target_in_body(asked: &Asked, head: &Parts, body: Body) -> Result<(Option<String>, Body), Response> {
+async fn target_in_body(
+    asked: &RequestedAction,
+    head: &Parts,
+    body: Body,
+) -> Result<(Option<String>, Body), Response> {
     if !asked.is_grpc {
         let (name, bytes) = rest::name_to_create(head, body).await?;
         return Ok((name, bytes.into()));

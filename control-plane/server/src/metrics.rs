@@ -24,7 +24,7 @@ use towpath_types::UnitState;
 use crate::sessions::Directory;
 use requests::Requests;
 use store::Counters;
-pub(crate) use store::Measured;
+pub(crate) use store::MeteredStore;
 
 const STATE: &str = "state";
 
@@ -39,7 +39,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn new(store: &Arc<Measured>, directory: Arc<Directory>) -> Self {
+    pub(crate) fn new(store: &Arc<MeteredStore>, directory: Arc<Directory>) -> Self {
         Self {
             counters: store.counters(),
             store: Arc::clone(store) as _,
@@ -50,8 +50,8 @@ impl Metrics {
     }
 
     /// Wraps the REST API to count its requests, and adds the `/metrics` route.
-    pub(crate) fn of_rest(&self, api: Router) -> Router {
-        let counted = requests::counted(api, Arc::clone(&self.rest), requests::of_rest);
+    pub(crate) fn instrument_rest(&self, api: Router) -> Router {
+        let counted = requests::counted(api, Arc::clone(&self.rest), requests::rest_labels);
         let shown = Router::new()
             .route("/metrics", get(show))
             .with_state(self.clone());
@@ -59,8 +59,8 @@ impl Metrics {
     }
 
     /// Wraps the gRPC services to count their requests.
-    pub(crate) fn of_grpc(&self, services: Router) -> Router {
-        requests::counted(services, Arc::clone(&self.grpc), requests::of_grpc)
+    pub(crate) fn instrument_grpc(&self, services: Router) -> Router {
+        requests::counted(services, Arc::clone(&self.grpc), requests::grpc_labels)
     }
 
     /// Also exports the metrics to an OpenTelemetry collector, if the environment configures one.
@@ -84,7 +84,7 @@ impl Metrics {
         );
         let help = "Nodes that count for the majority";
         gauge(out, "towpath_voting_members", help, length(voters));
-        let units = self.store.read_local(Units::of);
+        let units = self.store.read_local(Units::from_state);
         units.write(out);
         if now.is_leader() {
             self.write_workers(out);
@@ -178,7 +178,7 @@ struct Units {
 }
 
 impl Units {
-    fn of(state: &ClusterState) -> Self {
+    fn from_state(state: &ClusterState) -> Self {
         let none = || UnitState::ALL.iter().map(|state| (state.as_str(), 0)).collect();
         let mut units = Self {
             connectors: none(),

@@ -16,7 +16,7 @@ use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::args::{Args, Chosen};
+use crate::args::{Args, ResolvedSettings};
 use crate::storage::export_backup;
 use crate::{Chain, ControlPlane, StartError, Storage};
 
@@ -88,7 +88,7 @@ pub fn run() -> ExitCode {
     }
 }
 
-fn prepare(args: Args) -> Result<(Chosen, EnvFilter), Box<dyn Error>> {
+fn prepare(args: Args) -> Result<(ResolvedSettings, EnvFilter), Box<dyn Error>> {
     let chosen = args.choose()?;
     let filter = log_filter(&chosen.log)?;
     Ok((chosen, filter))
@@ -131,7 +131,7 @@ fn export(data_dir: &Path, file: &Path) -> Result<(), Box<dyn Error>> {
     Ok(runtime.block_on(export_backup(data_dir, file))?)
 }
 
-fn run_until_signal(chosen: Chosen) -> Result<(), Box<dyn Error>> {
+fn run_until_signal(chosen: ResolvedSettings) -> Result<(), Box<dyn Error>> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(RUNTIME_THREADS)
         .enable_all()

@@ -15,13 +15,13 @@ use towpath_raft::{ClusterStore, Reads as _, StoreError, StoreMetrics};
 use towpath_state::{Command, LiveWorkers, Refusal, RemovalReason, plan};
 use towpath_types::Revision;
 
-use crate::app::{Chain, by_itself};
+use crate::app::{Chain, automatic_origin};
 use crate::sessions::Directory;
 
 /// The loop runs at least this often, even without changes.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// If the loop wakes this much too late, the process was suspended or the machine is overloaded.
-const HELD_UP: Duration = Duration::from_secs(1);
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// Delay after a failed write, so that an unhealthy store is not retried in a tight loop.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 
@@ -65,16 +65,19 @@ impl Reconciler {
                 changed = self.something_changed(), if pause.is_none() => if !changed { return },
                 () = tokio::time::sleep_until(wake) => self.planned = None,
             }
-            if wake + HELD_UP < Instant::now() {
+            if wake + STALL_THRESHOLD < Instant::now() {
                 tracing::warn!("this process was held up, so the leases of all workers begin anew");
-                self.directory.excuse_all();
+                self.directory.restart_leases();
             }
         }
     }
 
     /// Waits for a change or a lease expiry. Returns false when the store is closed.
     async fn something_changed(&mut self) -> bool {
-        let due = self.store.read_local(|state| self.directory.silence(state)).next;
+        let due = self
+            .store
+            .read_local(|state| self.directory.check_leases(state))
+            .next;
         tokio::select! {
             biased;
             changed = self.changes.changed() => changed.is_ok(),
@@ -132,10 +135,10 @@ impl Reconciler {
     async fn act(&mut self) -> Result<(), StoreError> {
         for from in self
             .store
-            .read_local(|state| self.directory.silence(state))
+            .read_local(|state| self.directory.check_leases(state))
             .expired
         {
-            if !self.directory.give_up(&from.worker) {
+            if !self.directory.expire(&from.worker) {
                 continue;
             }
             tracing::warn!(worker = %from.worker, session = %from.session, "the worker is lost: its units go to others");
@@ -143,7 +146,7 @@ impl Reconciler {
                 from: from.clone(),
                 reason: RemovalReason::LeaseExpired,
             };
-            match self.store.propose_from(command, by_itself()).await? {
+            match self.store.propose_from(command, automatic_origin()).await? {
                 // The worker has registered again in the meantime.
                 Err(Refusal::SessionOver { .. }) => {}
                 Ok(_) | Err(_) => self.directory.forget(&from),

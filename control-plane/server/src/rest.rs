@@ -65,7 +65,7 @@ const REQUEST_ID: &str = "x-request-id";
 const WORKER: &str = "towpath-worker";
 
 #[derive(Debug, Clone)]
-struct Face {
+struct RestApi {
     app: Arc<App>,
     forward: Forward,
     audit: Arc<Audit>,
@@ -73,7 +73,7 @@ struct Face {
 }
 
 pub(crate) fn router(app: Arc<App>, forward: Forward, audit: Arc<Audit>) -> Router {
-    Router::new().fallback(handle).with_state(Face {
+    Router::new().fallback(handle).with_state(RestApi {
         app,
         forward,
         audit,
@@ -112,18 +112,18 @@ pub(crate) async fn discard(headers: &HeaderMap, body: Body) {
     }
 }
 
-async fn handle(State(face): State<Face>, request: Request<Body>) -> Response {
-    let operation = traces::of_request(&request);
-    let response = operation.run(respond(&face, request)).await;
+async fn handle(State(api): State<RestApi>, request: Request<Body>) -> Response {
+    let operation = traces::request_span(&request);
+    let response = operation.run(respond(&api, request)).await;
     operation.answered(response.status());
     response
 }
 
-async fn respond(face: &Face, request: Request<Body>) -> Response {
+async fn respond(api: &RestApi, request: Request<Body>) -> Response {
     let begun = Instant::now();
     let request_id = uuid::Uuid::new_v4().simple().to_string();
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let answer = face.answer(request, &request_id).await;
+    let answer = api.answer(request, &request_id).await;
     let mut response = answer.unwrap_or_else(|error| error.logged(&request_id));
     reply::mark(&mut response, &request_id);
     let (status, elapsed_ms) = (response.status().as_u16(), begun.elapsed().as_millis());
@@ -131,7 +131,7 @@ async fn respond(face: &Face, request: Request<Body>) -> Response {
     response
 }
 
-impl Face {
+impl RestApi {
     async fn answer(&self, request: Request<Body>, request_id: &str) -> Result<Response, RestError> {
         let (head, body) = request.into_parts();
         let segments = path::segments(head.uri.path())?;

@@ -125,11 +125,11 @@ async fn open_disk(
         }
         // The restored state already has the members.
         Group::Restored { .. } => Ok((RaftStore::open(config(member)).await?, None)),
-        Group::Of(members) => {
+        Group::Members(members) => {
             let own = members.get(&node).ok_or(OpenError::NotAMember { node })?;
             let store = RaftStore::open(config(own.clone())).await?;
             // A node that has lost its disk must not restart under the same node ID.
-            store.introduce(members).await?;
+            store.check_disk_identity(members).await?;
             // Only one node forms the group.
             if members.keys().next() == Some(&node) {
                 store.form_group(members.clone()).await?;

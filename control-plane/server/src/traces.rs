@@ -25,10 +25,10 @@ const UNTRACED: [&str; 2] = ["/health", "/metrics"];
 const MAX_CHANGES: usize = 1_000;
 /// How long a change is remembered. A unit that starts later has another cause, or is too delayed to count as part of
 /// the command.
-const REMEMBERED: Duration = Duration::from_secs(300);
+const RETENTION: Duration = Duration::from_secs(300);
 
 /// Starts the span of a REST request.
-pub(crate) fn of_request(request: &Request<Body>) -> Operation {
+pub(crate) fn request_span(request: &Request<Body>) -> Operation {
     let path = request.uri().path();
     if UNTRACED.contains(&path) {
         return Operation::default();
@@ -105,7 +105,7 @@ impl TracedChanges {
             runs,
         };
         let mut changes = self.lock();
-        changes.retain(|_, change| change.at.elapsed() < REMEMBERED);
+        changes.retain(|_, change| change.at.elapsed() < RETENTION);
         changes.insert(connector.clone(), change);
         if changes.len() > MAX_CHANGES {
             let oldest = changes.iter().min_by_key(|(_, change)| change.at);
@@ -119,7 +119,7 @@ impl TracedChanges {
     pub(crate) fn context_of(&self, unit: &UnitId, epoch: Epoch) -> Option<Carried> {
         let mut changes = self.lock();
         let change = changes.get_mut(unit.connector_name())?;
-        if epoch.get() <= change.known.get() || change.at.elapsed() >= REMEMBERED {
+        if epoch.get() <= change.known.get() || change.at.elapsed() >= RETENTION {
             return None;
         }
         let first = *change.runs.entry(unit.clone()).or_insert(epoch);

@@ -122,7 +122,7 @@ impl Connector {
             .peer_certificates()
             .unwrap_or_default()
             .to_vec();
-        let subject = chain.first().and_then(|own| Subject::of(own));
+        let subject = chain.first().and_then(|own| Subject::from_certificate(own));
         if self.accepts != Accepts::AnyServer && !subject.as_ref().is_some_and(Subject::is_node) {
             return Err(io::Error::other(
                 "the server's certificate is not a node's: its common name must start with `node:`",

@@ -33,7 +33,7 @@ impl BasicLogin {
     /// The value of the `WWW-Authenticate` header.
     pub const CHALLENGE: &str = "Basic realm=\"towpath\", charset=\"UTF-8\"";
 
-    pub fn of(headers: &HeaderMap) -> Option<Self> {
+    pub fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
         if !scheme.eq_ignore_ascii_case("basic") {
             return None;

@@ -212,7 +212,7 @@ impl Server {
             .peer_certificates()
             .unwrap_or_default()
             .to_vec();
-        from.subject = chain.first().and_then(|own| Subject::of(own));
+        from.subject = chain.first().and_then(|own| Subject::from_certificate(own));
         let (report, client) = (Arc::clone(&self.on_refusal), from.clone());
         let verified = (!chain.is_empty()).then(|| Verified {
             tls: tls.clone(),
@@ -284,7 +284,7 @@ impl Server {
             )
         } else {
             let passwords = self.protection.passwords.as_ref()?;
-            if BasicLogin::of(headers).is_some_and(|login| passwords.accepts(&login)) {
+            if BasicLogin::from_headers(headers).is_some_and(|login| passwords.accepts(&login)) {
                 return None;
             }
             (self.on_refusal)(from, "the user name or password is missing or wrong");

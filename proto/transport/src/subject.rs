@@ -20,7 +20,7 @@ impl Subject {
         }
     }
 
-    pub(crate) fn of(certificate: &[u8]) -> Option<Self> {
+    pub(crate) fn from_certificate(certificate: &[u8]) -> Option<Self> {
         common_name(certificate).as_deref().map(Self::from_name)
     }
 

@@ -197,7 +197,7 @@ impl Tls {
 
     /// The subject of the local certificate.
     pub fn subject(&self) -> Option<Subject> {
-        Subject::of(self.configs().chain.first()?)
+        Subject::from_certificate(self.configs().chain.first()?)
     }
 
     /// Checks that a server with these settings would accept the local certificate from a client.
@@ -221,7 +221,7 @@ impl Configs {
     /// revoked or expired certificate still qualifies, so that new revocation lists keep loading.
     fn fitting_member(&self) -> Option<&'static str> {
         use rustls::CertificateError::{Expired, ExpiredContext, Revoked};
-        let member = match Subject::of(self.chain.first()?)? {
+        let member = match Subject::from_certificate(self.chain.first()?)? {
             Subject::Node(_) => "node",
             Subject::Worker(_) => "worker",
             Subject::User(_) => return None,

@@ -74,7 +74,7 @@ pub enum DiskError {
 }
 
 impl DiskError {
-    pub(super) fn of_opening(dir: &Path, source: sled::Error) -> Self {
+    pub(super) fn from_open_error(dir: &Path, source: sled::Error) -> Self {
         let dir = dir.to_owned();
         match source {
             sled::Error::Corruption { .. } => Self::Corrupt { file: dir, source },
@@ -83,7 +83,7 @@ impl DiskError {
     }
 
     /// Converts the error of a blocking task that panicked or was cancelled.
-    pub(crate) fn of_work(file: &Path, source: JoinError) -> Self {
+    pub(crate) fn from_join_error(file: &Path, source: JoinError) -> Self {
         let file = file.to_owned();
         if source.is_panic() {
             Self::Panicked { file, source }
@@ -93,7 +93,7 @@ impl DiskError {
     }
 
     /// Whether opening is worth retrying. sled's file locks briefly outlive a closed database or a killed process.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::Open {
@@ -115,13 +115,13 @@ mod tests {
 
     #[test]
     fn what_sled_finds_damaged_is_told_as_damaged_with_the_place_and_what_to_do() {
-        let found = DiskError::of_opening(Path::new("/data/7"), CORRUPTION);
-        assert!(!found.may_pass(), "{found}");
+        let found = DiskError::from_open_error(Path::new("/data/7"), CORRUPTION);
+        assert!(!found.is_transient(), "{found}");
         let text = found.to_string();
         assert!(text.starts_with("/data/7 is damaged: "), "{text}");
         assert!(text.contains("under a new number with `--join`"), "{text}");
         let busy = sled::Error::Io(std::io::Error::other("lock"));
-        assert!(DiskError::of_opening(Path::new("/data/7"), busy).may_pass());
+        assert!(DiskError::from_open_error(Path::new("/data/7"), busy).is_transient());
     }
 
     #[tokio::test]
@@ -145,7 +145,7 @@ mod tests {
         work.spawn(std::future::pending::<()>());
         work.abort_all();
         let ended = work.join_next().await.unwrap();
-        let given_up = DiskError::of_work(Path::new("/data/7"), ended.unwrap_err());
+        let given_up = DiskError::from_join_error(Path::new("/data/7"), ended.unwrap_err());
         assert_eq!(
             given_up.to_string(),
             "the work on /data/7 was given up, because the process is stopping"

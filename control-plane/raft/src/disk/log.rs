@@ -32,7 +32,7 @@ impl Disk {
     }
 
     /// Reads the first entries in `start..end`: at least one, and no more than fit in a message.
-    pub(crate) fn some_entries(&self, start: u64, end: u64) -> Result<Vec<Entry>, DiskError> {
+    pub(crate) fn limited_entries(&self, start: u64, end: u64) -> Result<Vec<Entry>, DiskError> {
         self.read_entries(start, end, READ_BYTES)
     }
 

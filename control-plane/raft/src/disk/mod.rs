@@ -3,7 +3,7 @@
 //! Records are split into chunks, because sled stores a page larger than a quarter of a segment in a separate file,
 //! which it never syncs.
 
-mod beginning;
+mod bootstrap;
 mod error;
 mod key;
 mod log;
@@ -93,7 +93,7 @@ impl Disk {
             .flush_every_ms(Some(CLEAN_EVERY_MS));
         let db = config
             .open()
-            .map_err(|source| DiskError::of_opening(dir, source))?;
+            .map_err(|source| DiskError::from_open_error(dir, source))?;
         let file_name = dir.join(DATA_FILE);
         let file = File::open(&file_name).map_err(unusable)?;
         let mark = Mark::open(dir).map_err(unusable)?;
@@ -138,7 +138,7 @@ impl Disk {
         let disk = self.clone();
         tokio::task::spawn_blocking(move || work(&disk))
             .await
-            .map_err(|broken_off| DiskError::of_work(&self.file_name, broken_off))?
+            .map_err(|join_error| DiskError::from_join_error(&self.file_name, join_error))?
     }
 
     /// Makes all earlier writes durable. sled's flush is not enough: on Linux it ends in `sync_file_range`, which

@@ -62,7 +62,7 @@ impl LogSize {
     }
 
     /// The size of the last snapshot in bytes.
-    pub(crate) fn of_snapshot(&self) -> u64 {
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
         self.snapshot.load(Ordering::Relaxed)
     }
 

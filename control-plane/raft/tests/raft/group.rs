@@ -73,10 +73,10 @@ pub(crate) struct Group {
 
 impl Group {
     pub(crate) async fn of_three(adjust: impl Fn(&mut RaftConfig)) -> Self {
-        Self::of(3, adjust).await
+        Self::with_size(3, adjust).await
     }
 
-    pub(crate) async fn of(count: u64, adjust: impl Fn(&mut RaftConfig)) -> Self {
+    pub(crate) async fn with_size(count: u64, adjust: impl Fn(&mut RaftConfig)) -> Self {
         Self::of_mixed(count, adjust, |_| &[]).await
     }
 
@@ -119,7 +119,7 @@ impl Group {
         self._dirs.push(dir);
         // Use generous timeouts, because the nodes share a machine with other workloads.
         config.timing.heartbeat = Duration::from_millis(300);
-        config.timing.silence = Duration::from_millis(2_000);
+        config.timing.election_timeout = Duration::from_millis(2_000);
         (config, listener)
     }
 

@@ -11,11 +11,11 @@ use crate::support::{must_put, put, wait_until};
 const NEVER: Duration = Duration::from_secs(600);
 
 fn without_timeouts(config: &mut RaftConfig) {
-    config.timing.silence = NEVER;
+    config.timing.election_timeout = NEVER;
 }
 
 async fn hands_over(nodes: u64) {
-    let mut group = Group::of(nodes, without_timeouts).await;
+    let mut group = Group::with_size(nodes, without_timeouts).await;
     let first = group.leader().await;
     for number in 0..20 {
         must_put(group.store(first), &format!("c{number}"), "1").await;
@@ -58,7 +58,7 @@ async fn a_leader_of_five_hands_over_without_anybody_waiting_for_a_timeout() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_hands_over_though_one_follower_is_dead() {
-    let mut group = Group::of(3, without_timeouts).await;
+    let mut group = Group::with_size(3, without_timeouts).await;
     let first = group.leader().await;
     must_put(group.store(first), "orders", "1").await;
     let dead = group.others(first)[0];
@@ -73,7 +73,7 @@ async fn a_leader_hands_over_though_one_follower_is_dead() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn proposals_that_were_made_before_a_hand_over_are_decided_and_later_ones_refused_undone() {
-    let group = Group::of(3, without_timeouts).await;
+    let group = Group::with_size(3, without_timeouts).await;
     let first = group.leader().await;
     let store = group.store(first);
     let mut decided = Vec::new();

@@ -114,7 +114,7 @@ async fn what_cannot_become_of_the_members_is_refused_with_the_reason() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn five_nodes_go_on_without_two_and_become_three() {
-    let mut group = Group::of(5, |_| {}).await;
+    let mut group = Group::with_size(5, |_| {}).await;
     let leader = group.leader().await;
     must_put(group.store(leader), "orders", "1").await;
     group.everywhere("orders", "1").await;

@@ -188,9 +188,9 @@ async fn a_memory_store_in_trouble_looks_like_a_follower() {
         node: NodeId(1),
         leader: None,
     };
-    store.set_trouble(Some(elsewhere.clone()));
+    store.set_injected_error(Some(elsewhere.clone()));
     assert_eq!(metrics.borrow().role, Role::Follower);
     assert_eq!(store.propose(put("orders", "1")).await, Err(elsewhere));
-    store.set_trouble(None);
+    store.set_injected_error(None);
     must_put(&store, "orders", "1").await;
 }

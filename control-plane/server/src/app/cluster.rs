@@ -73,21 +73,21 @@ impl App {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::debug!(error = %Chain(&error), "health: the state cannot be read");
-                return self.ill(None);
+                return self.not_healthy(None);
             }
-            Err(_) => return self.ill(None),
+            Err(_) => return self.not_healthy(None),
         }
         if !self.is_started.load(Ordering::Relaxed) {
             return Health::Starting(Some("Connectors are still being created.".to_owned()));
         }
         if let Some(error) = self.directory.kafka_error() {
-            return self.ill(Some(format!("The workers cannot use Kafka: {error}")));
+            return self.not_healthy(Some(format!("The workers cannot use Kafka: {error}")));
         }
         self.was_ready.store(true, Ordering::Relaxed);
         Health::Healthy
     }
 
-    fn ill(&self, reason: Option<String>) -> Health {
+    fn not_healthy(&self, reason: Option<String>) -> Health {
         if self.was_ready.load(Ordering::Relaxed) {
             Health::Unhealthy(reason)
         } else {

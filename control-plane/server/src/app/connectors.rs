@@ -59,7 +59,7 @@ impl App {
                 .list()
                 .filter(|name| self.may_view(name.as_str()))
                 .map(|name| {
-                    let mut listed = ListedConnector::of(state, name, expansion, &without_kafka);
+                    let mut listed = ListedConnector::from_state(state, name, expansion, &without_kafka);
                     listed.status = listed.status.map(|status| status.without(&overdue, state));
                     self.visible_in_list(listed)
                 });

@@ -37,7 +37,7 @@ impl App {
         }
         let asked = self.connected(&runs);
         let described = join_all(asked.iter().map(|session| describe(session, &runs.name))).await;
-        let mut units = self.of_owners(&runs.name, described);
+        let mut units = self.reported_by_owners(&runs.name, described);
         units.sort_by_key(|unit| unit.task);
         shorten(&mut units);
         Ok(v1::ConnectorDiagnostics {
@@ -73,7 +73,7 @@ impl App {
     }
 
     /// Keeps only the units reported by their current owner. A worker may still hold a unit that has been reassigned.
-    fn of_owners(
+    fn reported_by_owners(
         &self,
         name: &ConnectorName,
         described: Vec<(WorkerId, Vec<v1::UnitDiagnostics>)>,

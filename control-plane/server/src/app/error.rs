@@ -189,13 +189,13 @@ impl ApiError {
     }
 
     /// Whether the request had no effect because this node is not the leader.
-    pub(crate) fn is_not_led(&self) -> bool {
+    pub(crate) fn is_not_leader(&self) -> bool {
         matches!(self, Self::NotLeader { .. } | Self::LeaderUnreachable { .. })
     }
 
     /// Logs the error with its causes. The caller sees only the message; the request ID links it to the log entry.
     pub(crate) fn log(&self, request_id: &str) {
-        if self.is_not_led() {
+        if self.is_not_leader() {
             // Not a failure: the request is retried on another node.
             tracing::debug!(request_id, error = %Chain(self), "request not answered here");
         } else if self.status().is_server_error() {

@@ -23,7 +23,7 @@ use crate::guard::Permit;
 /// The maximum time that a request waits for an event.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 /// How often a waiting request polls for new events. It only reads the last event number.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 pub(crate) struct EventQuery {
@@ -38,7 +38,7 @@ pub(crate) struct EventQuery {
 }
 
 /// The origin of a command that the cluster issues automatically, without a caller.
-pub(crate) fn by_itself() -> Origin {
+pub(crate) fn automatic_origin() -> Origin {
     Origin {
         at_ms: now_ms(),
         ..Origin::default()
@@ -71,7 +71,7 @@ impl App {
         Origin {
             by: self.caller.clone(),
             difference,
-            ..by_itself()
+            ..automatic_origin()
         }
     }
 
@@ -88,7 +88,7 @@ impl App {
             {
                 self.leader_only()?;
                 tokio::select! {
-                    () = tokio::time::sleep(LOOK) => {}
+                    () = tokio::time::sleep(POLL_INTERVAL) => {}
                     () = self.stop.cancelled() => return Ok(listed),
                 }
             }

@@ -12,7 +12,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::refusal_of;
+use super::validation::error_from_answer;
 use super::{ApiError, App, Expansion, ListedConnector, WorkerView};
 use crate::sessions::LiveSession;
 
@@ -120,7 +120,7 @@ fn idle_sinks_by_worker(state: &ClusterState) -> HashMap<WorkerId, Vec<String>> 
 async fn measure(session: &LiveSession, question: v1::MeasureLoad) -> Result<v1::LoadMeasured, String> {
     match session.ask(Request::MeasureLoad(question), DEADLINE).await {
         Ok(Answer::LoadMeasured(load)) => Ok(load),
-        Ok(other) => Err(refusal_of(other).to_string()),
+        Ok(other) => Err(error_from_answer(other).to_string()),
         Err(error) => Err(error.to_string()),
     }
 }

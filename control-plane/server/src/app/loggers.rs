@@ -10,7 +10,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::refusal_of;
+use super::validation::error_from_answer;
 use super::{ApiError, App};
 use crate::sessions::LiveSession;
 
@@ -107,7 +107,7 @@ impl App {
                     is_answered = true;
                     loggers.extend(answer.loggers);
                 }
-                Ok(other) => refused = Some(refusal_of(other)),
+                Ok(other) => refused = Some(error_from_answer(other)),
                 Err(error) => refused = Some(error.into()),
             }
         }

@@ -16,7 +16,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::refusal_of;
+use super::validation::error_from_answer;
 use super::{ApiError, App};
 use crate::leader;
 use crate::sessions::{AskError, Directory, LiveSession};
@@ -32,9 +32,9 @@ const RECONNECT: Duration = Duration::from_secs(1);
 /// Maximum lines in one response. The newest are kept.
 const MAX_LINES: u32 = 10_000;
 /// Lines that arrive from different workers within this window are sorted together.
-const GATHER: Duration = Duration::from_millis(50);
+const MERGE_WINDOW: Duration = Duration::from_millis(50);
 /// Delay before retrying a busy worker.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Selects the log lines to read.
 #[derive(Debug, Clone)]
@@ -168,7 +168,7 @@ impl LogReader {
         loop {
             let read = match session.ask(Request::ReadLog(question.clone()), DEADLINE).await {
                 Ok(Answer::LogRead(read)) => read,
-                Ok(other) => return (parts, Some(refusal_of(other).to_string())),
+                Ok(other) => return (parts, Some(error_from_answer(other).to_string())),
                 Err(error) => return (parts, Some(error.to_string())),
             };
             question.log.clone_from(&read.log);
@@ -254,7 +254,7 @@ impl LogFollower {
                             lines.extend(self.reader.take(worker, read));
                         }
                         // The session stays in `busy`, so it is not asked again.
-                        Ok(other) => missing.push(missing_lines(worker, refusal_of(other).to_string())),
+                        Ok(other) => missing.push(missing_lines(worker, error_from_answer(other).to_string())),
                         Err(AskError::Gone) => {}
                         Err(AskError::Busy | AskError::TimedOut) => {
                             self.busy.remove(&session.reporter.session);
@@ -266,7 +266,7 @@ impl LogFollower {
             }
             if is_empty && !(lines.is_empty() && missing.is_empty()) {
                 is_empty = false;
-                end = end.min(Instant::now() + GATHER);
+                end = end.min(Instant::now() + MERGE_WINDOW);
             }
         }
         sort(&mut lines);
@@ -290,7 +290,7 @@ impl LogFollower {
 async fn ask(session: Arc<LiveSession>, question: v1::ReadLog) -> Asked {
     let answer = session.ask(Request::ReadLog(question), WAIT + DEADLINE).await;
     if matches!(answer, Err(AskError::Busy | AskError::TimedOut)) {
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     (session, answer)
 }

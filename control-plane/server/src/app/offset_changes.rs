@@ -12,12 +12,12 @@ use towpath_wire::v1::change_offsets::Change;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::refusal_of;
+use super::validation::error_from_answer;
 use super::{ApiError, App, Chain, OffsetView, unexpected};
 use crate::sessions::{kafka_offsets_of, offset_change, offsets_of};
 
 /// How long to wait for stopping tasks. Most stop quickly, and a worker aborts a hung task sooner than this.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The requested offset change.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl App {
             .await?
         {
             Answer::OffsetsChanged(answer) => answer,
-            other => return Err(refusal_of(other)),
+            other => return Err(error_from_answer(other)),
         };
         let message = message(done, answer.is_complete);
         match stopped.kind {
@@ -94,7 +94,7 @@ impl App {
     /// Waits until all tasks have stopped, so that no commit can overwrite the offset change.
     pub(super) async fn await_stopped(&self, name: &str) -> Result<Stopped, ApiError> {
         let known = ConnectorName::new(name).map_err(|_| ApiError::ConnectorNotFound(name.to_owned()))?;
-        let deadline = Instant::now() + STOP_PATIENCE;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         let mut changes = self.store.subscribe();
         loop {
             changes.borrow_and_update();

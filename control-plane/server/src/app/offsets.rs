@@ -9,12 +9,12 @@ use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::v1::{ConsumerGroupOffsets, Offset};
 
-use super::validation::refusal_of;
+use super::validation::error_from_answer;
 use super::{ApiError, App, OffsetView};
 use crate::sessions::LiveSession;
 
 /// Where a connector's offsets are stored.
-enum Kept {
+enum OffsetLocation {
     Here(Vec<OffsetView>),
     InGroup {
         config: Arc<ConnectorConfig>,
@@ -31,16 +31,16 @@ impl App {
         }
         let kept = self.read(|state| kept(state, name)).await?;
         match kept.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))? {
-            Kept::Here(offsets) => Ok(offsets),
-            Kept::InGroup { config, owner } => {
+            OffsetLocation::Here(offsets) => Ok(offsets),
+            OffsetLocation::InGroup { config, owner } => {
                 let question = Request::GroupOffsets(ConsumerGroupOffsets {
                     connector: name.to_owned(),
                     config: Some(config.as_ref().into()),
                 });
                 let workers = || self.owner_first(owner.as_ref());
-                match self.ask_patiently(workers, &question).await? {
+                match self.ask_with_retries(workers, &question).await? {
                     Answer::Offsets(answer) => Ok(answer.offsets.into_iter().map(Into::into).collect()),
-                    other => Err(refusal_of(other)),
+                    other => Err(error_from_answer(other)),
                 }
             }
         }
@@ -66,11 +66,11 @@ impl From<Offset> for OffsetView {
     }
 }
 
-fn kept(state: &ClusterState, name: &str) -> Option<Kept> {
+fn kept(state: &ClusterState, name: &str) -> Option<OffsetLocation> {
     let info = state.connector_info(name)?;
     if info.kind == ConnectorKind::Sink {
         let owner = state.owner_of(&UnitId::Connector(info.name.clone())).cloned();
-        return Some(Kept::InGroup {
+        return Some(OffsetLocation::InGroup {
             config: Arc::clone(info.config),
             owner,
         });
@@ -79,5 +79,5 @@ fn kept(state: &ClusterState, name: &str) -> Option<Kept> {
         partition: partition.as_str().to_owned(),
         offset: Some(offset.as_str().to_owned()),
     });
-    Some(Kept::Here(offsets.collect()))
+    Some(OffsetLocation::Here(offsets.collect()))
 }

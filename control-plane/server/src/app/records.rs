@@ -8,7 +8,7 @@ use towpath_wire::v1::records_question::Wanted;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::refusal_of;
+use super::validation::error_from_answer;
 use super::{ApiError, App, REQUEST_DEADLINE, now_ms};
 use crate::sessions::AskError;
 
@@ -24,7 +24,7 @@ impl App {
             .await?
         {
             Answer::Tapped(records) => Ok(records),
-            other => Err(refusal_of(other)),
+            other => Err(error_from_answer(other)),
         }
     }
 
@@ -37,7 +37,7 @@ impl App {
             .await?
         {
             Answer::DeadLetters(letters) => Ok(letters),
-            other => Err(refusal_of(other)),
+            other => Err(error_from_answer(other)),
         }
     }
 
@@ -50,7 +50,7 @@ impl App {
             .await?
         {
             Answer::DeadLetter(letter) => Ok(letter),
-            other => Err(refusal_of(other)),
+            other => Err(error_from_answer(other)),
         }
     }
 
@@ -71,7 +71,7 @@ impl App {
             .await?
         {
             Answer::Offsets(v1::OffsetsAnswer { offsets }) => Ok(v1::GetOffsetsResponse { offsets }),
-            other => Err(refusal_of(other)),
+            other => Err(error_from_answer(other)),
         }
     }
 
@@ -92,7 +92,7 @@ impl App {
             .await
         {
             Ok(Answer::Replayed(sent)) => Ok(sent),
-            Ok(other) => Err(refusal_of(other)),
+            Ok(other) => Err(error_from_answer(other)),
             Err(AskError::Busy) => Err(ApiError::WorkerGone),
             Err(error @ (AskError::Gone | AskError::TimedOut)) => Err(ApiError::Refused {
                 status: StatusCode::INTERNAL_SERVER_ERROR,
@@ -105,7 +105,7 @@ impl App {
 
     async fn read_records(&self, name: String, wanted: Wanted) -> Result<Answer, ApiError> {
         let (question, owner) = self.records_question(name, wanted).await?;
-        self.ask_patiently(|| self.owner_first(owner.as_ref()), &question)
+        self.ask_with_retries(|| self.owner_first(owner.as_ref()), &question)
             .await
     }
 

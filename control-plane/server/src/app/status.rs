@@ -8,7 +8,7 @@ use super::{ApiError, App, StatusView, unexpected};
 impl App {
     pub(crate) async fn status(&self, name: &str) -> Result<StatusView, ApiError> {
         let status = self.read(|state| {
-            let status = StatusView::of(state, name, &self.directory.without_kafka())?;
+            let status = StatusView::from_state(state, name, &self.directory.without_kafka())?;
             Some(status.without(&self.directory.overdue(state), state))
         });
         let status = status.await?;
@@ -18,7 +18,7 @@ impl App {
     pub(crate) async fn task_status(&self, name: &str, task: i32) -> Result<UnitStatus, ApiError> {
         let number = u32::try_from(task).ok().map(TaskNumber);
         let status = self.read(|state| {
-            let status = StatusView::of(state, name, &self.directory.without_kafka())?;
+            let status = StatusView::from_state(state, name, &self.directory.without_kafka())?;
             let mut tasks = status
                 .without(&self.directory.overdue(state), state)
                 .tasks

@@ -26,7 +26,7 @@ const SELECTOR: &str = "worker.selector";
 /// An optional suffix of class names.
 const SUFFIX: &str = "Connector";
 /// How often to poll while waiting for a worker, even without a change notification.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The start of a config provider reference, which only a worker can resolve.
 const REFERENCE: &str = "${";
 
@@ -147,9 +147,9 @@ impl App {
             let workers = self.workers_with(class).await?;
             Ok(self.chosen_first(workers, selector))
         };
-        match self.ask_patiently(workers, &request).await? {
+        match self.ask_with_retries(workers, &request).await? {
             Answer::Validated(answer) => Ok(answer),
-            other => Err(refusal_of(other)),
+            other => Err(error_from_answer(other)),
         }
     }
 
@@ -207,7 +207,7 @@ impl App {
     /// Waits until a suitable worker is connected, or none is registered. After a leader change, workers reconnect
     /// within moments; a worker that does not is removed when its lease expires.
     pub(super) async fn await_workers(&self, will_do: impl Fn(&Worker) -> bool) -> Result<(), ApiError> {
-        let deadline = Instant::now() + self.directory.lease().patience();
+        let deadline = Instant::now() + self.directory.lease().removal_timeout();
         let mut changes = self.directory.changes();
         loop {
             changes.borrow_and_update();
@@ -225,22 +225,24 @@ impl App {
             }
             tokio::select! {
                 _changed = changes.changed() => {}
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
 
     /// Sends an idempotent request, with retries. If all sessions end without a response, retries with the workers that
     /// are connected by then, since they reconnect to a new leader within moments.
-    pub(super) async fn ask_patiently<F: Future<Output = Result<Vec<Arc<LiveSession>>, ApiError>>>(
+    pub(super) async fn ask_with_retries<F: Future<Output = Result<Vec<Arc<LiveSession>>, ApiError>>>(
         &self,
         workers: impl Fn() -> F,
         request: &Request,
     ) -> Result<Answer, ApiError> {
-        let deadline = Instant::now() + self.directory.lease().patience();
+        let deadline = Instant::now() + self.directory.lease().removal_timeout();
         loop {
             match self.ask_first(&workers().await?, request).await {
-                Err(ApiError::WorkerGone) if Instant::now() < deadline => tokio::time::sleep(LOOK).await,
+                Err(ApiError::WorkerGone) if Instant::now() < deadline => {
+                    tokio::time::sleep(POLL_INTERVAL).await
+                }
                 answered => return answered,
             }
         }
@@ -267,7 +269,7 @@ impl App {
 }
 
 /// Converts a worker's error response, or a response of an unexpected type, to an error.
-pub(super) fn refusal_of(answer: Answer) -> ApiError {
+pub(super) fn error_from_answer(answer: Answer) -> ApiError {
     match answer {
         Answer::Error(AnswerError { status, message }) => {
             let status = u16::try_from(status)

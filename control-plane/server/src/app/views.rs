@@ -60,7 +60,7 @@ impl From<ConnectorStatus<'_>> for StatusView {
 impl StatusView {
     /// Returns `None` for an unknown connector, or a new one that has not reported yet. A connector that no worker can
     /// run still gets a status, which gives the reason.
-    pub(crate) fn of(state: &ClusterState, name: &str, without_kafka: &WithoutKafka) -> Option<Self> {
+    pub(crate) fn from_state(state: &ClusterState, name: &str, without_kafka: &WithoutKafka) -> Option<Self> {
         let connector = state.connector(name)?;
         let obstacle = || state.obstacle_given(connector, None, without_kafka);
         let mut view = match state.status(name) {
@@ -180,7 +180,7 @@ pub(crate) struct ListedConnector {
 }
 
 impl ListedConnector {
-    pub(crate) fn of(
+    pub(crate) fn from_state(
         state: &ClusterState,
         name: &ConnectorName,
         expansion: Expansion,
@@ -192,7 +192,7 @@ impl ListedConnector {
             .flatten();
         let status = expansion
             .status
-            .then(|| StatusView::of(state, name.as_str(), without_kafka))
+            .then(|| StatusView::from_state(state, name.as_str(), without_kafka))
             .flatten();
         Self {
             name: name.clone(),
@@ -284,7 +284,7 @@ mod tests {
         let (name, worker) = (ConnectorName::new("orders").unwrap(), WorkerId::new("w"));
         let state = running(&name, &worker);
         let shown = |overdue: &[WorkerId]| {
-            let status = StatusView::of(&state, "orders", &WithoutKafka::new()).unwrap();
+            let status = StatusView::from_state(&state, "orders", &WithoutKafka::new()).unwrap();
             let overdue = overdue.iter().cloned().collect();
             status.without(&overdue, &state).connector.state
         };

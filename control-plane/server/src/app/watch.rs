@@ -86,7 +86,7 @@ impl Watcher {
             .filter(|name| self.names.is_empty() || self.names.contains(name.as_str()))
             .filter(|name| self.app.may_view(name.as_str()))
         {
-            let mut now = ListedConnector::of(state, name, EVERYTHING, &without_kafka);
+            let mut now = ListedConnector::from_state(state, name, EVERYTHING, &without_kafka);
             now.status = now.status.map(|status| status.without(overdue, state));
             if self.shown.get(name) != Some(&now) {
                 self.shown.insert(name.clone(), now.clone());

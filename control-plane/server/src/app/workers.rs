@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use towpath_state::{ClusterState, Command, EventKind, LiveWorkers, Obstacle, Refusal, WithoutKafka, Worker};
 use towpath_types::{Labels, ProcessId, UnitId, UnitState, WorkerId};
 
-use super::{ApiError, App, by_itself, unexpected};
+use super::{ApiError, App, automatic_origin, unexpected};
 
 /// How long a lost worker stays listed. The listing must expire, because container names are never reused.
 const SHOWN_LOST_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -111,7 +111,7 @@ fn worker_view(state: &ClusterState, (id, worker): (&WorkerId, &Worker), live: &
 
 /// Returns the workers that were recently lost, according to the events, and have not registered again.
 fn lost(state: &ClusterState) -> impl Iterator<Item = WorkerView> {
-    let since = by_itself().at_ms.saturating_sub(SHOWN_LOST_MS);
+    let since = automatic_origin().at_ms.saturating_sub(SHOWN_LOST_MS);
     let mut last = BTreeMap::new();
     for event in state.events() {
         if let (EventKind::WorkerLost | EventKind::WorkerLeft, Some(worker)) = (event.kind, &event.worker) {

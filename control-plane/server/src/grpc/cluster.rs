@@ -4,10 +4,10 @@ use tonic::{Request, Response, Status};
 use towpath_wire::v1;
 use towpath_wire::v1::cluster_server::Cluster;
 
-use super::Face;
+use super::GrpcApi;
 
 #[tonic::async_trait]
-impl Cluster for Face {
+impl Cluster for GrpcApi {
     async fn get_info(
         &self,
         _request: Request<v1::GetInfoRequest>,

@@ -6,13 +6,13 @@ use towpath_types::TargetState;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_server::Connectors;
 
-use super::{Face, answered};
+use super::{GrpcApi, answered};
 use crate::app::{Created, Expansion, NewConnector, OffsetRequest, RestartOptions};
 
 type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
-impl Connectors for Face {
+impl Connectors for GrpcApi {
     async fn create(&self, request: Request<v1::CreateConnectorRequest>) -> Answer<v1::Connector> {
         let app = self.app_for(&request);
         let request = request.into_inner();

@@ -6,11 +6,11 @@ use tonic::{Request, Response, Status};
 use towpath_wire::v1;
 use towpath_wire::v1::events_server::Events;
 
-use super::{Face, answered};
+use super::{GrpcApi, answered};
 use crate::app::{App, EventQuery};
 
 #[tonic::async_trait]
-impl Events for Face {
+impl Events for GrpcApi {
     async fn list(
         &self,
         request: Request<v1::ListEventsRequest>,
@@ -27,7 +27,7 @@ impl Events for Face {
     }
 }
 
-impl Face {
+impl GrpcApi {
     /// Binds the application layer to the request's caller. Needed for operations that record events or depend on the
     /// caller's roles.
     pub(super) fn app_for<T>(&self, request: &Request<T>) -> App {

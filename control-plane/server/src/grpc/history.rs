@@ -4,10 +4,10 @@ use tonic::{Request, Response, Status};
 use towpath_wire::v1;
 use towpath_wire::v1::history_server::History;
 
-use super::{Face, answered};
+use super::{GrpcApi, answered};
 
 #[tonic::async_trait]
-impl History for Face {
+impl History for GrpcApi {
     async fn list(
         &self,
         request: Request<v1::ListRevisionsRequest>,

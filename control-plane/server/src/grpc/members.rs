@@ -9,14 +9,14 @@ use towpath_types::NodeId;
 use towpath_wire::v1;
 use towpath_wire::v1::members_server::Members;
 
-use super::{Face, answered};
+use super::{GrpcApi, answered};
 use crate::app::Backup;
 
 /// Bytes of a backup per message. Clients usually accept at most 4 MB.
 const PART_BYTES: usize = 1024 * 1024;
 
 #[tonic::async_trait]
-impl Members for Face {
+impl Members for GrpcApi {
     type BackupStream = BoxStream<'static, Result<v1::BackupPart, Status>>;
 
     async fn backup(

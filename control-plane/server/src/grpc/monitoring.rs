@@ -11,19 +11,19 @@ use towpath_wire::parts::parts;
 use towpath_wire::v1;
 use towpath_wire::v1::monitoring_server::Monitoring;
 
-use super::{Face, answered, to_status};
+use super::{GrpcApi, answered, to_status};
 use crate::app::{ApiError, LogQuery, LogReader};
 
 /// Maximum responses buffered for a client. While the client is slow, further lines stay on the workers.
 const MAX_UNREAD: usize = 4;
 
 /// A following client receives a message at least this often, so that it can detect a dead connection.
-const LIFE_SIGN: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 type Sender = mpsc::Sender<Result<v1::LogLines, Status>>;
 
 #[tonic::async_trait]
-impl Monitoring for Face {
+impl Monitoring for GrpcApi {
     type ReadLogsStream = ReceiverStream<Result<v1::LogLines, Status>>;
 
     async fn read_logs(
@@ -40,10 +40,10 @@ impl Monitoring for Face {
         };
         let reader = self.app.log_reader(query).await.map_err(to_status)?;
         let (sender, lines) = mpsc::channel(MAX_UNREAD);
-        let (face, stop) = (self.clone(), self.stop.clone());
+        let (api, stop) = (self.clone(), self.stop.clone());
         self.tracker.spawn(async move {
             tokio::select! {
-                ended = face.send_lines(reader, request.follow, &sender) => {
+                ended = api.send_lines(reader, request.follow, &sender) => {
                     if let Err(error) = ended {
                         // If the client has disconnected or its buffer is full, the stream just ends.
                         let _told = sender.try_send(Err(to_status(error))).is_ok();
@@ -61,7 +61,7 @@ impl Monitoring for Face {
     }
 }
 
-impl Face {
+impl GrpcApi {
     /// Sends the existing lines. With `follow`, continues with new lines until the client disconnects.
     async fn send_lines(&self, mut reader: LogReader, follow: bool, sender: &Sender) -> Result<(), ApiError> {
         send(sender, reader.read_all().await).await;
@@ -70,7 +70,7 @@ impl Face {
         }
         let mut follower = self.app.follow_log(reader)?;
         loop {
-            let end = Instant::now() + LIFE_SIGN;
+            let end = Instant::now() + KEEPALIVE_INTERVAL;
             send(sender, follower.next(end).await?).await;
         }
     }

@@ -4,10 +4,10 @@ use tonic::{Request, Response, Status};
 use towpath_wire::v1;
 use towpath_wire::v1::plugins_server::Plugins;
 
-use super::{Face, answered};
+use super::{GrpcApi, answered};
 
 #[tonic::async_trait]
-impl Plugins for Face {
+impl Plugins for GrpcApi {
     async fn list(
         &self,
         request: Request<v1::ListPluginsRequest>,

@@ -4,10 +4,10 @@ use tonic::{Request, Response, Status};
 use towpath_wire::v1;
 use towpath_wire::v1::records_server::Records;
 
-use super::{Face, answered};
+use super::{GrpcApi, answered};
 
 #[tonic::async_trait]
-impl Records for Face {
+impl Records for GrpcApi {
     async fn tap(&self, request: Request<v1::TapRequest>) -> Result<Response<v1::TappedRecords>, Status> {
         answered(self.app.tap(request.into_inner())).await
     }

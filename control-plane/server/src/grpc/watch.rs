@@ -9,7 +9,7 @@ use towpath_types::Revision;
 use towpath_wire::v1;
 use towpath_wire::v1::connector_event;
 
-use super::Face;
+use super::GrpcApi;
 use crate::app::{Event, Watcher};
 
 /// Maximum events buffered for a client. While the client is slow, the watcher coalesces changes to one per connector.
@@ -20,7 +20,7 @@ pub(super) const MAX_WATCHERS: usize = 256;
 type Sender = mpsc::Sender<Result<v1::ConnectorEvent, Status>>;
 type Events = ReceiverStream<Result<v1::ConnectorEvent, Status>>;
 
-impl Face {
+impl GrpcApi {
     pub(super) fn begin_watch(&self, watcher: Watcher) -> Result<Response<Events>, Status> {
         let Ok(slot) = Arc::<Semaphore>::clone(&self.watchers).try_acquire_owned() else {
             return Err(Status::resource_exhausted(format!(

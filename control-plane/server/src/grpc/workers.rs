@@ -5,11 +5,11 @@ use towpath_types::ProcessId;
 use towpath_wire::v1;
 use towpath_wire::v1::workers_server::Workers;
 
-use super::{Face, answered};
+use super::{GrpcApi, answered};
 use crate::app::{WorkerState, WorkerUnit, WorkerView};
 
 #[tonic::async_trait]
-impl Workers for Face {
+impl Workers for GrpcApi {
     async fn list(
         &self,
         _request: Request<v1::ListWorkersRequest>,

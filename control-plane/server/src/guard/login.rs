@@ -54,8 +54,8 @@ impl Logins {
                 Subject::User(_) | Subject::Node(_) | Subject::Worker(_) => Err(Denial::UnknownCertificate),
             };
         };
-        if let Some(login) = BasicLogin::of(headers) {
-            if self.is_right(&access, &login).await? {
+        if let Some(login) = BasicLogin::from_headers(headers) {
+            if self.verify_password(&access, &login).await? {
                 return user(&access, &login.user, "password");
             }
             return Err(Denial::WrongPassword {
@@ -69,14 +69,17 @@ impl Logins {
         let (_, token) = parts
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
             .ok_or(Denial::NoCredentials)?;
-        match (access.tokens.get(&TokenHash::of(token.trim())), &access.oidc) {
+        match (
+            access.tokens.get(&TokenHash::from_token(token.trim())),
+            &access.oidc,
+        ) {
             (Some(name), _) => user(&access, name, "token"),
             (None, Some(oidc)) => oidc.identify(token.trim()).await,
             (None, None) => Err(Denial::Token("it is not known")),
         }
     }
 
-    async fn is_right(&self, access: &Arc<Access>, login: &BasicLogin) -> Result<bool, Denial> {
+    async fn verify_password(&self, access: &Arc<Access>, login: &BasicLogin) -> Result<bool, Denial> {
         let is_known = || match hash_of(access, &login.user) {
             Some(hash) => hash.has_seen(&login.password),
             None if access

@@ -9,7 +9,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use towpath_transport::{Connection, Subject};
 
 use super::Port;
-use super::table::Asked;
+use super::table::RequestedAction;
 use crate::forward::FORWARDED;
 
 /// The client's address.
@@ -30,7 +30,7 @@ pub(super) struct Origin {
 
 impl Origin {
     pub(super) fn establish(
-        (port, asked): (Port, &Asked),
+        (port, asked): (Port, &RequestedAction),
         connection: &Connection,
         headers: &mut HeaderMap,
     ) -> Self {

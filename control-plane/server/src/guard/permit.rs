@@ -11,13 +11,13 @@ use super::audit::{Audit, Entry, Outcome};
 use super::denial::Denial;
 use super::origin::Origin;
 use super::roles::{Role, User};
-use super::table::{Asked, Need, Probe};
-use crate::forward::{ByLeader, NOT_LED};
+use super::table::{Need, Probe, RequestedAction};
+use crate::forward::{ByLeader, NOT_LEADER_HEADER};
 use crate::rest::routes::Operation;
 
 #[derive(Debug)]
 pub(crate) struct Permit {
-    pub(super) asked: Asked,
+    pub(super) asked: RequestedAction,
     pub(super) origin: Origin,
     /// `None` if the request needs no authentication.
     pub(super) user: Option<User>,
@@ -35,7 +35,7 @@ struct Notes {
 }
 
 impl Permit {
-    pub(super) fn new(asked: Asked, origin: Origin, audit: Arc<Audit>) -> Self {
+    pub(super) fn new(asked: RequestedAction, origin: Origin, audit: Arc<Audit>) -> Self {
         Self {
             asked,
             origin,
@@ -213,9 +213,9 @@ impl Permit {
 
 /// Writes the audit entry of an allowed request, even if the client disconnects first, because the change may still be
 /// applied.
-pub(super) struct Trail(Option<Arc<Permit>>);
+pub(super) struct AuditTrail(Option<Arc<Permit>>);
 
-impl Trail {
+impl AuditTrail {
     pub(super) fn begin(permit: Arc<Permit>) -> Self {
         Self(permit.asked.rule.is_audited.then_some(permit))
     }
@@ -223,7 +223,9 @@ impl Trail {
     pub(super) fn end(mut self, response: &Response) {
         let Some(permit) = self.0.take() else { return };
         // Only the node that executes a request writes its audit entry.
-        if response.extensions().get::<ByLeader>().is_some() || response.headers().contains_key(NOT_LED) {
+        if response.extensions().get::<ByLeader>().is_some()
+            || response.headers().contains_key(NOT_LEADER_HEADER)
+        {
             return;
         }
         let http = response.status();
@@ -246,7 +248,7 @@ impl Trail {
     }
 }
 
-impl Drop for Trail {
+impl Drop for AuditTrail {
     fn drop(&mut self) {
         let Some(permit) = self.0.take() else { return };
         // The target is set only after the join token has been verified.

@@ -52,7 +52,7 @@ pub fn hash_password(password: &str) -> String {
 /// Generates a random bearer token. Returns it with its hash for the `token` field of an access file.
 pub fn new_token() -> (String, String) {
     let token = format!("towpath_{}", URL_SAFE_NO_PAD.encode(random_bytes::<32>()));
-    let hash = format!("{TOKEN_PREFIX}{}", TokenHash::of(&token).0);
+    let hash = format!("{TOKEN_PREFIX}{}", TokenHash::from_token(&token).0);
     (token, hash)
 }
 
@@ -105,7 +105,7 @@ impl TryFrom<String> for PasswordHash {
 }
 
 impl TokenHash {
-    pub(super) fn of(token: &str) -> Self {
+    pub(super) fn from_token(token: &str) -> Self {
         let hash = digest::digest(&digest::SHA256, token.as_bytes());
         Self(hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
     }

@@ -81,7 +81,7 @@ const RULES: &[Rule] = &[
         .rest(&[Operation::ListPlugins, Operation::GetPluginConfig])
         .grpc(&["Plugins/List", "Plugins/Describe"]),
     audited("plugin.validate", Need::Anywhere(Editor))
-        .of(Target::Name)
+        .with_target(Target::Name)
         .rest(&[Operation::ValidateConfig])
         .grpc(&["Plugins/Validate"]),
     rule("connector.list", Need::Anywhere(Viewer))
@@ -161,8 +161,8 @@ const RULES: &[Rule] = &[
     rule("records.read", Need::Connector(Operator))
         .rest(&[
             Operation::Records(RecordsOperation::Tap),
-            Operation::Records(RecordsOperation::ListLetters),
-            Operation::Records(RecordsOperation::GetLetter),
+            Operation::Records(RecordsOperation::ListDeadLetters),
+            Operation::Records(RecordsOperation::GetDeadLetter),
         ])
         .grpc(&["Records/Tap", "Records/ListDeadLetters", "Records/GetDeadLetter"]),
     audited("records.replay", Need::Connector(Editor))
@@ -180,22 +180,22 @@ const RULES: &[Rule] = &[
         .rest(&[Operation::ListLoggers, Operation::GetLogger])
         .grpc(&["Workers/ListLoggers"]),
     audited("logger.set", Need::Cluster(Admin))
-        .of(Target::Name)
+        .with_target(Target::Name)
         .rest(&[Operation::SetLogLevel])
         .grpc(&["Workers/SetLogLevel"]),
     rule("audit.read", Need::Cluster(Admin)).rest(&[Operation::ReadAudit]),
     audited("worker.drain", Need::OperatorOrItself)
-        .of(Target::Name)
+        .with_target(Target::Name)
         .grpc(&["Workers/Drain"]),
     audited("worker.undrain", Need::Cluster(Operator))
-        .of(Target::Name)
+        .with_target(Target::Name)
         .grpc(&["Workers/Undrain"]),
     rule("worker.register", Need::Worker).grpc(&["WorkerSessions/Open"]),
     audited("member.add", Need::AdminOrNode)
-        .of(Target::Number)
+        .with_target(Target::Number)
         .grpc(&["Members/Add"]),
     audited("member.remove", Need::Cluster(Admin))
-        .of(Target::Number)
+        .with_target(Target::Number)
         .grpc(&["Members/Remove"]),
     audited("certificate.issue", Need::NoLogin).rest(&[Operation::IssueCertificate]),
     rule("raft", Need::Node).grpc(&[
@@ -238,7 +238,7 @@ const fn audited(action: &'static str, need: Need) -> Rule {
 }
 
 impl Rule {
-    const fn of(self, target: Target) -> Self {
+    const fn with_target(self, target: Target) -> Self {
         Self { target, ..self }
     }
 
@@ -284,15 +284,15 @@ impl Permit {
 
 /// The operation that a request asks for, with its rule and target.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct RequestedAction {
     pub(super) rule: &'static Rule,
     pub(super) is_grpc: bool,
     pub(super) operation: Option<Operation>,
     pub(super) target: Option<String>,
 }
 
-impl Asked {
-    pub(super) fn of(port: Port, head: &Parts) -> Self {
+impl RequestedAction {
+    pub(super) fn from_request(port: Port, head: &Parts) -> Self {
         let path = head.uri.path();
         let just = |rule| Self {
             rule,
@@ -302,9 +302,9 @@ impl Asked {
         };
         match (port, path.strip_prefix(REST_PREFIX)) {
             (Port::Rest, _) if path == "/metrics" => just(&METRICS),
-            (Port::Rest, _) => Self::of_rest(&head.method, path),
-            (Port::Grpc, Some("")) => Self::of_rest(&head.method, "/"),
-            (Port::Grpc, Some(path)) if path.starts_with('/') => Self::of_rest(&head.method, path),
+            (Port::Rest, _) => Self::from_rest(&head.method, path),
+            (Port::Grpc, Some("")) => Self::from_rest(&head.method, "/"),
+            (Port::Grpc, Some(path)) if path.starts_with('/') => Self::from_rest(&head.method, path),
             (Port::Grpc, _) => just(rule_of_grpc(path).unwrap_or(&UNLISTED)),
             (Port::Peer, _) => just(
                 rule_of_grpc(path)
@@ -314,7 +314,7 @@ impl Asked {
         }
     }
 
-    fn of_rest(method: &Method, path: &str) -> Self {
+    fn from_rest(method: &Method, path: &str) -> Self {
         let (operation, name) = rest::operation_of(method, path).unzip();
         Self {
             rule: operation.map_or(&NO_OPERATION, |operation| {

@@ -76,7 +76,7 @@ async fn count(
 }
 
 /// Labels a REST request with its method and its documented route pattern.
-pub(super) fn of_rest(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
+pub(super) fn rest_labels(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
     let status = response.status();
     let route = rest::route_of(&asked.path).filter(|_| status != StatusCode::METHOD_NOT_ALLOWED);
     let operation = route.map(|route| format!("{} {route}", asked.method));
@@ -87,7 +87,7 @@ pub(super) fn of_rest(asked: &Asked, response: &Response<Body>) -> Option<(Strin
 }
 
 /// Labels a gRPC request with its service and method. A stream is counted when it opens.
-pub(super) fn of_grpc(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
+pub(super) fn grpc_labels(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
     // The forwarding node has already counted this request.
     if asked.path.starts_with(forward::REST_PREFIX) {
         return None;

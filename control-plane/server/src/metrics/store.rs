@@ -31,12 +31,12 @@ enum Effect {
 
 /// Wraps a node's store and counts its writes.
 #[derive(Debug)]
-pub(crate) struct Measured {
+pub(crate) struct MeteredStore {
     store: Arc<dyn ClusterStore>,
     counters: Arc<Counters>,
 }
 
-impl Measured {
+impl MeteredStore {
     pub(crate) fn new(store: Arc<dyn ClusterStore>) -> Arc<Self> {
         let counters = Arc::default();
         Arc::new(Self { store, counters })
@@ -126,7 +126,7 @@ impl Counters {
 // implementation.
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
-impl ClusterStore for Measured {
+impl ClusterStore for MeteredStore {
     async fn propose(&self, command: Command) -> Result<Outcome, StoreError> {
         let (began, effect) = (Instant::now(), self.effect(&command));
         let outcome = self.store.propose(command).await;

@@ -85,10 +85,10 @@ async fn nobody_is_removed_by_a_node_that_does_not_lead() {
     let node = towpath_types::NodeId(1);
     running
         .store
-        .set_trouble(Some(StoreError::NotLeader { node, leader: None }));
+        .set_injected_error(Some(StoreError::NotLeader { node, leader: None }));
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(running.knows_the_worker());
-    running.store.set_trouble(None);
+    running.store.set_injected_error(None);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(running.knows_the_worker(), "leading again begins with a lease");
     assert!(running.directory.live_workers() == LiveWorkers::default());

@@ -14,11 +14,11 @@ const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
 #[error(
     "the path of the request cannot be decoded: a segment must be UTF-8 text, percent-encoded, without %00"
 )]
-pub(crate) struct Undecodable;
+pub(crate) struct PathDecodeError;
 
 /// Returns the decoded segments. Ignores one trailing slash, and matrix parameters (after a `;`), which no operation
 /// uses.
-pub(crate) fn segments(raw: &str) -> Result<Vec<String>, Undecodable> {
+pub(crate) fn segments(raw: &str) -> Result<Vec<String>, PathDecodeError> {
     let raw = raw.strip_prefix('/').unwrap_or(raw);
     let raw = raw.strip_suffix('/').unwrap_or(raw);
     if raw.is_empty() {
@@ -27,16 +27,16 @@ pub(crate) fn segments(raw: &str) -> Result<Vec<String>, Undecodable> {
     raw.split('/').map(decode).collect()
 }
 
-fn decode(segment: &str) -> Result<String, Undecodable> {
+fn decode(segment: &str) -> Result<String, PathDecodeError> {
     let (segment, _) = segment.split_once(';').unwrap_or((segment, ""));
     if !is_well_formed(segment.as_bytes()) {
-        return Err(Undecodable);
+        return Err(PathDecodeError);
     }
     let text = percent_decode_str(segment)
         .decode_utf8()
-        .map_err(|_| Undecodable)?;
+        .map_err(|_| PathDecodeError)?;
     if text.contains('\0') {
-        return Err(Undecodable);
+        return Err(PathDecodeError);
     }
     Ok(text.into_owned())
 }
@@ -98,7 +98,7 @@ mod tests {
             "/connectors/a%2",
             "/connectors/%",
         ] {
-            assert_eq!(segments(raw), Err(Undecodable), "{raw}");
+            assert_eq!(segments(raw), Err(PathDecodeError), "{raw}");
         }
     }
 

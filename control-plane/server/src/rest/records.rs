@@ -22,7 +22,7 @@ pub(super) async fn run(operation: RecordsOperation, call: Call<'_>) -> Result<R
             };
             reply::ok(&app.tap(request).await?)
         }
-        RecordsOperation::ListLetters => {
+        RecordsOperation::ListDeadLetters => {
             let request = v1::ListDeadLettersRequest {
                 connector,
                 limit: number(query, "limit")?,
@@ -30,7 +30,7 @@ pub(super) async fn run(operation: RecordsOperation, call: Call<'_>) -> Result<R
             };
             reply::ok(&app.dead_letters(request).await?)
         }
-        RecordsOperation::GetLetter => {
+        RecordsOperation::GetDeadLetter => {
             let letter = text("id");
             reply::ok(
                 &app.dead_letter(v1::GetDeadLetterRequest { connector, letter })

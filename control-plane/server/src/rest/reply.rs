@@ -10,7 +10,7 @@ use super::REQUEST_ID;
 use super::body::BodyError;
 use super::entities::ErrorMessage;
 use super::media::JSON;
-use super::path::Undecodable;
+use super::path::PathDecodeError;
 use super::routes::Route;
 use crate::app::{ApiError, Chain};
 use crate::forward;
@@ -23,7 +23,7 @@ pub(super) enum RestError {
     #[error(transparent)]
     Body(#[from] BodyError),
     #[error(transparent)]
-    Path(#[from] Undecodable),
+    Path(#[from] PathDecodeError),
     #[error("HTTP 404 Not Found")]
     NoSuchPath,
     #[error("HTTP 405 Method Not Allowed")]
@@ -81,9 +81,13 @@ impl IntoResponse for RestError {
             set(&mut response, RETRY_AFTER, &pause.as_secs().to_string());
         }
         if let Self::Api(error) = &self
-            && error.is_not_led()
+            && error.is_not_leader()
         {
-            set(&mut response, HeaderName::from_static(forward::NOT_LED), "1");
+            set(
+                &mut response,
+                HeaderName::from_static(forward::NOT_LEADER_HEADER),
+                "1",
+            );
         }
         response
     }

@@ -53,8 +53,8 @@ pub(crate) enum Operation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RecordsOperation {
     Tap,
-    ListLetters,
-    GetLetter,
+    ListDeadLetters,
+    GetDeadLetter,
     Replay,
     FindOffsets,
 }
@@ -210,11 +210,11 @@ pub(crate) const ROUTES: &[Route] = &[
     ),
     route(
         "/connectors/{name}/dead-letters",
-        &[(Verb::Get, Operation::Records(RecordsOperation::ListLetters))],
+        &[(Verb::Get, Operation::Records(RecordsOperation::ListDeadLetters))],
     ),
     route(
         "/connectors/{name}/dead-letters/letter",
-        &[(Verb::Get, Operation::Records(RecordsOperation::GetLetter))],
+        &[(Verb::Get, Operation::Records(RecordsOperation::GetDeadLetter))],
     ),
     route(
         "/connectors/{name}/dead-letters/replay",

@@ -6,7 +6,7 @@ use towpath_state::{ClusterIdentity, ClusterState, Command};
 use towpath_types::WorkerId;
 
 use super::Sessions;
-use super::session::Ending;
+use super::session::SessionEnd;
 
 /// The metadata key that marks the rejection of a worker from another cluster.
 pub(super) const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
@@ -36,14 +36,17 @@ pub(super) enum IdentityMismatch {
 
 /// Checks the claim against the cluster's identity. Writes to the log only if the claim has a field that the cluster
 /// lacks.
-pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), Ending> {
+pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), SessionEnd> {
     let store = &sessions.store;
     if store.read_local(|state| claim.new_parts(state))?.is_unknown() {
         return Ok(());
     }
     let _exclusive = sessions.directory.identity_change.lock().await;
     // A new leader may not have applied its whole log yet.
-    store.ensure_linearizable().await.map_err(Ending::NotWritten)?;
+    store
+        .ensure_linearizable()
+        .await
+        .map_err(SessionEnd::NotWritten)?;
     let connected = sessions.directory.live_workers();
     let new_parts = store.read_local(|state| {
         let new_parts = claim.new_parts(state)?;
@@ -53,7 +56,7 @@ pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), E
             && !known.contains_key(claim.worker)
             && known.keys().any(|worker| !connected.contains(worker));
         if must_wait {
-            Err(Ending::IdentityPending)
+            Err(SessionEnd::IdentityPending)
         } else {
             Ok(new_parts)
         }
@@ -68,14 +71,14 @@ pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), E
         "the cluster takes its identity from this worker"
     );
     let written = store.propose(Command::set_identity(new_parts)).await;
-    written.map(drop).map_err(Ending::NotWritten)
+    written.map(drop).map_err(SessionEnd::NotWritten)
 }
 
 impl Claim<'_> {
     /// The parts of the claim that the cluster does not have yet.
-    fn new_parts(self, state: &ClusterState) -> Result<ClusterIdentity, Ending> {
+    fn new_parts(self, state: &ClusterState) -> Result<ClusterIdentity, SessionEnd> {
         let identity = state.identity();
-        let foreign = |source| Ending::Foreign {
+        let foreign = |source| SessionEnd::Foreign {
             worker: self.worker.clone(),
             source,
         };

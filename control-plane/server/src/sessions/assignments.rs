@@ -16,7 +16,7 @@ use super::Sessions;
 use super::live::LiveSession;
 use super::messages::{desired_unit, release, text_bytes};
 use super::questions::AskError;
-use super::session::Ending;
+use super::session::SessionEnd;
 use crate::traces::TracedChanges;
 
 /// Minimum time between two messages. The first change of a burst is sent immediately, and the rest together.
@@ -31,7 +31,7 @@ struct Wanted {
     releases: Vec<Release>,
 }
 
-pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> Ending {
+pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionEnd {
     let store = &sessions.store;
     let traced = &sessions.directory.traced_changes;
     let mut changes = store.subscribe();
@@ -40,7 +40,7 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> Ending {
     loop {
         changes.borrow_and_update();
         let Some(now) = store.read_local(|state| look(state, session, seen)) else {
-            return Ending::Over;
+            return SessionEnd::Over;
         };
         seen = Some(now.revision);
         if let Some((revision, wanted)) = now.news
@@ -53,13 +53,13 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> Ending {
                 session.send(Message::Assignment(assignment)).await
             };
             if told.is_err() {
-                return Ending::Closed;
+                return SessionEnd::Closed;
             }
             said = Some(wanted);
             tokio::time::sleep(MIN_INTERVAL).await;
         }
         if changes.changed().await.is_err() {
-            return Ending::Stopping;
+            return SessionEnd::Stopping;
         }
     }
 }

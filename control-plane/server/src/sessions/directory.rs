@@ -17,7 +17,7 @@ use super::registration::OfferedPlugin;
 use crate::traces::TracedChanges;
 
 /// How often to check whether a worker with an expired lease has reconnected.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a worker may go without sending a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) struct Lease {
 
 impl Lease {
     /// The time after a worker's last message at which it is removed.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn removal_timeout(&self) -> Duration {
         self.duration + self.margin
     }
 }
@@ -70,7 +70,7 @@ struct Entry {
 
 /// The workers whose leases have expired, and the time of the next expiry.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Silence {
+pub(crate) struct LeaseCheck {
     pub(crate) expired: Vec<Reporter>,
     pub(crate) next: Option<Instant>,
 }
@@ -130,7 +130,7 @@ impl Directory {
 
     /// Restarts all leases after this process was suspended and could not receive heartbeats. The workers may be
     /// healthy, and waiting longer is always safe.
-    pub(crate) fn excuse_all(&self) {
+    pub(crate) fn restart_leases(&self) {
         let now = Instant::now();
         let mut entries = self.lock();
         entries.leading_since = now;
@@ -156,7 +156,7 @@ impl Directory {
 
     /// Renews the lease if this is still the worker's current session. On `false`, the caller must not acknowledge the
     /// message, or the worker would assume that its lease was renewed.
-    pub(super) fn heard_from(&self, session: &LiveSession) -> bool {
+    pub(super) fn renew_lease(&self, session: &LiveSession) -> bool {
         let mut entries = self.lock();
         let entry = entries.workers.get_mut(&session.reporter.worker);
         let Some(entry) = entry.filter(|entry| entry.is_of(session)) else {
@@ -168,13 +168,13 @@ impl Directory {
 
     /// Ends the session of an expired worker, before its removal is written and its units are reassigned. Returns false
     /// if the worker has been heard from in the meantime.
-    pub(crate) fn give_up(&self, worker: &WorkerId) -> bool {
+    pub(crate) fn expire(&self, worker: &WorkerId) -> bool {
         let now = Instant::now();
         let mut entries = self.lock();
         let Some(entry) = entries.workers.get_mut(worker) else {
             return true;
         };
-        if !entry.is_over(self.lease.patience(), now) {
+        if !entry.is_over(self.lease.removal_timeout(), now) {
             return false;
         }
         let live = entry.live.take();
@@ -292,7 +292,7 @@ impl Directory {
     pub(crate) fn forget(&self, worker: &Reporter) {
         let now = Instant::now();
         let mut entries = self.lock();
-        let is_silent = |entry: &Entry| entry.is_over(self.lease.patience(), now);
+        let is_silent = |entry: &Entry| entry.is_over(self.lease.removal_timeout(), now);
         let removed = if entries.workers.get(&worker.worker).is_some_and(is_silent) {
             entries.workers.remove(&worker.worker)
         } else {
@@ -325,31 +325,31 @@ impl Directory {
     }
 
     /// Finds the registered workers whose lease and margin have expired, by this node's clock.
-    pub(crate) fn silence(&self, state: &ClusterState) -> Silence {
+    pub(crate) fn check_leases(&self, state: &ClusterState) -> LeaseCheck {
         let now = Instant::now();
         let mut entries = self.lock();
         // Forget workers whose registration never succeeded.
         entries.workers.retain(|id, entry| {
             entry.live.is_some()
                 || state.workers().contains_key(id)
-                || entry.heard + self.lease.patience() > now
+                || entry.heard + self.lease.removal_timeout() > now
         });
-        let mut silence = Silence {
+        let mut leases = LeaseCheck {
             expired: Vec::new(),
             next: None,
         };
         for (id, worker) in state.workers() {
-            let deadline = entries.heard(id) + self.lease.patience();
+            let deadline = entries.heard(id) + self.lease.removal_timeout();
             if deadline <= now || entries.is_dead(id) {
-                silence.expired.push(Reporter {
+                leases.expired.push(Reporter {
                     worker: id.clone(),
                     session: worker.session.clone(),
                 });
             } else {
-                silence.next = Some(silence.next.map_or(deadline, |next| next.min(deadline)));
+                leases.next = Some(leases.next.map_or(deadline, |next| next.min(deadline)));
             }
         }
-        silence
+        leases
     }
 
     /// Returns the workers whose lease has expired. Their state is unknown, although they are removed only after the
@@ -370,7 +370,7 @@ impl Directory {
         let now = Instant::now();
         let workers = state.workers().keys().filter(|_| entries.is_leading);
         let ends = workers.map(|id| entries.heard(id) + self.lease.duration);
-        ends.map(|end| if end <= now { now + LOOK_AGAIN } else { end })
+        ends.map(|end| if end <= now { now + RECHECK_INTERVAL } else { end })
             .min()
     }
 
@@ -429,8 +429,8 @@ impl Entry {
     }
 
     /// Whether the worker has died or its lease and margin have expired.
-    fn is_over(&self, patience: Duration, now: Instant) -> bool {
-        self.is_dead || self.heard + patience <= now
+    fn is_over(&self, timeout: Duration, now: Instant) -> bool {
+        self.is_dead || self.heard + timeout <= now
     }
 
     fn is_of(&self, session: &LiveSession) -> bool {

@@ -54,7 +54,7 @@ impl LiveSession {
     }
 
     /// Records that the worker has reached Kafka and seen the expected cluster ID. Returns true the first time.
-    pub(super) fn verify_kafka(&self) -> bool {
+    pub(super) fn mark_kafka_verified(&self) -> bool {
         !self.is_kafka_verified.swap(true, Ordering::Relaxed)
     }
 

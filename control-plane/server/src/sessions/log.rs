@@ -7,11 +7,11 @@ use towpath_raft::{ClusterStore, StoreError};
 use towpath_state::{Applied, Command, Outcome, Refusal};
 
 use super::live::LiveSession;
-use super::session::Ending;
-use crate::app::{Chain, by_itself};
+use super::session::SessionEnd;
+use crate::app::{Chain, automatic_origin};
 
 /// Delay between retries. Retries continue for as long as the session lasts.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Writes one worker's reports to the replicated log.
 #[derive(Clone, Copy)]
@@ -35,9 +35,9 @@ pub(super) enum Written {
 impl SessionLog<'_> {
     /// Proposes a command, with retries. Workers send each report only once, so none may be lost while the log is
     /// unavailable.
-    pub(super) async fn write(&self, command: Command) -> Result<Written, Ending> {
+    pub(super) async fn write(&self, command: Command) -> Result<Written, SessionEnd> {
         loop {
-            match self.store.propose_from(command.clone(), by_itself()).await {
+            match self.store.propose_from(command.clone(), automatic_origin()).await {
                 Ok(outcome) => return self.judge(outcome),
                 Err(error @ StoreError::TooLarge { bytes, limit }) => {
                     let worker = &self.session.reporter.worker;
@@ -47,16 +47,16 @@ impl SessionLog<'_> {
                 Err(error) => {
                     let worker = &self.session.reporter.worker;
                     tracing::warn!(%worker, error = %Chain(&error), "report of a worker could not be written, trying again");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    pub(super) fn judge(&self, outcome: Outcome) -> Result<Written, Ending> {
+    pub(super) fn judge(&self, outcome: Outcome) -> Result<Written, SessionEnd> {
         match outcome {
             Ok(applied) => Ok(Written::Applied(applied)),
-            Err(Refusal::SessionOver { .. }) => Err(Ending::Over),
+            Err(Refusal::SessionOver { .. }) => Err(SessionEnd::Over),
             Err(refusal) => {
                 tracing::debug!(worker = %self.session.reporter.worker, reason = %refusal, "report of a worker does not count");
                 Ok(Written::Outdated)

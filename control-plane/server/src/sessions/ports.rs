@@ -17,10 +17,10 @@ use towpath_transport::{DIRECT_ROUTE, ROUTE_HEADER, Route};
 
 use super::Sessions;
 use super::live::LiveSession;
-use super::session::Ending;
+use super::session::SessionEnd;
 
 /// Timeout for one probe.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Initial delay before probing an open port again. A killed process closes its sockets one at a time.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// Maximum delay before probing an open port again.
@@ -67,13 +67,13 @@ impl WorkerPorts for TcpPorts {
         };
         let name = format!(r#""worker_id":{}"#, serde_json::Value::from(worker));
         let direct = format!("\r\n{ROUTE_HEADER}: {DIRECT_ROUTE}\r\n");
-        let answer = timeout(PATIENCE, asked).await;
+        let answer = timeout(PROBE_TIMEOUT, asked).await;
         matches!(answer, Ok(Ok(answer)) if answer.contains(&name) && answer.contains(&direct))
     }
 
     async fn is_closed(&self, at: WorkerPort) -> bool {
         let Some(host) = at.host else { return false };
-        let tried = timeout(PATIENCE, TcpStream::connect((host, at.port))).await;
+        let tried = timeout(PROBE_TIMEOUT, TcpStream::connect((host, at.port))).await;
         matches!(tried, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
     }
 }
@@ -94,7 +94,7 @@ impl WorkerPorts for NoProbe {
 }
 
 /// Records the first port at which the worker responds. Never returns, so it is dropped when the session ends.
-pub(super) async fn find(sessions: &Sessions, session: &LiveSession) -> Ending {
+pub(super) async fn find(sessions: &Sessions, session: &LiveSession) -> SessionEnd {
     for port in &session.offer.ports {
         if sessions
             .ports

@@ -12,7 +12,7 @@ use towpath_wire::v1::control_message::Message;
 
 use super::log::{SessionLog, Written};
 use super::messages;
-use super::session::Ending;
+use super::session::SessionEnd;
 use crate::app::Chain;
 
 /// Maximum reports per batch. Batching merges many small reports into one log entry.
@@ -30,14 +30,14 @@ pub(super) enum Report {
 }
 
 /// Writes reports until the session has ended and the queue is empty.
-pub(super) async fn write(log: SessionLog<'_>, mut reports: mpsc::Receiver<Report>) -> Ending {
+pub(super) async fn write(log: SessionLog<'_>, mut reports: mpsc::Receiver<Report>) -> SessionEnd {
     let mut batch = Vec::with_capacity(MAX_AT_ONCE);
     while reports.recv_many(&mut batch, MAX_AT_ONCE).await > 0 {
         if let Err(ending) = write_all(log, batch.drain(..)).await {
             return ending;
         }
     }
-    Ending::Closed
+    SessionEnd::Closed
 }
 
 /// Reports that can be batched, because their relative order does not matter.
@@ -48,7 +48,7 @@ struct Gathered {
     reads: Vec<v1::OffsetRead>,
 }
 
-async fn write_all(log: SessionLog<'_>, reports: impl Iterator<Item = Report>) -> Result<(), Ending> {
+async fn write_all(log: SessionLog<'_>, reports: impl Iterator<Item = Report>) -> Result<(), SessionEnd> {
     let mut gathered = Gathered::default();
     for report in reports {
         match report {
@@ -69,7 +69,7 @@ async fn write_all(log: SessionLog<'_>, reports: impl Iterator<Item = Report>) -
     write_gathered(log, gathered).await
 }
 
-async fn write_gathered(log: SessionLog<'_>, gathered: Gathered) -> Result<(), Ending> {
+async fn write_gathered(log: SessionLog<'_>, gathered: Gathered) -> Result<(), SessionEnd> {
     let bytes_of = |report: &UnitReport| FRAME_BYTES + report.trace.as_ref().map_or(0, String::len);
     for reports in parts(gathered.units, bytes_of) {
         let from = log.session.reporter.clone();
@@ -82,14 +82,14 @@ async fn write_gathered(log: SessionLog<'_>, gathered: Gathered) -> Result<(), E
     answer_reads(log, gathered.reads).await
 }
 
-async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result<(), Ending> {
+async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result<(), SessionEnd> {
     let topics = log.store.read_local(|state| {
         let read = used
             .into_iter()
             .map(|topics| messages::topics_used(topics, state));
         read.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
     });
-    let topics = topics.map_err(Ending::BadMessage)?;
+    let topics = topics.map_err(SessionEnd::BadMessage)?;
     let bytes_of = |task: &TaskTopics| FRAME_BYTES + task.topics.iter().map(String::len).sum::<usize>();
     for topics in parts(topics, bytes_of) {
         let from = log.session.reporter.clone();
@@ -99,7 +99,7 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
 }
 
 /// Commits the offsets, and acknowledges the commit once all of them are durable.
-async fn commit_offsets(log: SessionLog<'_>, commit: v1::OffsetCommit) -> Result<(), Ending> {
+async fn commit_offsets(log: SessionLog<'_>, commit: v1::OffsetCommit) -> Result<(), SessionEnd> {
     let request_id = commit.request_id;
     let answer = match messages::offset_commits(commit.units) {
         Ok(commits) => write_offsets(log, request_id, commits).await?,
@@ -112,7 +112,7 @@ async fn write_offsets(
     log: SessionLog<'_>,
     request_id: u64,
     commits: Vec<OffsetCommit>,
-) -> Result<v1::OffsetCommitted, Ending> {
+) -> Result<v1::OffsetCommitted, SessionEnd> {
     let mut refused = Vec::new();
     for commits in parts(in_pieces(commits), bytes_of_commit) {
         let units: Vec<v1::UnitId> = commits.iter().map(|commit| (&commit.unit).into()).collect();
@@ -173,7 +173,7 @@ fn bytes_of_offset(change: &OffsetChange) -> usize {
 
 /// Answers offset reads. A starting task must see its predecessor's commits, possibly made through another leader, so
 /// the reads are linearizable. One quorum check covers the whole batch.
-async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result<(), Ending> {
+async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result<(), SessionEnd> {
     let unavailable = log
         .store
         .ensure_linearizable()
@@ -203,17 +203,17 @@ async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result
     Ok(())
 }
 
-async fn remove_worker(log: SessionLog<'_>) -> Ending {
+async fn remove_worker(log: SessionLog<'_>) -> SessionEnd {
     let from = log.session.reporter.clone();
     let reason = RemovalReason::Left;
     match log.write(Command::RemoveWorker { from, reason }).await {
-        Ok(_) => Ending::Left,
+        Ok(_) => SessionEnd::Left,
         Err(ending) => ending,
     }
 }
 
-async fn send(log: SessionLog<'_>, message: Message) -> Result<(), Ending> {
-    log.session.send(message).await.map_err(|_| Ending::Closed)
+async fn send(log: SessionLog<'_>, message: Message) -> Result<(), SessionEnd> {
+    log.session.send(message).await.map_err(|_| SessionEnd::Closed)
 }
 
 fn not_committed(request_id: u64, error: String) -> v1::OffsetCommitted {

@@ -13,8 +13,8 @@ use towpath_raft::Reads as _;
 use towpath_state::{Command, Registration, Replaces};
 use towpath_types::{SessionId, WorkerId};
 use towpath_wire::v1;
-use towpath_wire::v1::control_message::Message as Said;
-use towpath_wire::v1::worker_message::Message as Heard;
+use towpath_wire::v1::control_message::Message as ToWorker;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use super::Sessions;
 use super::admission::{self, Claim, FOREIGN_WORKER_METADATA, IdentityMismatch};
@@ -24,7 +24,7 @@ use super::messages::{self, MessageError};
 use super::registration::{self, Registered, RegistrationError};
 use super::reports::{self, Report};
 use super::{assignments, ports, task_sets};
-use crate::app::{Chain, by_itself};
+use crate::app::{Chain, automatic_origin};
 use crate::guard::Permit;
 
 /// How long a new connection may take to register.
@@ -40,7 +40,7 @@ const HEARTBEATS_PER_LEASE: u32 = 3;
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ending {
+pub(super) enum SessionEnd {
     #[error("the worker has stopped and said good-bye")]
     Left,
     #[error("the worker closed its side")]
@@ -82,7 +82,7 @@ pub(super) enum Ending {
     Stopping,
 }
 
-impl Ending {
+impl SessionEnd {
     fn to_status(&self) -> Option<Status> {
         let text = Chain(self).to_string();
         match self {
@@ -115,7 +115,7 @@ pub(super) async fn run(sessions: Sessions, mut inbound: Inbound, outbound: Outb
     let begun = tokio::select! {
         biased;
         begun = begin(&sessions, (&mut inbound, caller), &outbound) => begun,
-        () = sessions.stop.cancelled() => Err(Ending::Stopping),
+        () = sessions.stop.cancelled() => Err(SessionEnd::Stopping),
     };
     let session = match begun {
         Ok(session) => session,
@@ -137,7 +137,7 @@ pub(super) async fn run(sessions: Sessions, mut inbound: Inbound, outbound: Outb
     if let Some(status) = ending.to_status() {
         session.say_goodbye(status);
     }
-    if matches!(ending, Ending::Closed | Ending::Lost(_)) {
+    if matches!(ending, SessionEnd::Closed | SessionEnd::Lost(_)) {
         tokio::select! {
             biased;
             () = sessions.stop.cancelled() => {}
@@ -150,10 +150,10 @@ async fn begin(
     sessions: &Sessions,
     inbound: (&mut Inbound, Caller),
     outbound: &Outbound,
-) -> Result<Arc<LiveSession>, Ending> {
+) -> Result<Arc<LiveSession>, SessionEnd> {
     let deadline = tokio::time::Instant::now() + REGISTRATION_DEADLINE;
     let introduced = tokio::time::timeout_at(deadline, introduce(sessions, inbound, outbound));
-    let registered = introduced.await.map_err(|_| Ending::NeverRegistered)??;
+    let registered = introduced.await.map_err(|_| SessionEnd::NeverRegistered)??;
     let reporter = registered.reporter();
     let claim = Claim {
         worker: &reporter.worker,
@@ -165,7 +165,7 @@ async fn begin(
         && sessions.directory.is_taken(&reporter.worker, process)
     {
         let worker = reporter.worker;
-        return Err(Ending::Taken { worker });
+        return Err(SessionEnd::Taken { worker });
     }
     // The lease must not expire while the registration is being written.
     sessions.directory.heard(&reporter.worker);
@@ -175,7 +175,7 @@ async fn begin(
     let named = (reporter, registered.registration.process);
     let session = Arc::new(LiveSession::new(named, offer, outbound.clone()));
     if !registered.kafka_cluster_id.is_empty() {
-        session.verify_kafka();
+        session.mark_kafka_verified();
     }
     sessions.directory.open(&session);
     Ok(session)
@@ -186,15 +186,15 @@ async fn introduce(
     sessions: &Sessions,
     (inbound, caller): (&mut Inbound, Caller),
     outbound: &Outbound,
-) -> Result<Registered, Ending> {
-    let first = inbound.message().await.map_err(Ending::Lost)?;
+) -> Result<Registered, SessionEnd> {
+    let first = inbound.message().await.map_err(SessionEnd::Lost)?;
     let id = SessionId::from(uuid::Uuid::new_v4().to_string());
-    let mut registered = registration::read(first, id, caller.host).map_err(Ending::BadRegistration)?;
+    let mut registered = registration::read(first, id, caller.host).map_err(SessionEnd::BadRegistration)?;
     let registration = &mut registered.registration;
     if let Some(permit) = &caller.permit {
         permit
             .admit_worker(registration.worker.as_str())
-            .map_err(Ending::Denied)?;
+            .map_err(SessionEnd::Denied)?;
     }
     // Read this before asking for confirmation, so that any registration after the worker's response counts as newer.
     let known = sessions.store.read_local(|state| {
@@ -212,39 +212,42 @@ async fn introduce(
     Ok(registered)
 }
 
-async fn confirm(inbound: &mut Inbound, outbound: &Outbound) -> Result<(), Ending> {
+async fn confirm(inbound: &mut Inbound, outbound: &Outbound) -> Result<(), SessionEnd> {
     let question = v1::ControlMessage {
-        message: Some(Said::Confirm(v1::Confirm {})),
+        message: Some(ToWorker::Confirm(v1::Confirm {})),
     };
-    outbound.send(Ok(question)).await.map_err(|_| Ending::Closed)?;
-    let answer = inbound.message().await.map_err(Ending::Lost)?;
-    match answer.ok_or(Ending::Closed)?.message {
-        Some(Heard::Confirmed(v1::Confirmed {})) => Ok(()),
-        _ => Err(Ending::BadRegistration(RegistrationError::NotConfirmed)),
+    outbound
+        .send(Ok(question))
+        .await
+        .map_err(|_| SessionEnd::Closed)?;
+    let answer = inbound.message().await.map_err(SessionEnd::Lost)?;
+    match answer.ok_or(SessionEnd::Closed)?.message {
+        Some(FromWorker::Confirmed(v1::Confirmed {})) => Ok(()),
+        _ => Err(SessionEnd::BadRegistration(RegistrationError::NotConfirmed)),
     }
 }
 
-async fn register(sessions: &Sessions, registration: &Registration) -> Result<(), Ending> {
+async fn register(sessions: &Sessions, registration: &Registration) -> Result<(), SessionEnd> {
     let outcome = sessions
         .store
-        .propose_from(Command::RegisterWorker(registration.clone()), by_itself())
+        .propose_from(Command::RegisterWorker(registration.clone()), automatic_origin())
         .await;
-    match outcome.map_err(Ending::NotWritten)? {
+    match outcome.map_err(SessionEnd::NotWritten)? {
         Ok(_) => Ok(()),
-        Err(refusal) => Err(Ending::Outdated(refusal)),
+        Err(refusal) => Err(SessionEnd::Outdated(refusal)),
     }
 }
 
-async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> Ending {
+async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> SessionEnd {
     let lease = sessions.directory.lease().duration;
-    let greeting = Said::Registered(v1::Registered {
+    let greeting = ToWorker::Registered(v1::Registered {
         session_id: session.reporter.session.as_str().to_owned(),
         lease_ms: millis(lease),
         heartbeat_interval_ms: millis(lease / HEARTBEATS_PER_LEASE),
         takes_parts: true,
     });
     if session.send(greeting).await.is_err() {
-        return Ending::Closed;
+        return SessionEnd::Closed;
     }
     let log = SessionLog {
         store: &sessions.store,
@@ -266,10 +269,10 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         ending = task_sets::write(log, parts) => ending,
         ending = assignments::tell(sessions, session) => ending,
         ending = ports::find(sessions, session) => ending,
-        () = session.over.cancelled() => Ending::Over,
-        () = sessions.stop.cancelled() => Ending::Stopping,
+        () = session.over.cancelled() => SessionEnd::Over,
+        () = sessions.stop.cancelled() => SessionEnd::Stopping,
     };
-    if matches!(ending, Ending::Closed | Ending::Lost(_))
+    if matches!(ending, SessionEnd::Closed | SessionEnd::Lost(_))
         && tokio::time::timeout(LAST_REPORTS_DEADLINE, writing)
             .await
             .is_err()
@@ -290,16 +293,21 @@ struct Lanes {
 }
 
 /// Reads the worker's messages. Answers heartbeats immediately, and queues everything that goes to the log.
-async fn listen(sessions: &Sessions, session: &LiveSession, mut inbound: Inbound, lanes: Lanes) -> Ending {
+async fn listen(
+    sessions: &Sessions,
+    session: &LiveSession,
+    mut inbound: Inbound,
+    lanes: Lanes,
+) -> SessionEnd {
     loop {
         let message = match inbound.message().await {
             Ok(Some(message)) => message,
-            Ok(None) => return Ending::Closed,
-            Err(status) => return Ending::Lost(status),
+            Ok(None) => return SessionEnd::Closed,
+            Err(status) => return SessionEnd::Lost(status),
         };
         // Invariant 5: a heartbeat that arrives after the lease has expired is not acknowledged.
-        if !sessions.directory.heard_from(session) {
-            return Ending::Over;
+        if !sessions.directory.renew_lease(session) {
+            return SessionEnd::Over;
         }
         if let Err(ending) = hear((sessions, session), message, &lanes).await {
             return ending;
@@ -311,50 +319,52 @@ async fn hear(
     (sessions, session): (&Sessions, &LiveSession),
     message: v1::WorkerMessage,
     lanes: &Lanes,
-) -> Result<(), Ending> {
+) -> Result<(), SessionEnd> {
     let report = match message.message {
-        Some(Heard::Heartbeat(heartbeat)) => return answer_heartbeat(sessions, session, heartbeat).await,
-        Some(Heard::Answer(v1::WorkerAnswer { request_id, answer })) => {
+        Some(FromWorker::Heartbeat(heartbeat)) => {
+            return answer_heartbeat(sessions, session, heartbeat).await;
+        }
+        Some(FromWorker::Answer(v1::WorkerAnswer { request_id, answer })) => {
             if let Some(answer) = answer {
                 session.questions.answer(request_id, answer);
             }
             return Ok(());
         }
-        Some(Heard::KafkaState(state)) => {
+        Some(FromWorker::KafkaState(state)) => {
             sessions.directory.note_kafka_state(session, state.error);
             return Ok(());
         }
-        Some(Heard::Register(_)) => return Err(Ending::BadRegistration(RegistrationError::Twice)),
-        Some(Heard::TaskConfigs(configs)) => {
+        Some(FromWorker::Register(_)) => return Err(SessionEnd::BadRegistration(RegistrationError::Twice)),
+        Some(FromWorker::TaskConfigs(configs)) => {
             let part = v1::TaskConfigsPart {
                 configs: Some(configs),
                 more: false,
             };
             return send(&lanes.task_sets, part).await;
         }
-        Some(Heard::TaskConfigsPart(part)) => return send(&lanes.task_sets, part).await,
-        Some(Heard::UnitReports(reports)) => {
-            Report::Units(messages::unit_reports(reports).map_err(Ending::BadMessage)?)
+        Some(FromWorker::TaskConfigsPart(part)) => return send(&lanes.task_sets, part).await,
+        Some(FromWorker::UnitReports(reports)) => {
+            Report::Units(messages::unit_reports(reports).map_err(SessionEnd::BadMessage)?)
         }
-        Some(Heard::TopicsUsed(topics)) => Report::Topics(topics),
-        Some(Heard::OffsetCommit(commit)) => Report::Commit(commit),
-        Some(Heard::OffsetRead(read)) => Report::Read(read),
-        Some(Heard::Goodbye(v1::Goodbye {})) => Report::Goodbye,
+        Some(FromWorker::TopicsUsed(topics)) => Report::Topics(topics),
+        Some(FromWorker::OffsetCommit(commit)) => Report::Commit(commit),
+        Some(FromWorker::OffsetRead(read)) => Report::Read(read),
+        Some(FromWorker::Goodbye(v1::Goodbye {})) => Report::Goodbye,
         // Ignore unknown messages, which a newer worker may send.
-        Some(Heard::Confirmed(v1::Confirmed {})) | None => return Ok(()),
+        Some(FromWorker::Confirmed(v1::Confirmed {})) | None => return Ok(()),
     };
     send(&lanes.reports, report).await
 }
 
-async fn send<T>(lane: &mpsc::Sender<T>, message: T) -> Result<(), Ending> {
-    lane.send(message).await.map_err(|_| Ending::Over)
+async fn send<T>(lane: &mpsc::Sender<T>, message: T) -> Result<(), SessionEnd> {
+    lane.send(message).await.map_err(|_| SessionEnd::Over)
 }
 
 async fn answer_heartbeat(
     sessions: &Sessions,
     session: &LiveSession,
     heartbeat: v1::Heartbeat,
-) -> Result<(), Ending> {
+) -> Result<(), SessionEnd> {
     let sequence = heartbeat.sequence;
     // Check on every heartbeat: the worker may have learned the Kafka cluster ID since, or an operator may have changed
     // the identity.
@@ -364,7 +374,7 @@ async fn answer_heartbeat(
         kafka_cluster_id: &heartbeat.kafka_cluster_id,
     };
     admission::admit(sessions, claim).await?;
-    if !heartbeat.kafka_cluster_id.is_empty() && session.verify_kafka() {
+    if !heartbeat.kafka_cluster_id.is_empty() && session.mark_kafka_verified() {
         sessions.directory.notify();
     }
     // Invariant 5: a deposed leader that has not noticed yet must not renew leases, or the new leader would reassign
@@ -374,6 +384,6 @@ async fn answer_heartbeat(
         tracing::debug!(worker = %session.reporter.worker, sequence, "heartbeat not answered: another node may lead");
         return Ok(());
     }
-    let ack = Said::HeartbeatAck(v1::HeartbeatAck { sequence });
-    session.send(ack).await.map_err(|_| Ending::Closed)
+    let ack = ToWorker::HeartbeatAck(v1::HeartbeatAck { sequence });
+    session.send(ack).await.map_err(|_| SessionEnd::Closed)
 }

@@ -15,7 +15,7 @@ use towpath_wire::v1;
 
 use super::log::{SessionLog, Written};
 use super::messages::{MessageError, text_bytes};
-use super::session::Ending;
+use super::session::SessionEnd;
 
 /// Maximum bytes buffered for one set. The log would reject a larger set.
 const MAX_SET_BYTES: usize = 32 * 1024 * 1024;
@@ -42,7 +42,7 @@ struct TaskSets {
 }
 
 /// Writes task sets until the session has ended and all sets are written.
-pub(super) async fn write(log: SessionLog<'_>, mut parts: mpsc::Receiver<v1::TaskConfigsPart>) -> Ending {
+pub(super) async fn write(log: SessionLog<'_>, mut parts: mpsc::Receiver<v1::TaskConfigsPart>) -> SessionEnd {
     let mut sets = TaskSets::default();
     let mut writing = FuturesUnordered::new();
     let mut may_come = true;
@@ -57,13 +57,13 @@ pub(super) async fn write(log: SessionLog<'_>, mut parts: mpsc::Receiver<v1::Tas
             }
             part = parts.recv(), if may_come => match part.map(|part| sets.take_up(part)) {
                 Some(Ok(next)) => next,
-                Some(Err(error)) => return Ending::BadMessage(error),
+                Some(Err(error)) => return SessionEnd::BadMessage(error),
                 None => {
                     may_come = false;
                     None
                 }
             },
-            else => return Ending::Closed,
+            else => return SessionEnd::Closed,
         };
         if let Some((connector, set)) = next {
             writing.push(write_set(log, connector, set));
@@ -132,7 +132,7 @@ async fn write_set(
     log: SessionLog<'_>,
     connector: ConnectorName,
     set: TaskSet,
-) -> (ConnectorName, Result<(), Ending>) {
+) -> (ConnectorName, Result<(), SessionEnd>) {
     let written = async {
         if set.is_too_large() {
             return fail(log, &connector, &set, (set.bytes, MAX_SET_BYTES)).await;
@@ -157,7 +157,7 @@ async fn fail(
     connector: &ConnectorName,
     set: &TaskSet,
     (bytes, limit): (usize, usize),
-) -> Result<(), Ending> {
+) -> Result<(), SessionEnd> {
     let unit = UnitId::Connector(connector.clone());
     let (count, size, limit) = (set.count, bytes.div_ceil(MIB), limit / MIB);
     let reason = format!(

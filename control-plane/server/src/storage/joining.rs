@@ -13,7 +13,7 @@ use crate::app::Chain;
 use crate::control_plane::RunError;
 
 /// Delay between attempts. Attempts are unlimited, because the group may start hours later.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl Joining {
                         tracing::warn!(node = %self.node, error = text, "not a member of the group yet, asking again until it is");
                         said = text;
                     }
-                    tokio::select! { () = tokio::time::sleep(PAUSE) => {}, () = stop.cancelled() => break }
+                    tokio::select! { () = tokio::time::sleep(RETRY_DELAY) => {}, () = stop.cancelled() => break }
                 }
             }
         }

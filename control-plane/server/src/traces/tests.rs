@@ -33,7 +33,7 @@ async fn the_first_run_of_each_unit_after_a_change_belongs_to_it() {
     }
     changes.remember(&orders, carried(2), Revision(20));
     assert_eq!(changes.context_of(&task, Epoch(21)), Some(carried(2)));
-    tokio::time::advance(REMEMBERED).await;
+    tokio::time::advance(RETENTION).await;
     assert_eq!(changes.context_of(&task, Epoch(21)), None);
 }
 

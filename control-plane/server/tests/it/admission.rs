@@ -9,7 +9,7 @@ use towpath_state::ClusterState;
 use towpath_testkit::wait_until;
 use towpath_wire::v1;
 use towpath_wire::v1::members_client::MembersClient;
-use towpath_wire::v1::worker_message::Message as Says;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 use towpath_wire::v1::workers_client::WorkersClient;
 
 use crate::cluster::{Cluster, DEADLINE};
@@ -24,16 +24,16 @@ fn options(id: &str, group_id: &'static str, kafka_cluster_id: &'static str) -> 
     }
 }
 
-fn heartbeat(kafka_cluster_id: &str) -> Says {
-    Says::Heartbeat(v1::Heartbeat {
+fn heartbeat(kafka_cluster_id: &str) -> FromWorker {
+    FromWorker::Heartbeat(v1::Heartbeat {
         sequence: 0,
         kafka_cluster_id: kafka_cluster_id.to_owned(),
     })
 }
 
-fn kafka_state(error: Option<&str>) -> Says {
+fn kafka_state(error: Option<&str>) -> FromWorker {
     let error = error.map(str::to_owned);
-    Says::KafkaState(v1::KafkaState { error })
+    FromWorker::KafkaState(v1::KafkaState { error })
 }
 
 async fn wait_for_trace(cluster: &Cluster, connector: &str, reason: &str) {

@@ -97,11 +97,11 @@ impl Cluster {
     }
 
     pub(crate) async fn get(&self, path: &str) -> Answer {
-        Answer::of(self.request(Method::GET, path).send().await.unwrap()).await
+        Answer::from_response(self.request(Method::GET, path).send().await.unwrap()).await
     }
 
     pub(crate) async fn send(&self, method: Method, path: &str) -> Answer {
-        Answer::of(self.request(method, path).send().await.unwrap()).await
+        Answer::from_response(self.request(method, path).send().await.unwrap()).await
     }
 
     pub(crate) async fn send_json(&self, method: Method, path: &str, body: &Value) -> Answer {
@@ -118,7 +118,7 @@ impl Cluster {
             .request(method, path)
             .header("Content-Type", "application/json")
             .body(body);
-        Answer::of(request.send().await.unwrap()).await
+        Answer::from_response(request.send().await.unwrap()).await
     }
 
     pub(crate) async fn create(&self, name: &str) -> Answer {
@@ -172,7 +172,7 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    pub(crate) async fn of(response: Response) -> Self {
+    pub(crate) async fn from_response(response: Response) -> Self {
         let (status, headers) = (response.status(), response.headers().clone());
         let text = response.text().await.unwrap();
         let body = serde_json::from_str(&text).unwrap_or_default();

@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_types::UnitId;
 use towpath_wire::v1;
-use towpath_wire::v1::worker_message::Message as Says;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::{Cluster, source_config};
 use crate::worker::{ScriptedWorker, WorkerOptions};
@@ -286,7 +286,9 @@ async fn a_failed_connector_that_is_stopped_is_stopped() {
         ..v1::UnitReport::default()
     };
     let reports = vec![failed];
-    worker.say(Says::UnitReports(v1::UnitReports { reports })).await;
+    worker
+        .say(FromWorker::UnitReports(v1::UnitReports { reports }))
+        .await;
     let state = |wanted: &'static str| {
         cluster.wait_for("/connectors/c/status", move |status| {
             status.body["connector"]["state"] == wanted

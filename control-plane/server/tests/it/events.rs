@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 use towpath_wire::v1;
 use towpath_wire::v1::events_client::EventsClient;
-use towpath_wire::v1::worker_message::Message as Says;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::{Answer, Cluster, source_config};
 use crate::grpc::channel;
@@ -114,7 +114,7 @@ async fn events_are_followed_and_chosen() {
     let unknown = client.list(request("unheard-of", 0)).await.unwrap_err();
     assert_eq!(unknown.code(), Code::NotFound);
 
-    worker.say(Says::Goodbye(v1::Goodbye {})).await;
+    worker.say(FromWorker::Goodbye(v1::Goodbye {})).await;
     let path = format!("/events?after={}&wait_ms=20000", listed.last);
     let left = cluster.get(&path).await;
     assert_eq!(left.body["events"][0]["worker"], "worker-1:8083");

@@ -67,7 +67,7 @@ impl Trio {
                     node: NodeId(number),
                     peer_address: format!("127.0.0.1:{peer}"),
                     advertised_host: None,
-                    group: Group::Of(members.clone()),
+                    group: Group::Members(members.clone()),
                 },
                 lease: LONG_LEASE,
                 ..Config::in_memory()
@@ -108,7 +108,7 @@ impl Trio {
 
     async fn get(&self, node: usize, path: &str) -> Answer {
         let url = format!("http://{}{path}", self.nodes[node].rest);
-        Answer::of(reqwest::get(url).await.unwrap()).await
+        Answer::from_response(reqwest::get(url).await.unwrap()).await
     }
 
     /// Sends a GET over a raw socket and returns the whole response, because HTTP clients reject very long paths.
@@ -125,7 +125,7 @@ impl Trio {
         let url = format!("http://{}/connectors", self.nodes[node].rest);
         let document = json!({ "name": name, "config": source_config() });
         let request = reqwest::Client::new().post(url).json(&document);
-        Answer::of(request.send().await.unwrap()).await
+        Answer::from_response(request.send().await.unwrap()).await
     }
 
     async fn workers(&self, node: usize) -> Vec<(String, v1::WorkerState)> {
@@ -163,7 +163,7 @@ async fn a_node_that_has_lost_its_data_directory_does_not_start_under_its_number
                 node: NodeId(number),
                 peer_address: "127.0.0.1:0".to_owned(),
                 advertised_host: None,
-                group: Group::Of(trio.members.clone()),
+                group: Group::Members(trio.members.clone()),
             },
             lease: LONG_LEASE,
             ..Config::in_memory()

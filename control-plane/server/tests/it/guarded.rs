@@ -207,7 +207,7 @@ impl Client {
         if let Some(body) = body {
             request = request.json(body);
         }
-        Ok(Answer::of(request.send().await?).await)
+        Ok(Answer::from_response(request.send().await?).await)
     }
 
     async fn get(&self, path: &str) -> Answer {

@@ -95,7 +95,7 @@ async fn what_comes_by_a_worker_is_about_that_worker_unless_the_scope_is_the_clu
         |request: reqwest::RequestBuilder, worker: &str| request.header("towpath-worker", worker.to_owned());
     let level = async |worker: &str| {
         let answer = by(client.get(&root), worker).send().await.unwrap();
-        Answer::of(answer).await.body["level"].clone()
+        Answer::from_response(answer).await.body["level"].clone()
     };
     let debug = json!({"level": "DEBUG"});
     by(client.put(&root), "worker-2:8083")

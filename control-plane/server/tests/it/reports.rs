@@ -3,8 +3,8 @@
 use serde_json::json;
 use towpath_types::{ConnectorName, UnitId};
 use towpath_wire::v1;
-use towpath_wire::v1::control_message::Message as Said;
-use towpath_wire::v1::worker_message::Message as Says;
+use towpath_wire::v1::control_message::Message as ToWorker;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::Cluster;
 use crate::worker::{ScriptedWorker, WorkerOptions};
@@ -51,7 +51,9 @@ async fn hundreds_of_tasks_may_fail_with_long_traces() {
         ..v1::UnitReport::default()
     });
     let reports = reports.collect();
-    worker.say(Says::UnitReports(v1::UnitReports { reports })).await;
+    worker
+        .say(FromWorker::UnitReports(v1::UnitReports { reports }))
+        .await;
     let status = cluster
         .wait_for("/connectors/many/status", |status| {
             let tasks = status.body["tasks"].as_array().unwrap();
@@ -82,7 +84,7 @@ async fn a_task_set_that_is_too_large_fails_its_connector_and_nobody_else_notice
             configs: vec![config(KIB * KIB); 4],
             connector_revision: 0,
         };
-        Says::TaskConfigsPart(v1::TaskConfigsPart {
+        FromWorker::TaskConfigsPart(v1::TaskConfigsPart {
             configs: Some(configs),
             more,
         })
@@ -116,7 +118,7 @@ async fn a_worker_is_told_of_large_changes_in_parts_and_of_small_ones_alone() {
     let worker = ScriptedWorker::start(cluster.grpc, options).await;
     let next = || async {
         match worker.hear().await {
-            Said::AssignmentChange(change) => change,
+            ToWorker::AssignmentChange(change) => change,
             other => panic!("expected a change, got {other:?}"),
         }
     };
@@ -131,7 +133,7 @@ async fn a_worker_is_told_of_large_changes_in_parts_and_of_small_ones_alone() {
         configs: vec![config(60 * KIB); 5],
         connector_revision: instance.connector_revision,
     };
-    worker.say(Says::TaskConfigs(configs)).await;
+    worker.say(FromWorker::TaskConfigs(configs)).await;
     let (first, second) = (next().await, next().await);
     assert_eq!((first.more, second.more), (true, false));
     assert_eq!((first.units.len(), second.units.len()), (3, 2));

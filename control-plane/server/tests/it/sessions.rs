@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use towpath_types::{ConnectorName, UnitId};
 use towpath_wire::v1;
-use towpath_wire::v1::control_message::Message as Said;
-use towpath_wire::v1::worker_message::Message as Says;
+use towpath_wire::v1::control_message::Message as ToWorker;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::Cluster;
 use crate::worker::{ScriptedWorker, WorkerOptions};
@@ -19,7 +19,7 @@ fn task(name: &str) -> UnitId {
     UnitId::task(&ConnectorName::new(name).unwrap(), 0)
 }
 
-pub(crate) fn commit(request_id: u64, unit: &UnitId, epoch: u64, position: u32) -> Says {
+pub(crate) fn commit(request_id: u64, unit: &UnitId, epoch: u64, position: u32) -> FromWorker {
     let offset = v1::Offset {
         partition_json: r#"{"filename":"/data/in.txt"}"#.into(),
         offset_json: Some(format!(r#"{{"position":{position}}}"#)),
@@ -31,7 +31,7 @@ pub(crate) fn commit(request_id: u64, unit: &UnitId, epoch: u64, position: u32) 
         in_kafka: Vec::new(),
         without_transactions: false,
     }];
-    Says::OffsetCommit(v1::OffsetCommit { request_id, units })
+    FromWorker::OffsetCommit(v1::OffsetCommit { request_id, units })
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn a_registration_that_arrives_after_a_newer_one_is_refused_and_the_newer_
         process: process.into(),
         ..WorkerOptions::named("w:8083")
     };
-    let confirmed = || Says::Confirmed(v1::Confirmed {});
+    let confirmed = || FromWorker::Confirmed(v1::Confirmed {});
     let before = ScriptedWorker::asked(cluster.grpc, of("one")).await;
     let abandoned = ScriptedWorker::asked(cluster.grpc, of("two")).await;
     let worker = ScriptedWorker::start(cluster.grpc, of("two")).await;
@@ -181,7 +181,7 @@ async fn a_registration_that_arrives_after_a_newer_one_is_refused_and_the_newer_
 async fn a_worker_that_says_something_else_than_that_it_is_there_is_refused() {
     let cluster = Cluster::in_memory().await;
     let asked = ScriptedWorker::asked(cluster.grpc, WorkerOptions::named("w:8083")).await;
-    let refused = asked.refused_for(Says::Goodbye(v1::Goodbye {})).await;
+    let refused = asked.refused_for(FromWorker::Goodbye(v1::Goodbye {})).await;
     assert_eq!(refused.code(), tonic::Code::InvalidArgument);
     assert_eq!(
         refused.message(),
@@ -212,7 +212,7 @@ async fn offsets_count_for_the_current_run_only_and_are_read_back() {
     let epoch = worker.running()[&task("c")];
 
     worker.say(commit(1, &task("c"), epoch, 10)).await;
-    let Said::OffsetCommitted(committed) = worker.hear().await else {
+    let ToWorker::OffsetCommitted(committed) = worker.hear().await else {
         panic!("expected an acknowledgement")
     };
     assert_eq!(
@@ -223,7 +223,7 @@ async fn offsets_count_for_the_current_run_only_and_are_read_back() {
     assert_eq!(cluster.get("/connectors/c/offsets").await.text, expected);
 
     worker.say(commit(2, &task("c"), epoch - 1, 5)).await;
-    let Said::OffsetCommitted(refused) = worker.hear().await else {
+    let ToWorker::OffsetCommitted(refused) = worker.hear().await else {
         panic!("expected an acknowledgement")
     };
     assert_eq!(refused.refused, [v1::UnitId::from(&task("c"))]);
@@ -234,12 +234,12 @@ async fn offsets_count_for_the_current_run_only_and_are_read_back() {
     );
 
     worker
-        .say(Says::OffsetRead(v1::OffsetRead {
+        .say(FromWorker::OffsetRead(v1::OffsetRead {
             request_id: 3,
             connector: "c".into(),
         }))
         .await;
-    let Said::OffsetsFound(found) = worker.hear().await else {
+    let ToWorker::OffsetsFound(found) = worker.hear().await else {
         panic!("expected offsets")
     };
     assert_eq!(
@@ -266,9 +266,12 @@ async fn an_offset_that_is_no_json_fails_its_commit_and_not_the_session() {
         without_transactions: false,
     }];
     worker
-        .say(Says::OffsetCommit(v1::OffsetCommit { request_id: 7, units }))
+        .say(FromWorker::OffsetCommit(v1::OffsetCommit {
+            request_id: 7,
+            units,
+        }))
         .await;
-    let Said::OffsetCommitted(answer) = worker.hear().await else {
+    let ToWorker::OffsetCommitted(answer) = worker.hear().await else {
         panic!("expected an acknowledgement")
     };
     assert_eq!(answer.request_id, 7);
@@ -292,7 +295,7 @@ async fn a_report_of_a_run_that_is_over_changes_nothing() {
             state: state.into(),
             ..Default::default()
         };
-        Says::UnitReports(v1::UnitReports {
+        FromWorker::UnitReports(v1::UnitReports {
             reports: vec![report],
         })
     };
@@ -365,7 +368,7 @@ async fn a_worker_that_says_goodbye_is_not_waited_for() {
     let mut first = cluster.join("w1:8083").await;
     cluster.create("c").await;
     cluster.wait_until_running("c", 1).await;
-    first.say(Says::Goodbye(v1::Goodbye {})).await;
+    first.say(FromWorker::Goodbye(v1::Goodbye {})).await;
     first.ended().await;
     let status = cluster.get("/connectors/c/status").await.body;
     assert_eq!(

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use towpath_server::{Config, ControlPlane};
 use towpath_wire::v1;
-use towpath_wire::v1::worker_message::Message as Says;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 
 use crate::cluster::{Answer, Cluster, source_config};
 
@@ -91,7 +91,7 @@ async fn with_headers(cluster: &Cluster, headers: &[(&str, &str)], body: &'stati
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    Answer::of(request.send().await.unwrap()).await
+    Answer::from_response(request.send().await.unwrap()).await
 }
 
 #[tokio::test]
@@ -342,7 +342,7 @@ async fn a_cluster_whose_workers_cannot_reach_kafka_is_not_healthy() {
         |status: &'static str| cluster.wait_for("/health", move |answer| answer.body["status"] == status);
     let say = |error: Option<&str>| {
         let error = error.map(str::to_owned);
-        worker.say(Says::KafkaState(v1::KafkaState { error }))
+        worker.say(FromWorker::KafkaState(v1::KafkaState { error }))
     };
     say(Some("refused")).await;
     let starting = health("starting").await;
@@ -375,7 +375,7 @@ async fn a_node_is_starting_until_the_process_around_it_has_started() {
     let shutdown = CancellationToken::new();
     let node = ControlPlane::start(config, shutdown.clone()).await.unwrap();
     let url = format!("http://{}/health", node.rest_address);
-    let starting = Answer::of(reqwest::get(&url).await.unwrap()).await;
+    let starting = Answer::from_response(reqwest::get(&url).await.unwrap()).await;
     assert_eq!(starting.status.as_u16(), 503);
     assert_eq!(
         starting.message(),

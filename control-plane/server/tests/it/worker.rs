@@ -14,8 +14,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 use towpath_types::UnitId;
 use towpath_wire::v1;
-use towpath_wire::v1::control_message::Message as Said;
-use towpath_wire::v1::worker_message::Message as Says;
+use towpath_wire::v1::control_message::Message as ToWorker;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 use towpath_wire::v1::worker_sessions_client::WorkerSessionsClient;
 
 use crate::cluster::{DEADLINE, LEASE};
@@ -73,7 +73,7 @@ impl WorkerOptions {
 pub(crate) struct ScriptedWorker {
     pub(crate) session: String,
     says: mpsc::Sender<v1::WorkerMessage>,
-    heard: tokio::sync::Mutex<mpsc::Receiver<Said>>,
+    heard: tokio::sync::Mutex<mpsc::Receiver<ToWorker>>,
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
 }
@@ -86,7 +86,7 @@ pub(crate) struct Asked {
 
 impl Asked {
     /// Sends `message` and returns the status with which the control plane rejects the worker.
-    pub(crate) async fn refused_for(mut self, message: Says) -> tonic::Status {
+    pub(crate) async fn refused_for(mut self, message: FromWorker) -> tonic::Status {
         say(&self.says, message).await;
         self.inbound.message().await.expect_err("a refusal")
     }
@@ -121,7 +121,7 @@ impl ScriptedWorker {
             confirm(&says, &mut inbound).await;
         }
         let first = inbound.message().await.unwrap().unwrap().message.unwrap();
-        let Said::Registered(registered) = first else {
+        let ToWorker::Registered(registered) = first else {
             panic!("expected `registered`, got {first:?}")
         };
         assert_eq!(u128::from(registered.lease_ms), options.lease.as_millis());
@@ -135,7 +135,7 @@ impl ScriptedWorker {
             forgotten: Mutex::default(),
             loggers: Mutex::new(script::loggers()),
             knows_monitoring: options.knows_monitoring,
-            log: ScriptedLog::of(&options.process),
+            log: ScriptedLog::new(&options.process),
         });
         let (hears, heard) = mpsc::channel(1_024);
         let mut tasks = JoinSet::new();
@@ -176,7 +176,7 @@ impl ScriptedWorker {
     /// Logs a line about a unit.
     pub(crate) async fn log(&self, unit: &UnitId, message: &str) {
         for answer in self.shared.log.add(unit, message) {
-            self.say(Says::Answer(answer)).await;
+            self.say(FromWorker::Answer(answer)).await;
         }
     }
 
@@ -217,12 +217,12 @@ impl ScriptedWorker {
         self.shared.is_leaving.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) async fn say(&self, message: Says) {
+    pub(crate) async fn say(&self, message: FromWorker) {
         say(&self.says, message).await;
     }
 
     /// Returns the next message that the worker does not handle itself, such as the response to [`Self::say`].
-    pub(crate) async fn hear(&self) -> Said {
+    pub(crate) async fn hear(&self) -> ToWorker {
         let mut heard = self.heard.lock().await;
         tokio::time::timeout(DEADLINE, heard.recv())
             .await
@@ -253,7 +253,7 @@ async fn open(
     let begun = tokio::time::Instant::now();
     loop {
         let (says, outbound) = mpsc::channel(64);
-        say(&says, Says::Register(registration(options))).await;
+        say(&says, FromWorker::Register(registration(options))).await;
         match client.open(ReceiverStream::new(outbound)).await {
             Ok(response) => return (says, response.into_inner()),
             Err(status) => assert!(
@@ -289,15 +289,15 @@ fn registration(options: &WorkerOptions) -> v1::Register {
 
 async fn question(inbound: &mut Streaming<v1::ControlMessage>) {
     let question = inbound.message().await.unwrap().unwrap().message;
-    assert_eq!(question, Some(Said::Confirm(v1::Confirm {})));
+    assert_eq!(question, Some(ToWorker::Confirm(v1::Confirm {})));
 }
 
 async fn confirm(says: &mpsc::Sender<v1::WorkerMessage>, inbound: &mut Streaming<v1::ControlMessage>) {
     question(inbound).await;
-    say(says, Says::Confirmed(v1::Confirmed {})).await;
+    say(says, FromWorker::Confirmed(v1::Confirmed {})).await;
 }
 
-async fn say(says: &mpsc::Sender<v1::WorkerMessage>, message: Says) {
+async fn say(says: &mpsc::Sender<v1::WorkerMessage>, message: FromWorker) {
     // Ignore the error if the session has ended; the test detects that elsewhere.
     says.send(v1::WorkerMessage {
         message: Some(message),
@@ -313,7 +313,7 @@ async fn beat(says: mpsc::Sender<v1::WorkerMessage>, shared: Arc<Shared>) {
         }
         say(
             &says,
-            Says::Heartbeat(v1::Heartbeat {
+            FromWorker::Heartbeat(v1::Heartbeat {
                 sequence,
                 kafka_cluster_id: String::new(),
             }),
@@ -326,16 +326,16 @@ async fn beat(says: mpsc::Sender<v1::WorkerMessage>, shared: Arc<Shared>) {
 async fn follow(
     mut inbound: Streaming<v1::ControlMessage>,
     says: mpsc::Sender<v1::WorkerMessage>,
-    hears: mpsc::Sender<Said>,
+    hears: mpsc::Sender<ToWorker>,
     shared: Arc<Shared>,
 ) {
     while let Ok(Some(message)) = inbound.message().await {
         match message.message.unwrap() {
-            Said::Assignment(assignment) if !shared.is_leaving.load(Ordering::Relaxed) => {
+            ToWorker::Assignment(assignment) if !shared.is_leaving.load(Ordering::Relaxed) => {
                 follow_assignment(assignment, &says, &shared).await;
             }
-            Said::Request(request) if shared.answers => answer(request, &says, &shared).await,
-            Said::Request(_) | Said::HeartbeatAck(_) | Said::Assignment(_) => {}
+            ToWorker::Request(request) if shared.answers => answer(request, &says, &shared).await,
+            ToWorker::Request(_) | ToWorker::HeartbeatAck(_) | ToWorker::Assignment(_) => {}
             other => hears.send(other).await.unwrap(),
         }
     }
@@ -384,7 +384,7 @@ async fn answer(request: v1::WorkerRequest, says: &mpsc::Sender<v1::WorkerMessag
         request_id: request.request_id,
         answer: Some(answer),
     };
-    say(says, Says::Answer(answer)).await;
+    say(says, FromWorker::Answer(answer)).await;
 }
 
 /// Applies an assignment and reports the units that changed.
@@ -402,7 +402,7 @@ async fn follow_assignment(
     });
     let reports: Vec<_> = changed.iter().map(report).chain(releases).collect();
     if !reports.is_empty() {
-        say(says, Says::UnitReports(v1::UnitReports { reports })).await;
+        say(says, FromWorker::UnitReports(v1::UnitReports { reports })).await;
     }
     for desired in changed {
         if is_running_instance(&desired) {
@@ -472,7 +472,7 @@ async fn publish_tasks(desired: v1::DesiredUnit, says: &mpsc::Sender<v1::WorkerM
         configs: script::task_configs(&config),
         connector_revision: desired.connector_revision,
     };
-    say(says, Says::TaskConfigs(configs)).await;
+    say(says, FromWorker::TaskConfigs(configs)).await;
 }
 
 /// Reports the topic that a task uses.
@@ -483,5 +483,5 @@ async fn begin_task(task: v1::DesiredUnit, says: &mpsc::Sender<v1::WorkerMessage
         task: unit.task.unwrap_or_default(),
         topics: vec!["rec-topic".into()],
     };
-    say(says, Says::TopicsUsed(used)).await;
+    say(says, FromWorker::TopicsUsed(used)).await;
 }

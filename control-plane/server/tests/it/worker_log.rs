@@ -29,7 +29,7 @@ struct State {
 
 impl ScriptedLog {
     /// Creates a log whose ID is unique to the process.
-    pub(crate) fn of(process: &str) -> Self {
+    pub(crate) fn new(process: &str) -> Self {
         Self {
             id: process.replace(' ', "-"),
             state: Mutex::default(),

@@ -6,7 +6,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 use towpath_types::UnitId;
 use towpath_wire::v1;
-use towpath_wire::v1::worker_message::Message as Says;
+use towpath_wire::v1::worker_message::Message as FromWorker;
 use towpath_wire::v1::workers_client::WorkersClient;
 
 use crate::cluster::{Cluster, DEADLINE, source_config};
@@ -108,14 +108,14 @@ async fn a_worker_that_is_drained_hands_over_and_takes_units_again_when_it_is_to
 }
 
 /// Builds the report with which a stopping worker releases a unit.
-pub(crate) fn given_back(unit: &UnitId, epoch: u64) -> Says {
+pub(crate) fn given_back(unit: &UnitId, epoch: u64) -> FromWorker {
     let report = v1::UnitReport {
         unit: Some(unit.into()),
         epoch,
         ended: true,
         ..Default::default()
     };
-    Says::UnitReports(v1::UnitReports {
+    FromWorker::UnitReports(v1::UnitReports {
         reports: vec![report],
     })
 }
@@ -151,7 +151,7 @@ async fn a_unit_of_a_worker_that_stops_goes_to_another_one_before_the_good_bye()
     other.wait_until_running(|units| units.contains_key(&task)).await;
     assert_eq!((other.starts(&instance), other.starts(&task)), (1, 1));
 
-    leaving.say(Says::Goodbye(v1::Goodbye {})).await;
+    leaving.say(FromWorker::Goodbye(v1::Goodbye {})).await;
     leaving.ended().await;
     let again = cluster.join("worker-1:8083").await;
     let state = get(&mut client, "worker-1:8083").await.state();

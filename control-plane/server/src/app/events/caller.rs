@@ -27,7 +27,7 @@ fn client(headers: &HeaderMap) -> Option<String> {
 }
 
 fn user(headers: &HeaderMap) -> Option<String> {
-    Some(name(&BasicLogin::of(headers)?.user)).filter(|user| !user.is_empty())
+    Some(name(&BasicLogin::from_headers(headers)?.user)).filter(|user| !user.is_empty())
 }
 
 /// Truncates a name and removes control characters, because it is shown on terminals.

@@ -68,11 +68,11 @@ async fn a_worker_is_expired_after_its_lease_and_the_margin_of_silence() {
     let state = state(&[("w", "s")]);
     directory.open(&session("w", "s"));
     advance(Duration::from_millis(3_400)).await;
-    let silence = directory.silence(&state);
-    assert!(silence.expired.is_empty());
-    assert_eq!(silence.next, Some(Instant::now() + Duration::from_millis(100)));
+    let leases = directory.check_leases(&state);
+    assert!(leases.expired.is_empty());
+    assert_eq!(leases.next, Some(Instant::now() + Duration::from_millis(100)));
     advance(Duration::from_millis(100)).await;
-    assert_eq!(directory.silence(&state).expired, [reporter("w", "s")]);
+    assert_eq!(directory.check_leases(&state).expired, [reporter("w", "s")]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -86,7 +86,7 @@ async fn a_worker_is_overdue_when_its_lease_is_over_and_removed_a_margin_later()
     assert_eq!(directory.overdue(&state), BTreeSet::new());
     advance(Duration::from_millis(1)).await;
     assert_eq!(directory.overdue(&state), BTreeSet::from([WorkerId::new("w")]));
-    assert!(directory.silence(&state).expired.is_empty());
+    assert!(directory.check_leases(&state).expired.is_empty());
     // A follower does not track leases.
     directory.end();
     assert_eq!(directory.overdue(&state), BTreeSet::new());
@@ -100,7 +100,7 @@ async fn every_message_begins_a_new_lease() {
     for _ in 0..10 {
         advance(Duration::from_secs(3)).await;
         directory.heard(&WorkerId::new("w"));
-        assert!(directory.silence(&state).expired.is_empty());
+        assert!(directory.check_leases(&state).expired.is_empty());
     }
 }
 
@@ -116,9 +116,9 @@ async fn a_lost_connection_does_not_shorten_the_lease() {
         "nothing new is given to it"
     );
     advance(Duration::from_secs(3)).await;
-    assert!(directory.silence(&state).expired.is_empty());
+    assert!(directory.check_leases(&state).expired.is_empty());
     advance(Duration::from_secs(1)).await;
-    assert_eq!(directory.silence(&state).expired.len(), 1);
+    assert_eq!(directory.check_leases(&state).expired.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,22 +128,25 @@ async fn a_dead_process_needs_no_lease_unless_the_worker_is_back() {
     let lost = session("w", "s");
     directory.open(&lost);
     directory.note_death(&lost);
-    assert!(directory.silence(&state).expired.is_empty(), "it is connected");
+    assert!(
+        directory.check_leases(&state).expired.is_empty(),
+        "it is connected"
+    );
     directory.close(&lost);
     assert!(directory.is_missing(&lost));
     directory.heard(&WorkerId::new("w"));
     assert!(!directory.is_missing(&lost));
     directory.note_death(&lost);
     assert!(
-        directory.silence(&state).expired.is_empty(),
+        directory.check_leases(&state).expired.is_empty(),
         "its next process is here"
     );
 
     directory.open(&lost);
     directory.close(&lost);
     directory.note_death(&lost);
-    assert_eq!(directory.silence(&state).expired, [reporter("w", "s")]);
-    assert!(directory.give_up(&WorkerId::new("w")));
+    assert_eq!(directory.check_leases(&state).expired, [reporter("w", "s")]);
+    assert!(directory.expire(&WorkerId::new("w")));
     directory.forget(&lost.reporter);
     assert!(directory.lock().workers.is_empty());
 }
@@ -155,10 +158,10 @@ async fn a_new_leader_gives_everybody_one_lease_to_register() {
     advance(Duration::from_secs(60)).await;
     directory.begin();
     advance(Duration::from_secs(3)).await;
-    assert!(directory.silence(&state).expired.is_empty());
+    assert!(directory.check_leases(&state).expired.is_empty());
     directory.open(&session("v", "t"));
     advance(Duration::from_secs(1)).await;
-    assert_eq!(directory.silence(&state).expired, [reporter("w", "s")]);
+    assert_eq!(directory.check_leases(&state).expired, [reporter("w", "s")]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -180,10 +183,10 @@ async fn a_worker_that_registers_while_it_is_expired_is_not_forgotten() {
     let state = state(&[("w", "s")]);
     directory.open(&session("w", "s"));
     advance(Duration::from_secs(4)).await;
-    let expired = directory.silence(&state).expired;
+    let expired = directory.check_leases(&state).expired;
     directory.heard(&WorkerId::new("w"));
     directory.forget(&expired[0]);
-    assert!(directory.silence(&state).expired.is_empty());
+    assert!(directory.check_leases(&state).expired.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -204,7 +207,7 @@ async fn whoever_tried_to_register_in_vain_is_forgotten() {
         directory.heard(&WorkerId::new(format!("w{n}")));
     }
     advance(Duration::from_secs(4)).await;
-    directory.silence(&ClusterState::new());
+    directory.check_leases(&ClusterState::new());
     assert!(directory.lock().workers.is_empty());
 }
 
@@ -214,16 +217,16 @@ async fn a_worker_that_is_given_up_is_not_listened_to_while_its_removal_is_writt
     let session = session("w", "s");
     directory.open(&session);
     advance(Duration::from_millis(3_400)).await;
-    assert!(directory.heard_from(&session));
+    assert!(directory.renew_lease(&session));
     advance(Duration::from_millis(200)).await;
     assert!(
-        !directory.give_up(&WorkerId::new("w")),
+        !directory.expire(&WorkerId::new("w")),
         "it has just been heard of"
     );
     advance(Duration::from_millis(3_300)).await;
-    assert!(directory.give_up(&WorkerId::new("w")));
+    assert!(directory.expire(&WorkerId::new("w")));
     assert!(
-        !directory.heard_from(&session),
+        !directory.renew_lease(&session),
         "a heartbeat that comes now is too late"
     );
     assert!(session.over.is_cancelled() && directory.live_workers() == LiveWorkers::default());

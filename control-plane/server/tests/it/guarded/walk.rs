@@ -63,9 +63,9 @@ const ALLOWED: [(&str, &str); 12] = [
 ];
 
 /// 401, 403, or `None` if the request reached the operation.
-type Refusal = Option<u16>;
+type DenialStatus = Option<u16>;
 
-fn expected(who: &str, operation: &str) -> Refusal {
+fn expected(who: &str, operation: &str) -> DenialStatus {
     let has = |list: &str, word: &str| list.split(' ').any(|item| item == word);
     let row = ALLOWED.iter().find(|(_, operations)| has(operations, operation));
     let (allowed, _) = row.unwrap_or_else(|| panic!("say who may call {operation}"));
@@ -179,7 +179,7 @@ impl Client {
         channel.clone().oneshot(request).await.unwrap().into_parts().0
     }
 
-    async fn call(&self, path: &str) -> Refusal {
+    async fn call(&self, path: &str) -> DenialStatus {
         let message = v1::GetConnectorRequest {
             name: "orders-x".to_owned(),
         }

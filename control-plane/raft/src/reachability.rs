@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Number of consecutive failed probes that count as an outage rather than a short pause or a restart.
-const OUTAGE: u32 = 2;
+const OUTAGE_THRESHOLD: u32 = 2;
 
 #[derive(Debug)]
-pub(crate) struct Attendance {
+pub(crate) struct Reachability {
     /// This node's ID.
     node: u64,
     /// Consecutive failed probes per peer. A std mutex: held only briefly.
     unanswered: Mutex<BTreeMap<u64, u32>>,
 }
 
-impl Attendance {
+impl Reachability {
     pub(crate) fn new(node: u64) -> Self {
         Self {
             node,
@@ -31,7 +31,7 @@ impl Attendance {
         for (other, answers) in asked {
             let count = before.get(&other).copied().unwrap_or_default();
             if answers {
-                if count >= OUTAGE {
+                if count >= OUTAGE_THRESHOLD {
                     tracing::info!(
                         node = self.node,
                         other,
@@ -40,19 +40,21 @@ impl Attendance {
                 }
                 continue;
             }
-            if count + 1 == OUTAGE {
+            if count + 1 == OUTAGE_THRESHOLD {
                 tracing::warn!(
                     node = self.node,
                     other,
                     "another node of the control plane does not answer"
                 );
             }
-            unanswered.insert(other, (count + 1).min(OUTAGE));
+            unanswered.insert(other, (count + 1).min(OUTAGE_THRESHOLD));
         }
     }
 
     pub(crate) fn is_silent(&self, other: u64) -> bool {
-        self.lock().get(&other).is_some_and(|count| *count >= OUTAGE)
+        self.lock()
+            .get(&other)
+            .is_some_and(|count| *count >= OUTAGE_THRESHOLD)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u32>> {
@@ -66,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_node_is_silent_from_the_second_question_on_until_it_answers() {
-        let attendance = Attendance::new(1);
+        let reachability = Reachability::new(1);
         let rounds = [
             (false, false),
             (false, true),
@@ -75,9 +77,9 @@ mod tests {
             (false, false),
         ];
         for (round, (answers, is_silent)) in rounds.into_iter().enumerate() {
-            attendance.note([(2, true), (3, answers)]);
-            assert_eq!(attendance.is_silent(3), is_silent, "round {round}");
-            assert!(!attendance.is_silent(2));
+            reachability.note([(2, true), (3, answers)]);
+            assert_eq!(reachability.is_silent(3), is_silent, "round {round}");
+            assert!(!reachability.is_silent(2));
         }
     }
 }

@@ -10,12 +10,12 @@ use crate::peer_disks::KnownDisks;
 use crate::types::{LogId, Member, SnapshotMeta, StoredMembership, Vote};
 
 /// A node ID that no real node has.
-const NOBODY: u64 = u64::MAX;
+const NO_NODE: u64 = u64::MAX;
 
 impl Disk {
     /// Writes a snapshot in place of the first log entry, which holds the membership. Returns false and writes nothing
     /// if the disk has been used before.
-    pub(crate) fn begin_with(
+    pub(crate) fn bootstrap(
         &self,
         members: BTreeMap<u64, Member>,
         state: &ClusterState,
@@ -29,7 +29,7 @@ impl Disk {
         }
         // Term 0, because no leader wrote this entry. Its ID must differ from the first log ID of an empty group, or a
         // node with that entry would appear to have this state.
-        let first = LogId::new(CommittedLeaderId::new(0, NOBODY), 0);
+        let first = LogId::new(CommittedLeaderId::new(0, NO_NODE), 0);
         let voters = members.keys().copied().collect();
         let membership = Membership::new(vec![voters], members);
         let snapshot = StoredSnapshot {
@@ -61,7 +61,7 @@ mod tests {
         let dir = tempfile::TempDir::new().unwrap();
         let disk = Disk::open(dir.path()).unwrap();
         let members = BTreeMap::from([(1, Member::default())]);
-        assert!(disk.begin_with(members, &ClusterState::new()).unwrap());
+        assert!(disk.bootstrap(members, &ClusterState::new()).unwrap());
         let begun = disk.read_snapshot().unwrap().unwrap().meta.last_log_id.unwrap();
         assert_ne!(begun, LogId::default());
         assert_eq!(begun.leader_id.term, 0, "no leader has written it");

@@ -10,13 +10,13 @@ use crate::types::Member;
 use crate::{Leader, StoreError};
 
 #[derive(Debug, Clone)]
-pub(crate) struct Answers {
+pub(crate) struct ErrorMapper {
     pub(crate) node: NodeId,
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
-impl Answers {
-    pub(crate) fn of_write(&self, error: RaftError<u64, ClientWriteError<u64, Member>>) -> StoreError {
+impl ErrorMapper {
+    pub(crate) fn write_error(&self, error: RaftError<u64, ClientWriteError<u64, Member>>) -> StoreError {
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => self.not_leader(forward),
             RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => StoreError::Membership {
@@ -26,7 +26,7 @@ impl Answers {
         }
     }
 
-    pub(crate) fn of_read(&self, error: RaftError<u64, CheckIsLeaderError<u64, Member>>) -> StoreError {
+    pub(crate) fn read_error(&self, error: RaftError<u64, CheckIsLeaderError<u64, Member>>) -> StoreError {
         match error {
             RaftError::APIError(CheckIsLeaderError::ForwardToLeader(forward)) => self.not_leader(forward),
             RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_)) => self.no_quorum(),
@@ -36,7 +36,7 @@ impl Answers {
 
     pub(crate) fn no_quorum(&self) -> StoreError {
         StoreError::NoQuorum {
-            waited_ms: u64::try_from(self.patience.as_millis()).unwrap_or(u64::MAX),
+            waited_ms: u64::try_from(self.timeout.as_millis()).unwrap_or(u64::MAX),
         }
     }
 
