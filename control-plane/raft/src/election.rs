@@ -218,7 +218,7 @@ async fn try_start_election(
     }
     tracing::info!(
         node = metrics.id,
-        "no leader is heard: this node stands for election"
+        "no heartbeat from a leader: starting an election"
     );
     raft.trigger().elect().await?;
     Ok(true)
@@ -244,7 +244,7 @@ async fn wins_pre_vote(peer_disks: &Arc<PeerDisks>, metrics: &Metrics, question:
             Some((other, Ok(PreVoteAnswer { granted: true, .. }))) => drop(supporters.insert(other)),
             Some((_, Ok(_))) => {}
             Some((other, Err(error))) => {
-                tracing::debug!(node = metrics.id, other, %error, "a node did not say whether it would vote");
+                tracing::debug!(node = metrics.id, other, %error, "pre-vote request failed");
             }
             None => return false,
         }

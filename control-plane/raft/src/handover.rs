@@ -53,12 +53,12 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
     let told = others.filter_map(peer).map(async |peer| {
         // An unreachable node cannot vote either, so the failure is harmless.
         if let Err(error) = peer.hand_over(&message, timing.heartbeat).await {
-            tracing::debug!(%node, %error, "a node was not told of the hand-over");
+            tracing::debug!(%node, %error, "could not notify a node of the leadership transfer");
         }
     });
     join_all(told).await;
     if let Err(error) = release(raft, &message).await {
-        tracing::warn!(%node, %error, "the lead cannot be handed over");
+        tracing::warn!(%node, %error, "cannot transfer leadership");
         return;
     }
     let asked = match peer(heir) {
@@ -66,7 +66,7 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
         None => return,
     };
     if let Err(error) = asked {
-        tracing::warn!(%node, heir, %error, "the node that should lead next cannot be reached: the others will elect");
+        tracing::warn!(%node, heir, %error, "cannot reach the next leader: the other nodes will hold an election");
         return;
     }
     let is_led = |metrics: &Metrics| metrics.current_leader.is_some_and(|leader| leader != node.get());
@@ -75,8 +75,8 @@ pub(crate) async fn hand_over(raft: &Raft, node: NodeId, peer_disks: &Arc<PeerDi
         .metrics(is_led, "another leader")
         .await;
     match waited {
-        Ok(metrics) => tracing::info!(%node, leader = metrics.current_leader, "another node leads now"),
-        Err(error) => tracing::warn!(%node, %error, "no other node leads yet"),
+        Ok(metrics) => tracing::info!(%node, leader = metrics.current_leader, "leadership transferred"),
+        Err(error) => tracing::warn!(%node, %error, "leadership transfer timed out: no new leader yet"),
     }
 }
 
@@ -115,11 +115,16 @@ pub(crate) async fn on_hand_over(raft: &Raft, node: u64, message: &HandOver) -> 
     let current_term = raft.metrics().borrow().current_term;
     let asked_term = message.vote.leader_id().term;
     if current_term >= asked_term {
-        tracing::debug!(node, current_term, asked_term, "a hand-over came too late");
+        tracing::debug!(
+            node,
+            current_term,
+            asked_term,
+            "ignoring a stale leadership transfer"
+        );
         return Ok(());
     }
     if message.vote.leader_id().node_id == node {
-        tracing::info!(node, "the leader stops and asks this node to lead");
+        tracing::info!(node, "the leader is stopping and asked this node to take over");
         return raft.trigger().elect().await;
     }
     release(raft, message).await

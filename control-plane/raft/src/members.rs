@@ -74,7 +74,7 @@ pub(crate) async fn add(
         Err(_) => {
             return Err(StoreError::Membership {
                 reason: format!(
-                    "node {node} at {} has not caught up within {} s: see that it runs and can be reached, then ask again",
+                    "node {node} at {} has not caught up within {} s: check that it is running and reachable, then retry",
                     member.peer_address,
                     CATCH_UP_TIMEOUT.as_secs()
                 ),
@@ -97,7 +97,7 @@ pub(crate) async fn remove(
     let voters = members.iter().filter(|member| member.has_vote).count();
     if leaving.has_vote && voters == 1 {
         return Err(StoreError::Membership {
-            reason: format!("node {node} is the last one with a vote: add another before"),
+            reason: format!("node {node} is the last voter: add another node first"),
         });
     }
     let leads = members
@@ -123,7 +123,7 @@ pub(crate) async fn all_read_parts(raft: &Raft, peer_disks: &Arc<PeerDisks>, tim
     let answers = ask_all(raft, peer_disks, timeout).await;
     let all_read_parts = all_can(&answers, |answer| answer.reads_parts);
     if !all_read_parts {
-        tracing::warn!("a long change is written in one piece, because a node has an older version");
+        tracing::warn!("writing a large change as one log entry, because a node runs an older version");
     }
     all_read_parts
 }
@@ -177,8 +177,8 @@ async fn check_majority(
     }
     Err(StoreError::Membership {
         reason: format!(
-            "without node {leaving} there would be {} with a vote, of which node {} does not answer, and the others are no \
-             majority: start what does not answer again, or take it out first",
+            "removing node {leaving} would leave {} voters without a majority, because node {} does not answer: \
+             restart or remove the unreachable nodes first",
             remaining.len(),
             silent.join(" and node ")
         ),
@@ -204,7 +204,7 @@ fn refused(errors: &ErrorMapper, error: RaftError<u64, ClientWriteError<u64, Mem
     ))) = &error
     {
         return StoreError::Membership {
-            reason: "another change of the members is under way: wait for it, then ask again".to_owned(),
+            reason: "another membership change is in progress: wait for it to finish, then retry".to_owned(),
         };
     }
     errors.write_error(error)

@@ -423,7 +423,7 @@ impl ClusterStore for RaftStore {
         // The next leader may still commit the proposals that are pending after this timeout.
         let decided = tokio::time::timeout(self.timing.election_timeout, self.proposing.wait());
         if decided.await.is_err() {
-            tracing::warn!(node = %self.node, undecided = self.proposing.len(), "handing over while changes are undecided");
+            tracing::warn!(node = %self.node, undecided = self.proposing.len(), "transferring leadership while changes are still uncommitted");
         }
         handover::hand_over(&self.raft, self.node, &self.peer_disks, &self.timing).await;
     }
@@ -431,7 +431,7 @@ impl ClusterStore for RaftStore {
     async fn shutdown(&self) {
         self.stop.cancel();
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(node = %self.node, %error, "the consensus task ended badly");
+            tracing::warn!(node = %self.node, %error, "the Raft task did not shut down cleanly");
         }
         let mut tasks = std::mem::take(&mut *self.tasks());
         while let Some(joined) = tasks.join_next().await {

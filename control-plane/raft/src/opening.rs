@@ -21,19 +21,19 @@ pub enum OpenError {
     Disk(#[from] DiskError),
     #[error("could not load the state of the control plane")]
     Load(#[source] LoadError),
-    #[error("the timing of the group is not possible")]
+    #[error("the Raft timeouts are invalid")]
     Config(#[from] Box<openraft::ConfigError>),
     #[error("could not start the node: {0}")]
     Start(String),
     #[error("could not take part in the group: {reason}")]
     Replaced { reason: String },
-    #[error("could not keep what belongs to the group")]
+    #[error("could not store the group's identity")]
     Identity(#[from] IdentityError),
     #[error("could not form the group: node {node} must be one of its members")]
     NotAMember { node: NodeId },
     #[error(
-        "node {node} cannot begin the group with a backup, because node {first} is the first of the initial members and would \
-         begin another one: start node {first} with `--restore`, and the others with empty data directories and without it"
+        "node {node} cannot restore the backup, because node {first} is the first initial member and would form a \
+         separate group: start only node {first} with `--restore`, and the others with empty data directories"
     )]
     NotFirst { node: NodeId, first: NodeId },
     #[error(

@@ -44,20 +44,20 @@ struct Kept {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error(
-        "the data directory of node {node} is another one than the group knows: a node that has lost its data has forgotten \
-         what it acknowledged, and is not taken back. Start it with an empty data directory under a new number with `--join`, \
-         then take the old number out with `kcctl cluster remove {node}`"
+        "the data directory of node {node} is not the one that the group knows: a node that has lost its data cannot \
+         rejoin, because it has forgotten the writes that it acknowledged. Start it with an empty data directory under \
+         a new number with `--join`, then remove the old number with `kcctl cluster remove {node}`"
     )]
     Disk { node: u64 },
     #[error(
-        "a node of another group sends messages to node {node}: each of the initial members must be started with the same list, \
-         and must be given no backup unless it is the first. Start the one that began a group of its own with an empty data \
-         directory under a new number with `--join`"
+        "node {node} received a message from a node of another group: all initial members must be started with the \
+         same list, and only the first may restore a backup. Restart the node that formed a separate group with an \
+         empty data directory under a new number with `--join`"
     )]
     Group { node: u64 },
-    #[error("node {node} takes no more messages, because it is stopping")]
+    #[error("node {node} is stopping and no longer accepts messages")]
     Stopping { node: u64 },
-    #[error("what node {node} knows of the others could not be kept")]
+    #[error("node {node} could not store the disk ids of its peers")]
     Keep {
         node: u64,
         #[source]
@@ -245,7 +245,7 @@ impl PeerDisks {
     fn log(&self, error: IdentityError, about: u64) -> IdentityError {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.insert(about) {
-            tracing::error!(node = self.node, %error, "messages of node {about} are not taken");
+            tracing::error!(node = self.node, %error, "rejecting messages because of an identity mismatch of node {about}");
         }
         error
     }
@@ -258,7 +258,7 @@ impl PeerDisks {
                 node = self.node,
                 by,
                 reason = status.message(),
-                "another node takes no messages of this one"
+                "another node rejects this node's messages"
             );
         }
     }

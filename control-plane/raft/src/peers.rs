@@ -260,8 +260,8 @@ pub(crate) fn check_format(version: u32) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "messages of format {version} are not understood here, only {FORMAT_VERSION}: the versions of the control plane's \
-         nodes are too far apart, upgrade the older ones, one minor version at a time"
+        "messages of format {version} are not supported, only format {FORMAT_VERSION}: the control plane's nodes run \
+         incompatible versions; upgrade the older nodes one minor version at a time"
     )))
 }
 

@@ -68,7 +68,7 @@ impl PeerService {
         let is_empty = self.raft.data_metrics().borrow().last_log.is_none();
         if is_empty && candidate.is_some_and(|last| last.leader_id.term > 0) {
             return Err(Status::failed_precondition(format!(
-                "node {} has no log, and elects nobody before it has got one from a leader",
+                "node {} has an empty log and cannot vote until it has replicated from a leader",
                 self.node
             )));
         }

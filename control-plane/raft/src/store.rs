@@ -110,7 +110,7 @@ pub enum StoreError {
     NoQuorum { waited_ms: u64 },
     #[error("too many changes are waiting for the log: try again")]
     Overloaded,
-    #[error("the change is {bytes} bytes long, but the log takes at most {limit}: make it smaller")]
+    #[error("the change is {bytes} bytes long, but the log accepts at most {limit}: make it smaller")]
     TooLarge { bytes: usize, limit: usize },
     /// The command is applied locally but would be lost when the process exits. Proposing it again is safe.
     #[error("the change could not be made durable and must be tried again: {reason}")]

@@ -31,7 +31,7 @@ pub(crate) async fn publish(
             summary(&metrics, election_timeout)
         };
         if let Some(reason) = &now.failure {
-            tracing::error!(node = %now.node, reason, "the node stops, because it cannot keep its log");
+            tracing::error!(node = %now.node, reason, "the node is stopping, because it cannot write its log");
         }
         published.send_if_modified(|known| std::mem::replace(known, now.clone()) != now);
         if source.changed().await.is_err() {

@@ -52,7 +52,7 @@ const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 pub enum StartError {
     #[error("the configuration cannot be used")]
     Config(#[from] ConfigError),
-    #[error("the {api} address `{address}` cannot be listened at")]
+    #[error("cannot listen on the {api} address `{address}`")]
     Listen {
         api: &'static str,
         address: String,
@@ -65,7 +65,7 @@ pub enum StartError {
         #[source]
         source: Box<OpenError>,
     },
-    #[error("no group can begin from the backup")]
+    #[error("cannot start a group from the backup")]
     Restore(#[from] RestoreError),
     #[error("gRPC reflection cannot be set up")]
     Reflection(#[source] tonic_reflection::server::Error),
@@ -74,7 +74,7 @@ pub enum StartError {
 /// Why a node stopped without being asked to.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    #[error("a server ended although nobody stopped it")]
+    #[error("a server task ended unexpectedly")]
     Ended,
     /// The store failed. Its state may be wrong, so the node must stop serving requests.
     #[error("the store of the cluster state has stopped: {reason}")]
@@ -216,7 +216,7 @@ impl Running {
             tracing::warn!(
                 streams,
                 parts,
-                "not everything ended before the deadline and is cut off"
+                "the drain deadline has passed: aborting the remaining streams and tasks"
             );
         }
         self.parts.shutdown().await;

@@ -264,7 +264,7 @@ async fn send(mut channel: Channel, mut request: Request<tonic::body::Body>) -> 
         }
         Err(error) => {
             operation.failed("not_answered".to_owned(), error.to_string());
-            tracing::debug!(path, error = %Chain(&error), "the leader went away");
+            tracing::debug!(path, error = %Chain(&error), "lost the connection to the leader");
             if was_not_connected(&error) {
                 Sent::NotDelivered
             } else {

@@ -66,7 +66,9 @@ impl Reconciler {
                 () = tokio::time::sleep_until(wake) => self.planned = None,
             }
             if wake + STALL_THRESHOLD < Instant::now() {
-                tracing::warn!("this process was held up, so the leases of all workers begin anew");
+                tracing::warn!(
+                    "this process was suspended or overloaded: restarting the leases of all workers"
+                );
                 self.directory.restart_leases();
             }
         }
@@ -111,7 +113,7 @@ impl Reconciler {
             Ok(()) => None,
             Err(error) => {
                 self.planned = None;
-                tracing::warn!(error = %Chain(&error), "who runs what could not be written, trying again");
+                tracing::warn!(error = %Chain(&error), "could not write the assignments; retrying");
                 Some(PAUSE_AFTER_ERROR)
             }
         }
@@ -124,10 +126,10 @@ impl Reconciler {
         }
         self.is_leader = is_leader;
         if is_leader {
-            tracing::info!("this node leads: workers get one lease to register");
+            tracing::info!("this node is the leader: workers have one lease period to register");
             self.directory.begin();
         } else {
-            tracing::info!("this node leads no more: its worker sessions end");
+            tracing::info!("this node is no longer the leader: ending its worker sessions");
             self.directory.end();
         }
     }
@@ -141,7 +143,7 @@ impl Reconciler {
             if !self.directory.expire(&from.worker) {
                 continue;
             }
-            tracing::warn!(worker = %from.worker, session = %from.session, "the worker is lost: its units go to others");
+            tracing::warn!(worker = %from.worker, session = %from.session, "the worker is lost: reassigning its units");
             let command = Command::RemoveWorker {
                 from: from.clone(),
                 reason: RemovalReason::LeaseExpired,
@@ -154,7 +156,7 @@ impl Reconciler {
         }
         for command in self.plan() {
             if let Err(refusal) = self.store.propose(command).await? {
-                tracing::debug!(reason = %refusal, "a planned change was refused, planning anew");
+                tracing::debug!(reason = %refusal, "a planned change was rejected; replanning");
             }
         }
         Ok(())

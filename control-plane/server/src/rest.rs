@@ -247,7 +247,7 @@ async fn throw_away(mut chunks: BodyDataStream) {
         }
     };
     if tokio::time::timeout(THROW_AWAY_DEADLINE, all).await.is_err() {
-        tracing::debug!("a client takes long to send a body that is refused");
+        tracing::debug!("timed out draining the body of a rejected request");
     }
 }
 

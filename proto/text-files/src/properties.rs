@@ -58,7 +58,7 @@ fn entry(number: usize, line: &str) -> Result<(String, String), PropertiesError>
         .and_then(|(at, _)| line.split_at_checked(at))
         .ok_or(error("it has no separator"))?;
     let value = value.get(1..).unwrap_or_default().trim_start();
-    let cut = || error("an escape is cut short");
+    let cut = || error("an escape sequence is incomplete");
     let key = unescape(key.trim_end()).ok_or_else(cut)?;
     if key.is_empty() {
         return Err(error("its key is empty"));

@@ -154,7 +154,7 @@ impl PemFiles {
                 .read("an unencrypted private key")?;
             settings.identity = Some((chain, keys.remove(0)));
         } else if let Some(key) = &self.key {
-            return Err(key.error("is of no use without its certificate"));
+            return Err(key.error("cannot be used without its certificate"));
         }
         if let Some(file) = &self.authorities {
             settings.authorities = file.read("a certificate")?;

@@ -32,18 +32,18 @@ enum Test {
 /// An invalid list of labels. `Display` says what is wrong and how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
-    #[error("`{part}` is no label: write NAME=VALUE, with commas between, for example zone=a,disk=ssd")]
+    #[error("`{part}` is not a label: write NAME=VALUE, with commas between, for example zone=a,disk=ssd")]
     NoLabel { part: String },
-    #[error("`{word}` is no {what}: use letters, digits and . _ - /")]
+    #[error("`{word}` is not a valid {what}: use letters, digits and . _ - /")]
     Word { what: &'static str, word: String },
-    #[error("label `{name}` is there twice: write it once")]
+    #[error("label `{name}` is set twice: remove one")]
     Twice { name: String },
 }
 
 /// An invalid selector. `Display` says what is wrong and how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SelectorError {
-    #[error("`{part}` is no requirement: write zone=a, zone!=a or zone in (a,b), with commas between")]
+    #[error("`{part}` is not a requirement: write zone=a, zone!=a or zone in (a,b), with commas between")]
     NoRequirement { part: String },
     #[error("`{part}` has no closing parenthesis: write zone in (a,b)")]
     Open { part: String },
@@ -64,7 +64,7 @@ pub fn parse_labels(text: &str) -> Result<Labels, LabelError> {
         let (name, value) = part.split_once('=').ok_or_else(|| LabelError::NoLabel {
             part: part.trim().to_owned(),
         })?;
-        let (name, value) = (word("name of a label", name)?, word("value of a label", value)?);
+        let (name, value) = (word("label name", name)?, word("label value", value)?);
         if labels.contains_key(&name) {
             return Err(LabelError::Twice { name });
         }
@@ -150,7 +150,7 @@ fn first_part(text: &str) -> Result<(&str, Option<&str>), SelectorError> {
 
 fn requirement(part: &str) -> Result<Requirement, SelectorError> {
     let checked = |what, text| word(what, text).map_err(SelectorError::Word);
-    let value = |text| checked("value of a label", text);
+    let value = |text| checked("label value", text);
     let (label, test) = if let Some((label, unwanted)) = part.split_once("!=") {
         (label, Test::IsNot(value(unwanted)?))
     } else if let Some((label, set)) = set_of(part) {
@@ -164,7 +164,7 @@ fn requirement(part: &str) -> Result<Requirement, SelectorError> {
         return Err(no_requirement(part));
     };
     Ok(Requirement {
-        label: checked("name of a label", label)?,
+        label: checked("label name", label)?,
         test,
     })
 }
@@ -247,15 +247,15 @@ mod tests {
         for (text, message) in [
             (
                 "zone",
-                "`zone` is no requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
+                "`zone` is not a requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
             ),
             (
                 "zone=a,",
-                "`` is no requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
+                "`` is not a requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
             ),
             (
                 "zone=a,,disk=b",
-                "`` is no requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
+                "`` is not a requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
             ),
             (
                 "zone in (a,b",
@@ -263,20 +263,23 @@ mod tests {
             ),
             (
                 "zone in ()",
-                "`` is no value of a label: use letters, digits and . _ - /",
+                "`` is not a valid label value: use letters, digits and . _ - /",
             ),
             (
                 "zone==a",
-                "`=a` is no value of a label: use letters, digits and . _ - /",
+                "`=a` is not a valid label value: use letters, digits and . _ - /",
             ),
-            ("=a", "`` is no name of a label: use letters, digits and . _ - /"),
+            (
+                "=a",
+                "`` is not a valid label name: use letters, digits and . _ - /",
+            ),
             (
                 "${file:x:y}",
-                "`${file:x:y}` is no requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
+                "`${file:x:y}` is not a requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
             ),
             (
                 "zin (a)",
-                "`zin (a)` is no requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
+                "`zin (a)` is not a requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
             ),
         ] {
             assert_eq!(
@@ -292,16 +295,16 @@ mod tests {
         for (text, message) in [
             (
                 "zone",
-                "`zone` is no label: write NAME=VALUE, with commas between, for example zone=a,disk=ssd",
+                "`zone` is not a label: write NAME=VALUE, with commas between, for example zone=a,disk=ssd",
             ),
             (
                 "zone=",
-                "`` is no value of a label: use letters, digits and . _ - /",
+                "`` is not a valid label value: use letters, digits and . _ - /",
             ),
-            ("zone=a,zone=b", "label `zone` is there twice: write it once"),
+            ("zone=a,zone=b", "label `zone` is set twice: remove one"),
             (
                 "zone=a b",
-                "`a b` is no value of a label: use letters, digits and . _ - /",
+                "`a b` is not a valid label value: use letters, digits and . _ - /",
             ),
         ] {
             assert_eq!(parse_labels(text).unwrap_err().to_string(), message, "{text:?}");

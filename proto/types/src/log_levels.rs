@@ -14,7 +14,7 @@ pub struct LogLevels(String);
 /// An invalid entry in the log level setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{part}` says nothing about what to log: use a level ({}) and, separated by commas, `module=level`, for example \
+    "`{part}` is not a valid log level: use a level ({}) and, separated by commas, `module=level`, for example \
      `info,towpath_kafka=debug`", LEVELS.join(", ")
 )]
 pub struct LogLevelsError {
@@ -90,7 +90,10 @@ mod tests {
             ("info,[unit]", "[unit]"),
         ] {
             let told = text.parse::<LogLevels>().unwrap_err().to_string();
-            assert!(told.starts_with(&format!("`{part}` says nothing")), "{told}");
+            assert!(
+                told.starts_with(&format!("`{part}` is not a valid log level")),
+                "{told}"
+            );
         }
     }
 }

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use tokio::task::JoinError;
 
-const ADVICE: &str = "see that the disk has free space and is healthy, then start the node again";
+const ADVICE: &str = "check that the disk is healthy and has free space, then restart the node";
 
 /// A damaged node must not rejoin under its old ID, because it may have lost entries that it acknowledged and votes
 /// that it cast.
-const REPLACE: &str = "if the other nodes of the group run, start this one with an empty data directory under a new number \
-                       with `--join`, then take the old number out with `kcctl cluster remove`; if the whole group is lost, \
-                       begin a new one from a backup with `--restore`";
+const REPLACE: &str = "if the other nodes of the group are running, start this one with an empty data directory under \
+    a new number with `--join`, then remove the old number with `kcctl cluster remove`; if the whole group is lost, \
+    start a new one from a backup with `--restore`";
 
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
@@ -56,8 +56,8 @@ pub enum DiskError {
         why: String,
     },
     #[error(
-        "the work on {} broke off, because of an error in this program or because the file is damaged: start the node \
-         again. If it breaks off again: {REPLACE}",
+        "an operation on {} panicked, because of a bug or because the file is damaged: restart the node. If it happens \
+         again: {REPLACE}",
         file.display()
     )]
     Panicked {
@@ -65,7 +65,7 @@ pub enum DiskError {
         #[source]
         source: JoinError,
     },
-    #[error("the work on {} was given up, because the process is stopping", file.display())]
+    #[error("an operation on {} was cancelled, because the process is stopping", file.display())]
     GivenUp {
         file: PathBuf,
         #[source]
@@ -133,7 +133,7 @@ mod tests {
         let text = broken.unwrap_err().to_string();
         let file = dir.path().join("db");
         assert!(
-            text.starts_with(&format!("the work on {} broke off", file.display())),
+            text.starts_with(&format!("an operation on {} panicked", file.display())),
             "{text}"
         );
         assert!(text.contains("`kcctl cluster remove`"), "{text}");
@@ -148,7 +148,7 @@ mod tests {
         let given_up = DiskError::from_join_error(Path::new("/data/7"), ended.unwrap_err());
         assert_eq!(
             given_up.to_string(),
-            "the work on /data/7 was given up, because the process is stopping"
+            "an operation on /data/7 was cancelled, because the process is stopping"
         );
     }
 }

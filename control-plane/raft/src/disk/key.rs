@@ -38,9 +38,9 @@ impl Head {
             Self::Vote => "the vote",
             Self::Committed => "the commit mark",
             Self::Purged => "the purge mark",
-            Self::Snapshot => "the description of the snapshot",
+            Self::Snapshot => "the snapshot metadata",
             Self::Identity => "the id of the data directory",
-            Self::Known => "what is known of the other nodes",
+            Self::Known => "the disk ids of the other nodes",
         }
     }
 }

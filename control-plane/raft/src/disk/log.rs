@@ -141,7 +141,7 @@ impl Disk {
             return Err(self.damaged(WHAT, why));
         }
         if self.get::<Vote>(Head::Vote)? < durable.vote {
-            return Err(self.damaged("the vote", "an older one than the last is there"));
+            return Err(self.damaged("the vote", "the stored vote is older than the last one written"));
         }
         Ok(())
     }

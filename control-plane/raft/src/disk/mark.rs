@@ -50,7 +50,7 @@ impl Mark {
         } else {
             serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 // Only a power failure during the write causes this, and the file is only a safeguard.
-                tracing::warn!(%error, "the mark of how far the log was durable cannot be read, going on without it");
+                tracing::warn!(%error, "cannot read the log's durability marker; continuing without it");
                 Durable::default()
             })
         };

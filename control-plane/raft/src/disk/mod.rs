@@ -146,7 +146,7 @@ impl Disk {
     pub(crate) fn sync(&self) -> Result<(), DiskError> {
         self.db
             .flush()
-            .map_err(|source| self.failed("write", "what is in memory", source))?;
+            .map_err(|source| self.failed("write", "buffered data", source))?;
         self.file.sync_data().map_err(|source| DiskError::Sync {
             file: self.file_name.clone(),
             source,

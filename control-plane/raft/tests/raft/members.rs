@@ -97,7 +97,7 @@ async fn what_cannot_become_of_the_members_is_refused_with_the_reason() {
     let last = store.remove_member(NodeId(1)).await.unwrap_err();
     assert_eq!(
         last.to_string(),
-        "the members of the control plane were not changed: node 1 is the last one with a vote: add another before"
+        "the members of the control plane were not changed: node 1 is the last voter: add another node first"
     );
     let elsewhere = Member {
         peer_address: "elsewhere:7084".to_owned(),
@@ -154,9 +154,9 @@ async fn nobody_is_taken_out_whom_the_majority_needs() {
         assert_eq!(
             refused.to_string(),
             format!(
-                "the members of the control plane were not changed: without node {needed} there would be 2 with a vote, of \
-                 which node {dead} does not answer, and the others are no majority: start what does not answer again, or take \
-                 it out first"
+                "the members of the control plane were not changed: removing node {needed} would leave 2 voters \
+                 without a majority, because node {dead} does not answer: restart or remove the unreachable nodes \
+                 first"
             )
         );
     }

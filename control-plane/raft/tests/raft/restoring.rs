@@ -79,8 +79,8 @@ async fn a_backup_is_for_the_first_of_the_members_only() {
     let refused = refused.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "node 2 cannot begin the group with a backup, because node 1 is the first of the initial members and would begin \
-         another one: start node 1 with `--restore`, and the others with empty data directories and without it"
+        "node 2 cannot restore the backup, because node 1 is the first initial member and would form a separate group: \
+         start only node 1 with `--restore`, and the others with empty data directories"
     );
     // The failed restore wrote nothing, so the directory is still usable as an empty one.
     config.node = NodeId(1);

@@ -69,8 +69,8 @@ async fn messages_of_a_newer_format_are_refused_with_what_to_do() {
         assert_eq!(refused.code(), Code::FailedPrecondition);
         assert_eq!(
             refused.message(),
-            "messages of format 2 are not understood here, only 1: the versions of the control plane's nodes are too far \
-             apart, upgrade the older ones, one minor version at a time"
+            "messages of format 2 are not supported, only format 1: the control plane's nodes run incompatible \
+             versions; upgrade the older nodes one minor version at a time"
         );
     }
     must_put(group.store(1), "orders", "1").await;

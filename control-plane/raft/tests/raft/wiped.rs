@@ -28,7 +28,9 @@ fn members(store: &RaftStore) -> BTreeMap<NodeId, Member> {
 
 fn assert_told(text: &str, node: u64) {
     assert!(
-        text.contains(&format!("the data directory of node {node} is another one")),
+        text.contains(&format!(
+            "the data directory of node {node} is not the one that the group knows"
+        )),
         "{text}"
     );
     assert!(text.contains("under a new number with `--join`"), "{text}");

@@ -60,7 +60,7 @@ impl App {
         for (session, answer) in told.iter().zip(answers) {
             if let Err(error) = answer {
                 let worker = &session.reporter.worker;
-                tracing::warn!(%worker, connector = name, error = %Chain(&error), "topics that are in use may stay out of the list");
+                tracing::warn!(%worker, connector = name, error = %Chain(&error), "could not notify a worker of the topic reset: topics in use may be missing from the list");
             }
         }
     }

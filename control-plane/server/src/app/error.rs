@@ -82,13 +82,13 @@ pub(crate) enum ApiError {
     #[error("{message}")]
     Refused { status: StatusCode, message: String },
     #[error(
-        "No worker is connected, so nobody can answer the request: start a worker whose `control.plane.endpoints` name \
-         this control plane, and try again"
+        "No worker is connected to handle the request: start a worker whose `control.plane.endpoints` point to this \
+         control plane, and try again"
     )]
     NoWorker,
-    #[error("The worker that was asked is gone or busy: try again")]
+    #[error("The worker that should handle the request is gone or busy: try again")]
     WorkerGone,
-    #[error("This node of the control plane is not the leader{}: try there or again", at(.leader.as_deref()))]
+    #[error("This node of the control plane is not the leader{}: send the request to the leader, or try again", at(.leader.as_deref()))]
     NotLeader { leader: Option<String> },
     #[error(
         "This node of the control plane is not the leader and cannot reach one{}: try again. If most nodes are lost for good, \
@@ -102,13 +102,13 @@ pub(crate) enum ApiError {
     )]
     NotReplicating,
     #[error(
-        "The leader of the control plane went away before it answered, so the change may or may not be made: look, then \
-         try again"
+        "The connection to the leader of the control plane was lost before it answered, so the change may or may not \
+         have been applied: check the current state before you try again"
     )]
     LeaderLost,
     #[error(
-        "The path of the request cannot be sent on to the leader of the control plane ({0}): make it shorter, or ask the \
-         leader itself"
+        "The path of the request cannot be forwarded to the leader of the control plane ({0}): shorten it, or send the \
+         request directly to the leader"
     )]
     NotForwardable(http::uri::InvalidUri),
     /// The group's members could not be changed.

@@ -20,12 +20,12 @@ impl App {
     }
 
     pub(crate) async fn add_member(&self, node: NodeId, member: Member) -> Result<(), ApiError> {
-        tracing::info!(%node, peer_address = member.peer_address, "a node is to be added to the group");
+        tracing::info!(%node, peer_address = member.peer_address, "adding a node to the group");
         Ok(self.store.add_member(node, member).await?)
     }
 
     pub(crate) async fn remove_member(&self, node: NodeId) -> Result<(), ApiError> {
-        tracing::info!(%node, "a node is to be removed from the group");
+        tracing::info!(%node, "removing a node from the group");
         Ok(self.store.remove_member(node).await?)
     }
 
@@ -58,7 +58,7 @@ impl App {
         let backup = written
             .await
             .map_err(|error| ApiError::Internal(Box::new(error)))?;
-        tracing::info!(revision = %backup.revision, bytes = backup.file.len(), "a backup is sent");
+        tracing::info!(revision = %backup.revision, bytes = backup.file.len(), "sending a backup");
         Ok(backup)
     }
 }

@@ -87,7 +87,7 @@ impl App {
             Err(error) => Err(error),
         };
         if let Err(error) = noted {
-            tracing::warn!(error = %Chain(&error), "a change of offsets is not among the events");
+            tracing::warn!(error = %Chain(&error), "could not record the event for an offset change");
         }
     }
 

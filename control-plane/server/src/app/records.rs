@@ -97,7 +97,7 @@ impl App {
             Err(error @ (AskError::Gone | AskError::TimedOut)) => Err(ApiError::Refused {
                 status: StatusCode::INTERNAL_SERVER_ERROR,
                 message: format!(
-                    "{error}, so the letters may have been sent: look at the topic before you try again"
+                    "{error}, so the dead letters may have been replayed: check the topic before you try again"
                 ),
             }),
         }
@@ -118,7 +118,7 @@ impl App {
         if wanted.encoded_len() > MAX_QUESTION_BYTES {
             return Err(ApiError::Refused {
                 status: StatusCode::PAYLOAD_TOO_LARGE,
-                message: format!("the request is too large: it may have {MAX_QUESTION_BYTES} bytes"),
+                message: format!("the request is too large: the limit is {MAX_QUESTION_BYTES} bytes"),
             });
         }
         let found = self.read(|state| {

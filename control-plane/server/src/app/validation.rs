@@ -52,7 +52,8 @@ impl App {
             return Err(ApiError::InvalidConfig {
                 count: 1,
                 lines: vec![format!(
-                    "Invalid value {HIDDEN} for configuration {key}: it only stands for a value that was not shown; read the configuration as an editor, or put the real value in"
+                    "Invalid value {HIDDEN} for configuration {key}: this is the placeholder for a masked value; read \
+                     the configuration as an editor, or enter the real value"
                 )],
             });
         }
@@ -294,7 +295,7 @@ pub(super) fn error_from_answer(answer: Answer) -> ApiError {
         | Answer::Replayed(_)
         | Answer::LoadMeasured(_)
         | Answer::TopicsForgotten(_) => {
-            ApiError::Internal("the worker gave the answer to another kind of question".into())
+            ApiError::Internal("the worker sent a response of an unexpected type".into())
         }
     }
 }

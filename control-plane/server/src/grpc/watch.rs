@@ -49,7 +49,8 @@ async fn follow(mut watcher: Watcher, sender: &Sender) {
             }
         }
     }
-    let over = Status::unavailable("this node of the control plane leads no more: watch again");
+    let over =
+        Status::unavailable("this node of the control plane is no longer the leader: start the watch again");
     // If the client has disconnected or its buffer is full, the stream just ends.
     let _told = sender.try_send(Err(over)).is_ok();
 }

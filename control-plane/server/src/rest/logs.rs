@@ -96,7 +96,7 @@ fn position(text: &str) -> Result<v1::LogPosition, ApiError> {
             sequence: sequence.parse().ok()?,
         })
     };
-    let advice = "The parameter `after` has to be one of those that the last answer gave in `after`";
+    let advice = "The parameter `after` must be a value from the `after` field of the previous response";
     parsed().ok_or_else(|| bad_query(format!("{advice}, but it is `{text}`")))
 }
 

@@ -151,6 +151,6 @@ fn set(response: &mut Response, name: HeaderName, value: &str) {
         Ok(value) => {
             response.headers_mut().insert(name, value);
         }
-        Err(_) => tracing::warn!(header = %name, "header of an answer left out: its value cannot be sent"),
+        Err(_) => tracing::warn!(header = %name, "omitted a response header with an invalid value"),
     }
 }

@@ -271,7 +271,7 @@ impl Directory {
         };
         entry.is_dead = true;
         drop(entries);
-        tracing::warn!(%worker, "the worker's process has ended without a good-bye");
+        tracing::warn!(%worker, "the worker's process exited without a graceful shutdown");
         self.notify();
     }
 

@@ -41,12 +41,12 @@ impl SessionLog<'_> {
                 Ok(outcome) => return self.judge(outcome),
                 Err(error @ StoreError::TooLarge { bytes, limit }) => {
                     let worker = &self.session.reporter.worker;
-                    tracing::warn!(%worker, error = %Chain(&error), "a report of a worker can never be written and is given up");
+                    tracing::warn!(%worker, error = %Chain(&error), "dropping a worker report that exceeds the size limit");
                     return Ok(Written::TooLarge { bytes, limit });
                 }
                 Err(error) => {
                     let worker = &self.session.reporter.worker;
-                    tracing::warn!(%worker, error = %Chain(&error), "report of a worker could not be written, trying again");
+                    tracing::warn!(%worker, error = %Chain(&error), "could not write a worker report; retrying");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
@@ -58,7 +58,7 @@ impl SessionLog<'_> {
             Ok(applied) => Ok(Written::Applied(applied)),
             Err(Refusal::SessionOver { .. }) => Err(SessionEnd::Over),
             Err(refusal) => {
-                tracing::debug!(worker = %self.session.reporter.worker, reason = %refusal, "report of a worker does not count");
+                tracing::debug!(worker = %self.session.reporter.worker, reason = %refusal, "ignoring a rejected worker report");
                 Ok(Written::Outdated)
             }
         }

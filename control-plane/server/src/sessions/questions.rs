@@ -15,7 +15,7 @@ const MAX_WAITING: usize = 256;
 pub(crate) enum AskError {
     #[error("the session of the worker ended before it answered")]
     Gone,
-    #[error("the worker has {MAX_WAITING} questions to answer already")]
+    #[error("the worker already has {MAX_WAITING} pending requests")]
     Busy,
     #[error("the worker did not answer in time")]
     TimedOut,
@@ -66,7 +66,7 @@ impl Questions {
     pub(crate) fn answer(&self, id: u64, answer: Answer) {
         let sender = self.lock().senders.remove(&id);
         if sender.is_none_or(|sender| sender.send(answer).is_err()) {
-            tracing::debug!(request = id, "answer of a worker came too late");
+            tracing::debug!(request = id, "dropping a late worker response");
         }
     }
 

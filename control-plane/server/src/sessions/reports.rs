@@ -132,7 +132,7 @@ async fn write_offsets(
             // A retry could never succeed, and would block the other commits forever.
             Err(error @ StoreError::TooLarge { .. }) => {
                 let worker = &log.session.reporter.worker;
-                tracing::warn!(%worker, error = %Chain(&error), "a source offset is too long to be kept");
+                tracing::warn!(%worker, error = %Chain(&error), "a source offset is too large to store");
                 refused.extend(units);
             }
             Err(error) => return Ok(not_committed(request_id, unavailable(&error))),

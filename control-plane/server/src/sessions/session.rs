@@ -41,9 +41,9 @@ const HEARTBEATS_PER_LEASE: u32 = 3;
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SessionEnd {
-    #[error("the worker has stopped and said good-bye")]
+    #[error("the worker shut down gracefully")]
     Left,
-    #[error("the worker closed its side")]
+    #[error("the worker closed the stream")]
     Closed,
     #[error("the connection is lost")]
     Lost(#[source] Status),
@@ -56,8 +56,8 @@ pub(super) enum SessionEnd {
     /// Another process is connected with the same worker ID. Two processes that kept replacing each other would run
     /// each unit twice. A killed process stops blocking the ID when its lease expires.
     #[error(
-        "another process is connected as worker `{worker}`: give each worker a `worker.id` of its own; if that process is \
-         dead, this one is taken as soon as the lease of the other is over"
+        "another process is connected as worker `{worker}`: give each worker a `worker.id` of its own; if that process \
+         is dead, this one is accepted once the other's lease expires"
     )]
     Taken { worker: WorkerId },
     #[error("worker \"{worker}\" belongs to another cluster")]
@@ -70,7 +70,7 @@ pub(super) enum SessionEnd {
     IdentityPending,
     #[error("the registration could not be written")]
     NotWritten(#[source] towpath_raft::StoreError),
-    #[error("the worker has registered otherwise since")]
+    #[error("a newer registration of the worker exists")]
     Outdated(#[source] towpath_state::Refusal),
     #[error("the worker sent something that cannot be read")]
     BadMessage(#[source] MessageError),
@@ -277,7 +277,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
             .await
             .is_err()
     {
-        tracing::warn!(worker = %session.reporter.worker, "what the worker said last could not be written in time");
+        tracing::warn!(worker = %session.reporter.worker, "timed out writing the worker's last reports");
     }
     ending
 }

@@ -164,7 +164,7 @@ async fn fail(
         "the configurations of the connector's {count} tasks take {size} MiB together, and at most {limit} MiB can be kept: \
          lower `tasks.max`, or make the connector's configuration shorter"
     );
-    tracing::warn!(%connector, reason, "a connector has too large a set of tasks");
+    tracing::warn!(%connector, reason, "a connector's task configurations are too large");
     let version = log.store.read_local(|state| {
         let status = state.unit(&unit)?.status.as_ref()?;
         status.version.as_deref().map(str::to_owned)

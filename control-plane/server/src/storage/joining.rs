@@ -66,7 +66,7 @@ impl Joining {
                     // Log an error only when it changes, not on every attempt.
                     let text = Chain(&error).to_string();
                     if text != said {
-                        tracing::warn!(node = %self.node, error = text, "not a member of the group yet, asking again until it is");
+                        tracing::warn!(node = %self.node, error = text, "could not join the group yet; retrying");
                         said = text;
                     }
                     tokio::select! { () = tokio::time::sleep(RETRY_DELAY) => {}, () = stop.cancelled() => break }

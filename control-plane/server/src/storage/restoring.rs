@@ -48,6 +48,6 @@ pub(super) async fn restore(
         data_dir: config.dir.clone(),
         source: Box::new(source),
     })?;
-    tracing::info!(backup = %backup.display(), connectors, %revision, "a new group begins with the state of a backup");
+    tracing::info!(backup = %backup.display(), connectors, %revision, "starting a new group from a backup");
     Ok(())
 }

@@ -171,7 +171,9 @@ async fn a_node_that_has_lost_its_data_directory_does_not_start_under_its_number
         let refused = ControlPlane::start(config, CancellationToken::new()).await;
         let reason = Chain(&refused.unwrap_err()).to_string();
         assert!(
-            reason.contains(&format!("the data directory of node {number} is another one")),
+            reason.contains(&format!(
+                "the data directory of node {number} is not the one that the group knows"
+            )),
             "{reason}"
         );
         assert!(
@@ -259,8 +261,8 @@ async fn a_path_that_is_too_long_to_be_sent_on_is_refused_and_answered_by_the_le
     let path = format!("/connectors/{}/config", "x".repeat(65_500));
     let refused = trio.get_by_hand(1, &path).await;
     assert!(refused.starts_with("HTTP/1.1 414 "), "{refused}");
-    let why = "The path of the request cannot be sent on to the leader of the control plane (uri too long): make it \
-               shorter, or ask the leader itself";
+    let why = "The path of the request cannot be forwarded to the leader of the control plane (uri too long): shorten \
+        it, or send the request directly to the leader";
     assert!(refused.contains(why), "{refused}");
     let answered = trio.get_by_hand(LEADER, &path).await;
     assert!(answered.starts_with("HTTP/1.1 404 "), "{answered}");
@@ -275,8 +277,8 @@ async fn a_leader_that_hangs_up_is_not_asked_for_ever() {
         ..member
     })
     .await;
-    let lost = "The leader of the control plane went away before it answered, so the change may or may not be made: look, \
-                then try again";
+    let lost = "The connection to the leader of the control plane was lost before it answered, so the change may or \
+        may not have been applied: check the current state before you try again";
     // A read is retried until the forwarding timeout.
     let read = trio.get(1, "/connectors").await;
     read.assert_error(503, lost);

@@ -162,7 +162,7 @@ async fn a_registration_that_arrives_after_a_newer_one_is_refused_and_the_newer_
     assert_eq!(refused.code(), tonic::Code::Aborted, "of the same: {refused}");
     let (text, told) = (refused.message(), "of worker \"w:8083\" is over: register again");
     assert!(
-        text.starts_with("the worker has registered otherwise since: ") && text.ends_with(told),
+        text.starts_with("a newer registration of the worker exists: ") && text.ends_with(told),
         "{text}"
     );
     drop(ScriptedWorker::asked(cluster.grpc, of("two")).await);
