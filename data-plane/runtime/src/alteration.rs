@@ -63,7 +63,7 @@ pub struct Altered {
 /// The offsets were not changed, or only some were. Messages use Kafka Connect's wording.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub struct Refused {
+pub struct AlterOffsetsError {
     /// The HTTP status code.
     pub status: u16,
     message: String,
@@ -71,7 +71,7 @@ pub struct Refused {
     source: Option<Box<dyn StdError + Send + Sync>>,
 }
 
-impl Refused {
+impl AlterOffsetsError {
     fn new(status: u16, message: impl Into<String>) -> Self {
         Self {
             status,
@@ -92,19 +92,21 @@ impl Refused {
 ///
 /// # Errors
 /// When the offsets are malformed, or the connector or Kafka rejects the change.
-pub async fn alter(environment: &Environment, request: Alteration<'_>) -> Result<Altered, Refused> {
-    let resolved = environment.resolved(request.config).map_err(|cause| Refused {
-        status: 400,
-        ..Refused::failed(
-            "a reference in the connector's configuration cannot be resolved",
-            cause,
-        )
-    })?;
+pub async fn alter(environment: &Environment, request: Alteration<'_>) -> Result<Altered, AlterOffsetsError> {
+    let resolved = environment
+        .resolved(request.config)
+        .map_err(|cause| AlterOffsetsError {
+            status: 400,
+            ..AlterOffsetsError::failed(
+                "a reference in the connector's configuration cannot be resolved",
+                cause,
+            )
+        })?;
     let config = resolved.config;
     let plugin = environment.plugins.set.connector(&config);
     let instance = plugin
         .and_then(|plugin| ConnectorInstance::new(&plugin))
-        .map_err(|cause| Refused::failed("the connector cannot be asked", cause))?;
+        .map_err(|cause| AlterOffsetsError::failed("the connector cannot be asked", cause))?;
     match instance {
         ConnectorInstance::Source(source) => source::alter(environment, (source, &config), request).await,
         ConnectorInstance::Sink(sink) => sink::alter(environment, (sink, &config), request).await,
@@ -112,22 +114,24 @@ pub async fn alter(environment: &Environment, request: Alteration<'_>) -> Result
 }
 
 /// Waits for the connector's `alter_offsets` call until the request's deadline.
-async fn asked(
+async fn await_connector(
     answer: impl Future<Output = Result<bool, ConnectorError>>,
     kind: &str,
     request: &Alteration<'_>,
-) -> Result<bool, Refused> {
+) -> Result<bool, AlterOffsetsError> {
     let connector = request.connector;
     let Ok(answer) = tokio::time::timeout_at(request.deadline, answer).await else {
         let what =
             format!("Timed out while calling the 'alterOffsets' method for {kind} connector {connector}");
-        return Err(Refused::new(500, what));
+        return Err(AlterOffsetsError::new(500, what));
     };
     answer.map_err(|error| match error.kind() {
         // These kinds correspond to the `ConnectException`s that Java connectors throw.
-        ErrorKind::External | ErrorKind::Data | ErrorKind::Retriable => Refused::new(500, error.to_string()),
-        ErrorKind::Config => Refused::new(400, error.to_string()),
-        ErrorKind::Bug => Refused::failed(
+        ErrorKind::External | ErrorKind::Data | ErrorKind::Retriable => {
+            AlterOffsetsError::new(500, error.to_string())
+        }
+        ErrorKind::Config => AlterOffsetsError::new(400, error.to_string()),
+        ErrorKind::Bug => AlterOffsetsError::failed(
             format!("Failed to modify offsets for {kind} connector {connector}"),
             error,
         ),

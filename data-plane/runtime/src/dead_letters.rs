@@ -44,7 +44,7 @@ impl DeadLetterTopic {
     /// # Errors
     /// `Retriable` while no broker responds. Other errors when the topic cannot be created.
     pub(crate) async fn open(start: &TaskStart, clients: &dyn KafkaClients) -> Result<Option<Self>> {
-        let Some(topic) = Self::of(start) else {
+        let Some(topic) = Self::for_task(start) else {
             return Ok(None);
         };
         topic.ensure(clients, &start.owner("admin.override.")).await?;
@@ -55,7 +55,7 @@ impl DeadLetterTopic {
         setting(config, "topic.name").is_some()
     }
 
-    fn of(start: &TaskStart) -> Option<Self> {
+    fn for_task(start: &TaskStart) -> Option<Self> {
         let text = |key: &str| setting(&start.config, key);
         Some(Self {
             topic: text("topic.name")?.into(),
@@ -102,7 +102,11 @@ impl DeadLetterTopic {
     }
 
     /// Builds the dead letter for a record that a sink consumed.
-    pub(crate) fn of_sink(&self, original: &OriginalRecord, failure: &RecordFailure<'_>) -> OutgoingRecord {
+    pub(crate) fn sink_record(
+        &self,
+        original: &OriginalRecord,
+        failure: &RecordFailure<'_>,
+    ) -> OutgoingRecord {
         let mut headers = original.headers.clone();
         if self.has_context {
             headers.extend(self.context(failure));
@@ -120,7 +124,7 @@ impl DeadLetterTopic {
 
     /// Builds the dead letter for a source record. The source partition and offset are always added as headers, because
     /// nothing else identifies the record.
-    pub(crate) fn of_source(&self, bytes: JsonBytes, failure: &RecordFailure<'_>) -> OutgoingRecord {
+    pub(crate) fn source_record(&self, bytes: JsonBytes, failure: &RecordFailure<'_>) -> OutgoingRecord {
         let mut headers = Vec::new();
         if let RecordSource::Source {
             partition, offset, ..
@@ -180,7 +184,7 @@ impl DeadLetterTopic {
             None => (
                 error.kind().java_class(),
                 Some(error.message()),
-                crate::errors::trace::of(error),
+                crate::errors::trace::from_error(error),
             ),
         };
         let message = message.map(|text| Bytes::from(masked(text).into_owned()));
@@ -239,7 +243,7 @@ impl JsonForm {
     }
 
     /// Serializes the record as it was polled.
-    pub(crate) fn of(&mut self, record: &ConnectRecord) -> JsonBytes {
+    pub(crate) fn serialize(&mut self, record: &ConnectRecord) -> JsonBytes {
         JsonBytes {
             key: self.json(record.key_schema.as_ref(), &record.key),
             value: self.json(record.value_schema.as_ref(), &record.value),

@@ -264,12 +264,12 @@ impl UnitHistory {
     }
 
     /// Records that this error is blocking the unit. Called after each failed attempt.
-    pub(crate) fn waits(&self, error: &ConnectorError) {
-        self.wait_for(Reason::Error(trace::of(error)));
+    pub(crate) fn set_waiting(&self, error: &ConnectorError) {
+        self.wait_for(Reason::Error(trace::from_error(error)));
     }
 
     /// Records that the unit is waiting for the producer to accept records for this topic. This is usually brief.
-    pub(crate) fn waits_for_room(&self, topic: &Topic) {
+    pub(crate) fn set_waiting_for_producer(&self, topic: &Topic) {
         self.wait_for(Reason::Room(Topic::clone(topic)));
     }
 
@@ -282,7 +282,7 @@ impl UnitHistory {
     }
 
     /// Records that the unit is no longer waiting.
-    pub(crate) fn moves(&self) {
+    pub(crate) fn clear_wait(&self) {
         self.lock().wait = None;
     }
 
@@ -344,13 +344,13 @@ impl UnitHistory {
     }
 
     /// Records the plugin that the unit runs.
-    pub(crate) fn is_of(&self, plugin: &InstalledPlugin) {
+    pub(crate) fn set_plugin(&self, plugin: &InstalledPlugin) {
         // The plugin does not change on restart, because a new configuration creates a new unit.
         let _known = self.plugin.set(plugin.clone());
     }
 
     /// Records a state change.
-    pub(crate) fn enters(&self, state: UnitState) {
+    pub(crate) fn set_state(&self, state: UnitState) {
         let mut times = self.times();
         times.count(Instant::now());
         times.state = state;
@@ -419,7 +419,7 @@ impl StateTimes {
 impl Reason {
     fn to_trace(&self) -> String {
         match self {
-            Self::Room(topic) => trace::of(&ConnectorError::retriable(format!(
+            Self::Room(topic) => trace::from_error(&ConnectorError::retriable(format!(
                 "Kafka does not take records for topic \"{topic}\": is the topic there, and do brokers answer and \
                  acknowledge?"
             ))),
@@ -455,16 +455,16 @@ mod tests {
     fn a_wait_is_measured_until_the_unit_moves_or_is_paused() {
         let history = Diagnostics::default().begin(&unit("a", 0));
         let minute = Duration::from_secs(60);
-        history.enters(UnitState::Running);
+        history.set_state(UnitState::Running);
         history.wait_for(Reason::Error("away".to_owned()));
         history.lock().wait.as_mut().unwrap().since -= minute;
         // Another failed attempt continues the same wait.
         history.wait_for(Reason::Error("still away".to_owned()));
         assert!(history.activity().waited >= minute);
-        history.enters(UnitState::Paused);
+        history.set_state(UnitState::Paused);
         assert_eq!(history.activity().waited, Duration::ZERO);
-        history.enters(UnitState::Running);
-        history.moves();
+        history.set_state(UnitState::Running);
+        history.clear_wait();
         assert_eq!(history.activity().waited, Duration::ZERO);
     }
 

@@ -7,7 +7,7 @@ mod record;
 pub mod trace;
 
 pub use disposition::{
-    Disposition, Prospect, Retries, Stage, Tolerance, begins_again, decide, is_interrupted,
+    Disposition, FailureKind, Retries, Stage, Tolerance, decide, is_interrupted, should_retry_start,
 };
 pub use exception::PluginException;
 pub(crate) use record::{RecordFailure, RecordReporter, json};

@@ -57,7 +57,7 @@ impl Resolved {
                 provided.insert(key.to_owned(), value.to_owned());
             }
         }
-        for password in passwords::of(&config, plugins) {
+        for password in passwords::find_all(&config, plugins) {
             if !provided.contains_key(password) {
                 masking.add(password, HIDDEN);
             }
@@ -90,7 +90,7 @@ pub(crate) fn only_passwords(
     config: &ConfigMap,
     plugins: &InstalledPlugins,
 ) -> Provided {
-    let passwords = passwords::of(config, plugins);
+    let passwords = passwords::find_all(config, plugins);
     provided.retain(|_, value| {
         passwords
             .iter()

@@ -47,7 +47,7 @@ impl TopicCreation {
     ///
     /// # Errors
     /// `Config`, listing every missing or invalid key.
-    pub(crate) fn of(config: &ConfigMap) -> Result<Option<Self>> {
+    pub(crate) fn from_config(config: &ConfigMap) -> Result<Option<Self>> {
         if !config.iter().any(|(key, _)| key.starts_with(PREFIX)) {
             return Ok(None);
         }
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     fn of(entries: &[(&str, &str)]) -> Result<Option<TopicCreation>> {
-        TopicCreation::of(&entries.iter().copied().collect())
+        TopicCreation::from_config(&entries.iter().copied().collect())
     }
 
     fn group<'c>(creation: &'c TopicCreation, topic: &str) -> &'c Group {

@@ -68,7 +68,7 @@ pub struct StageTimes {
 
 impl TaskTraces {
     /// Returns `None` if there is no exporter or the connector has disabled tracing.
-    pub(crate) fn of(
+    pub(crate) fn new(
         exporter: Option<&Arc<RecordTraces>>,
         unit: &UnitId,
         config: &ConfigMap,
@@ -98,7 +98,7 @@ impl TaskTraces {
             of_send: of_message("send"),
             of_process: of_message("process"),
             of_task,
-            sampling: Sampling::of(ratio.unwrap_or(exporter.ratio)),
+            sampling: Sampling::new(ratio.unwrap_or(exporter.ratio)),
             spans: Spans::default(),
         })
     }
@@ -113,7 +113,7 @@ impl TaskTraces {
     /// Returns the context of a source record's first span, or `None` if the record is not traced. A record that
     /// already has a trace context keeps it, along with its sampling decision.
     pub(crate) fn begins(&mut self, headers: &Headers) -> Option<TraceContext> {
-        match headers::of_source(headers) {
+        match headers::from_source_headers(headers) {
             Some(context) => context.is_sampled().then(|| context.child()),
             None => self.sampling.takes_next().then(TraceContext::root),
         }

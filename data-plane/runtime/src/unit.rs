@@ -2,8 +2,8 @@
 
 mod connection;
 mod connector;
-mod fenced;
 mod reload;
+mod rerun;
 mod restart;
 mod sink_task;
 mod source_task;

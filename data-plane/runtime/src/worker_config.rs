@@ -124,7 +124,7 @@ impl WorkerConfig {
             .parse(&file)
             .map_err(WorkerConfigError::Keys)?;
         let membership = match kind {
-            WorkerKind::Distributed => Membership::Cluster(cluster::of(&parsed, &file)?),
+            WorkerKind::Distributed => Membership::Cluster(cluster::settings_from(&parsed, &file)?),
             WorkerKind::Standalone => Membership::Standalone {
                 offset_file: PathBuf::from(parsed.string(keys::OFFSET_FILE)),
             },
@@ -165,7 +165,7 @@ impl WorkerConfig {
     /// Returns the worker's advertised URL. `local_host` is this machine's name, and `bound_port` is the port that was
     /// bound if the listener's port is 0.
     pub fn advertised_url(&self, local_host: &str, bound_port: Option<u16>) -> AdvertisedUrl {
-        AdvertisedUrl::of(&self.advertised, &self.listeners, local_host, bound_port)
+        AdvertisedUrl::new(&self.advertised, &self.listeners, local_host, bound_port)
     }
 
     /// Returns the unknown keys in the file.

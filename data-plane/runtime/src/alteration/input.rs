@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 use towpath_connect::{OffsetMap, OffsetValue, TopicPartition};
 
-use super::{Entry, Refused, SourceChange};
+use super::{AlterOffsetsError, Entry, SourceChange};
 
 const TOPIC: &str = "kafka_topic";
 const PARTITION: &str = "kafka_partition";
 const OFFSET: &str = "kafka_offset";
 
 /// Parses source offsets. If a partition appears more than once, the last entry wins.
-pub(super) fn source_changes(entries: &[Entry]) -> Result<Vec<SourceChange>, Refused> {
+pub(super) fn source_changes(entries: &[Entry]) -> Result<Vec<SourceChange>, AlterOffsetsError> {
     let mut changes: Vec<SourceChange> = Vec::with_capacity(entries.len());
     for entry in entries {
         let partition = offset_map(&entry.partition)?;
@@ -25,7 +25,7 @@ pub(super) fn source_changes(entries: &[Entry]) -> Result<Vec<SourceChange>, Ref
     Ok(changes)
 }
 
-fn offset_map(value: &Value) -> Result<Option<OffsetMap>, Refused> {
+fn offset_map(value: &Value) -> Result<Option<OffsetMap>, AlterOffsetsError> {
     let Some(members) = object(value)? else {
         return Ok(None);
     };
@@ -36,23 +36,26 @@ fn offset_map(value: &Value) -> Result<Option<OffsetMap>, Refused> {
     Ok(Some(map))
 }
 
-fn primitive(key: &str, value: &Value) -> Result<OffsetValue, Refused> {
+fn primitive(key: &str, value: &Value) -> Result<OffsetValue, AlterOffsetsError> {
     let java_type = match value {
         Value::Array(_) => "ARRAY",
         Value::Object(_) => "MAP",
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-            return serde_json::from_value(value.clone())
-                .map_err(|cause| Refused::failed(format!("`{key}` of an offset cannot be read"), cause));
+            return serde_json::from_value(value.clone()).map_err(|cause| {
+                AlterOffsetsError::failed(format!("`{key}` of an offset cannot be read"), cause)
+            });
         }
     };
-    Err(Refused::new(
+    Err(AlterOffsetsError::new(
         500,
         format!("Offsets may only contain primitive types as values, but field {key} contains {java_type}"),
     ))
 }
 
 /// Parses sink offsets. If a partition appears more than once, the last entry wins.
-pub(super) fn sink_changes(entries: &[Entry]) -> Result<Vec<(TopicPartition, Option<i64>)>, Refused> {
+pub(super) fn sink_changes(
+    entries: &[Entry],
+) -> Result<Vec<(TopicPartition, Option<i64>)>, AlterOffsetsError> {
     let changes: Result<BTreeMap<_, _>, _> = entries
         .iter()
         .map(|entry| Ok((topic_partition(&entry.partition)?, group_offset(&entry.offset)?)))
@@ -60,8 +63,8 @@ pub(super) fn sink_changes(entries: &[Entry]) -> Result<Vec<(TopicPartition, Opt
     Ok(changes?.into_iter().collect())
 }
 
-fn topic_partition(value: &Value) -> Result<TopicPartition, Refused> {
-    let bad = |message: &str| Err(Refused::new(400, message));
+fn topic_partition(value: &Value) -> Result<TopicPartition, AlterOffsetsError> {
+    let bad = |message: &str| Err(AlterOffsetsError::new(400, message));
     let Some(members) = object(value)? else {
         return bad("The partition for a sink connector offset cannot be null or missing");
     };
@@ -89,18 +92,18 @@ fn topic_partition(value: &Value) -> Result<TopicPartition, Refused> {
     }
 }
 
-fn group_offset(value: &Value) -> Result<Option<i64>, Refused> {
+fn group_offset(value: &Value) -> Result<Option<i64>, AlterOffsetsError> {
     let Some(members) = object(value)? else {
         return Ok(None);
     };
     let Some(offset) = members.get(OFFSET) else {
         let message =
             "The offset for a sink connector should either be null or contain the key 'kafka_offset'";
-        return Err(Refused::new(400, message));
+        return Err(AlterOffsetsError::new(400, message));
     };
     let offset = text(offset);
     let wrong = |wanted: &str| {
-        Err(Refused::new(
+        Err(AlterOffsetsError::new(
             400,
             format!(
                 "Failed to parse the following Kafka offset value in the provided offsets: '{offset}'. Offset values for \
@@ -115,14 +118,16 @@ fn group_offset(value: &Value) -> Result<Option<i64>, Refused> {
     }
 }
 
-fn object(value: &Value) -> Result<Option<&Map<String, Value>>, Refused> {
+fn object(value: &Value) -> Result<Option<&Map<String, Value>>, AlterOffsetsError> {
     match value {
         Value::Null => Ok(None),
         Value::Object(members) => Ok(Some(members)),
-        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => Err(Refused::new(
-            400,
-            "Cannot deserialize value: a partition and an offset are JSON objects or null",
-        )),
+        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
+            Err(AlterOffsetsError::new(
+                400,
+                "Cannot deserialize value: a partition and an offset are JSON objects or null",
+            ))
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use towpath_connect::{ConfigMap, SinkConnector, TopicPartition};
 
-use super::{Alteration, Altered, Change, Refused, asked, input};
+use super::{AlterOffsetsError, Alteration, Altered, Change, await_connector, input};
 use crate::clients::{ClientError, ClientOwner, SinkGroup, Subscription};
 use crate::unit::Environment;
 
@@ -12,7 +12,7 @@ pub(super) async fn alter(
     environment: &Environment,
     (mut connector, config): (Box<dyn SinkConnector>, &ConfigMap),
     request: Alteration<'_>,
-) -> Result<Altered, Refused> {
+) -> Result<Altered, AlterOffsetsError> {
     let group = SinkGroup {
         consumer: ClientOwner {
             connector: request.connector.into(),
@@ -23,15 +23,15 @@ pub(super) async fn alter(
     };
     let changes = match &request.change {
         Change::Alter(entries) => input::sink_changes(entries)?,
-        Change::Reset => everything(environment, (&group, config), &request).await?,
+        Change::Reset => all_deletions(environment, (&group, config), &request).await?,
     };
-    let is_complete = asked(connector.alter_offsets(config, &changes), "sink", &request).await;
+    let is_complete = await_connector(connector.alter_offsets(config, &changes), "sink", &request).await;
     connector.stop().await;
     let is_complete = is_complete?;
     let clients = &environment.clients;
     let done = match request.change {
-        Change::Alter(_) => in_time(clients.alter_group_offsets(&group, &changes), &request).await,
-        Change::Reset => in_time(clients.delete_group(&group), &request).await,
+        Change::Alter(_) => with_deadline(clients.alter_group_offsets(&group, &changes), &request).await,
+        Change::Reset => with_deadline(clients.delete_group(&group), &request).await,
     };
     done.map_err(|error| refused(error, &request))?;
     Ok(Altered {
@@ -42,25 +42,25 @@ pub(super) async fn alter(
 }
 
 /// Returns a deletion for every partition in which the group has a committed offset.
-async fn everything(
+async fn all_deletions(
     environment: &Environment,
     (group, config): (&SinkGroup, &ConfigMap),
     request: &Alteration<'_>,
-) -> Result<Vec<GroupChange>, Refused> {
+) -> Result<Vec<GroupChange>, AlterOffsetsError> {
     let connector = request.connector;
     let what = format!("Failed to list offsets prior to resetting offsets for sink connector {connector}");
     let subscription = match Subscription::of(config) {
         Ok(subscription) => subscription,
-        Err(cause) => return Err(Refused::failed(what, cause)),
+        Err(cause) => return Err(AlterOffsetsError::failed(what, cause)),
     };
     let found = environment.clients.group_offsets(&group.consumer, &subscription);
-    match in_time(found, request).await {
+    match with_deadline(found, request).await {
         Ok(offsets) => Ok(offsets.into_keys().map(|partition| (partition, None)).collect()),
-        Err(cause) => Err(Refused::failed(what, cause)),
+        Err(cause) => Err(AlterOffsetsError::failed(what, cause)),
     }
 }
 
-async fn in_time<T>(
+async fn with_deadline<T>(
     call: impl Future<Output = Result<T, ClientError>>,
     request: &Alteration<'_>,
 ) -> Result<T, ClientError> {
@@ -70,7 +70,7 @@ async fn in_time<T>(
         .unwrap_or_else(late)
 }
 
-fn refused(error: ClientError, request: &Alteration<'_>) -> Refused {
+fn refused(error: ClientError, request: &Alteration<'_>) -> AlterOffsetsError {
     let connector = request.connector;
     let (verb, whose) = match request.change {
         Change::Alter(_) => ("alter", format!("connector {connector}")),
@@ -83,8 +83,8 @@ fn refused(error: ClientError, request: &Alteration<'_>) -> Refused {
              completed. If the connector is in a stopped state, this operation can be safely retried. If it doesn't \
              eventually succeed, the Connect cluster may need to be restarted to get rid of the zombie sink tasks."
         );
-        return Refused::failed(what, error);
+        return AlterOffsetsError::failed(what, error);
     }
     let what = format!("Failed to {verb} consumer group offsets for {whose}: {error}");
-    Refused::new(500, what)
+    AlterOffsetsError::new(500, what)
 }

@@ -3,10 +3,10 @@
 
 use towpath_connect::{ConfigMap, SourceConnector, Topic};
 
-use super::{Alteration, Altered, Change, Refused, SourceChange, asked, input};
+use super::{AlterOffsetsError, Alteration, Altered, Change, SourceChange, await_connector, input};
 use crate::clients::{ClientError, NewTopic, OutgoingRecord, RawHeader, TransactionalProducer};
 use crate::offsets::KafkaMarks;
-use crate::offsets::shared::{Change as OffsetChange, SharedOffsets, Whose, send_all};
+use crate::offsets::shared::{Change as OffsetChange, OffsetsOwner, SharedOffsets, send_all};
 use crate::offsets::topic_form::{self, TopicOffsets};
 use crate::offsets::topics::{OffsetsTopics, TopicsError};
 use crate::unit::Environment;
@@ -20,15 +20,15 @@ pub(super) async fn alter(
     environment: &Environment,
     (mut connector, config): (Box<dyn SourceConnector>, &ConfigMap),
     request: Alteration<'_>,
-) -> Result<Altered, Refused> {
+) -> Result<Altered, AlterOffsetsError> {
     let given = match &request.change {
         Change::Alter(entries) => Some(input::source_changes(entries)?),
         Change::Reset => None,
     };
     let kafka = InKafka::open(environment, config, &request).await?;
     let is_reset = given.is_none();
-    let changes = given.unwrap_or_else(|| everything(kafka.as_ref(), &request));
-    let is_complete = asked(connector.alter_offsets(config, &changes), "source", &request).await;
+    let changes = given.unwrap_or_else(|| all_deletions(kafka.as_ref(), &request));
+    let is_complete = await_connector(connector.alter_offsets(config, &changes), "source", &request).await;
     connector.stop().await;
     let is_complete = is_complete?;
     let mut in_kafka = Vec::new();
@@ -39,12 +39,12 @@ pub(super) async fn alter(
             Ok(Ok(())) => in_kafka = kafka.names(),
             Ok(Err(cause)) => {
                 let what = format!("Failed to modify offsets for source connector {connector}");
-                return Err(Refused::failed(what, cause));
+                return Err(AlterOffsetsError::failed(what, cause));
             }
             Err(_elapsed) => {
                 let what =
                     format!("Timed out while attempting to modify offsets for source connector {connector}");
-                return Err(Refused::new(500, what));
+                return Err(AlterOffsetsError::new(500, what));
             }
         }
     }
@@ -56,7 +56,7 @@ pub(super) async fn alter(
 }
 
 /// Returns a deletion for every source partition known to the control plane or to Kafka.
-fn everything(kafka: Option<&InKafka>, request: &Alteration<'_>) -> Vec<SourceChange> {
+fn all_deletions(kafka: Option<&InKafka>, request: &Alteration<'_>) -> Vec<SourceChange> {
     let kept = request.kept.offsets.iter().map(|(partition, _)| Some(partition));
     let topics = kafka.into_iter().flat_map(InKafka::topics);
     let written = topics.flat_map(|(_, offsets)| offsets.partitions());
@@ -89,20 +89,20 @@ impl InKafka {
         environment: &Environment,
         config: &ConfigMap,
         request: &Alteration<'_>,
-    ) -> Result<Option<Self>, Refused> {
+    ) -> Result<Option<Self>, AlterOffsetsError> {
         let Some(settings) = environment.offsets_in_kafka.as_deref() else {
             return Ok(None);
         };
         let marks = request.kept.in_kafka.as_ref();
         let has_transactions = marks.is_some_and(|marks| marks.tasks > 0);
         if settings.support == ExactlyOnceSource::Disabled && !has_transactions {
-            let whose = Whose {
+            let offsets_owner = OffsetsOwner {
                 connector: &request.connector.into(),
                 task: FIRST_TASK,
                 config,
                 epoch: request.epoch,
             };
-            let opened = in_time(SharedOffsets::open(environment, whose), request).await?;
+            let opened = with_deadline(SharedOffsets::open(environment, offsets_owner), request).await?;
             return Ok((!opened.topics().is_empty()).then_some(Self::Shared(opened)));
         }
         let topics = OffsetsTopics {
@@ -118,12 +118,12 @@ impl InKafka {
         let fenced = tokio::time::timeout_at(request.deadline, fence(&topics, &wanted, below)).await;
         let producer = match fenced {
             Ok(Ok(producer)) => producer,
-            Ok(Err(cause)) => return Err(Refused::failed(UNFENCED, cause)),
-            Err(elapsed) => return Err(Refused::failed(UNFENCED, elapsed)),
+            Ok(Err(cause)) => return Err(AlterOffsetsError::failed(UNFENCED, cause)),
+            Err(elapsed) => return Err(AlterOffsetsError::failed(UNFENCED, elapsed)),
         };
         Ok(Some(Self::Fenced(Fenced {
             producer,
-            topics: in_time(topics.read(&wanted), request).await?,
+            topics: with_deadline(topics.read(&wanted), request).await?,
             connector: request.connector.to_owned(),
             epoch: topic_form::header(request.epoch),
         })))
@@ -183,17 +183,17 @@ async fn fence(
     topics.producer().await
 }
 
-async fn in_time<T>(
+async fn with_deadline<T>(
     reading: impl Future<Output = Result<T, TopicsError>>,
     request: &Alteration<'_>,
-) -> Result<T, Refused> {
+) -> Result<T, AlterOffsetsError> {
     let connector = request.connector;
     let what = format!("Failed to retrieve offsets for source connector {connector}");
     match tokio::time::timeout_at(request.deadline, reading).await {
         Ok(Ok(read)) => Ok(read),
-        Ok(Err(TopicsError::Client(cause))) => Err(Refused::failed(what, cause)),
-        Ok(Err(TopicsError::Offset(cause))) => Err(Refused::failed(what, cause)),
-        Err(_elapsed) => Err(Refused::new(
+        Ok(Err(TopicsError::Client(cause))) => Err(AlterOffsetsError::failed(what, cause)),
+        Ok(Err(TopicsError::Offset(cause))) => Err(AlterOffsetsError::failed(what, cause)),
+        Err(_elapsed) => Err(AlterOffsetsError::new(
             500,
             format!(
                 "Timed out while trying to read to the end of the offsets topic prior to modifying offsets for source \

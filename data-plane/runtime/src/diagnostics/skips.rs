@@ -79,7 +79,7 @@ pub(super) fn trace_of(example: &RecordError) -> String {
     let what = format!(
         "the task has skipped every recent record because of errors. {fate}. Fix the cause, or stop the connector"
     );
-    trace::of(&ConnectorError::data(what).with_source(ConnectorError::data(cause)))
+    trace::from_error(&ConnectorError::data(what).with_source(ConnectorError::data(cause)))
 }
 
 #[cfg(test)]

@@ -89,37 +89,37 @@ pub fn decide(stage: Stage, kind: ErrorKind, tolerance: Tolerance, retries: Retr
 
 /// Whether restarting a failed unit without changes can help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Prospect {
+pub enum FailureKind {
     /// The unit would fail again. A user must fix the configuration or the record first.
-    Hopeless,
+    Permanent,
     /// A restart may succeed.
-    Open,
+    Unknown,
     /// A service is unavailable. A restart will succeed once it is back, however long that takes.
-    ServiceAway,
+    ServiceUnavailable,
 }
 
-impl Prospect {
+impl FailureKind {
     /// Classifies the error that a unit failed with.
-    pub fn of(error: &(dyn std::error::Error + 'static)) -> Self {
-        let mut prospect = Self::Open;
+    pub fn from_error(error: &(dyn std::error::Error + 'static)) -> Self {
+        let mut failure_kind = Self::Unknown;
         let mut next = Some(error);
         while let Some(error) = next {
             let kind = error
                 .downcast_ref::<towpath_connect::ConnectorError>()
                 .map(towpath_connect::ConnectorError::kind);
             match kind {
-                Some(ErrorKind::Config | ErrorKind::Data) => return Self::Hopeless,
-                Some(ErrorKind::Retriable) => prospect = Self::ServiceAway,
+                Some(ErrorKind::Config | ErrorKind::Data) => return Self::Permanent,
+                Some(ErrorKind::Retriable) => failure_kind = Self::ServiceUnavailable,
                 Some(ErrorKind::External | ErrorKind::Bug) | None => {}
             }
             next = error.source();
         }
-        prospect
+        failure_kind
     }
 }
 
 /// Returns whether a unit should retry `start` after an error of this kind, that is, whether the error is transient.
-pub fn begins_again(kind: ErrorKind) -> bool {
+pub fn should_retry_start(kind: ErrorKind) -> bool {
     match kind {
         ErrorKind::Retriable => true,
         ErrorKind::Config | ErrorKind::Data | ErrorKind::External | ErrorKind::Bug => false,
@@ -144,14 +144,14 @@ mod tests {
 
     #[test]
     fn only_what_passes_lets_a_start_be_tried_again() {
-        assert!(begins_again(ErrorKind::Retriable));
+        assert!(should_retry_start(ErrorKind::Retriable));
         for kind in [
             ErrorKind::Config,
             ErrorKind::Data,
             ErrorKind::External,
             ErrorKind::Bug,
         ] {
-            assert!(!begins_again(kind), "{kind:?}");
+            assert!(!should_retry_start(kind), "{kind:?}");
         }
     }
 
@@ -206,12 +206,20 @@ mod tests {
     #[test]
     fn only_what_a_person_has_to_mend_is_hopeless() {
         let of = |cause: ConnectorError| {
-            Prospect::of(&ConnectorError::external("Tolerance exceeded in error handler").with_source(cause))
+            FailureKind::from_error(
+                &ConnectorError::external("Tolerance exceeded in error handler").with_source(cause),
+            )
         };
-        assert_eq!(of(ConnectorError::external("connection reset")), Prospect::Open);
-        assert_eq!(of(ConnectorError::data("no number")), Prospect::Hopeless);
-        assert_eq!(of(ConnectorError::config("no such table")), Prospect::Hopeless);
+        assert_eq!(
+            of(ConnectorError::external("connection reset")),
+            FailureKind::Unknown
+        );
+        assert_eq!(of(ConnectorError::data("no number")), FailureKind::Permanent);
+        assert_eq!(
+            of(ConnectorError::config("no such table")),
+            FailureKind::Permanent
+        );
         let away = ConnectorError::retriable("the schema registry does not answer");
-        assert_eq!(of(away), Prospect::ServiceAway);
+        assert_eq!(of(away), FailureKind::ServiceUnavailable);
     }
 }

@@ -13,7 +13,7 @@ use crate::secrets::masked;
 const MAX_CAUSES: usize = 32;
 
 /// The trace of an error, with secrets masked.
-pub fn of(error: &ConnectorError) -> String {
+pub fn from_error(error: &ConnectorError) -> String {
     let mut out = format!("{}: {}", error.kind().java_class(), masked(error.message()));
     let mut next = error.source();
     for _ in 0..MAX_CAUSES {
@@ -39,13 +39,13 @@ pub fn of(error: &ConnectorError) -> String {
 }
 
 /// Formats the trace of a panic, which is reported as a bug.
-pub fn of_panic(unit: &str, payload: &(dyn std::any::Any + Send)) -> String {
+pub fn from_panic(unit: &str, payload: &(dyn std::any::Any + Send)) -> String {
     let text = payload
         .downcast_ref::<&str>()
         .map(ToString::to_string)
         .or_else(|| payload.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "no message".to_owned());
-    of(&ConnectorError::bug(format!(
+    from_error(&ConnectorError::bug(format!(
         "{unit} panicked, which is a bug in Towpath or in the plugin: {text}"
     )))
 }
@@ -59,7 +59,7 @@ mod tests {
         let cause = ConnectorError::data("Invalid type for INT32: class java.lang.String");
         let error = ConnectorError::external("Tolerance exceeded in error handler").with_source(cause);
         assert_eq!(
-            of(&error),
+            from_error(&error),
             "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded in error handler\n\
              Caused by: org.apache.kafka.connect.errors.DataException: Invalid type for INT32: class java.lang.String\n"
         );
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn a_panic_is_shown_as_a_bug_with_its_message() {
-        let trace = of_panic("task orders-0", &"boom");
+        let trace = from_panic("task orders-0", &"boom");
         assert!(
             trace.starts_with("java.lang.IllegalStateException: task orders-0 panicked"),
             "{trace}"

@@ -31,7 +31,7 @@ const PARTITION_BY_KEY: [(&str, &str); 2] = [("partitioner.class", ""), ("partit
 
 /// The task that the offsets belong to.
 #[derive(Clone, Copy)]
-pub(crate) struct Whose<'a> {
+pub(crate) struct OffsetsOwner<'a> {
     pub(crate) connector: &'a Arc<str>,
     pub(crate) task: u32,
     /// The connector configuration, with secrets resolved.
@@ -40,7 +40,7 @@ pub(crate) struct Whose<'a> {
     pub(crate) epoch: Epoch,
 }
 
-impl Whose<'_> {
+impl OffsetsOwner<'_> {
     fn owner(self, prefix: &str) -> ClientOwner {
         ClientOwner {
             connector: Arc::clone(self.connector),
@@ -72,22 +72,25 @@ impl SharedOffsets {
     ///
     /// # Errors
     /// When one of the connector's offsets cannot be parsed.
-    pub(crate) async fn open(environment: &Environment, whose: Whose<'_>) -> Result<Self, TopicsError> {
-        let mut shared = Self::of(whose, Vec::new());
+    pub(crate) async fn open(
+        environment: &Environment,
+        offsets_owner: OffsetsOwner<'_>,
+    ) -> Result<Self, TopicsError> {
+        let mut shared = Self::new(offsets_owner, Vec::new());
         let Some(settings) = environment.offsets_in_kafka.as_deref() else {
             return Ok(shared);
         };
-        for topic in settings.topics(whose.config) {
+        for topic in settings.topics(offsets_owner.config) {
             let is_workers = settings.topic.as_ref() == Some(&topic);
             let found = if is_workers {
-                of_worker(environment, &topic).await
+                open_worker_topic(environment, &topic).await
             } else {
-                of_connector(environment, whose, &topic).await
+                open_connector_topic(environment, offsets_owner, &topic).await
             };
             match found {
                 Ok(None) => {}
                 Ok(Some((found, writer))) => {
-                    let offsets = TopicOffsets::read(whose.connector, &found)?;
+                    let offsets = TopicOffsets::read(offsets_owner.connector, &found)?;
                     shared.topics.push((topic.name.as_str().into(), offsets));
                     shared.writers.push(writer);
                 }
@@ -105,21 +108,21 @@ impl SharedOffsets {
     }
 
     /// Wraps topics that have already been read. They are written with the connector's producer overrides.
-    pub(crate) fn of_transactions(
+    pub(crate) fn from_read_topics(
         environment: &Environment,
-        whose: Whose<'_>,
+        offsets_owner: OffsetsOwner<'_>,
         topics: Vec<(Topic, TopicOffsets)>,
     ) -> Self {
-        let mut shared = Self::of(whose, topics);
-        let writer = |_: &_| Writer::new(&environment.clients, whose.owner("producer.override."));
+        let mut shared = Self::new(offsets_owner, topics);
+        let writer = |_: &_| Writer::new(&environment.clients, offsets_owner.owner("producer.override."));
         shared.writers = shared.topics.iter().map(writer).collect();
         shared
     }
 
-    fn of(whose: Whose<'_>, topics: Vec<(Topic, TopicOffsets)>) -> Self {
+    fn new(offsets_owner: OffsetsOwner<'_>, topics: Vec<(Topic, TopicOffsets)>) -> Self {
         Self {
-            connector: Arc::clone(whose.connector),
-            epoch: topic_form::header(whose.epoch),
+            connector: Arc::clone(offsets_owner.connector),
+            epoch: topic_form::header(offsets_owner.epoch),
             topics,
             writers: Vec::new(),
             unreadable: None,
@@ -167,7 +170,7 @@ impl SharedOffsets {
 type Opened = Option<(Arc<CompactedTopic>, Writer)>;
 
 /// Opens the worker's offsets topic with the worker's credentials. Tasks that start together share one read.
-async fn of_worker(environment: &Environment, topic: &NewTopic) -> Result<Opened, ClientError> {
+async fn open_worker_topic(environment: &Environment, topic: &NewTopic) -> Result<Opened, ClientError> {
     let own = environment.clients.of_worker();
     let clients = own.unwrap_or_else(|| Arc::clone(&environment.clients));
     let worker = ClientOwner {
@@ -181,19 +184,22 @@ async fn of_worker(environment: &Environment, topic: &NewTopic) -> Result<Opened
     Ok(found.map(|found| (found, Writer::new(&clients, worker))))
 }
 
-async fn of_connector(
+async fn open_connector_topic(
     environment: &Environment,
-    whose: Whose<'_>,
+    offsets_owner: OffsetsOwner<'_>,
     topic: &NewTopic,
 ) -> Result<Opened, ClientError> {
     let (clients, what) = (&environment.clients, unusable(topic));
-    let (admin, consumer) = (whose.owner("admin.override."), whose.owner("consumer.override."));
+    let (admin, consumer) = (
+        offsets_owner.owner("admin.override."),
+        offsets_owner.owner("consumer.override."),
+    );
     if !retrying(&what, || ensure_exists(&**clients, &admin, topic)).await? {
         return Ok(None);
     }
-    let keep = |key: &[u8]| topic_form::is_of(whose.connector, key);
+    let keep = |key: &[u8]| topic_form::is_key_of(offsets_owner.connector, key);
     let found = retrying(&what, || clients.read_compacted(&consumer, &topic.name, &keep)).await?;
-    let writer = Writer::new(clients, whose.owner("producer.override."));
+    let writer = Writer::new(clients, offsets_owner.owner("producer.override."));
     Ok(Some((Arc::new(found), writer)))
 }
 

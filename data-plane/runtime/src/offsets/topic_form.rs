@@ -47,7 +47,7 @@ impl TopicOffsets {
                 continue;
             };
             let Some(record) = record else {
-                deleted.insert(meaning(partition.as_ref()));
+                deleted.insert(canonical(partition.as_ref()));
                 continue;
             };
             let offset = serde_json::from_slice(&record.value).map_err(|cause| {
@@ -61,25 +61,25 @@ impl TopicOffsets {
                 offset,
                 epoch: epoch_of(&record.headers),
             };
-            entries.insert(meaning(entry.partition.as_ref()), entry);
+            entries.insert(canonical(entry.partition.as_ref()), entry);
         }
         Ok(Self { entries, deleted })
     }
 
     /// The offset of a partition.
     pub fn get(&self, partition: Option<&OffsetMap>) -> Option<&OffsetMap> {
-        self.entries.get(&meaning(partition)).map(|entry| &entry.offset)
+        self.entries.get(&canonical(partition)).map(|entry| &entry.offset)
     }
 
     /// Returns a partition's offset and, if Towpath wrote it, the epoch of the run that did.
     pub fn get_with_epoch(&self, partition: &OffsetMap) -> Option<(&OffsetMap, Option<Epoch>)> {
-        let entry = self.entries.get(&meaning(Some(partition)))?;
+        let entry = self.entries.get(&canonical(Some(partition)))?;
         Some((&entry.offset, entry.epoch))
     }
 
     /// Whether the topic still has a tombstone for the partition.
     pub(crate) fn is_deleted(&self, partition: &OffsetMap) -> bool {
-        self.deleted.contains(&meaning(Some(partition)))
+        self.deleted.contains(&canonical(Some(partition)))
     }
 
     /// All partitions, the null one included.
@@ -96,7 +96,7 @@ impl TopicOffsets {
 
     /// The key to write a partition's offset with.
     pub fn key(&self, connector: &str, partition: Option<&OffsetMap>) -> Bytes {
-        match self.entries.get(&meaning(partition)) {
+        match self.entries.get(&canonical(partition)) {
             Some(entry) => entry.key.clone(),
             None => key(connector, partition),
         }
@@ -123,7 +123,7 @@ impl TopicOffsets {
 }
 
 /// Returns whether a key may belong to this connector. This is a cheap filter for topics that many connectors share.
-pub fn is_of(connector: &str, key: &[u8]) -> bool {
+pub fn is_key_of(connector: &str, key: &[u8]) -> bool {
     serde_json::from_slice::<(&RawValue, &RawValue)>(key)
         .ok()
         .and_then(|(name, _)| serde_json::from_str::<String>(name.get()).ok())
@@ -164,7 +164,7 @@ fn partition_of(connector: &str, key: &[u8]) -> Option<Option<OffsetMap>> {
 }
 
 /// Returns a canonical form of the partition that does not depend on the order of its fields.
-fn meaning(partition: Option<&OffsetMap>) -> String {
+fn canonical(partition: Option<&OffsetMap>) -> String {
     let Some(partition) = partition else {
         return "null".to_owned();
     };
@@ -238,9 +238,9 @@ mod tests {
         let read = TopicOffsets::read("c", &read).unwrap();
         assert_eq!(read.iter().count(), 0);
         assert_eq!(read.get(None).unwrap().get_long("n"), Some(1));
-        assert!(is_of("c", br#"["c",{"a":1}]"#));
-        assert!(!is_of("c", br#"["d",{"a":1}]"#));
-        assert!(!is_of("c", b"c"));
+        assert!(is_key_of("c", br#"["c",{"a":1}]"#));
+        assert!(!is_key_of("c", br#"["d",{"a":1}]"#));
+        assert!(!is_key_of("c", b"c"));
     }
 
     #[test]

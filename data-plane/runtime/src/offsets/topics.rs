@@ -32,7 +32,7 @@ pub(crate) struct OffsetsTopics<'a> {
 
 impl<'a> OffsetsTopics<'a> {
     /// Returns `None` if the worker is not part of a cluster.
-    pub(crate) fn of_task(environment: &'a Environment, start: &'a TaskStart) -> Option<Self> {
+    pub(crate) fn for_task(environment: &'a Environment, start: &'a TaskStart) -> Option<Self> {
         Some(Self {
             clients: environment.clients.as_ref(),
             fences: &environment.fences,
@@ -86,7 +86,7 @@ impl<'a> OffsetsTopics<'a> {
     /// unavailable.
     pub(crate) async fn read(&self, topics: &[NewTopic]) -> Result<Vec<(Topic, TopicOffsets)>, TopicsError> {
         let owner = self.owner("consumer.override.");
-        let keep = |key: &[u8]| topic_form::is_of(&self.connector, key);
+        let keep = |key: &[u8]| topic_form::is_key_of(&self.connector, key);
         let mut read = Vec::new();
         for topic in topics {
             let what = format!("The offsets topic \"{}\" cannot be read", topic.name);

@@ -156,7 +156,7 @@ impl Plugins {
             direction,
             has_java_task: task_host.is_some(),
             stages: &stages,
-            retries: ErrorPolicy::of(owner.config).retries(),
+            retries: ErrorPolicy::from_config(owner.config).retries(),
             has_dead_letters: DeadLetterTopic::is_configured(owner.config),
         };
         Ok(Parts {

@@ -48,14 +48,17 @@ pub(super) fn place(stages: &mut [StageSpec], direction: Direction, has_java_tas
 }
 
 fn own_placement(spec: &StageSpec) -> Placement {
-    match (of_plugin(&spec.plugin), spec.predicate.as_ref().map(of_plugin)) {
+    match (
+        plugin_placement(&spec.plugin),
+        spec.predicate.as_ref().map(plugin_placement),
+    ) {
         (Placement::Worker, _) | (_, Some(Placement::Worker)) => Placement::Worker,
         (Placement::Fallback, Some(Placement::Jvm)) if spec.plugin.plugin.class == FILTER => Placement::Jvm,
         (placement, _) => placement,
     }
 }
 
-fn of_plugin(named: &StagePlugin) -> Placement {
+fn plugin_placement(named: &StagePlugin) -> Placement {
     let has_original = !named.plugin.is_hosted()
         && named.plugin.class.starts_with(KAFKA_PACKAGE)
         && NATIVE_ONLY_KEYS.iter().all(|key| named.config.get(key).is_none());

@@ -29,7 +29,7 @@ pub struct ErrorPolicy {
 
 impl ErrorPolicy {
     /// Reads the keys of a validated configuration.
-    pub fn of(config: &ConfigMap) -> Self {
+    pub fn from_config(config: &ConfigMap) -> Self {
         let number = |key: &str| config.get(key).and_then(|text| text.trim().parse::<i64>().ok());
         let retry_timeout = match number("errors.retry.timeout").unwrap_or(0) {
             -1 => None,
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     fn policy(entries: &[(&str, &str)]) -> ErrorPolicy {
-        ErrorPolicy::of(&entries.iter().copied().collect())
+        ErrorPolicy::from_config(&entries.iter().copied().collect())
     }
 
     #[test]

@@ -17,7 +17,7 @@ const KEY_ENDINGS: [&str; 6] = [
     ".keystore.key",
 ];
 
-pub(super) fn of<'c>(config: &'c ConfigMap, plugins: &InstalledPlugins) -> Vec<&'c str> {
+pub(super) fn find_all<'c>(config: &'c ConfigMap, plugins: &InstalledPlugins) -> Vec<&'c str> {
     let mut found = Vec::new();
     for (key, value) in config.iter() {
         let Some(value) = value else { continue };

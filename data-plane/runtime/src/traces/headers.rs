@@ -54,7 +54,7 @@ fn context_as_text(header: &str, bytes: Option<&Bytes>) -> Option<SchemaAndValue
 }
 
 /// Reads the trace context from a source record's headers, whether or not it is sampled.
-pub(crate) fn of_source(headers: &Headers) -> Option<TraceContext> {
+pub(crate) fn from_source_headers(headers: &Headers) -> Option<TraceContext> {
     read(|name| match &headers.last_with_name(name)?.value {
         Value::String(text) => Some(text.as_bytes()),
         Value::Bytes(bytes) => Some(bytes),
@@ -63,7 +63,7 @@ pub(crate) fn of_source(headers: &Headers) -> Option<TraceContext> {
 }
 
 /// Reads the trace context from a Kafka record's headers, whether or not it is sampled.
-pub(crate) fn of_kafka(headers: &[RawHeader]) -> Option<TraceContext> {
+pub(crate) fn from_kafka_headers(headers: &[RawHeader]) -> Option<TraceContext> {
     read(|name| {
         let (_, value) = headers.iter().rev().find(|(key, _)| &**key == name)?;
         // A JSON header converter writes the text in quotes.

@@ -7,12 +7,12 @@ use rand::Rng;
 pub(super) struct Sampling {
     ratio: f64,
     /// The number of records to skip before the next sampled one.
-    left_out: u64,
+    to_skip: u64,
 }
 
 impl Sampling {
-    pub(super) fn of(ratio: f64) -> Self {
-        let mut sampling = Self { ratio, left_out: 0 };
+    pub(super) fn new(ratio: f64) -> Self {
+        let mut sampling = Self { ratio, to_skip: 0 };
         sampling.choose();
         sampling
     }
@@ -20,9 +20,9 @@ impl Sampling {
     /// Returns whether the next record is unsampled, and counts it only in that case.
     #[inline]
     pub(super) fn skips_next(&mut self) -> bool {
-        let is_left_out = self.left_out > 0;
-        self.left_out -= u64::from(is_left_out);
-        is_left_out
+        let is_skipped = self.to_skip > 0;
+        self.to_skip -= u64::from(is_skipped);
+        is_skipped
     }
 
     pub(super) fn takes_next(&mut self) -> bool {
@@ -36,18 +36,18 @@ impl Sampling {
     /// Draws the number of records to skip from a geometric distribution, so that every record is equally likely to be
     /// sampled.
     fn choose(&mut self) {
-        self.left_out = if self.ratio >= 1.0 {
+        self.to_skip = if self.ratio >= 1.0 {
             0
         } else if self.ratio > 0.0 {
             let chance: f64 = rand::rng().random_range(f64::MIN_POSITIVE..1.0);
-            let left_out = chance.ln() / (-self.ratio).ln_1p();
+            let to_skip = chance.ln() / (-self.ratio).ln_1p();
             #[expect(
                 clippy::cast_possible_truncation,
                 clippy::cast_sign_loss,
                 reason = "neither negative nor needed exactly"
             )]
-            let left_out = left_out as u64;
-            left_out
+            let to_skip = to_skip as u64;
+            to_skip
         } else {
             u64::MAX
         };
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     fn taken(ratio: f64) -> usize {
-        let mut sampling = Sampling::of(ratio);
+        let mut sampling = Sampling::new(ratio);
         (0..100_000).filter(|_| sampling.takes_next()).count()
     }
 

@@ -9,12 +9,12 @@ use crate::diagnostics::UnitHistory;
 
 /// An authentication or authorization error must last this long to fail the task, because a starting broker can cause
 /// one briefly.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(5);
+const FAIL_AFTER: Duration = Duration::from_secs(5);
 
 /// The connection state of one client.
 #[derive(Debug, Default)]
 pub(in crate::unit) struct Connection {
-    is_cut_off: bool,
+    is_disconnected: bool,
 }
 
 impl Connection {
@@ -22,19 +22,19 @@ impl Connection {
     ///
     /// # Errors
     /// `Config` when a certificate, credential or ACL must be changed.
-    pub(in crate::unit) fn heed(&mut self, trouble: Option<Trouble>, history: &UnitHistory) -> Result<()> {
+    pub(in crate::unit) fn check(&mut self, trouble: Option<Trouble>, history: &UnitHistory) -> Result<()> {
         let Some(trouble) = trouble else {
-            if std::mem::take(&mut self.is_cut_off) {
-                history.moves();
+            if std::mem::take(&mut self.is_disconnected) {
+                history.clear_wait();
             }
             return Ok(());
         };
         let what = format!("there is no connection to Kafka: {}", trouble.reason);
-        if trouble.needs_a_person && trouble.since.elapsed() >= GIVEN_UP_AFTER {
+        if trouble.needs_a_person && trouble.since.elapsed() >= FAIL_AFTER {
             return Err(ConnectorError::config(what));
         }
-        self.is_cut_off = true;
-        history.waits(&ConnectorError::retriable(what));
+        self.is_disconnected = true;
+        history.set_waiting(&ConnectorError::retriable(what));
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ use super::supervise::UnitContext;
 use super::task_start::StartRetry;
 use crate::backoff::Backoff;
 use crate::connector_instance::ConnectorInstance;
-use crate::errors::{begins_again, is_interrupted};
+use crate::errors::{is_interrupted, should_retry_start};
 use crate::plugin::{InstalledPlugin, JAVA_HOST, JAVA_OPTIONS};
 use crate::secrets::{Provided, only_passwords, references, with_references};
 use crate::topic_creation::TopicCreation;
@@ -32,25 +32,25 @@ const MAX_RETRY: Duration = Duration::from_secs(60);
 
 /// The requests and errors that the instance raised through its context.
 #[derive(Default)]
-struct Said {
+struct RaisedEvents {
     wake: Notify,
     /// A std mutex: held briefly, never across an await.
-    state: Mutex<SaidState>,
+    state: Mutex<PendingEvents>,
 }
 
 #[derive(Default)]
-struct SaidState {
+struct PendingEvents {
     reconfigure: bool,
     error: Option<ConnectorError>,
 }
 
-impl Said {
-    fn take(&self) -> SaidState {
+impl RaisedEvents {
+    fn take(&self) -> PendingEvents {
         std::mem::take(&mut *self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl ConnectorEvents for Said {
+impl ConnectorEvents for RaisedEvents {
     fn request_task_reconfiguration(&self) {
         self.state
             .lock()
@@ -93,7 +93,7 @@ struct ConnectorUnit {
     context: UnitContext,
     plugin: InstalledPlugin,
     instance: ConnectorInstance,
-    said: Arc<Said>,
+    raised: Arc<RaisedEvents>,
     config: ConfigMap,
     started: bool,
     start_retry: StartRetry,
@@ -112,7 +112,7 @@ pub(super) async fn run(context: UnitContext, plugin: InstalledPlugin) -> Result
     log_warnings(&context, &config, &plugin);
     let mut unit = ConnectorUnit {
         instance: ConnectorInstance::new(&plugin)?,
-        said: Arc::default(),
+        raised: Arc::default(),
         config,
         started: false,
         start_retry: StartRetry::new(plugin.version),
@@ -149,11 +149,11 @@ impl ConnectorUnit {
                 changed = self.context.target.changed() => {
                     if changed.is_err() { return Ok(()); }
                 }
-                () = self.said.wake.notified() => {}
+                () = self.raised.wake.notified() => {}
                 () = retry_wait => {}
             }
-            let said = self.said.take();
-            if let Some(error) = said.error {
+            let raised = self.raised.take();
+            if let Some(error) = raised.error {
                 if !is_interrupted(&error) {
                     return Err(error);
                 }
@@ -161,7 +161,7 @@ impl ConnectorUnit {
                 let wait = self.start_retry.after_interruption(&error, &self.context);
                 self.replace(wait).await?;
             }
-            self.tasks_due |= said.reconfigure;
+            self.tasks_due |= raised.reconfigure;
         }
         Ok(())
     }
@@ -203,10 +203,10 @@ impl ConnectorUnit {
             && self.context.environment.settings.topic_creation
         {
             // The tasks create the topics, but an invalid setting should fail the connector.
-            TopicCreation::of(&self.config)?;
+            TopicCreation::from_config(&self.config)?;
         }
         let name = self.context.spec.unit.connector_name().as_str();
-        let events: Arc<dyn ConnectorEvents> = Arc::clone(&self.said) as _;
+        let events: Arc<dyn ConnectorEvents> = Arc::clone(&self.raised) as _;
         let mut context = ConnectorContext::new(name, events);
         if matches!(self.instance, ConnectorInstance::Source(_)) {
             context = context.with_offset_reader(Arc::new(ConnectorOffsets {
@@ -226,11 +226,11 @@ impl ConnectorUnit {
                 self.started = true;
                 self.tasks_due = true;
                 self.start_retry.reset();
-                self.context.history.moves();
+                self.context.history.clear_wait();
                 info!("connector started");
                 return Ok(None);
             }
-            Some(Err(error)) if begins_again(error.kind()) || is_interrupted(&error) => {
+            Some(Err(error)) if should_retry_start(error.kind()) || is_interrupted(&error) => {
                 // RESTARTING is about to be reported, so the next state must be reported too.
                 self.reported = None;
                 self.start_retry.next_wait(&error, &self.context)
@@ -246,7 +246,7 @@ impl ConnectorUnit {
     async fn replace(&mut self, wait: Duration) -> Result<()> {
         self.instance.stop().await;
         self.instance = ConnectorInstance::new(&self.plugin)?;
-        self.said = Arc::default();
+        self.raised = Arc::default();
         self.started = false;
         self.start_at = Instant::now() + wait;
         Ok(())

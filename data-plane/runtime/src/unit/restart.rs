@@ -5,7 +5,7 @@ use std::time::Duration;
 use towpath_connect::ConfigMap;
 
 use crate::backoff::Backoff;
-use crate::errors::Prospect;
+use crate::errors::FailureKind;
 
 /// Defaults to `on-failure`. `none` matches Kafka Connect's behaviour.
 pub(crate) const RESTART_POLICY: &str = "restart.policy";
@@ -28,7 +28,7 @@ pub(super) struct Restarts {
 }
 
 impl Restarts {
-    pub(super) fn of(config: &ConfigMap) -> Self {
+    pub(super) fn from_config(config: &ConfigMap) -> Self {
         let policy = config.get(RESTART_POLICY).map(str::trim);
         Self {
             is_enabled: policy != Some("none"),
@@ -38,20 +38,20 @@ impl Restarts {
     }
 
     /// Returns the delay before a failed unit is restarted, or `None` if it stays FAILED.
-    pub(super) fn next_wait(&mut self, prospect: Prospect, ran_for: Duration) -> Option<Duration> {
+    pub(super) fn next_wait(&mut self, failure_kind: FailureKind, ran_for: Duration) -> Option<Duration> {
         if ran_for >= RECOVERED_AFTER {
             self.backoff.reset();
             self.unexplained = 0;
         }
-        let goes_on = match prospect {
-            Prospect::Hopeless => false,
-            Prospect::Open => {
+        let should_restart = match failure_kind {
+            FailureKind::Permanent => false,
+            FailureKind::Unknown => {
                 self.unexplained = self.unexplained.saturating_add(1);
                 self.unexplained <= MAX_RESTARTS
             }
-            Prospect::ServiceAway => true,
+            FailureKind::ServiceUnavailable => true,
         };
-        (self.is_enabled && goes_on).then(|| self.backoff.next_wait())
+        (self.is_enabled && should_restart).then(|| self.backoff.next_wait())
     }
 }
 
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     fn restarts(policy: Option<&str>) -> Restarts {
-        Restarts::of(
+        Restarts::from_config(
             &policy
                 .map(|policy| (RESTART_POLICY, policy))
                 .into_iter()
@@ -72,21 +72,26 @@ mod tests {
     fn a_unit_is_started_again_until_its_budget_is_used_up() {
         let mut restarts = restarts(None);
         let waits: Vec<_> = (0..20)
-            .map_while(|_| restarts.next_wait(Prospect::Open, Duration::ZERO))
+            .map_while(|_| restarts.next_wait(FailureKind::Unknown, Duration::ZERO))
             .collect();
         assert_eq!(waits.len(), 10);
         assert!(waits[0] >= FIRST_WAIT / 2 && waits[9] <= MAX_WAIT, "{waits:?}");
         assert!(
-            restarts.next_wait(Prospect::Open, RECOVERED_AFTER).is_some(),
+            restarts
+                .next_wait(FailureKind::Unknown, RECOVERED_AFTER)
+                .is_some(),
             "a unit that ran well has a new budget"
         );
     }
 
     #[test]
     fn what_a_person_has_to_mend_and_policy_none_stay_failed() {
-        assert_eq!(restarts(None).next_wait(Prospect::Hopeless, Duration::ZERO), None);
         assert_eq!(
-            restarts(Some("none")).next_wait(Prospect::ServiceAway, Duration::ZERO),
+            restarts(None).next_wait(FailureKind::Permanent, Duration::ZERO),
+            None
+        );
+        assert_eq!(
+            restarts(Some("none")).next_wait(FailureKind::ServiceUnavailable, Duration::ZERO),
             None
         );
     }
@@ -94,7 +99,8 @@ mod tests {
     #[test]
     fn a_service_may_be_away_for_a_weekend() {
         let mut restarts = restarts(None);
-        let waits = (0..500).map_while(|_| restarts.next_wait(Prospect::ServiceAway, Duration::ZERO));
+        let waits =
+            (0..500).map_while(|_| restarts.next_wait(FailureKind::ServiceUnavailable, Duration::ZERO));
         assert!(waits.sum::<Duration>() > Duration::from_secs(2 * 86_400));
     }
 }

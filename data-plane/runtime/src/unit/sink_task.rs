@@ -1,10 +1,10 @@
 //! The loop of a sink task: consume, process, put, and commit the offsets that the task reports as written. Runs in the
 //! unit's Tokio task until the unit's token is cancelled, then commits, closes the task and leaves the group.
 
-mod asking;
 mod assignment;
 mod commit;
 mod deliver;
+mod lookup;
 mod rejected;
 mod slow_call;
 mod topic_writer;
@@ -23,9 +23,9 @@ use self::deliver::Unprocessed;
 use self::topic_writer::TopicWriter;
 use self::traced::SinkTraces;
 use super::connection::Connection;
-use super::fenced::{Ended, while_wanted};
+use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
-use super::task_start::{Activity, TaskStart, begun};
+use super::task_start::{Activity, TaskStart, start_step};
 use crate::backoff::Backoff;
 use crate::clients::{ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription};
 use crate::dead_letters::DeadLetterTopic;
@@ -59,7 +59,7 @@ struct SinkLoop {
     /// succeeds.
     positions: TopicPartitionOffsets,
     /// The time of the next retry of a record or the batch. All partitions are paused while this is set.
-    again_at: Option<Instant>,
+    retry_at: Option<Instant>,
     put_backoff: Backoff,
     commit_due_at: Instant,
     /// The timeout that the task requested through its context. It applies once.
@@ -67,7 +67,7 @@ struct SinkLoop {
     /// The target state was RUNNING when the loop last checked.
     is_wanted: bool,
     /// The run must restart without committing, for example because another run took over its group membership.
-    is_fenced: bool,
+    needs_restart: bool,
     meter: Arc<TaskMeter>,
     connection: Connection,
     reporter: RecordReporter,
@@ -78,7 +78,7 @@ struct SinkLoop {
 
 pub(super) async fn run(context: UnitContext, version: &'static str, new: NewSink) -> Result<()> {
     let again = || run_once(&context, version, new().new_task());
-    while_wanted(&context, "sink", version, || Box::pin(again())).await
+    run_with_restarts(&context, "sink", version, || Box::pin(again())).await
 }
 
 async fn run_once(
@@ -87,20 +87,20 @@ async fn run_once(
     task: Box<dyn SinkTask>,
 ) -> Result<(), Ended> {
     let environment = context.environment.clone();
-    let start = TaskStart::of(context)?;
+    let start = TaskStart::new(context)?;
     let pipeline = environment.plugins.sink_pipeline_for(start.pipeline_owner());
     let mut pipeline = pipeline.map_err(ConnectorError::from)?;
     let mut task = pipeline.linked_task().unwrap_or(task);
-    let policy = ErrorPolicy::of(&start.config);
+    let policy = ErrorPolicy::from_config(&start.config);
     if policy.retries() {
         pipeline.keep_records();
     }
     let opened = DeadLetterTopic::open(&start, &*environment.clients);
-    let Some(dead_letters) = begun(opened, &context.stop).await? else {
+    let Some(dead_letters) = start_step(opened, &context.stop).await? else {
         return Ok(());
     };
     let requests = requests_of(&start, &policy, dead_letters.is_some());
-    if begun(task.start(requests.clone(), &start.task_config), &context.stop)
+    if start_step(task.start(requests.clone(), &start.task_config), &context.stop)
         .await?
         .is_none()
     {
@@ -122,7 +122,7 @@ async fn run_once(
         connection: Connection::default(),
         reporter: RecordReporter::new(&policy, Arc::clone(&context.history)),
         writer: TopicWriter::new(context, &start),
-        traces: traced::of(context, &start).map(Box::new),
+        traces: traced::for_task(context, &start).map(Box::new),
         dead_letters,
         policy,
         commit_due_at: Instant::now() + environment.settings.offset_flush_interval,
@@ -136,18 +136,18 @@ async fn run_once(
         unprocessed: Unprocessed::default(),
         records: Vec::new(),
         positions: TopicPartitionOffsets::new(),
-        again_at: None,
+        retry_at: None,
         put_backoff: Backoff::new(FIRST_PUT_RETRY, MAX_PUT_RETRY),
         requested_timeout: None,
         is_wanted: false,
-        is_fenced: false,
+        needs_restart: false,
         meter: Arc::clone(&context.history.meter),
     };
     let outcome = sink.follow(&mut pipeline).await;
     sink.finish().await;
     outcome.map_err(|cause| {
-        if sink.is_fenced {
-            return Ended::Fenced(cause);
+        if sink.needs_restart {
+            return Ended::Restart(cause);
         }
         let what = "Exiting WorkerSinkTask due to unrecoverable exception.";
         Ended::Failed(ConnectorError::new(cause.kind(), what).with_source(cause))
@@ -169,8 +169,8 @@ impl SinkLoop {
         }
         let stop = self.context.stop.clone();
         while !stop.is_cancelled() {
-            self.attend().await?;
-            if self.again_at.is_some_and(|at| Instant::now() >= at) {
+            self.housekeep().await?;
+            if self.retry_at.is_some_and(|at| Instant::now() >= at) {
                 self.try_again(pipeline).await?;
                 continue;
             }
@@ -193,7 +193,7 @@ impl SinkLoop {
     }
 
     /// Housekeeping between consumer polls, which also runs while records wait for a retry.
-    async fn attend(&mut self) -> Result<()> {
+    async fn housekeep(&mut self) -> Result<()> {
         self.follow_target().await?;
         self.take_requests().await?;
         self.meter.set_partitions(self.assigned.by_partition.len());
@@ -202,7 +202,7 @@ impl SinkLoop {
         // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
         self.meter
             .set_lag(self.consumer.lag().filter(|lag| *lag > 0 || trouble.is_none()));
-        self.connection.heed(trouble, &self.context.history)?;
+        self.connection.check(trouble, &self.context.history)?;
         if Instant::now() >= self.commit_due_at {
             self.commit().await?;
             // A seek or pause from `pre_commit` applies before the next records.
@@ -226,7 +226,7 @@ impl SinkLoop {
     async fn next_event(&mut self, interrupted: impl Future<Output = ()>) -> Result<Option<ConsumerEvent>> {
         let now = Instant::now();
         let mut wait = MAX_POLL_WAIT.min(self.commit_due_at.saturating_duration_since(now));
-        if let Some(at) = self.again_at {
+        if let Some(at) = self.retry_at {
             wait = wait.min(at.saturating_duration_since(now));
         }
         if let Some(timeout) = self.requested_timeout.take() {
@@ -235,7 +235,7 @@ impl SinkLoop {
         let mut late = Vec::new();
         // All partitions are paused while a retry is pending. Any records that still arrive are consumed again after a
         // seek.
-        let batch = if self.again_at.is_none() {
+        let batch = if self.retry_at.is_none() {
             &mut self.consumed
         } else {
             &mut late
@@ -255,14 +255,14 @@ impl SinkLoop {
 
     /// Converts a client error that ends the run, and notes whether the task should restart.
     fn consumer_error(&mut self, error: ClientError) -> ConnectorError {
-        self.is_fenced |= matches!(error, ClientError::Fenced(_));
+        self.needs_restart |= matches!(error, ClientError::Fenced(_));
         super::client_error(error)
     }
 
     async fn handle(&mut self, event: ConsumerEvent) -> Result<()> {
         match event {
             // An empty `put` lets the task flush its buffered records.
-            ConsumerEvent::Idle if self.again_at.is_none() => self.put().await,
+            ConsumerEvent::Idle if self.retry_at.is_none() => self.put().await,
             // `next_event` has already rewound any records that arrived while a retry is pending.
             ConsumerEvent::Idle | ConsumerEvent::Records => Ok(()),
             ConsumerEvent::Assigned(partitions) => self.open(partitions).await,
@@ -277,7 +277,7 @@ impl SinkLoop {
         let partitions = self.assigned.partitions();
         self.meter.set_partitions(0);
         self.meter.set_lag(None);
-        if !self.is_fenced
+        if !self.needs_restart
             && let Err(error) = self.closing_commit(&partitions).await
         {
             tracing::warn!(error = %towpath_connect::error::Chain(&error), "the last offsets were not committed; records will come again");

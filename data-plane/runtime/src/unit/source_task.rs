@@ -32,9 +32,9 @@ use self::processing::Processing;
 use self::sending::Sending;
 use self::topics::TaskTopics;
 use self::traced::SourceTraces;
-use super::fenced::{Ended, while_wanted};
+use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
-use super::task_start::{Activity, TaskStart, begun};
+use super::task_start::{Activity, TaskStart, start_step};
 use crate::clients::RecordProducer;
 use crate::clock::now;
 use crate::plugin::NewSource;
@@ -53,7 +53,7 @@ struct SourceLoop {
 
 pub(super) async fn run(context: UnitContext, version: &'static str, new: NewSource) -> Result<()> {
     let again = || run_once(&context, version, new().new_task());
-    while_wanted(&context, "source", version, || Box::pin(again())).await
+    run_with_restarts(&context, "source", version, || Box::pin(again())).await
 }
 
 async fn run_once(
@@ -67,13 +67,13 @@ async fn run_once(
     if !context.retained.is_empty() && context.stop.run_until_cancelled(committed).await.is_none() {
         return Ok(());
     }
-    let start = Arc::new(TaskStart::of(context)?);
-    let prepared = begun(Processing::prepare(context, &start), &context.stop).await?;
+    let start = Arc::new(TaskStart::new(context)?);
+    let prepared = start_step(Processing::prepare(context, &start), &context.stop).await?;
     let Some(mut processing) = prepared else {
         return Ok(());
     };
     let mut task = processing.linked_task().unwrap_or(task);
-    let topics = TaskTopics::of(context, &start)?;
+    let topics = TaskTopics::new(context, &start)?;
     let owner = start.owner("producer.override.");
     let producer = environment
         .clients
@@ -86,17 +86,17 @@ async fn run_once(
         start.number,
         Arc::clone(&offsets) as _,
     );
-    if begun(task.start(requests, &start.task_config), &context.stop)
+    if start_step(task.start(requests, &start.task_config), &context.stop)
         .await?
         .is_none()
     {
         return Ok(());
     }
     processing.begin(&*task);
-    let traces = traced::of(context, &start);
+    let traces = traced::for_task(context, &start);
     let mut acknowledged = Acknowledged::default();
     acknowledged.unwritten = traces.as_ref().map(|_| HashSet::new());
-    acknowledged.following = Following::of(&*task);
+    acknowledged.following = Following::for_task(&*task);
     let mut source = SourceLoop {
         committer: Committer::new(context, offsets),
         context: context.clone(),
@@ -109,16 +109,20 @@ async fn run_once(
         traces,
     };
     let outcome = source.follow().await;
-    let is_fenced = source.acknowledged.is_fenced;
+    let needs_restart = source.acknowledged.needs_restart;
     source.finish().await;
-    if is_fenced {
+    if needs_restart {
         let records = source.acknowledged.tracker.in_flight();
         warn!(
             records,
             "what was not written is read again, if the source can read it again"
         );
     }
-    outcome.map_err(if is_fenced { Ended::Fenced } else { Ended::Failed })
+    outcome.map_err(if needs_restart {
+        Ended::Restart
+    } else {
+        Ended::Failed
+    })
 }
 
 /// Retains the acknowledged offsets, because an aborted task, such as one whose lease expired, misses its final commit.
@@ -143,7 +147,7 @@ impl SourceLoop {
             self.activity.report(state, &self.context);
             self.sending.check_connection()?;
             self.settle()?;
-            self.keep_refused().await?;
+            self.dead_letter_rejected().await?;
             self.commit_if_due().await;
             if state == UnitState::Running {
                 if let Some(records) = self.poll().await? {
@@ -177,7 +181,7 @@ impl SourceLoop {
                 polled = &mut polled => return polled,
                 () = self.sending.producer.delivered(), if are_traced || are_followed => {
                     self.sending.settle(|delivery| acknowledged.take(delivery, outcomes));
-                    acknowledged.tell(self.traces.as_mut());
+                    acknowledged.end_spans(self.traces.as_mut());
                 }
             }
         }
@@ -192,7 +196,7 @@ impl SourceLoop {
         self.sending
             .settle(|delivery| acknowledged.take(delivery, outcomes));
         acknowledged.count(&outcomes.meter);
-        acknowledged.tell(self.traces.as_mut());
+        acknowledged.end_spans(self.traces.as_mut());
         if acknowledged.tracker.in_flight() == 0 || self.topics.has_news() {
             self.topics.report(&self.context, outcomes.meter.delivered.get());
         }

@@ -22,7 +22,7 @@ pub(super) struct StartTrace {
     /// The context that holds the start span.
     starting: Context,
     is_over: AtomicBool,
-    has_said_tasks: AtomicBool,
+    has_traced_task_configs: AtomicBool,
 }
 
 impl StartTrace {
@@ -43,12 +43,12 @@ impl StartTrace {
             starting: span(name, attributes, &parent),
             parent,
             is_over: AtomicBool::new(false),
-            has_said_tasks: AtomicBool::new(false),
+            has_traced_task_configs: AtomicBool::new(false),
         }))
     }
 
     /// Ends the start span once the unit reports that it has started or failed.
-    pub(super) fn heed(&self, report: &UnitReport) {
+    pub(super) fn on_report(&self, report: &UnitReport) {
         match report.state {
             // The unit is still starting.
             UnitState::Unassigned | UnitState::Restarting => return,
@@ -77,7 +77,7 @@ impl StartTrace {
 
     /// Awaits a connector's `task_configs` call. Only the first call is part of the command's trace.
     pub(super) async fn task_configs<F: Future>(&self, question: F) -> F::Output {
-        let is_first = !self.has_said_tasks.swap(true, Ordering::Relaxed);
+        let is_first = !self.has_traced_task_configs.swap(true, Ordering::Relaxed);
         let asking = is_first.then(|| span("task_configs", Vec::new(), &self.parent));
         let answer = question.await;
         if let Some(asking) = asking {

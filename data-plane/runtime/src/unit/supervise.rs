@@ -20,7 +20,7 @@ use super::restart::Restarts;
 use super::start_trace::StartTrace;
 use super::{Environment, UnitReport, UnitSpec, connector, sink_task, source_task};
 use crate::diagnostics::{SkipStreak, UnitHistory};
-use crate::errors::{Prospect, trace};
+use crate::errors::{FailureKind, trace};
 use crate::offsets::RetainedOffsets;
 use crate::plugin::Constructor;
 use crate::secrets::SecretScope;
@@ -34,7 +34,7 @@ pub(super) struct UnitContext {
     pub(super) stop: CancellationToken,
     pub(super) history: Arc<UnitHistory>,
     /// The last report. A std mutex: held briefly, never across an await.
-    said: Arc<Mutex<Option<UnitReport>>>,
+    last_report: Arc<Mutex<Option<UnitReport>>>,
     pub(super) start_trace: Option<Arc<StartTrace>>,
     pub(super) secrets: Arc<UnitSecrets>,
     pub(super) retained: RetainedOffsets,
@@ -43,27 +43,30 @@ pub(super) struct UnitContext {
 impl UnitContext {
     /// Reports the unit's new state.
     pub(super) fn report(&self, state: UnitState, version: Option<&str>) {
-        self.say(self.state(state, version));
+        self.send_report(self.state(state, version));
     }
 
-    fn say(&self, report: UnitReport) {
-        self.history.enters(report.state);
+    fn send_report(&self, report: UnitReport) {
+        self.history.set_state(report.state);
         if let Some(trace) = &self.start_trace {
-            trace.heed(&report);
+            trace.on_report(&report);
         }
-        *self.said.lock().unwrap_or_else(PoisonError::into_inner) = Some(report.clone());
+        *self.last_report.lock().unwrap_or_else(PoisonError::into_inner) = Some(report.clone());
         self.environment.reports.unit(report);
     }
 
     /// Returns the last report that the unit itself made.
-    fn said(&self) -> Option<UnitReport> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn last_report(&self) -> Option<UnitReport> {
+        self.last_report
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Reports the unit's state, with a trace that explains what it is waiting for.
     pub(super) fn report_reason(&self, state: UnitState, trace: &str, version: &str) {
         let report = self.state(state, Some(version));
-        self.say(UnitReport {
+        self.send_report(UnitReport {
             trace: Some(trace.to_owned()),
             ..report
         });
@@ -134,7 +137,7 @@ impl Units {
             target: receiver,
             stop: stop.clone(),
             history: environment.diagnostics.begin(&unit),
-            said: Arc::default(),
+            last_report: Arc::default(),
             start_trace: start_trace.clone(),
             secrets: Arc::default(),
             retained: retained.clone(),
@@ -244,7 +247,7 @@ impl Units {
 
 /// Runs a unit until it is stopped, reporting its failures and restarting it according to its restart policy.
 async fn supervised(mut context: UnitContext) {
-    let mut restarts = Restarts::of(&context.spec.connector_config);
+    let mut restarts = Restarts::from_config(&context.spec.connector_config);
     loop {
         let began = Instant::now();
         context.history.started();
@@ -257,17 +260,17 @@ async fn supervised(mut context: UnitContext) {
                 return;
             }
         };
-        let wait = restarts.next_wait(failed.prospect, began.elapsed());
+        let wait = restarts.next_wait(failed.failure_kind, began.elapsed());
         context.history.failed(&failed.trace, wait);
         let report = context.state(UnitState::Failed, failed.version);
-        context.say(UnitReport {
+        context.send_report(UnitReport {
             trace: Some(failed.trace),
             ..report
         });
         if let Some(wait) = wait {
             info!(after_ms = wait.as_millis(), "starting again by itself");
         }
-        if !rests(&mut context, wait, failed.version).await {
+        if !wait_for_restart(&mut context, wait, failed.version).await {
             return;
         }
     }
@@ -315,16 +318,16 @@ async fn show_waits(context: &UnitContext) -> Infallible {
             tokio::time::sleep(SHOWN_AFTER).await;
             let reason = context.history.wait_reason();
             // A starting unit reports the reason for its wait itself.
-            if let Some(said) = context.said()
-                && said.state != UnitState::Restarting
+            if let Some(last_report) = context.last_report()
+                && last_report.state != UnitState::Restarting
             {
                 // A pause or resume replaces the trace that was shown.
-                let state = said.state;
+                let state = last_report.state;
                 let current = shown.filter(|(shown_in, _)| *shown_in == state);
                 if reason != current.map(|(_, trace)| trace) {
                     context.environment.reports.unit(UnitReport {
                         trace: reason.clone(),
-                        ..said
+                        ..last_report
                     });
                 }
                 shown = reason.clone().map(|trace| (state, trace));
@@ -348,7 +351,7 @@ async fn watch_skips(history: &UnitHistory, mut streak: SkipStreak) -> Infallibl
 struct Failed {
     trace: String,
     version: Option<&'static str>,
-    prospect: Prospect,
+    failure_kind: FailureKind,
 }
 
 async fn run_to_end(context: &UnitContext) -> Option<Failed> {
@@ -359,18 +362,18 @@ async fn run_to_end(context: &UnitContext) -> Option<Failed> {
             let chain = towpath_connect::error::Chain(&failure.error);
             error!(error = %chain, "{} failed", kind(unit));
             Some(Failed {
-                trace: trace::of(&failure.error),
+                trace: trace::from_error(&failure.error),
                 version: failure.version,
-                prospect: Prospect::of(&failure.error),
+                failure_kind: FailureKind::from_error(&failure.error),
             })
         }
         Err(panic) => {
-            let trace = trace::of_panic(&format!("{} {unit}", kind(unit)), panic.as_ref());
+            let trace = trace::from_panic(&format!("{} {unit}", kind(unit)), panic.as_ref());
             error!(error = trace.trim_end(), "{} panicked", kind(unit));
             Some(Failed {
                 trace,
                 version: None,
-                prospect: Prospect::Open,
+                failure_kind: FailureKind::Unknown,
             })
         }
     }
@@ -378,7 +381,7 @@ async fn run_to_end(context: &UnitContext) -> Option<Failed> {
 
 /// Keeps a FAILED unit idle until `wait` has elapsed, a secret changes, or a stopped connector is resumed. Returns
 /// `false` if the unit must end instead of restarting.
-async fn rests(context: &mut UnitContext, wait: Option<Duration>, version: Option<&str>) -> bool {
+async fn wait_for_restart(context: &mut UnitContext, wait: Option<Duration>, version: Option<&str>) -> bool {
     let is_connector = matches!(context.spec.unit, UnitId::Connector(_));
     let waited = async {
         match wait {
@@ -419,7 +422,7 @@ async fn run(context: UnitContext) -> Result<(), UnitFailure> {
         .set
         .connector(&context.spec.connector_config)?;
     let version = plugin.version;
-    context.history.is_of(&plugin);
+    context.history.set_plugin(&plugin);
     let outcome = match (&context.spec.unit, plugin.constructor.clone()) {
         (UnitId::Connector(_), _) => connector::run(context, plugin).await,
         (UnitId::Task(..), Constructor::Source(new)) if context.environment.exactly_once().is_some() => {

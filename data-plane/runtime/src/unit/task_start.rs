@@ -8,11 +8,11 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_types::{TargetState, TaskNumber, UnitState};
 
-use super::fenced::Ended;
+use super::rerun::Ended;
 use super::supervise::UnitContext;
 use crate::backoff::Backoff;
 use crate::clients::ClientOwner;
-use crate::errors::{begins_again, trace};
+use crate::errors::{should_retry_start, trace};
 use crate::pipeline::hosted::PipelineOwner;
 
 /// The initial delay after a transient start failure.
@@ -31,7 +31,7 @@ pub(crate) struct TaskStart {
 impl TaskStart {
     /// # Errors
     /// When a config provider has no value for a reference.
-    pub(super) fn of(context: &UnitContext) -> Result<Self> {
+    pub(super) fn new(context: &UnitContext) -> Result<Self> {
         let spec = &context.spec;
         let resolve = |raw| context.secrets.resolve(&context.environment, raw);
         let task_config = spec
@@ -68,14 +68,14 @@ impl TaskStart {
 ///
 /// # Errors
 /// `NotStarted` for a transient error, and `Failed` for any other.
-pub(super) async fn begun<T>(
+pub(super) async fn start_step<T>(
     start: impl Future<Output = Result<T>>,
     stop: &CancellationToken,
 ) -> Result<Option<T>, Ended> {
     tokio::select! {
         started = start => match started {
             Ok(started) => Ok(Some(started)),
-            Err(error) if begins_again(error.kind()) => Err(Ended::NotStarted(error)),
+            Err(error) if should_retry_start(error.kind()) => Err(Ended::NotStarted(error)),
             Err(error) => Err(Ended::Failed(error)),
         },
         () = stop.cancelled() => Ok(None),
@@ -87,7 +87,7 @@ pub(super) struct StartRetry {
     version: &'static str,
     backoff: Backoff,
     /// The last reported trace, so that the same error is reported only once.
-    told: Option<String>,
+    last_trace: Option<String>,
 }
 
 impl StartRetry {
@@ -95,19 +95,19 @@ impl StartRetry {
         Self {
             version,
             backoff: Backoff::new(FIRST_START_RETRY, MAX_START_RETRY),
-            told: None,
+            last_trace: None,
         }
     }
 
     /// Reports why the unit did not start, and returns the delay before the next attempt.
     pub(super) fn next_wait(&mut self, error: &ConnectorError, context: &UnitContext) -> Duration {
-        let trace = trace::of(error);
-        if self.told.as_ref() != Some(&trace) {
+        let trace = trace::from_error(error);
+        if self.last_trace.as_ref() != Some(&trace) {
             tracing::warn!(error = %Chain(error), "not started yet; trying again until it works");
             // Not UNASSIGNED, which would hand the unit back to the control plane.
             context.report_reason(UnitState::Restarting, &trace, self.version);
-            context.history.waits(error);
-            self.told = Some(trace);
+            context.history.set_waiting(error);
+            self.last_trace = Some(trace);
         }
         self.backoff.next_wait()
     }
@@ -115,16 +115,16 @@ impl StartRetry {
     /// Like [`Self::next_wait`], for a unit whose host process died. The failure stays in its history after the
     /// restart.
     pub(super) fn after_interruption(&mut self, error: &ConnectorError, context: &UnitContext) -> Duration {
-        context.history.failed(&trace::of(error), None);
+        context.history.failed(&trace::from_error(error), None);
         // The unit has been RUNNING since the last report, so report the error even if it is the same.
-        self.told = None;
+        self.last_trace = None;
         self.next_wait(error, context)
     }
 
     /// Resets the backoff after a successful start, or when the unit is paused or stopped.
     pub(super) fn reset(&mut self) {
         self.backoff.reset();
-        self.told = None;
+        self.last_trace = None;
     }
 }
 
@@ -174,7 +174,7 @@ impl Activity {
             let busy = ConnectorError::retriable(
                 "the sink gets no more records, but is still busy with earlier ones",
             );
-            context.report_reason(state, &trace::of(&busy), self.version);
+            context.report_reason(state, &trace::from_error(&busy), self.version);
         } else {
             context.report(state, Some(self.version));
         }

@@ -13,7 +13,7 @@ use crate::pipeline::ErrorPolicy;
 
 /// The limit on consecutive lookups for one record. Several are needed if, for example, schemas reference other
 /// schemas.
-const MAX_ANSWERS: u32 = 1_000;
+const MAX_LOOKUPS: u32 = 1_000;
 
 /// When a record first failed, and how often it has failed since.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Tries {
     failed: u32,
     answers: u32,
     /// The outage of the lookup service has been logged.
-    is_away: bool,
+    is_outage_logged: bool,
 }
 
 impl Tries {
@@ -32,12 +32,12 @@ impl Tries {
             first: Instant::now(),
             failed: 1,
             answers: 0,
-            is_away: false,
+            is_outage_logged: false,
         }
     }
 
     /// Returns whether the record has failed only once, so that no lookup error has been reported for it yet.
-    pub(super) fn are_first(&self) -> bool {
+    pub(super) fn is_first_failure(&self) -> bool {
         self.failed == 1
     }
 
@@ -64,9 +64,9 @@ impl Tries {
         history: &UnitHistory,
     ) -> Result<Duration> {
         let error = match answer {
-            Ok(()) if self.answers < MAX_ANSWERS => {
+            Ok(()) if self.answers < MAX_LOOKUPS => {
                 self.answers += 1;
-                if std::mem::take(&mut self.is_away) {
+                if std::mem::take(&mut self.is_outage_logged) {
                     info!(
                         class = failure.class,
                         "the converter has its answer, and the task goes on"
@@ -74,7 +74,7 @@ impl Tries {
                 }
                 return Ok(Duration::ZERO);
             }
-            Ok(()) => ConnectorError::bug(format!("it has asked {MAX_ANSWERS} times and asks again")),
+            Ok(()) => ConnectorError::bug(format!("it has asked {MAX_LOOKUPS} times and asks again")),
             Err(error) => error,
         };
         if error.kind() != ErrorKind::Retriable {
@@ -85,7 +85,7 @@ impl Tries {
                         until the service is back";
             return Err(failure.to_lookup_error(error, hint));
         };
-        if !std::mem::replace(&mut self.is_away, true) {
+        if !std::mem::replace(&mut self.is_outage_logged, true) {
             // Log once per outage, not once per attempt.
             warn!(class = failure.class, error = %Chain(&error), "a converter has no answer from its service; asking again until it has");
         }
@@ -93,7 +93,7 @@ impl Tries {
             error: &error,
             ..failure
         };
-        history.waits(&failure.to_wait_reason());
+        history.set_waiting(&failure.to_wait_reason());
         Ok(wait)
     }
 }

@@ -118,14 +118,15 @@ impl SettingsCheck<'_> {
 
     pub(crate) fn warnings_for(&self, connector: &InstalledPlugin) -> Vec<Warning> {
         let config = self.config();
-        let mut warnings = keys::of_connector(config, connector, self.plugins, self.worker.config);
+        let mut warnings = keys::check_connector(config, connector, self.plugins, self.worker.config);
         warnings.extend(self.unresolved_references());
         warnings.extend(clients::check(config, connector.kind(), self.worker));
         if let Some(worker) = self.worker.config {
             let inherited = CONVERTERS
                 .into_iter()
                 .filter(|(key, _)| config.get(key).is_none());
-            let found = inherited.flat_map(|converter| keys::of_converter(worker, converter, self.plugins));
+            let found =
+                inherited.flat_map(|converter| keys::check_converter(worker, converter, self.plugins));
             warnings.extend(found.map(Warning::inherited));
         }
         for warning in &mut warnings {
@@ -161,12 +162,12 @@ impl SettingsCheck<'_> {
 
 /// Warnings about converters, transforms and predicates. Needs no connector class.
 pub fn pipeline_warnings(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
-    keys::of_pipeline(config, plugins)
+    keys::check_pipeline(config, plugins)
 }
 
 /// Warnings about the converters that a worker configuration names.
 pub(crate) fn converter_warnings(worker: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
-    let of_one = |converter| keys::of_converter(worker, converter, plugins);
+    let of_one = |converter| keys::check_converter(worker, converter, plugins);
     CONVERTERS.into_iter().flat_map(of_one).collect()
 }
 

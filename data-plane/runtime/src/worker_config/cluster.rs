@@ -105,7 +105,10 @@ impl ClusterSettings {
 
 /// # Errors
 /// When a key that another setting requires is missing.
-pub(super) fn of(parsed: &ParsedConfig, file: &ConfigMap) -> Result<ClusterSettings, WorkerConfigError> {
+pub(super) fn settings_from(
+    parsed: &ParsedConfig,
+    file: &ConfigMap,
+) -> Result<ClusterSettings, WorkerConfigError> {
     let is = |key: &str, word: &str| parsed.string(key).eq_ignore_ascii_case(word);
     let exactly_once = "exactly.once.source.support";
     let exactly_once_source = if is(exactly_once, "enabled") {

@@ -81,7 +81,7 @@ pub struct AdvertisedUrl {
 impl AdvertisedUrl {
     /// Uses the advertised settings, falling back to the listener's. `bound_port` is the port that was bound if the
     /// listener's port is 0.
-    pub(super) fn of(
+    pub(super) fn new(
         advertised: &Advertised,
         listeners: &[Listener],
         local_host: &str,

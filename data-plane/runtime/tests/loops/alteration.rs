@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use towpath_connect::ConfigMap;
-use towpath_runtime::alteration::{Alteration, Altered, Change, Entry, Refused, alter};
+use towpath_runtime::alteration::{AlterOffsetsError, Alteration, Altered, Change, Entry, alter};
 use towpath_runtime::worker_config::ExactlyOnceSource::{Disabled, Enabled, Preparing};
 use towpath_types::Epoch;
 
@@ -13,7 +13,7 @@ use crate::harness::Harness;
 const NUMBERS: &str = "test.NumberSourceConnector";
 const LIST: &str = "test.ListSinkConnector";
 
-async fn change(harness: &Harness, class: &str, change: Change) -> Result<Altered, Refused> {
+async fn change(harness: &Harness, class: &str, change: Change) -> Result<Altered, AlterOffsetsError> {
     let name = harness.name();
     let config: ConfigMap = [("name", name), ("connector.class", class), ("topics", "in")]
         .into_iter()

@@ -16,7 +16,7 @@ use crate::plugins::{Script, script};
 /// The scripted behaviour of the service, and the requests that it received.
 #[derive(Debug, Default)]
 pub(crate) struct Service {
-    is_away: bool,
+    is_down: bool,
     /// The service's response time.
     takes: Duration,
     /// The characters looked up in each successful request.
@@ -109,7 +109,7 @@ impl Converter for Asking {
             tokio::time::sleep(takes).await;
             let asked = String::from_iter(&self.open);
             self.script.with(|s| {
-                if s.service.is_away {
+                if s.service.is_down {
                     s.service.refused += 1;
                     return Err(ConnectorError::retriable("connection refused"));
                 }
@@ -211,7 +211,7 @@ async fn a_sinks_batch_waits_once_for_all_that_its_records_ask() {
 async fn a_sink_waits_for_a_service_that_is_away_and_leaves_nothing_out() {
     let mut harness = Harness::new("ask-away");
     harness.script.with(|s| {
-        s.service.is_away = true;
+        s.service.is_down = true;
         s.service.takes = Duration::from_secs(10);
     });
     append(&harness, "a1 b1 a2").await;
@@ -230,7 +230,7 @@ async fn a_sink_waits_for_a_service_that_is_away_and_leaves_nothing_out() {
     assert_eq!(harness.last_state(), Some(UnitState::Running));
     assert!(refused(&harness) > 10);
     says_all_along_what_is_wrong(&harness);
-    harness.script.with(|s| s.service.is_away = false);
+    harness.script.with(|s| s.service.is_down = false);
     append(&harness, "c1").await;
     harness
         .until("all are committed", |h| {
@@ -295,7 +295,7 @@ async fn a_sink_whose_service_stays_away_fails_and_goes_on_there_when_it_is_back
     append(&harness, "a1").await;
     harness.start_sink_with(&keys(&harness, &[("errors.retry.timeout", "5000")]));
     harness.until("the first is taken", |h| h.taken() == "a1").await;
-    harness.script.with(|s| s.service.is_away = true);
+    harness.script.with(|s| s.service.is_down = true);
     append(&harness, "a2 b1 a3").await;
     harness
         .until("it has failed", |h| h.last_state() == Some(UnitState::Failed))
@@ -307,7 +307,7 @@ async fn a_sink_whose_service_stays_away_fails_and_goes_on_there_when_it_is_back
     );
     assert_eq!(harness.taken(), "a1 a2");
     assert_eq!(harness.kafka.committed("connect-ask-over", "in"), Some(2));
-    harness.script.with(|s| s.service.is_away = false);
+    harness.script.with(|s| s.service.is_down = false);
     harness
         .until("it has come back by itself", |h| h.taken() == "a1 a2 b1 a3")
         .await;
@@ -328,7 +328,7 @@ fn firsts(records: &[ConsumedRecord]) -> String {
 async fn a_source_waits_and_leaves_nothing_out(mut harness: Harness) {
     harness.script.with(|s| {
         s.numbers = 30;
-        s.service.is_away = true;
+        s.service.is_down = true;
         s.service.takes = Duration::from_secs(10);
     });
     harness.start_source(&keys(&harness, &[FOR_EVER]));
@@ -340,7 +340,7 @@ async fn a_source_waits_and_leaves_nothing_out(mut harness: Harness) {
     tokio::time::sleep(Duration::from_secs(3600)).await;
     assert!(harness.produced().is_empty());
     says_all_along_what_is_wrong(&harness);
-    harness.script.with(|s| s.service.is_away = false);
+    harness.script.with(|s| s.service.is_down = false);
     harness.until("all are there", |h| h.produced().len() == 30).await;
     assert_eq!(harness.produced(), (0..30).collect::<Vec<_>>());
     let all: Vec<String> = (0..30).map(|n| n.to_string()).collect();
@@ -370,14 +370,14 @@ async fn a_source_fails_and_goes_on(mut harness: Harness) {
         .until("the first are there", |h| h.produced().len() == 3)
         .await;
     harness.script.with(|s| {
-        s.service.is_away = true;
+        s.service.is_down = true;
         s.numbers = 20;
     });
     harness
         .until("it has failed", |h| h.last_state() == Some(UnitState::Failed))
         .await;
     assert!(harness.trace().contains(r#"{"n":3}"#), "{}", harness.trace());
-    harness.script.with(|s| s.service.is_away = false);
+    harness.script.with(|s| s.service.is_down = false);
     harness
         .until("it has come back by itself", |h| h.produced().len() == 20)
         .await;

@@ -21,7 +21,7 @@ use towpath_types::{ConnectorName, Epoch, Revision, TargetState, UnitId, UnitSta
 use crate::plugins::{Script, plugins, script};
 
 /// Longer than any test should wait, measured on Tokio's paused clock.
-const PATIENCE: Duration = Duration::from_secs(600);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub(crate) struct Seen {
@@ -299,7 +299,7 @@ impl Harness {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        let waited = tokio::time::timeout(PATIENCE, all).await;
+        let waited = tokio::time::timeout(WAIT_TIMEOUT, all).await;
         assert!(
             waited.is_ok(),
             "{what} did not come true; state {:?}, trace {}",

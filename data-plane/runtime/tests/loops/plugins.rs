@@ -32,7 +32,7 @@ pub(crate) struct ScriptState {
     pub(crate) put_errors: Vec<ConnectorError>,
     pub(crate) pre_commit_errors: Vec<ConnectorError>,
     /// The offset that the sink seeks to in `open`.
-    pub(crate) goes_on_at: Option<i64>,
+    pub(crate) seek_to: Option<i64>,
     /// The highest offset that the sink reports as written.
     pub(crate) written_up_to: Option<i64>,
     /// The offsets passed to `SourceTask::commit`.
@@ -329,7 +329,7 @@ impl SinkTask for ListTask {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.event(format!("open {}", partitions.len()));
         self.script.with(|s| s.open_errors.pop()).map_or(Ok(()), Err)?;
-        let offset = self.script.with(|script| script.goes_on_at);
+        let offset = self.script.with(|script| script.seek_to);
         if let (Some(offset), Some(context)) = (offset, &self.context) {
             let offsets = partitions.iter().map(|partition| (partition.clone(), offset));
             context.seek(&offsets.collect());

@@ -44,10 +44,10 @@ async fn a_sinks_bad_record_is_kept_as_it_was_with_kafka_connects_headers() {
         })
         .await;
     assert_eq!(harness.taken(), "a b");
-    let letters = harness.kafka.records("dead");
-    assert_eq!(letters.len(), 1);
-    assert_eq!(letters[0].value.as_deref(), Some(&b"{"[..]));
-    let names: Vec<_> = letters[0].headers.iter().map(|(name, _)| &**name).collect();
+    let dead_letters = harness.kafka.records("dead");
+    assert_eq!(dead_letters.len(), 1);
+    assert_eq!(dead_letters[0].value.as_deref(), Some(&b"{"[..]));
+    let names: Vec<_> = dead_letters[0].headers.iter().map(|(name, _)| &**name).collect();
     let expected = "topic partition offset connector.name task.id stage class.name exception.class.name \
                     exception.message exception.stacktrace";
     let expected = expected.split(' ').map(|name| format!("__connect.errors.{name}"));
@@ -65,7 +65,7 @@ async fn a_sinks_bad_record_is_kept_as_it_was_with_kafka_connects_headers() {
             "org.apache.kafka.connect.errors.DataException",
         ),
     ] {
-        assert_eq!(header(&letters[0], name), value, "{name}");
+        assert_eq!(header(&dead_letters[0], name), value, "{name}");
     }
     let known = harness.diagnostics();
     assert_eq!(known.record_error_count, 1);
@@ -85,9 +85,9 @@ async fn a_record_that_the_sink_reports_is_kept_too() {
         })
         .await;
     assert_eq!(harness.taken(), "a c");
-    let letters = harness.kafka.records("dead");
-    assert_eq!(letters[0].value.as_deref(), Some(&b"b"[..]));
-    assert_eq!(header(&letters[0], "stage"), "TASK_PUT");
+    let dead_letters = harness.kafka.records("dead");
+    assert_eq!(dead_letters[0].value.as_deref(), Some(&b"b"[..]));
+    assert_eq!(header(&dead_letters[0], "stage"), "TASK_PUT");
     // Each record has one outcome.
     let meter = harness.environment.diagnostics.activities().remove(0).meter;
     assert_eq!(
@@ -141,7 +141,7 @@ async fn a_stop_during_a_batch_with_bad_records_writes_their_dead_letters_and_co
 #[tokio::test(start_paused = true)]
 async fn a_sink_with_its_own_offsets_gets_nothing_until_the_dead_letter_is_acknowledged() {
     let mut harness = Harness::new("dead-own-offsets");
-    harness.script.with(|s| s.goes_on_at = Some(0));
+    harness.script.with(|s| s.seek_to = Some(0));
     harness.kafka.hold_acks(true);
     append_texts(&harness, &["{", "\"a\""]);
     harness.start_sink_with(&[&TOLERANT[..], &JSON[..]].concat());
@@ -320,19 +320,22 @@ async fn a_sources_bad_records_are_kept(mut harness: Harness) {
     harness
         .until("the letters are there", |h| h.kafka.records("dead").len() == 2)
         .await;
-    let letters = harness.kafka.records("dead");
-    for (letter, number, stage) in [
-        (&letters[0], 3, "TRANSFORMATION"),
-        (&letters[1], 6, "VALUE_CONVERTER"),
+    let dead_letters = harness.kafka.records("dead");
+    for (dead_letter, number, stage) in [
+        (&dead_letters[0], 3, "TRANSFORMATION"),
+        (&dead_letters[1], 6, "VALUE_CONVERTER"),
     ] {
         assert_eq!(
-            std::str::from_utf8(letter.value.as_deref().unwrap()).unwrap(),
+            std::str::from_utf8(dead_letter.value.as_deref().unwrap()).unwrap(),
             format!(r#"{{"schema":{{"type":"string","optional":false}},"payload":"{number}"}}"#)
         );
-        assert_eq!(header(letter, "source.offset"), format!(r#"{{"n":{number}}}"#));
-        assert_eq!(header(letter, "source.partition"), r#"{"source":"numbers"}"#);
-        assert_eq!(header(letter, "topic"), "numbers");
-        assert_eq!(header(letter, "stage"), stage);
+        assert_eq!(
+            header(dead_letter, "source.offset"),
+            format!(r#"{{"n":{number}}}"#)
+        );
+        assert_eq!(header(dead_letter, "source.partition"), r#"{"source":"numbers"}"#);
+        assert_eq!(header(dead_letter, "topic"), "numbers");
+        assert_eq!(header(dead_letter, "stage"), stage);
     }
     let known = harness.diagnostics();
     assert_eq!(known.record_errors.len(), 2);
@@ -363,9 +366,9 @@ async fn a_record_that_kafka_refuses_is_kept_before_its_offset_is_committed() {
     harness
         .until("its letter is there", |h| h.kafka.records("dead").len() == 1)
         .await;
-    let letter = &harness.kafka.records("dead")[0];
-    assert_eq!(header(letter, "stage"), "KAFKA_PRODUCE");
-    assert_eq!(header(letter, "source.offset"), r#"{"n":4}"#);
+    let dead_letter = &harness.kafka.records("dead")[0];
+    assert_eq!(header(dead_letter, "stage"), "KAFKA_PRODUCE");
+    assert_eq!(header(dead_letter, "source.offset"), r#"{"n":4}"#);
     harness
         .until("all are committed", |h| h.stored() == Some(9))
         .await;

@@ -350,7 +350,7 @@ async fn a_task_whose_group_does_not_answer_can_be_stopped() {
 #[tokio::test(start_paused = true)]
 async fn a_sink_that_keeps_its_own_offsets_says_where_partitions_begin() {
     let mut harness = Harness::new("sink-own-offsets");
-    harness.script.with(|s| s.goes_on_at = Some(2));
+    harness.script.with(|s| s.seek_to = Some(2));
     appended(&harness, 0..6);
     harness.start_sink();
     harness

@@ -8,20 +8,20 @@ use towpath_types::{TargetState, UnitState};
 use crate::harness::Harness;
 
 /// Makes the next two starts fail with a retriable error.
-fn away(harness: &Harness) {
+fn fail_next_starts(harness: &Harness) {
     let error =
         || ConnectorError::retriable("the database does not answer").with_source("connection refused");
     harness.script.with(|s| s.start_errors = vec![error(), error()]);
 }
 
 /// All reported states with their traces.
-fn told(harness: &Harness) -> Vec<(UnitState, String)> {
+fn reported(harness: &Harness) -> Vec<(UnitState, String)> {
     let reports = harness.seen.reports.lock().unwrap();
-    let told = reports.iter().map(|report| {
+    let reported = reports.iter().map(|report| {
         assert_eq!(report.version.as_deref(), Some("1"), "{report:?}");
         (report.state, report.trace.clone().unwrap_or_default())
     });
-    told.collect()
+    reported.collect()
 }
 
 fn waiting() -> (UnitState, String) {
@@ -37,7 +37,7 @@ fn runs() -> (UnitState, String) {
 #[tokio::test(start_paused = true)]
 async fn a_connector_whose_start_fails_for_the_moment_says_why_and_starts_when_it_can() {
     let mut harness = Harness::new("start-connector");
-    away(&harness);
+    fail_next_starts(&harness);
     harness.start_connector();
     harness
         .until("the tasks are known", |h| {
@@ -45,7 +45,7 @@ async fn a_connector_whose_start_fails_for_the_moment_says_why_and_starts_when_i
         })
         .await;
     assert_eq!(
-        told(&harness),
+        reported(&harness),
         [waiting(), runs()],
         "the same reason is said once"
     );
@@ -67,16 +67,20 @@ async fn an_exactly_once_task_whose_start_fails_for_the_moment_starts_when_it_ca
 
 async fn source_task_starts_when_it_can(harness: &mut Harness) {
     harness.script.with(|s| s.numbers = 10);
-    away(harness);
+    fail_next_starts(harness);
     harness.start_source(&[]);
     harness
         .until("all records are there", |h| h.produced().len() == 10)
         .await;
-    assert_eq!(told(harness), [waiting(), runs()], "the same reason is said once");
+    assert_eq!(
+        reported(harness),
+        [waiting(), runs()],
+        "the same reason is said once"
+    );
     assert_eq!(harness.script.with(|s| s.starts), 3);
     harness.stop().await;
     // The next run resumes where this one stopped.
-    away(harness);
+    fail_next_starts(harness);
     harness.script.with(|s| s.numbers = 20);
     harness.start_source(&[]);
     harness
@@ -89,12 +93,12 @@ async fn source_task_starts_when_it_can(harness: &mut Harness) {
 #[tokio::test(start_paused = true)]
 async fn a_sink_task_whose_start_fails_for_the_moment_starts_when_it_can() {
     let mut harness = Harness::new("start-sink");
-    away(&harness);
+    fail_next_starts(&harness);
     harness.start_sink();
     harness
         .until("it runs", |h| h.last_state() == Some(UnitState::Running))
         .await;
-    assert_eq!(told(&harness), [waiting(), runs()]);
+    assert_eq!(reported(&harness), [waiting(), runs()]);
     harness.stop().await;
 }
 
@@ -126,7 +130,7 @@ async fn a_unit_that_waits_to_start_can_be_stopped() {
         Harness::start_connector as fn(&mut Harness),
         |harness: &mut Harness| harness.start_source(&[]),
     ] {
-        away(&harness);
+        fail_next_starts(&harness);
         harness.seen.reports.lock().unwrap().clear();
         start(&mut harness);
         harness
@@ -162,7 +166,7 @@ async fn stops_at_once(harness: &mut Harness) {
 #[tokio::test(start_paused = true)]
 async fn a_connector_that_waits_to_start_can_be_stopped_and_tries_at_once_when_it_is_resumed() {
     let mut harness = Harness::new("start-paused");
-    away(&harness);
+    fail_next_starts(&harness);
     harness.start_connector();
     let connector = harness.connector();
     harness

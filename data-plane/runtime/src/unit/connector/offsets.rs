@@ -8,7 +8,7 @@ use towpath_connect::{ConfigMap, OffsetMap, OffsetReader, Result};
 use towpath_types::Epoch;
 
 use crate::offsets::newest::newest;
-use crate::offsets::shared::{SharedOffsets, Whose};
+use crate::offsets::shared::{OffsetsOwner, SharedOffsets};
 use crate::offsets::topics::TopicsError;
 use crate::unit::source_task::offsets::kept;
 use crate::unit::{Environment, client_error};
@@ -24,13 +24,13 @@ pub(super) struct ConnectorOffsets {
 impl OffsetReader for ConnectorOffsets {
     async fn offsets(&self, partitions: &[OffsetMap]) -> Result<Vec<Option<OffsetMap>>> {
         let kept = kept(&self.environment, &self.connector).await?;
-        let whose = Whose {
+        let offsets_owner = OffsetsOwner {
             connector: &self.connector,
             task: 0,
             config: &self.config,
             epoch: self.epoch,
         };
-        let in_kafka = SharedOffsets::open(&self.environment, whose).await;
+        let in_kafka = SharedOffsets::open(&self.environment, offsets_owner).await;
         let in_kafka = in_kafka.map_err(|error| match error {
             TopicsError::Client(error) => client_error(error),
             TopicsError::Offset(error) => error,

@@ -8,7 +8,7 @@ use tracing::{debug, info, warn};
 use super::super::client_error;
 use super::SinkLoop;
 use super::deliver::{forget_records, partition_of};
-use super::slow_call::attended;
+use super::slow_call::with_keepalive;
 use crate::clients::{ClientError, ConsumedRecord};
 use crate::offsets::topics::retry_backoff;
 
@@ -60,7 +60,7 @@ impl Assigned {
     }
 
     /// Applies a seek that the task requested.
-    fn goes_on_at(&mut self, offsets: &TopicPartitionOffsets) {
+    fn record_seeks(&mut self, offsets: &TopicPartitionOffsets) {
         for (partition, offset) in offsets {
             if let Some(state) = self.by_partition.get_mut(partition) {
                 state.delivered = Some(*offset);
@@ -108,11 +108,11 @@ impl SinkLoop {
         }
         // A task that stores its own offsets seeks to them in `open`.
         let sought = self.requests.take_seeks(&partitions);
-        self.assigned.goes_on_at(&sought);
+        self.assigned.record_seeks(&sought);
         start.extend(sought);
         let completed = self.consumer.complete_assignment(&start).await;
         completed.map_err(|error| self.consumer_error(error))?;
-        if !self.is_wanted || self.again_at.is_some() {
+        if !self.is_wanted || self.retry_at.is_some() {
             self.consumer.pause(&partitions).map_err(client_error)?;
         }
         Ok(())
@@ -124,7 +124,7 @@ impl SinkLoop {
         let mut backoff = retry_backoff();
         loop {
             let call = self.task.open(partitions);
-            let opened = attended(call, &mut *self.consumer, &mut self.activity, &self.context).await;
+            let opened = with_keepalive(call, &mut *self.consumer, &mut self.activity, &self.context).await;
             let error = match opened {
                 Ok(()) => break,
                 Err(error) if error.kind() == ErrorKind::Retriable => error,
@@ -133,15 +133,15 @@ impl SinkLoop {
             if backoff.attempts() == 0 {
                 warn!(error = %towpath_connect::error::Chain(&error), "the sink cannot open its partitions now; trying again until it can");
             }
-            self.context.history.waits(&error);
+            self.context.history.set_waiting(&error);
             let pause = tokio::time::timeout(backoff.next_wait(), stop.cancelled());
-            let stopped = attended(pause, &mut *self.consumer, &mut self.activity, &self.context).await;
+            let stopped = with_keepalive(pause, &mut *self.consumer, &mut self.activity, &self.context).await;
             if stopped.is_ok() {
                 return Ok(false);
             }
         }
         if backoff.attempts() > 0 {
-            self.context.history.moves();
+            self.context.history.clear_wait();
         }
         Ok(true)
     }
@@ -202,7 +202,7 @@ impl SinkLoop {
 
     async fn forget(&mut self, partitions: &[TopicPartition]) {
         let call = self.task.close(partitions);
-        attended(call, &mut *self.consumer, &mut self.activity, &self.context).await;
+        with_keepalive(call, &mut *self.consumer, &mut self.activity, &self.context).await;
         let gone = |topic: &towpath_connect::Topic, partition: i32| {
             partitions
                 .iter()
@@ -221,7 +221,7 @@ impl SinkLoop {
         if paused {
             self.consumer.pause(&all).map_err(client_error)?;
             self.commit().await?;
-        } else if self.again_at.is_none() {
+        } else if self.retry_at.is_none() {
             self.resume_wanted()?;
         }
         Ok(())
@@ -265,7 +265,7 @@ impl SinkLoop {
                 .collect();
             self.consumer.pause(&ours).map_err(client_error)?;
         }
-        if !requests.resume.is_empty() && self.again_at.is_none() {
+        if !requests.resume.is_empty() && self.retry_at.is_none() {
             self.resume_wanted()?;
         }
         if !requests.seek.is_empty() {
@@ -278,7 +278,7 @@ impl SinkLoop {
         offsets.retain(|partition, _| self.assigned.by_partition.contains_key(partition));
         let sought = self.consumer.seek(&offsets).await;
         sought.map_err(|error| self.consumer_error(error))?;
-        self.assigned.goes_on_at(&offsets);
+        self.assigned.record_seeks(&offsets);
         Ok(())
     }
 
@@ -306,10 +306,10 @@ impl SinkLoop {
         self.unprocessed.clear();
         self.positions.clear();
         self.seek(offsets).await?;
-        if self.again_at.take().is_some() {
+        if self.retry_at.take().is_some() {
             // The batch that was waiting for a retry will be consumed again, so the partitions no longer need to be
             // paused.
-            self.context.history.moves();
+            self.context.history.clear_wait();
             self.put_backoff.reset();
             self.resume_wanted()?;
         }

@@ -6,7 +6,7 @@ use tracing::{debug, warn};
 
 use super::super::client_error;
 use super::SinkLoop;
-use super::slow_call::attended;
+use super::slow_call::with_keepalive;
 use crate::clock::now;
 
 impl SinkLoop {
@@ -28,7 +28,7 @@ impl SinkLoop {
                 return self.rewind().await;
             }
         };
-        if !self.is_written().await? {
+        if !self.flush_writes().await? {
             return Ok(());
         }
         if let Err(error) = self.write(committable).await {
@@ -46,7 +46,7 @@ impl SinkLoop {
         let committable = self.pre_commit(&delivered).await;
         self.take_reported().await?;
         let committable = self.allowed(&delivered, committable?);
-        if !self.is_written().await? {
+        if !self.flush_writes().await? {
             return Ok(());
         }
         self.write(committable).await
@@ -54,7 +54,7 @@ impl SinkLoop {
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
         let call = self.task.pre_commit(delivered);
-        attended(call, &mut *self.consumer, &mut self.activity, &self.context).await
+        with_keepalive(call, &mut *self.consumer, &mut self.activity, &self.context).await
     }
 
     fn delivered(&self, wanted: impl Fn(&TopicPartition) -> bool) -> TopicPartitionOffsets {

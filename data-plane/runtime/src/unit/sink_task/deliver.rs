@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use super::super::client_error;
 use super::SinkLoop;
 use super::rejected::original_of;
-use super::slow_call::attended;
+use super::slow_call::with_keepalive;
 use crate::clients::ConsumedRecord;
 use crate::clock::now;
 use crate::diagnostics::{RecordOutcome, RecordSource};
@@ -28,7 +28,7 @@ pub(super) struct Unprocessed {
     pub(super) records: VecDeque<ConsumedRecord>,
     pub(super) retry: Option<Retry>,
     /// The converters have already seen all the records, so their lookups have been requested together.
-    pub(super) are_foreseen: bool,
+    pub(super) lookups_prefetched: bool,
 }
 
 impl Unprocessed {
@@ -70,7 +70,7 @@ impl SinkLoop {
             self.convert_all_traced(pipeline, &mut records)
         };
         self.unprocessed.records.extend(records);
-        self.unprocessed.are_foreseen = false;
+        self.unprocessed.lookups_prefetched = false;
         self.consumed = consumed;
         self.report_topics();
         match failed {
@@ -96,7 +96,7 @@ impl SinkLoop {
             if let Some(traces) = &mut self.traces {
                 traces.recovered(&record, self.records.len() > before);
             }
-            self.context.history.moves();
+            self.context.history.clear_wait();
         }
         match self.convert_rest(pipeline) {
             Some((record, failure)) => self.recover(pipeline, record, failure, Retry::first()).await,
@@ -199,7 +199,7 @@ impl SinkLoop {
             if pipeline.lookup(&failure, std::iter::empty()).is_some() {
                 self.unprocessed.records.push_front(record);
                 self.unprocessed.retry = Some(retry);
-                return self.ask(pipeline, failure).await;
+                return self.await_lookup(pipeline, failure).await;
             }
             let wait = retry.tries.next_wait(&self.policy);
             let retries = wait.map_or(Retries::UsedUp, |_| Retries::Left);
@@ -207,7 +207,7 @@ impl SinkLoop {
             match decide(failure.stage, failure.error.kind(), tolerance, retries) {
                 Disposition::Retry => {
                     let reason = named(&record, &failure).to_wait_reason();
-                    self.context.history.waits(&reason);
+                    self.context.history.set_waiting(&reason);
                     retry.reached = failure.reached.take();
                     self.unprocessed.records.push_front(record);
                     self.unprocessed.retry = Some(retry);
@@ -237,12 +237,12 @@ impl SinkLoop {
             self.reject(&record, failure, false).await?
         };
         self.unprocessed.records.push_front(record);
-        self.put_those_before().await?;
+        self.put_preceding_records().await?;
         error.map_or(Ok(()), Err)
     }
 
     /// Puts the records that precede the first unprocessed one, before that record fails the task.
-    pub(super) async fn put_those_before(&mut self) -> Result<()> {
+    pub(super) async fn put_preceding_records(&mut self) -> Result<()> {
         for unread in &self.unprocessed.records {
             if let Some(next) = self.positions.get_mut(&partition_of(unread)) {
                 *next = unread.offset.min(*next);
@@ -265,12 +265,12 @@ impl SinkLoop {
     /// A task that stores its own offsets commits them in `put`, so all earlier dead letters must be acknowledged
     /// first.
     async fn may_put(&mut self) -> Result<bool> {
-        Ok(!self.requests.has_own_offsets() || self.is_written().await?)
+        Ok(!self.requests.has_own_offsets() || self.flush_writes().await?)
     }
 
     async fn call_put(&mut self) -> Result<()> {
         let call = self.task.put(&self.records);
-        attended(call, &mut *self.consumer, &mut self.activity, &self.context).await
+        with_keepalive(call, &mut *self.consumer, &mut self.activity, &self.context).await
     }
 
     /// Hands the batch to the task. On a retriable error, keeps the batch, pauses the partitions and schedules a retry.
@@ -290,12 +290,12 @@ impl SinkLoop {
         }
         let wait = self.retry_pause();
         self.meter.repeats.add(1);
-        if self.again_at.is_none() {
+        if self.retry_at.is_none() {
             // Log once per outage, not once per attempt.
             let chain = towpath_connect::error::Chain(&error);
             warn!(error = %chain, "the sink cannot take records now; trying again until it can");
         }
-        self.context.history.waits(&error);
+        self.context.history.set_waiting(&error);
         self.wait(wait)
     }
 
@@ -313,11 +313,11 @@ impl SinkLoop {
 
     /// Pauses all partitions and schedules a retry after `wait`.
     pub(super) fn wait(&mut self, wait: Duration) -> Result<()> {
-        if self.again_at.is_none() {
+        if self.retry_at.is_none() {
             let all = self.assigned.partitions();
             self.consumer.pause(&all).map_err(client_error)?;
         }
-        self.again_at = Some(Instant::now() + wait);
+        self.retry_at = Some(Instant::now() + wait);
         Ok(())
     }
 
@@ -336,8 +336,8 @@ impl SinkLoop {
             }
         }
         self.records.clear();
-        if self.again_at.take().is_some() {
-            self.context.history.moves();
+        if self.retry_at.take().is_some() {
+            self.context.history.clear_wait();
             if self.put_backoff.attempts() > 0 {
                 info!("the sink goes on");
             }

@@ -76,9 +76,9 @@ impl SinkLoop {
         original: Option<&OriginalRecord>,
         is_tolerated: bool,
     ) -> Result<()> {
-        let letter = self.dead_letters.as_ref().zip(original);
-        let letter = letter.map(|(topic, original)| topic.of_sink(original, failure));
-        let outcome = match (is_tolerated, &letter) {
+        let dead_letter = self.dead_letters.as_ref().zip(original);
+        let dead_letter = dead_letter.map(|(topic, original)| topic.sink_record(original, failure));
+        let outcome = match (is_tolerated, &dead_letter) {
             (false, _) => RecordOutcome::Failed,
             (true, Some(_)) => RecordOutcome::DeadLetter,
             (true, None) => RecordOutcome::Skipped,
@@ -87,9 +87,9 @@ impl SinkLoop {
         if is_tolerated {
             self.meter.skipped.add(1);
         }
-        if let Some(letter) = letter {
+        if let Some(dead_letter) = dead_letter {
             let about = format!("the dead letter of {failure}");
-            let written = self.writer.write(about, letter).await;
+            let written = self.writer.write(about, dead_letter).await;
             written.map_err(|error| self.not_written(error))?;
         }
         Ok(())
@@ -97,7 +97,7 @@ impl SinkLoop {
 
     /// Flushes the dead letters and the task's own records, waiting up to `offset.flush.timeout.ms`. Offsets may be
     /// committed only if this returns `true`.
-    pub(super) async fn is_written(&mut self) -> Result<bool> {
+    pub(super) async fn flush_writes(&mut self) -> Result<bool> {
         let deadline = Instant::now() + self.context.environment.settings.offset_flush_timeout;
         let written = self.writer.written_by(deadline).await;
         let written = written.map_err(|error| self.not_written(error))?;

@@ -14,7 +14,7 @@ use crate::unit::task_start::Activity;
 const TICK: Duration = Duration::from_millis(500);
 
 /// Awaits a call into the task while keeping the consumer in its group.
-pub(super) async fn attended<T>(
+pub(super) async fn with_keepalive<T>(
     call: impl Future<Output = T>,
     consumer: &mut dyn GroupConsumer,
     activity: &mut Activity,
@@ -24,11 +24,11 @@ pub(super) async fn attended<T>(
         // Poll the call first, so that no timer is created if it returns immediately.
         biased;
         outcome = call => outcome,
-        never = attend(consumer, activity, context) => match never {},
+        never = keep_alive(consumer, activity, context) => match never {},
     }
 }
 
-async fn attend(
+async fn keep_alive(
     consumer: &mut dyn GroupConsumer,
     activity: &mut Activity,
     context: &UnitContext,

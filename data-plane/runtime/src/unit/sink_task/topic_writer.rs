@@ -21,7 +21,7 @@ const RETRY: Duration = Duration::from_millis(100);
 
 /// How long to wait for the producer to accept a record. The group would not wait much longer, so the task then
 /// restarts, which recreates the topic if it was deleted.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A failed write, with a description of the record.
 #[derive(Clone)]
@@ -117,7 +117,7 @@ impl TopicWriter {
             Some(producer) => producer,
             none => none.insert(self.clients.producer(&self.owner).await?),
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + SEND_TIMEOUT;
         let mut gives_up = pin!(async {
             self.stop.cancelled().await;
             tokio::time::sleep(self.stop_grace).await;
@@ -140,7 +140,7 @@ impl TopicWriter {
                 Ok(Err(error @ (ClientError::Fatal(_) | ClientError::Config(_)))) => return Err(error),
                 Ok(Err(error)) => return Err(ClientError::Fenced(error.to_string())),
                 Err(_elapsed) => {
-                    let seconds = PATIENCE.as_secs();
+                    let seconds = SEND_TIMEOUT.as_secs();
                     let what = format!("topic \"{}\" has taken nothing for {seconds} s", record.topic);
                     return Err(ClientError::Fenced(what));
                 }

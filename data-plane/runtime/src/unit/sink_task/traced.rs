@@ -33,9 +33,9 @@ struct Followed {
 }
 
 /// Creates the tracing state of a starting task, or returns `None` if tracing is disabled.
-pub(super) fn of(context: &UnitContext, start: &TaskStart) -> Option<SinkTraces> {
+pub(super) fn for_task(context: &UnitContext, start: &TaskStart) -> Option<SinkTraces> {
     let exporter = context.environment.traces.as_ref();
-    let task = TaskTraces::of(exporter, &context.spec.unit, &start.config)?;
+    let task = TaskTraces::new(exporter, &context.spec.unit, &start.config)?;
     let now = now();
     Some(SinkTraces {
         task,
@@ -64,7 +64,8 @@ impl SinkTraces {
         consumed: &ConsumedRecord,
         records: &mut Vec<SinkRecord>,
     ) -> Result<(), Failure> {
-        let Some(parent) = headers::of_kafka(&consumed.headers).filter(TraceContext::is_sampled) else {
+        let Some(parent) = headers::from_kafka_headers(&consumed.headers).filter(TraceContext::is_sampled)
+        else {
             return pipeline.process(consumed, records);
         };
         let mut stages = StageTimes::default();

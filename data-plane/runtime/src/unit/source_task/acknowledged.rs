@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use towpath_connect::{ConnectRecord, ConnectorError, Result};
 
 use super::following::Following;
-use super::processing::{Outcomes, Refused};
+use super::processing::{Outcomes, RejectedRecord};
 use super::traced::SourceTraces;
 use crate::clients::{ClientError, Delivery};
 use crate::errors::{Disposition, Retries, Stage, decide, json};
@@ -22,15 +22,15 @@ pub(super) struct Acknowledged {
     /// In-flight records as they were polled, by token. Empty unless there is a dead letter topic.
     pub(super) originals: HashMap<u64, Box<ConnectRecord>>,
     /// Records that Kafka rejected and that must be written as dead letters.
-    pub(super) refused: Vec<Refused>,
-    /// The tokens of failed records, kept until [`Self::tell`]. `None` if tracing is disabled.
+    pub(super) refused: Vec<RejectedRecord>,
+    /// The tokens of failed records, kept until [`Self::end_spans`]. `None` if tracing is disabled.
     pub(super) unwritten: Option<HashSet<u64>>,
     /// The first delivery failure. The next `check` returns it, which ends the task.
     failed: Option<ConnectorError>,
     /// The number of records acknowledged since the last [`Self::count`].
     delivered: usize,
     /// The producer is no longer usable, so the task must restart with a new one.
-    pub(super) is_fenced: bool,
+    pub(super) needs_restart: bool,
     pub(super) following: Option<Box<Following>>,
 }
 
@@ -57,7 +57,7 @@ impl Acknowledged {
                 }
                 if is_dead_letter {
                     outcomes.meter.lost_dead_letters.add(1);
-                    self.lose_letter(token, error);
+                    self.fail_dead_letter(token, error);
                 } else {
                     self.refuse(token, error, original, outcomes);
                 }
@@ -75,7 +75,7 @@ impl Acknowledged {
     }
 
     /// Ends the spans of records whose delivery reports have arrived.
-    pub(super) fn tell(&mut self, traces: Option<&mut SourceTraces>) {
+    pub(super) fn end_spans(&mut self, traces: Option<&mut SourceTraces>) {
         if let (Some(traces), Some(unwritten)) = (traces, &mut self.unwritten) {
             if !unwritten.is_empty() {
                 traces.refused(&std::mem::take(unwritten));
@@ -100,7 +100,7 @@ impl Acknowledged {
         let tolerance = outcomes.policy.tolerance;
         let disposition = decide(Stage::KafkaProduce, error.kind(), tolerance, Retries::UsedUp);
         if !is_of_record || disposition != Disposition::Skip {
-            self.is_fenced |= is_lost;
+            self.needs_restart |= is_lost;
             let cause = if is_of_record {
                 outcomes.refuse(&error, place)
             } else {
@@ -108,14 +108,14 @@ impl Acknowledged {
             };
             self.fail("Unrecoverable exception from producer send callback", cause);
         } else if let Some(original) = original {
-            self.refused.push(Refused {
+            self.refused.push(RejectedRecord {
                 token,
                 error,
                 original,
                 place,
             });
         } else {
-            outcomes.left_out(&error, place);
+            outcomes.report_skipped(&error, place);
             self.tracker.acknowledge(token);
             if let Some(following) = &mut self.following {
                 following.ended(token, None);
@@ -123,8 +123,8 @@ impl Acknowledged {
         }
     }
 
-    fn lose_letter(&mut self, token: u64, error: ClientError) {
-        self.is_fenced |= matches!(error, ClientError::Fenced(_));
+    fn fail_dead_letter(&mut self, token: u64, error: ClientError) {
+        self.needs_restart |= matches!(error, ClientError::Fenced(_));
         let (partition, offset) = self.tracker.place_of(token);
         let what = format!(
             "the dead letter of the record with the source offset {} of source partition {} could not be written; the \

@@ -4,7 +4,7 @@ use towpath_connect::{ConnectorError, Result, SourceRecord};
 
 use super::SourceLoop;
 use super::processing::{Processed, Recovered};
-use super::traced::{Untraced, Watching};
+use super::traced::{TraceHooks, Untraced};
 use crate::clients::{ClientError, OutgoingRecord};
 use crate::tracker::MAX_QUEUES;
 
@@ -12,20 +12,20 @@ impl SourceLoop {
     /// Sends a batch, or only part of it if the task is stopping.
     pub(super) async fn dispatch(&mut self, records: Vec<SourceRecord>) -> Result<()> {
         let Some(mut traces) = self.traces.take() else {
-            return self.dispatch_watched(records, &mut Untraced).await;
+            return self.dispatch_with_hooks(records, &mut Untraced).await;
         };
         traces.polled();
         let count = records.len();
-        let dispatched = self.dispatch_watched(records, &mut traces).await;
+        let dispatched = self.dispatch_with_hooks(records, &mut traces).await;
         traces.sent(count);
         self.traces = Some(traces);
         dispatched
     }
 
-    async fn dispatch_watched(
+    async fn dispatch_with_hooks(
         &mut self,
         mut records: Vec<SourceRecord>,
-        watching: &mut impl Watching,
+        hooks: &mut impl TraceHooks,
     ) -> Result<()> {
         self.topics.follow_resets(&self.context);
         self.processing.begin_batch(&mut records);
@@ -33,26 +33,26 @@ impl SourceLoop {
         let mut records = records.into_iter();
         // Peeking at the record before taking it avoids a copy.
         while let Some(next) = records.as_slice().first() {
-            let is_passed_over = watching.passes_over(next);
+            let is_untraced = hooks.is_untraced(next);
             if let Some(following) = &mut self.acknowledged.following {
                 following.take_next();
             }
-            let processed = if is_passed_over {
+            let processed = if is_untraced {
                 let Some(record) = records.next() else { break };
                 self.processing.process(record)
             } else {
                 let Some(record) = records.next() else { break };
-                watching.process(&mut self.processing, record)
+                hooks.process(&mut self.processing, record)
             };
             match processed {
-                Ok(Some(processed)) => self.submit(processed, &mut outgoing, watching)?,
-                Ok(None) => self.leave_out(),
+                Ok(Some(processed)) => self.submit(processed, &mut outgoing, hooks)?,
+                Ok(None) => self.skip_record(),
                 Err(unprocessed) => {
                     // Send the preceding records first, because recovering this one may take a while.
                     self.send(&std::mem::take(&mut outgoing)).await?;
                     match self.processing.recover(unprocessed, &self.context).await? {
-                        Recovered::Record(processed) => self.submit(*processed, &mut outgoing, watching)?,
-                        Recovered::LeftOut => self.leave_out(),
+                        Recovered::Record(processed) => self.submit(*processed, &mut outgoing, hooks)?,
+                        Recovered::Skipped => self.skip_record(),
                         Recovered::Stopped => return Ok(()),
                     }
                 }
@@ -61,7 +61,7 @@ impl SourceLoop {
         self.send(&outgoing).await
     }
 
-    fn leave_out(&mut self) {
+    fn skip_record(&mut self) {
         let tracker = &mut self.acknowledged.tracker;
         // Go through the tracker, so that the offset is not committed before the preceding records are acknowledged.
         if let Some((partition, offset)) = self.processing.filtered.take()
@@ -70,7 +70,7 @@ impl SourceLoop {
             tracker.acknowledge(token);
         }
         if let Some(following) = &self.acknowledged.following {
-            following.is_left_out();
+            following.mark_skipped();
         }
     }
 
@@ -79,7 +79,7 @@ impl SourceLoop {
         &mut self,
         processed: Processed,
         outgoing: &mut Vec<OutgoingRecord>,
-        watching: &mut impl Watching,
+        hooks: &mut impl TraceHooks,
     ) -> Result<()> {
         let Processed {
             mut record,
@@ -99,7 +99,7 @@ impl SourceLoop {
                 ))
             })?;
         if let Some(following) = &mut self.acknowledged.following {
-            following.is_sent(record.token, &record.topic);
+            following.mark_sent(record.token, &record.topic);
         }
         if let Some(original) = original {
             self.acknowledged.originals.insert(record.token, original);
@@ -109,25 +109,25 @@ impl SourceLoop {
         } else {
             self.topics.note(&record.topic);
         }
-        watching.is_ready(&mut record);
+        hooks.on_ready(&mut record);
         outgoing.push(record);
         Ok(())
     }
 
     /// Writes dead letters for records that Kafka rejected. Their offsets are not committed until the dead letters are
     /// acknowledged.
-    pub(super) async fn keep_refused(&mut self) -> Result<()> {
+    pub(super) async fn dead_letter_rejected(&mut self) -> Result<()> {
         if self.acknowledged.refused.is_empty() {
             return Ok(());
         }
         let refused = std::mem::take(&mut self.acknowledged.refused);
-        let mut letters = Vec::with_capacity(refused.len());
+        let mut dead_letters = Vec::with_capacity(refused.len());
         for refused in &refused {
             self.processing.outcomes.kept(refused);
-            letters.extend(self.processing.letter_of(refused));
+            dead_letters.extend(self.processing.dead_letter_for(refused));
             self.acknowledged.dead_letters.insert(refused.token);
         }
-        self.send(&letters).await
+        self.send(&dead_letters).await
     }
 
     async fn send(&mut self, outgoing: &[OutgoingRecord]) -> Result<()> {
@@ -142,7 +142,7 @@ impl SourceLoop {
             })
             .await;
         if let Err(error) = sent {
-            self.acknowledged.is_fenced |= matches!(error, ClientError::Fenced(_));
+            self.acknowledged.needs_restart |= matches!(error, ClientError::Fenced(_));
             return Err(ConnectorError::external("Unrecoverable exception trying to send")
                 .with_source(super::super::client_error(error)));
         }

@@ -25,20 +25,20 @@ use super::following::Following;
 use super::polling::{MAX_POLL_WAIT, Polling};
 use super::processing::{Processed, Processing, Recovered};
 use super::topics::TaskTopics;
-use super::traced::{self, SourceTraces, Untraced, Watching};
+use super::traced::{self, SourceTraces, TraceHooks, Untraced};
 use crate::clients::ClientError;
 use crate::clock::now;
 use crate::plugin::NewSource;
-use crate::unit::fenced::{Ended, while_wanted};
+use crate::unit::rerun::{Ended, run_with_restarts};
 use crate::unit::supervise::UnitContext;
-use crate::unit::task_start::{Activity, TaskStart, begun};
+use crate::unit::task_start::{Activity, TaskStart, start_step};
 
 const SOURCE: &str = "source";
 
 impl Ended {
     /// Classifies an error from the task's producer as a restart or a failure.
-    fn of(error: ClientError, attempt: &str, task: &str) -> Self {
-        let is_fenced = matches!(error, ClientError::Fenced(_));
+    fn from_client_error(error: ClientError, attempt: &str, task: &str) -> Self {
+        let needs_restart = matches!(error, ClientError::Fenced(_));
         let attempt = if matches!(error, ClientError::TransactionExpired(_)) {
             format!(
                 "The task {task} was unable to finish writing records to Kafka before its producer transaction expired. It \
@@ -52,8 +52,8 @@ impl Ended {
             attempt.to_owned()
         };
         let error = ConnectorError::external(attempt).with_source(crate::unit::client_error(error));
-        if is_fenced {
-            Self::Fenced(error)
+        if needs_restart {
+            Self::Restart(error)
         } else {
             Self::Failed(error)
         }
@@ -75,22 +75,22 @@ struct ExactlyOnceLoop {
 
 pub(in crate::unit) async fn run(context: UnitContext, version: &'static str, new: NewSource) -> Result<()> {
     let again = || run_once(&context, version, Arc::clone(&new));
-    while_wanted(&context, SOURCE, version, || Box::pin(again())).await
+    run_with_restarts(&context, SOURCE, version, || Box::pin(again())).await
 }
 
 async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) -> Result<(), Ended> {
-    let start = TaskStart::of(context)?;
-    let prepared = begun(Processing::prepare(context, &start), &context.stop).await?;
+    let start = TaskStart::new(context)?;
+    let prepared = start_step(Processing::prepare(context, &start), &context.stop).await?;
     let Some(mut processing) = prepared else {
         return Ok(());
     };
-    let topics = TaskTopics::of(context, &start)?;
+    let topics = TaskTopics::new(context, &start)?;
     let opened = tokio::select! {
         opened = open::open(context, &start) => opened?,
         () = context.stop.cancelled() => return Ok(()),
     };
     let Opened { producer, stored } = opened;
-    let boundary = Boundary::of(&start.config, context.environment.settings.offset_flush_interval);
+    let boundary = Boundary::from_config(&start.config, context.environment.settings.offset_flush_interval);
     let mut requests = SourceTaskContext::new(
         Arc::clone(&start.connector),
         start.number,
@@ -100,7 +100,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         requests = requests.with_transactions(transactions.clone());
     }
     let mut task = processing.linked_task().unwrap_or_else(|| new().new_task());
-    if begun(task.start(requests, &start.task_config), &context.stop)
+    if start_step(task.start(requests, &start.task_config), &context.stop)
         .await?
         .is_none()
     {
@@ -108,7 +108,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
     }
     processing.begin(&*task);
     let mut source = ExactlyOnceLoop {
-        following: Following::of(&*task),
+        following: Following::for_task(&*task),
         processing,
         polling: Polling::new(task),
         activity: Activity::begin(version),
@@ -116,7 +116,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         transaction: Transaction::new(context, producer, stored),
         boundary,
         topics,
-        traces: traced::of(context, &start),
+        traces: traced::for_task(context, &start),
         context: context.clone(),
     };
     let outcome = source.follow().await;
@@ -170,22 +170,22 @@ impl ExactlyOnceLoop {
 
     async fn dispatch(&mut self, records: Vec<SourceRecord>, stop: &CancellationToken) -> Result<(), Ended> {
         let Some(mut traces) = self.traces.take() else {
-            return self.dispatch_watched(records, stop, &mut Untraced).await;
+            return self.dispatch_with_hooks(records, stop, &mut Untraced).await;
         };
         traces.polled();
         let count = records.len();
-        let dispatched = self.dispatch_watched(records, stop, &mut traces).await;
+        let dispatched = self.dispatch_with_hooks(records, stop, &mut traces).await;
         traces.sent(count);
         self.traces = Some(traces);
         dispatched
     }
 
     /// Sends a batch. Waiting for producer buffer space provides backpressure.
-    async fn dispatch_watched(
+    async fn dispatch_with_hooks(
         &mut self,
         mut records: Vec<SourceRecord>,
         stop: &CancellationToken,
-        watching: &mut impl Watching,
+        hooks: &mut impl TraceHooks,
     ) -> Result<(), Ended> {
         self.topics.follow_resets(&self.context);
         self.processing.begin_batch(&mut records);
@@ -194,22 +194,22 @@ impl ExactlyOnceLoop {
             if let Some(following) = &mut self.following {
                 following.take_next();
             }
-            let processed = if watching.passes_over(&record) {
+            let processed = if hooks.is_untraced(&record) {
                 self.processing.process(record)
             } else {
-                watching.process(&mut self.processing, record)
+                hooks.process(&mut self.processing, record)
             };
             match processed {
-                Ok(Some(processed)) => self.push(processed, &mut batch, watching),
-                Ok(None) => self.leave_out(&mut batch),
+                Ok(Some(processed)) => self.push(processed, &mut batch, hooks),
+                Ok(None) => self.skip_record(&mut batch),
                 Err(unprocessed) => {
                     // Commit first, because an open transaction could expire while this record waits.
-                    if unprocessed.may_wait() && !self.boundary.is_the_connectors() {
+                    if unprocessed.may_wait() && !self.boundary.is_connector_defined() {
                         self.commit(stop).await?;
                     }
                     match self.processing.recover(unprocessed, &self.context).await? {
-                        Recovered::Record(processed) => self.push(*processed, &mut batch, watching),
-                        Recovered::LeftOut => self.leave_out(&mut batch),
+                        Recovered::Record(processed) => self.push(*processed, &mut batch, hooks),
+                        Recovered::Skipped => self.skip_record(&mut batch),
                         // Send nothing and let the batch be read again, because a partial batch would become its own
                         // transaction.
                         Recovered::Stopped => return Ok(()),
@@ -225,14 +225,14 @@ impl ExactlyOnceLoop {
             .await?;
         // A stopping task may have sent only part of the batch.
         if let Some(following) = self.following.as_mut().filter(|_| !stop.is_cancelled()) {
-            following.batch_is_sent();
+            following.mark_batch_sent();
         }
         Ok(())
     }
 
     #[inline]
-    fn push(&mut self, mut processed: Processed, batch: &mut Batch, watching: &mut impl Watching) {
-        watching.is_ready(&mut processed.record);
+    fn push(&mut self, mut processed: Processed, batch: &mut Batch, hooks: &mut impl TraceHooks) {
+        hooks.on_ready(&mut processed.record);
         let topic = (!processed.is_dead_letter).then_some(&processed.record.topic);
         if let Some(topic) = topic {
             self.topics.note(topic);
@@ -243,7 +243,7 @@ impl ExactlyOnceLoop {
         batch.push(processed);
     }
 
-    fn leave_out(&mut self, batch: &mut Batch) {
+    fn skip_record(&mut self, batch: &mut Batch) {
         if let Some(offset) = self.processing.filtered.take() {
             batch.push_filtered(offset);
         }
@@ -306,7 +306,7 @@ impl ExactlyOnceLoop {
             following.committed(&self.transaction.take_positions());
         }
         // The offsets are durable at this point, so the source may be notified.
-        self.boundary.begin_anew();
+        self.boundary.restart_interval();
         if let (Some(traces), Some(began)) = (&mut self.traces, began) {
             traces.settled(|_| false);
             traces.committed(began);
@@ -334,7 +334,7 @@ impl ExactlyOnceLoop {
         let stop = self.context.stop.clone();
         let outcome = match outcome {
             // The connector has not marked this transaction as complete.
-            Ok(()) if self.boundary.is_the_connectors() => {
+            Ok(()) if self.boundary.is_connector_defined() => {
                 self.transaction.abandon().await;
                 Ok(())
             }
@@ -343,7 +343,7 @@ impl ExactlyOnceLoop {
                 self.transaction.abandon().await;
                 Err(Ended::Failed(error))
             }
-            Err(ended @ (Ended::Fenced(_) | Ended::NotStarted(_))) => Err(ended),
+            Err(ended @ (Ended::Restart(_) | Ended::NotStarted(_))) => Err(ended),
         };
         if let Some(traces) = self.traces.take() {
             traces.end();

@@ -20,7 +20,7 @@ pub(super) struct Following {
 
 impl Following {
     /// Call this after the task has started. Returns `None` if it has no follower.
-    pub(super) fn of(task: &dyn SourceTask) -> Option<Box<Self>> {
+    pub(super) fn for_task(task: &dyn SourceTask) -> Option<Box<Self>> {
         let follower = task.follower()?;
         Some(Box::new(Self {
             follower,
@@ -41,12 +41,12 @@ impl Following {
     }
 
     /// Records that the current record is being sent to the producer.
-    pub(super) fn is_sent(&mut self, token: u64, topic: &Topic) {
+    pub(super) fn mark_sent(&mut self, token: u64, topic: &Topic) {
         self.sent.insert(token, (self.number(), Topic::clone(topic)));
     }
 
     /// Reports that the current record was filtered or skipped.
-    pub(super) fn is_left_out(&self) {
+    pub(super) fn mark_skipped(&self) {
         self.follower.ended(self.number(), RecordEnd::LeftOut);
     }
 
@@ -73,7 +73,7 @@ impl Following {
     }
 
     /// Marks all records so far as part of the open transaction.
-    pub(super) fn batch_is_sent(&mut self) {
+    pub(super) fn mark_batch_sent(&mut self) {
         self.in_transaction = self.uncommitted.len();
     }
 

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use crate::clients::ClientError;
 use crate::offsets::newest::newest;
-use crate::offsets::shared::{Change, SharedOffsets, Whose};
+use crate::offsets::shared::{Change, OffsetsOwner, SharedOffsets};
 use crate::offsets::topics::{OffsetsTopics, TopicsError, retry_backoff};
 use crate::offsets::{KafkaMarks, KeptOffsets, OffsetCommit};
 use crate::tracker::Committable;
@@ -21,7 +21,7 @@ use crate::unit::task_start::TaskStart;
 use crate::unit::{Environment, UnitSpec, client_error};
 
 /// How long to wait for the offsets topic when the control plane has offsets to fall back on.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TOPIC_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads a connector's offsets from the control plane. Waits while it is unavailable, because a task may start during a
 /// leader election.
@@ -124,7 +124,7 @@ impl SourceOffsets {
     async fn open(&self, kept: &KeptOffsets) -> Result<Arc<SharedOffsets>> {
         let opened = match &kept.in_kafka {
             Some(marks) if marks.tasks > 0 => self.after_transactions(marks).await,
-            _ => SharedOffsets::open(&self.environment, self.whose()).await,
+            _ => SharedOffsets::open(&self.environment, self.offsets_owner()).await,
         };
         let opened = Arc::new(opened.map_err(|error| match error {
             TopicsError::Client(error) => client_error(error),
@@ -138,8 +138,8 @@ impl SourceOffsets {
         self.in_kafka.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn whose(&self) -> Whose<'_> {
-        Whose {
+    fn offsets_owner(&self) -> OffsetsOwner<'_> {
+        OffsetsOwner {
             connector: &self.start.connector,
             task: self.start.number,
             config: &self.start.config,
@@ -149,9 +149,9 @@ impl SourceOffsets {
 
     /// Reads the offsets topics after exactly-once runs, when they may hold the only copy of the latest offsets.
     async fn after_transactions(&self, marks: &KafkaMarks) -> Result<SharedOffsets, TopicsError> {
-        let Some(topics) = OffsetsTopics::of_task(&self.environment, &self.start) else {
+        let Some(topics) = OffsetsTopics::for_task(&self.environment, &self.start) else {
             warn!("the connector has left offsets in Kafka, which only a worker of a cluster reads");
-            return SharedOffsets::open(&self.environment, self.whose()).await;
+            return SharedOffsets::open(&self.environment, self.offsets_owner()).await;
         };
         info!("the connector has delivered exactly once before: looking for its offsets in Kafka");
         let wanted: Vec<_> = marks
@@ -166,7 +166,11 @@ impl SourceOffsets {
         }
         let found = topics.read(&wanted).await?;
         let environment = &self.environment;
-        Ok(SharedOffsets::of_transactions(environment, self.whose(), found))
+        Ok(SharedOffsets::from_read_topics(
+            environment,
+            self.offsets_owner(),
+            found,
+        ))
     }
 
     /// Aborts the open transactions of tasks that were killed or disconnected.
@@ -179,14 +183,14 @@ impl SourceOffsets {
 
     /// Reads the offsets topics. Returns `None` if Kafka does not respond and the control plane's offsets can be used
     /// instead.
-    async fn look(&self, kept: &KeptOffsets) -> Result<Option<Arc<SharedOffsets>>> {
+    async fn read_topics(&self, kept: &KeptOffsets) -> Result<Option<Arc<SharedOffsets>>> {
         let has_transactions = kept.in_kafka.as_ref().is_some_and(|marks| marks.tasks > 0);
         if kept.offsets.is_empty() || has_transactions {
             let opened = self.open(kept).await?;
             opened.require_readable()?;
             return Ok(Some(opened));
         }
-        if let Ok(opened) = timeout(PATIENCE, self.open(kept)).await {
+        if let Ok(opened) = timeout(TOPIC_READ_TIMEOUT, self.open(kept)).await {
             return opened.map(Some);
         }
         warn!(
@@ -197,7 +201,7 @@ impl SourceOffsets {
 
     /// Copies the offsets to the stores that lack them, so that the API shows them and Kafka Connect could resume from
     /// them.
-    async fn spread(&self, offsets: &[Committable]) {
+    async fn backfill(&self, offsets: &[Committable]) {
         let limit = self.environment.settings.offset_flush_timeout;
         let error = match timeout(limit, self.commit(offsets)).await {
             Ok(Ok(())) => return,
@@ -220,7 +224,7 @@ impl OffsetReader for SourceOffsets {
             ConnectorError::new(cause.kind(), what).with_source(cause)
         };
         let kept = kept(&self.environment, connector).await.map_err(unreadable)?;
-        let in_kafka = self.look(&kept).await.map_err(unreadable)?;
+        let in_kafka = self.read_topics(&kept).await.map_err(unreadable)?;
         let topics = in_kafka.as_deref().map(SharedOffsets::topics).unwrap_or_default();
         let find = |partition| newest(topics, &kept, partition).map(|found| found.offset.clone());
         let found: Vec<Option<OffsetMap>> = partitions.iter().map(find).collect();
@@ -235,7 +239,7 @@ impl OffsetReader for SourceOffsets {
             .map(|(partition, offset)| (Arc::new(partition.clone()), offset.clone()))
             .collect();
         if !missing.is_empty() {
-            self.spread(&missing).await;
+            self.backfill(&missing).await;
         }
         Ok(found)
     }

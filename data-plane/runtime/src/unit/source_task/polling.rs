@@ -51,7 +51,7 @@ impl Polling {
         match polled {
             Ok(records) => {
                 if self.backoff.attempts() > 0 {
-                    context.history.moves();
+                    context.history.clear_wait();
                     self.backoff.reset();
                 }
                 if records.is_empty() {
@@ -66,7 +66,7 @@ impl Polling {
             {
                 let wait = self.backoff.next_wait();
                 meter.repeats.add(1);
-                context.history.waits(&error);
+                context.history.set_waiting(&error);
                 // Log once per outage, not once per attempt.
                 if self.backoff.attempts() == 1 {
                     let chain = towpath_connect::error::Chain(&error);

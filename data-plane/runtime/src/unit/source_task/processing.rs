@@ -36,7 +36,7 @@ pub(super) struct Processed {
 pub(super) enum Recovered {
     /// The successfully retried record, or its dead letter.
     Record(Box<Processed>),
-    LeftOut,
+    Skipped,
     /// The task is stopping before the outcome is known. Neither this record nor later ones may be sent.
     Stopped,
 }
@@ -84,7 +84,7 @@ impl Processing {
             .plugins
             .source_pipeline_for(start.pipeline_owner())
             .map_err(ConnectorError::from)?;
-        let policy = ErrorPolicy::of(&start.config);
+        let policy = ErrorPolicy::from_config(&start.config);
         if policy.retries() {
             pipeline.keep_records();
         }
@@ -202,14 +202,14 @@ impl Processing {
             self.outcomes.meter.retries.add(1);
             match self.pipeline.process_again(*reached) {
                 Ok(record) => {
-                    context.history.moves();
+                    context.history.clear_wait();
                     return Ok(self.recovered(record, *unprocessed));
                 }
                 Err(again) => unprocessed.failure = again,
             }
             tries.add();
         }
-        context.history.moves();
+        context.history.clear_wait();
         Ok(self.give_up(*unprocessed))
     }
 
@@ -223,8 +223,8 @@ impl Processing {
     ) -> Result<Option<Duration>> {
         let (failure, policy) = (&unprocessed.failure, self.outcomes.policy);
         if let Some(lookup) = self.pipeline.lookup(failure) {
-            if tries.are_first() {
-                history.waits(&unprocessed.named().to_wait_reason());
+            if tries.is_first_failure() {
+                history.set_waiting(&unprocessed.named().to_wait_reason());
             }
             let answer = lookup.await;
             let next = tries.after_lookup(answer, unprocessed.named(), &policy, history);
@@ -236,7 +236,7 @@ impl Processing {
             Disposition::Fail => Err(self.refuse(unprocessed)),
             Disposition::Skip => Ok(None),
             Disposition::Retry => {
-                history.waits(&failure.error);
+                history.set_waiting(&failure.error);
                 Ok(Some(wait.unwrap_or_default()))
             }
         }
@@ -252,7 +252,7 @@ impl Processing {
     fn recovered(&mut self, record: Option<OutgoingRecord>, unprocessed: Unprocessed) -> Recovered {
         let Some(record) = record else {
             self.filter((unprocessed.source_partition, unprocessed.source_offset));
-            return Recovered::LeftOut;
+            return Recovered::Skipped;
         };
         Recovered::Record(Box::new(Processed {
             record,
@@ -272,12 +272,14 @@ impl Processing {
     fn give_up(&mut self, unprocessed: Unprocessed) -> Recovered {
         let failure = unprocessed.named();
         self.outcomes.meter.skipped.add(1);
-        let (Some(letters), Some(original)) = (&mut self.dead_letters, &unprocessed.original) else {
+        let (Some(dead_letters), Some(original)) = (&mut self.dead_letters, &unprocessed.original) else {
             self.outcomes.reporter.report(&failure, RecordOutcome::Skipped);
-            return Recovered::LeftOut;
+            return Recovered::Skipped;
         };
         self.outcomes.reporter.report(&failure, RecordOutcome::DeadLetter);
-        let record = letters.topic.of_source(letters.json.of(original), &failure);
+        let record = dead_letters
+            .topic
+            .source_record(dead_letters.json.serialize(original), &failure);
         Recovered::Record(Box::new(Processed {
             record,
             source_partition: unprocessed.source_partition,
@@ -290,26 +292,26 @@ impl Processing {
 
 impl Processing {
     /// Builds the dead letter for a record that Kafka rejected.
-    pub(super) fn letter_of(&mut self, refused: &Refused) -> Option<OutgoingRecord> {
-        let letters = self.dead_letters.as_mut()?;
+    pub(super) fn dead_letter_for(&mut self, refused: &RejectedRecord) -> Option<OutgoingRecord> {
+        let dead_letters = self.dead_letters.as_mut()?;
         let failure = refused.named();
-        let mut letter = letters
+        let mut dead_letter = dead_letters
             .topic
-            .of_source(letters.json.of(&refused.original), &failure);
-        letter.token = refused.token;
-        Some(letter)
+            .source_record(dead_letters.json.serialize(&refused.original), &failure);
+        dead_letter.token = refused.token;
+        Some(dead_letter)
     }
 }
 
 /// A record that Kafka rejected permanently, in a task that tolerates errors.
-pub(super) struct Refused {
+pub(super) struct RejectedRecord {
     pub(super) token: u64,
     pub(super) error: ConnectorError,
     pub(super) original: Box<ConnectRecord>,
     pub(super) place: SourcePlace,
 }
 
-impl Refused {
+impl RejectedRecord {
     fn named(&self) -> RecordFailure<'_> {
         let topic = Some(Arc::clone(&self.original.topic));
         by_kafka(&self.error, topic, self.place.clone())
@@ -332,14 +334,14 @@ fn by_kafka(error: &ConnectorError, topic: Option<Topic>, place: SourcePlace) ->
 
 impl Outcomes {
     /// Reports a record that Kafka rejected and that is skipped.
-    pub(super) fn left_out(&self, error: &ConnectorError, place: SourcePlace) {
+    pub(super) fn report_skipped(&self, error: &ConnectorError, place: SourcePlace) {
         self.meter.skipped.add(1);
         self.reporter
             .report(&by_kafka(error, None, place), RecordOutcome::Skipped);
     }
 
     /// Reports a record that Kafka rejected and that goes to the dead letter topic.
-    pub(super) fn kept(&self, refused: &Refused) {
+    pub(super) fn kept(&self, refused: &RejectedRecord) {
         self.meter.skipped.add(1);
         self.reporter.report(&refused.named(), RecordOutcome::DeadLetter);
     }

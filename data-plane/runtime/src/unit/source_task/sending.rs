@@ -44,7 +44,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
     /// # Errors
     /// `Config` when the producer cannot reach Kafka until a certificate, credential or ACL is changed.
     pub(super) fn check_connection(&mut self) -> Result<(), ConnectorError> {
-        self.connection.heed(self.producer.trouble(), &self.history)
+        self.connection.check(self.producer.trouble(), &self.history)
     }
 
     /// Stops expecting delivery reports for the records sent so far.
@@ -64,7 +64,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         let mut sent = 0;
         while let Some(rest) = records.get(sent..).filter(|rest| !rest.is_empty()) {
             if let Some(first) = rest.first() {
-                self.history.waits_for_room(&first.topic);
+                self.history.set_waiting_for_producer(&first.topic);
             }
             let taken = tokio::select! {
                 // A stop only ends the wait for buffer space. Records that fit are sent, since not every source can
@@ -75,7 +75,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
             };
             match taken {
                 Ok(taken) => {
-                    self.history.moves();
+                    self.history.clear_wait();
                     sent += taken;
                     self.in_flight += taken;
                 }
@@ -85,7 +85,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
                         error = what,
                         "records could not be handed to the producer; trying again"
                     );
-                    self.history.waits(&ConnectorError::retriable(what));
+                    self.history.set_waiting(&ConnectorError::retriable(what));
                     tokio::time::sleep(SEND_RETRY).await;
                 }
                 Err(error) => return Err(error),

@@ -33,9 +33,9 @@ pub(super) struct TaskTopics {
 impl TaskTopics {
     /// # Errors
     /// `Config` when a `topic.creation.*` setting is invalid.
-    pub(super) fn of(context: &UnitContext, start: &TaskStart) -> Result<Self> {
+    pub(super) fn new(context: &UnitContext, start: &TaskStart) -> Result<Self> {
         let creation = if context.environment.settings.topic_creation {
-            TopicCreation::of(&start.config)?
+            TopicCreation::from_config(&start.config)?
         } else {
             None
         };
@@ -104,13 +104,13 @@ impl TaskTopics {
             match ensured {
                 Ok(()) => {
                     self.wanted.pop();
-                    context.history.moves();
+                    context.history.clear_wait();
                 }
                 Err(error) if error.kind() == ErrorKind::Retriable => {
                     if backoff.attempts() == 0 {
                         warn!(error = %towpath_connect::error::Chain(&error), "trying again until the topic can be created");
                     }
-                    context.history.waits(&error);
+                    context.history.set_waiting(&error);
                     tokio::select! {
                         () = tokio::time::sleep(backoff.next_wait()) => {}
                         () = context.stop.cancelled() => return Ok(false),

@@ -15,9 +15,9 @@ use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
 
 /// Tracing hooks that are called while a batch is prepared for Kafka.
-pub(super) trait Watching {
+pub(super) trait TraceHooks {
     /// Returns whether the record is known to be untraced. The caller then processes it directly, which avoids a copy.
-    fn passes_over(&mut self, record: &SourceRecord) -> bool;
+    fn is_untraced(&mut self, record: &SourceRecord) -> bool;
 
     /// Processes a record that may be traced.
     fn process(
@@ -27,15 +27,15 @@ pub(super) trait Watching {
     ) -> Result<Option<Processed>, Box<Unprocessed>>;
 
     /// Called when the last processed record is ready to send and has its token.
-    fn is_ready(&mut self, record: &mut OutgoingRecord);
+    fn on_ready(&mut self, record: &mut OutgoingRecord);
 }
 
 /// Disables tracing.
 pub(super) struct Untraced;
 
-impl Watching for Untraced {
+impl TraceHooks for Untraced {
     #[inline]
-    fn passes_over(&mut self, _record: &SourceRecord) -> bool {
+    fn is_untraced(&mut self, _record: &SourceRecord) -> bool {
         true
     }
 
@@ -49,7 +49,7 @@ impl Watching for Untraced {
     }
 
     #[inline]
-    fn is_ready(&mut self, _record: &mut OutgoingRecord) {}
+    fn on_ready(&mut self, _record: &mut OutgoingRecord) {}
 }
 
 pub(super) struct SourceTraces {
@@ -66,9 +66,9 @@ pub(super) struct SourceTraces {
 }
 
 /// Creates the tracing state of a starting task, or returns `None` if tracing is disabled.
-pub(super) fn of(context: &UnitContext, start: &TaskStart) -> Option<SourceTraces> {
+pub(super) fn for_task(context: &UnitContext, start: &TaskStart) -> Option<SourceTraces> {
     let exporter = context.environment.traces.as_ref();
-    TaskTraces::of(exporter, &context.spec.unit, &start.config).map(SourceTraces::new)
+    TaskTraces::new(exporter, &context.spec.unit, &start.config).map(SourceTraces::new)
 }
 
 impl SourceTraces {
@@ -95,7 +95,7 @@ impl SourceTraces {
 
     /// Records the spans for a batch of `records` records that was handed to the producer.
     pub(super) fn sent(&mut self, records: usize) {
-        self.let_go();
+        self.end_skipped();
         if self.batch.is_empty() {
             return;
         }
@@ -170,7 +170,7 @@ impl SourceTraces {
         });
         // A transform may have added a trace context, for example from a column of an outbox table.
         let ready = processed.as_ref().ok().and_then(Option::as_ref);
-        let context = match ready.and_then(|ready| headers::of_kafka(&ready.record.headers)) {
+        let context = match ready.and_then(|ready| headers::from_kafka_headers(&ready.record.headers)) {
             Some(found) if found.is_sampled() => found.child(),
             Some(_) => return processed,
             None => context,
@@ -199,7 +199,7 @@ impl SourceTraces {
 
     /// Ends the trace of the previous record if it was dropped by a transform or could not be processed.
     #[cold]
-    fn let_go(&mut self) {
+    fn end_skipped(&mut self) {
         if let Some(poll) = self.current.take() {
             self.task.inside(&poll, "left out", Period::at(now()));
             self.task.export();
@@ -207,9 +207,9 @@ impl SourceTraces {
     }
 }
 
-impl Watching for SourceTraces {
+impl TraceHooks for SourceTraces {
     #[inline]
-    fn passes_over(&mut self, source: &SourceRecord) -> bool {
+    fn is_untraced(&mut self, source: &SourceRecord) -> bool {
         source.record.headers.is_empty() && self.current.is_none() && self.task.skips_next()
     }
 
@@ -220,7 +220,7 @@ impl Watching for SourceTraces {
         source: SourceRecord,
     ) -> Result<Option<Processed>, Box<Unprocessed>> {
         if self.current.is_some() {
-            self.let_go();
+            self.end_skipped();
         }
         let Some(context) = self.task.begins(&source.record.headers) else {
             return processing.process(source);
@@ -229,7 +229,7 @@ impl Watching for SourceTraces {
     }
 
     #[inline]
-    fn is_ready(&mut self, record: &mut OutgoingRecord) {
+    fn on_ready(&mut self, record: &mut OutgoingRecord) {
         if self.current.is_some() {
             self.begin_send(record);
         }

@@ -194,7 +194,7 @@ impl<'a> Pipeline<'a> {
     }
 }
 
-pub(super) fn of_connector(
+pub(super) fn check_connector(
     config: &ConfigMap,
     plugin: &InstalledPlugin,
     plugins: &InstalledPlugins,
@@ -226,7 +226,7 @@ pub(super) fn of_connector(
     warnings
 }
 
-pub(super) fn of_pipeline(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
+pub(super) fn check_pipeline(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
     let pipeline = Pipeline::new(config, plugins, None);
     let mut warnings = unknown_keys(config, |key| pipeline.unknown(key));
     warnings.extend(pipeline.declared_warnings());
@@ -234,7 +234,7 @@ pub(super) fn of_pipeline(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec
 }
 
 /// Returns the warnings for one converter, or none if the configuration does not set it.
-pub(super) fn of_converter(
+pub(super) fn check_converter(
     config: &ConfigMap,
     (key, kind): (&str, PluginKind),
     plugins: &InstalledPlugins,

@@ -16,7 +16,7 @@ pub(super) enum Boundary {
 
 impl Boundary {
     /// Reads the boundary from a validated configuration.
-    pub(super) fn of(config: &ConfigMap, default_interval: Duration) -> Self {
+    pub(super) fn from_config(config: &ConfigMap, default_interval: Duration) -> Self {
         let boundary = config
             .get("transaction.boundary")
             .map(str::trim)
@@ -45,7 +45,7 @@ impl Boundary {
         }
     }
 
-    pub(super) fn is_the_connectors(&self) -> bool {
+    pub(super) fn is_connector_defined(&self) -> bool {
         matches!(self, Self::Connector(_))
     }
 
@@ -58,7 +58,7 @@ impl Boundary {
     }
 
     /// Restarts the interval after a commit.
-    pub(super) fn begin_anew(&mut self) {
+    pub(super) fn restart_interval(&mut self) {
         if let Self::Interval { since, .. } = self {
             *since = Instant::now();
         }

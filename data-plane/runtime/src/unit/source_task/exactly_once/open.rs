@@ -8,7 +8,7 @@ use super::stored::StoredOffsets;
 use super::{Ended, SOURCE};
 use crate::clients::{ClientError, TransactionalProducer};
 use crate::offsets::topics::{OffsetsTopics, TopicsError};
-use crate::unit::fenced::holds;
+use crate::unit::rerun::confirm_assignment;
 use crate::unit::source_task::offsets::kept;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
@@ -21,7 +21,7 @@ pub(super) struct Opened {
 /// Waits while the brokers or the control plane are unavailable. The order of steps matters, because the offsets are
 /// final only after every possible writer has been fenced.
 pub(super) async fn open(context: &UnitContext, start: &TaskStart) -> Result<Opened, Ended> {
-    let topics = OffsetsTopics::of_task(&context.environment, start)
+    let topics = OffsetsTopics::for_task(&context.environment, start)
         .ok_or_else(|| ConnectorError::bug("an exactly-once task was started on a worker that has none"))?;
     let wanted = topics.settings.topics(&start.config);
     topics.ensure(&wanted).await.map_err(cannot_begin)?;
@@ -33,7 +33,7 @@ pub(super) async fn open(context: &UnitContext, start: &TaskStart) -> Result<Ope
     // A worker that was suspended may be acting on a stale assignment, so confirm it. From then on, any later run
     // fences this one and reads its offsets from these topics.
     let names = wanted.iter().map(|topic| topic.name.clone()).collect();
-    holds(context, SOURCE, names).await?;
+    confirm_assignment(context, SOURCE, names).await?;
     let found = topics.read(&wanted).await.map_err(|error| match error {
         TopicsError::Client(error) => cannot_begin(error),
         TopicsError::Offset(error) => error.into(),
@@ -49,5 +49,5 @@ pub(super) async fn open(context: &UnitContext, start: &TaskStart) -> Result<Ope
 }
 
 fn cannot_begin(error: ClientError) -> Ended {
-    Ended::of(error, "The task cannot begin to write in transactions", "")
+    Ended::from_client_error(error, "The task cannot begin to write in transactions", "")
 }

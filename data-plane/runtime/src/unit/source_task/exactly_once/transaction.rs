@@ -55,7 +55,7 @@ impl Batch {
 
 pub(super) struct Transaction {
     sending: Sending<dyn TransactionalProducer>,
-    answers: Answers,
+    reports: DeliveryReports,
     stored: Arc<StoredOffsets>,
     /// A transaction has begun and has not been committed or aborted.
     is_open: bool,
@@ -66,7 +66,7 @@ pub(super) struct Transaction {
     /// The task id, such as `connector-0`, for messages.
     task: String,
     /// How long a commit may still take once the task is asked to stop.
-    patience: Duration,
+    stop_grace: Duration,
 }
 
 impl Transaction {
@@ -77,19 +77,19 @@ impl Transaction {
     ) -> Self {
         Self {
             sending: Sending::new(producer, Arc::clone(&context.history)),
-            answers: Answers::default(),
+            reports: DeliveryReports::default(),
             stored,
             is_open: false,
             offsets: NewestOffsets::default(),
             sent: 0,
             task: context.spec.unit.to_string(),
-            patience: context.environment.settings.offset_flush_timeout,
+            stop_grace: context.environment.settings.offset_flush_timeout,
         }
     }
 
     /// Takes the Kafka positions of followed records, keyed by record number.
     pub(super) fn take_positions(&mut self) -> HashMap<u64, Position> {
-        std::mem::take(&mut self.answers.positions)
+        std::mem::take(&mut self.reports.positions)
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -136,35 +136,39 @@ impl Transaction {
         let sent = self
             .sending
             .send(records, meter, stop, |delivery| {
-                self.answers.take(delivery);
+                self.reports.take(delivery);
             })
             .await;
         self.count(meter);
         self.check()?;
-        sent.map_err(|error| Ended::of(error, "Unrecoverable exception trying to send", &self.task))
+        sent.map_err(|error| {
+            Ended::from_client_error(error, "Unrecoverable exception trying to send", &self.task)
+        })
     }
 
     fn count(&mut self, meter: &TaskMeter) {
-        let delivered = std::mem::take(&mut self.answers.delivered);
+        let delivered = std::mem::take(&mut self.reports.delivered);
         if delivered > 0 {
             meter.was_delivered(delivered, None);
         }
     }
 
     fn check(&mut self) -> Result<(), Ended> {
-        match self.answers.failed.take() {
-            Some(error) => Err(Ended::of(error, &flush_failed(&self.task), &self.task)),
+        match self.reports.failed.take() {
+            Some(error) => Err(Ended::from_client_error(
+                error,
+                &flush_failed(&self.task),
+                &self.task,
+            )),
             None => Ok(()),
         }
     }
 
     async fn begin(&mut self) -> Result<(), Ended> {
         if !self.is_open {
-            self.sending
-                .producer
-                .begin()
-                .await
-                .map_err(|error| Ended::of(error, "A transaction cannot be begun", &self.task))?;
+            self.sending.producer.begin().await.map_err(|error| {
+                Ended::from_client_error(error, "A transaction cannot be begun", &self.task)
+            })?;
             self.is_open = true;
         }
         Ok(())
@@ -180,10 +184,10 @@ impl Transaction {
         if !self.is_open {
             return Ok(Vec::new());
         }
-        let (patience, began) = (self.patience, Instant::now());
+        let (stop_grace, began) = (self.stop_grace, Instant::now());
         let too_late = async {
             stop.cancelled().await;
-            tokio::time::sleep(patience).await;
+            tokio::time::sleep(stop_grace).await;
         };
         let flush_failed = flush_failed(&self.task);
         tokio::select! {
@@ -210,7 +214,7 @@ impl Transaction {
             .producer
             .commit()
             .await
-            .map_err(|error| Ended::of(error, &flush_failed(&self.task), &self.task))
+            .map_err(|error| Ended::from_client_error(error, &flush_failed(&self.task), &self.task))
     }
 
     async fn send_offsets(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
@@ -227,7 +231,7 @@ impl Transaction {
     /// Waits for all delivery reports.
     async fn delivered(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
         self.sending
-            .settle_all(None, |delivery| self.answers.take(delivery))
+            .settle_all(None, |delivery| self.reports.take(delivery))
             .await;
         self.count(meter);
         self.check()
@@ -236,7 +240,7 @@ impl Transaction {
     /// Aborts the sent records and begins a new transaction, which keeps their offsets.
     pub(super) async fn drop_records(&mut self) -> Result<(), Ended> {
         let aborted = self.sending.producer.abort().await;
-        aborted.map_err(|error| Ended::of(error, &flush_failed(&self.task), &self.task))?;
+        aborted.map_err(|error| Ended::from_client_error(error, &flush_failed(&self.task), &self.task))?;
         self.is_open = false;
         self.sending.forget();
         self.sent = 0;
@@ -249,7 +253,7 @@ impl Transaction {
         if !self.is_open {
             return;
         }
-        match tokio::time::timeout(self.patience, self.sending.producer.abort()).await {
+        match tokio::time::timeout(self.stop_grace, self.sending.producer.abort()).await {
             Ok(Ok(())) => self.is_open = false,
             Ok(Err(error)) => {
                 warn!(error = %error, "the open transaction could not be aborted; Kafka will do it");
@@ -261,7 +265,7 @@ impl Transaction {
 
 /// The accumulated delivery reports.
 #[derive(Default)]
-struct Answers {
+struct DeliveryReports {
     /// The first delivery failure. It prevents the commit regardless of `errors.tolerance`.
     failed: Option<ClientError>,
     /// The number of records acknowledged since the metrics were last updated.
@@ -270,7 +274,7 @@ struct Answers {
     positions: HashMap<u64, Position>,
 }
 
-impl Answers {
+impl DeliveryReports {
     fn take(&mut self, delivery: Delivery) {
         match delivery.result {
             Ok(_) if matches!(delivery.token, OFFSET_TOKEN | DEAD_LETTER_TOKEN) => {}

@@ -27,7 +27,7 @@ pub(super) enum Ended {
     /// A dependency was temporarily unavailable at startup.
     NotStarted(ConnectorError),
     /// Another run has taken over, or the task's Kafka client is no longer usable.
-    Fenced(ConnectorError),
+    Restart(ConnectorError),
     Failed(ConnectorError),
 }
 
@@ -39,7 +39,7 @@ impl From<ConnectorError> for Ended {
 
 /// Runs a task, and restarts it after a transient start failure, or after fencing if it is still assigned to this
 /// worker.
-pub(super) async fn while_wanted<'a>(
+pub(super) async fn run_with_restarts<'a>(
     context: &'a UnitContext,
     kind: &str,
     version: &'static str,
@@ -59,7 +59,7 @@ pub(super) async fn while_wanted<'a>(
                 tokio::select! { () = tokio::time::sleep(wait) => {}, () = stop.cancelled() => return Ok(()) }
                 continue;
             }
-            Err(Ended::Fenced(error) | Ended::Failed(error)) if stop.is_cancelled() => {
+            Err(Ended::Restart(error) | Ended::Failed(error)) if stop.is_cancelled() => {
                 warn!(error = %towpath_connect::error::Chain(&error), "what was not committed will be read again");
                 return Ok(());
             }
@@ -70,11 +70,11 @@ pub(super) async fn while_wanted<'a>(
                 }
                 let wait = start.after_interruption(&error, context);
                 tokio::select! { () = tokio::time::sleep(wait) => {}, () = stop.cancelled() => return Ok(()) }
-                context.history.moves();
+                context.history.clear_wait();
                 continue;
             }
             Err(Ended::Failed(error)) => return Err(error),
-            Err(Ended::Fenced(cause)) => cause,
+            Err(Ended::Restart(cause)) => cause,
         };
         start.reset();
         if began.elapsed() > MAX_RESTART {
@@ -82,7 +82,7 @@ pub(super) async fn while_wanted<'a>(
         }
         warn!(error = %towpath_connect::error::Chain(&cause), "fenced; starting over if this task is still to run here");
         tokio::select! {
-            holds = holds(context, kind, Vec::new()) => holds?,
+            confirmed = confirm_assignment(context, kind, Vec::new()) => confirmed?,
             () = stop.cancelled() => return Ok(()),
         }
         tokio::select! { () = tokio::time::sleep(backoff.next_wait()) => {}, () = stop.cancelled() => return Ok(()) }
@@ -94,7 +94,7 @@ pub(super) async fn while_wanted<'a>(
 ///
 /// # Errors
 /// When the task has been revoked from this worker.
-pub(super) async fn holds(context: &UnitContext, kind: &str, topics: Vec<String>) -> Result<()> {
+pub(super) async fn confirm_assignment(context: &UnitContext, kind: &str, topics: Vec<String>) -> Result<()> {
     let unit = &context.spec.unit;
     let mut backoff = retry_backoff();
     loop {

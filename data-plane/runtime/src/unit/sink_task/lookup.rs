@@ -12,27 +12,27 @@ use crate::pipeline::{Failure, SinkPipeline};
 
 impl SinkLoop {
     /// Runs the converter lookups for all unprocessed records, then schedules the retry of the first one.
-    pub(super) async fn ask(&mut self, pipeline: &mut SinkPipeline, failure: Failure) -> Result<()> {
-        let behind = if self.unprocessed.are_foreseen {
+    pub(super) async fn await_lookup(&mut self, pipeline: &mut SinkPipeline, failure: Failure) -> Result<()> {
+        let behind = if self.unprocessed.lookups_prefetched {
             0
         } else {
             self.unprocessed.records.len()
         };
-        self.unprocessed.are_foreseen = true;
+        self.unprocessed.lookups_prefetched = true;
         let behind = self.unprocessed.records.iter().take(behind);
         let Some(mut lookup) = pipeline.lookup(&failure, behind) else {
             return self.wait(Duration::ZERO);
         };
         if let (Some(record), Some(retry)) = (self.unprocessed.records.front(), &self.unprocessed.retry)
-            && retry.tries.are_first()
+            && retry.tries.is_first_failure()
         {
             let reason = named(record, &failure).to_wait_reason();
-            self.context.history.waits(&reason);
+            self.context.history.set_waiting(&reason);
         }
         let stop = self.context.stop.clone();
         let mut answer = None;
         loop {
-            self.attend().await?;
+            self.housekeep().await?;
             // The retry is cleared if the record's partition is revoked or the task rewinds to its last commit.
             if answer.is_some() || self.unprocessed.retry.is_none() || stop.is_cancelled() {
                 break;
@@ -49,16 +49,16 @@ impl SinkLoop {
             }
         }
         drop(lookup);
-        self.go_on_after(answer, &failure).await
+        self.resume_after_lookup(answer, &failure).await
     }
 
-    async fn go_on_after(&mut self, answer: Option<Result<()>>, failure: &Failure) -> Result<()> {
+    async fn resume_after_lookup(&mut self, answer: Option<Result<()>>, failure: &Failure) -> Result<()> {
         let unprocessed = &mut self.unprocessed;
         let (Some(answer), Some(retry), Some(record)) =
             (answer, &mut unprocessed.retry, unprocessed.records.front())
         else {
-            // After a rewind, `again_at` is `None` and stays so.
-            self.again_at = self.again_at.map(|_at| Instant::now());
+            // After a rewind, `retry_at` is `None` and stays so.
+            self.retry_at = self.retry_at.map(|_at| Instant::now());
             return Ok(());
         };
         let (failure, history) = (named(record, failure), &self.context.history);
@@ -66,7 +66,7 @@ impl SinkLoop {
         match next {
             Ok(wait) => self.wait(wait),
             Err(error) => {
-                self.put_those_before().await?;
+                self.put_preceding_records().await?;
                 Err(error)
             }
         }
