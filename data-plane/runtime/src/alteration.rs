@@ -106,7 +106,7 @@ pub async fn alter(environment: &Environment, request: Alteration<'_>) -> Result
     let plugin = environment.plugins.set.connector(&config);
     let instance = plugin
         .and_then(|plugin| ConnectorInstance::new(&plugin))
-        .map_err(|cause| AlterOffsetsError::failed("the connector cannot be asked", cause))?;
+        .map_err(|cause| AlterOffsetsError::failed("the connector cannot be instantiated", cause))?;
     match instance {
         ConnectorInstance::Source(source) => source::alter(environment, (source, &config), request).await,
         ConnectorInstance::Sink(sink) => sink::alter(environment, (sink, &config), request).await,

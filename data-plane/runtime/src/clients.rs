@@ -366,7 +366,7 @@ pub trait KafkaClients: Send + Sync {
     /// `Config` when the settings are invalid.
     fn reader(&self, _owner: &ClientOwner, _client: ReadAs) -> Result<Box<dyn TopicReader>, ClientError> {
         Err(ClientError::Fatal(
-            "these clients cannot read outside of a group".to_owned(),
+            "these Kafka clients do not support reading without a consumer group".to_owned(),
         ))
     }
 

@@ -30,8 +30,8 @@ pub enum ConnectorFileError {
     #[error("Connector name configuration in 'config' doesn't match the one specified in 'name' at '{path}'")]
     OtherName { path: String },
     #[error(
-        "Connector configuration at '{path}' is JSON, but neither an object of texts nor {{\"name\": …, \"config\": \
-         {{…}}}}: write every value as a text, a number or a boolean"
+        "Connector configuration at '{path}' is JSON, but neither a flat object nor {{\"name\": …, \"config\": \
+         {{…}}}}: every value must be a string, a number or a boolean"
     )]
     OtherJson { path: String },
     #[error(

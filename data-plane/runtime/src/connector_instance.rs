@@ -22,7 +22,7 @@ impl ConnectorInstance {
             | Constructor::HeaderConverter(_)
             | Constructor::Transform(_)
             | Constructor::Predicate(_) => Err(ConnectorError::bug(format!(
-                "plugin {} is no connector",
+                "plugin {} is not a connector",
                 plugin.class
             ))),
         }

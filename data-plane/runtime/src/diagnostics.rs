@@ -420,8 +420,8 @@ impl Reason {
     fn to_trace(&self) -> String {
         match self {
             Self::Room(topic) => trace::from_error(&ConnectorError::retriable(format!(
-                "Kafka does not take records for topic \"{topic}\": is the topic there, and do brokers answer and \
-                 acknowledge?"
+                "Kafka is not accepting records for topic \"{topic}\": check that the topic exists and that its \
+                 brokers are available"
             ))),
             Self::Error(trace) => trace.clone(),
         }

@@ -90,7 +90,7 @@ pub(crate) fn find_hosted<'p>(
     let newest = listed.rfind(|plugin| plugin.is_hosted() && plugin.class == class);
     newest.ok_or_else(|| LookupError::NotFound {
         name: format!("{class} in Java"),
-        connectors: Some("those of the folders in `plugin.path` of the worker's file".to_owned()),
+        connectors: Some("those in the folders of the worker's `plugin.path`".to_owned()),
     })
 }
 

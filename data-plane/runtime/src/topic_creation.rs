@@ -65,10 +65,7 @@ impl TopicCreation {
                 known: HashSet::new(),
             }));
         }
-        let what = format!(
-            "topics cannot be created as the configuration asks: {}",
-            problems.join("; ")
-        );
+        let what = format!("invalid topic creation settings: {}", problems.join("; "));
         Err(ConnectorError::config(what))
     }
 
@@ -152,7 +149,7 @@ impl Group {
         if default.is_some() && include.is_empty() {
             warn!(
                 group = name,
-                "`{PREFIX}{name}.include` is not set: no topic is created as this group asks"
+                "`{PREFIX}{name}.include` is not set, so this group matches no topic"
             );
         }
         let mut configs = ConfigMap::new();

@@ -188,7 +188,11 @@ impl WorkerConfig {
             tracing::warn!(key, reason, "a key of the worker configuration has no effect");
         }
         for (key, reason) in self.converter_problems(plugins) {
-            tracing::warn!(key, reason, "a key of the worker's own converters is wrong");
+            tracing::warn!(
+                key,
+                reason,
+                "a setting of the worker's default converters is invalid"
+            );
         }
     }
 }

@@ -37,8 +37,8 @@ impl RecordFailure<'_> {
             ErrorKind::Config => ". Correct that, and restart the task",
             ErrorKind::Bug => "",
             ErrorKind::Data | ErrorKind::External | ErrorKind::Retriable => {
-                ". Correct it, or have such records left out with `errors.tolerance=all` and kept with \
-                 `errors.deadletterqueue.topic.name`"
+                ". Correct the record, or set `errors.tolerance=all` to skip such records and \
+                 `errors.deadletterqueue.topic.name` to keep them"
             }
         };
         let what = format!(
@@ -54,7 +54,7 @@ impl RecordFailure<'_> {
     /// Returns the error that fails the task when a converter's lookup service does not respond.
     pub(crate) fn to_lookup_error(&self, cause: ConnectorError, hint: &str) -> ConnectorError {
         ConnectorError::external(format!(
-            "{self} waits for an answer that {} did not get{hint}. No record was left out",
+            "{self} could not be converted because a lookup by {} failed{hint}. No record was skipped",
             self.class
         ))
         .with_source(cause)
@@ -151,7 +151,7 @@ impl RecordReporter {
         let (stage, class, chain) = (failure.stage.name(), failure.class, Chain(failure.error));
         let outcome = match outcome {
             RecordOutcome::DeadLetter => "it goes to the dead letter topic",
-            RecordOutcome::Skipped => "it is left out",
+            RecordOutcome::Skipped => "it is skipped",
             RecordOutcome::Failed => "the task fails",
         };
         match &failure.origin {

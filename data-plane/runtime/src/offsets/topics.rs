@@ -136,7 +136,7 @@ pub(crate) async fn retrying<T, F: Future<Output = Result<T, ClientError>>>(
         match attempt().await {
             Err(error @ ClientError::Retriable(_)) => {
                 if backoff.attempts() == 0 {
-                    warn!(error = %error, "{what}; trying until it works");
+                    warn!(error = %error, "{what}; retrying");
                 }
                 tokio::time::sleep(backoff.next_wait()).await;
             }

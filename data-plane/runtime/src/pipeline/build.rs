@@ -41,7 +41,7 @@ pub enum PipelineError {
         source: LookupError,
     },
     /// The requested version of the plugin is not installed.
-    #[error("the plugin that `{key}` names is not there as asked for")]
+    #[error("the requested version of the plugin that `{key}` names is not installed")]
     Version {
         /// The configuration key.
         key: String,

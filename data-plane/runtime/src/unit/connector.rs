@@ -269,7 +269,7 @@ impl ConnectorUnit {
             Err(error) => {
                 let wait = self.backoff.next_wait();
                 let chain = towpath_connect::error::Chain(&error);
-                warn!(error = %chain, retry_ms = wait.as_millis(), "the connector could not say its tasks");
+                warn!(error = %chain, retry_ms = wait.as_millis(), "the connector failed to generate its task configurations; retrying");
                 return Ok(Some(wait));
             }
         };

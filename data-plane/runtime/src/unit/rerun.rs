@@ -60,7 +60,7 @@ pub(super) async fn run_with_restarts<'a>(
                 continue;
             }
             Err(Ended::Restart(error) | Ended::Failed(error)) if stop.is_cancelled() => {
-                warn!(error = %towpath_connect::error::Chain(&error), "what was not committed will be read again");
+                warn!(error = %towpath_connect::error::Chain(&error), "the task ended with an error while stopping; uncommitted records will be read again");
                 return Ok(());
             }
             Err(Ended::Failed(error)) if is_interrupted(&error) => {
@@ -80,7 +80,7 @@ pub(super) async fn run_with_restarts<'a>(
         if began.elapsed() > MAX_RESTART {
             backoff.reset();
         }
-        warn!(error = %towpath_connect::error::Chain(&cause), "fenced; starting over if this task is still to run here");
+        warn!(error = %towpath_connect::error::Chain(&cause), "the task was fenced or lost its Kafka client; restarting if it is still assigned to this worker");
         tokio::select! {
             confirmed = confirm_assignment(context, kind, Vec::new()) => confirmed?,
             () = stop.cancelled() => return Ok(()),
@@ -110,7 +110,7 @@ pub(super) async fn confirm_assignment(context: &UnitContext, kind: &str, topics
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == ErrorKind::Retriable => {
                 if backoff.attempts() == 0 {
-                    warn!(error = %towpath_connect::error::Chain(&error), "waiting for the control plane to say whether this task is to run");
+                    warn!(error = %towpath_connect::error::Chain(&error), "waiting for the control plane to confirm this task's assignment");
                 }
                 tokio::time::sleep(backoff.next_wait()).await;
             }

@@ -280,7 +280,7 @@ impl SinkLoop {
         if !self.needs_restart
             && let Err(error) = self.closing_commit(&partitions).await
         {
-            tracing::warn!(error = %towpath_connect::error::Chain(&error), "the last offsets were not committed; records will come again");
+            tracing::warn!(error = %towpath_connect::error::Chain(&error), "the final offset commit failed; records will be redelivered");
         }
         if let Some(traces) = self.traces.take() {
             traces.end();

@@ -115,7 +115,7 @@ async fn run_once(
         let records = source.acknowledged.tracker.in_flight();
         warn!(
             records,
-            "what was not written is read again, if the source can read it again"
+            "unwritten records will be read again, if the source can replay them"
         );
     }
     outcome.map_err(if needs_restart {
@@ -228,7 +228,7 @@ impl SourceLoop {
         if let Some(durable) = committed
             && let Err(error) = self.polling.task.commit(&durable).await
         {
-            warn!(error = %towpath_connect::error::Chain(&error), "the source could not be told of committed offsets");
+            warn!(error = %towpath_connect::error::Chain(&error), "failed to notify the source of committed offsets");
         }
     }
 

@@ -236,7 +236,7 @@ impl Units {
         if tokio::time::timeout(deadline, all).await.is_err() {
             warn!(
                 units = self.running.len(),
-                "units did not stop in time and were ended"
+                "connectors or tasks did not stop in time and were aborted"
             );
             self.set.shutdown().await;
             self.running.clear();
@@ -268,7 +268,7 @@ async fn supervised(mut context: UnitContext) {
             ..report
         });
         if let Some(wait) = wait {
-            info!(after_ms = wait.as_millis(), "starting again by itself");
+            info!(after_ms = wait.as_millis(), "restarting automatically");
         }
         if !wait_for_restart(&mut context, wait, failed.version).await {
             return;

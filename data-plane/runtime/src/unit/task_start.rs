@@ -103,7 +103,7 @@ impl StartRetry {
     pub(super) fn next_wait(&mut self, error: &ConnectorError, context: &UnitContext) -> Duration {
         let trace = trace::from_error(error);
         if self.last_trace.as_ref() != Some(&trace) {
-            tracing::warn!(error = %Chain(error), "not started yet; trying again until it works");
+            tracing::warn!(error = %Chain(error), "failed to start; retrying");
             // Not UNASSIGNED, which would hand the unit back to the control plane.
             context.report_reason(UnitState::Restarting, &trace, self.version);
             context.history.set_waiting(error);

@@ -69,25 +69,27 @@ impl Tries {
                 if std::mem::take(&mut self.is_outage_logged) {
                     info!(
                         class = failure.class,
-                        "the converter has its answer, and the task goes on"
+                        "the converter's lookup succeeded; the task is resuming"
                     );
                 }
                 return Ok(Duration::ZERO);
             }
-            Ok(()) => ConnectorError::bug(format!("it has asked {MAX_LOOKUPS} times and asks again")),
+            Ok(()) => ConnectorError::bug(format!(
+                "the converter needs more than {MAX_LOOKUPS} lookups for one record"
+            )),
             Err(error) => error,
         };
         if error.kind() != ErrorKind::Retriable {
             return Err(failure.to_lookup_error(error, ""));
         }
         let Some(wait) = self.next_wait(policy) else {
-            let hint = ", and the time of `errors.retry.timeout` is over. Set a longer one (`-1` is for ever) to wait \
-                        until the service is back";
+            let hint = ", and `errors.retry.timeout` has expired. Increase it (`-1` retries forever) to wait until \
+                 the service is available";
             return Err(failure.to_lookup_error(error, hint));
         };
         if !std::mem::replace(&mut self.is_outage_logged, true) {
             // Log once per outage, not once per attempt.
-            warn!(class = failure.class, error = %Chain(&error), "a converter has no answer from its service; asking again until it has");
+            warn!(class = failure.class, error = %Chain(&error), "a converter's lookup in an external service failed; retrying");
         }
         let failure = RecordFailure {
             error: &error,

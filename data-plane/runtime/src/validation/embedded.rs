@@ -208,7 +208,7 @@ fn shown(key: ConfigKey, result: KeyResult) -> Checked {
 fn predicate_key() -> ConfigKey {
     ConfigKey::string(PREDICATE)
         .default_null()
-        .doc("The alias of the predicate that decides to which records the transform is applied.")
+        .doc("The alias of the predicate that selects the records to which the transform applies.")
 }
 
 fn negate_key() -> ConfigKey {

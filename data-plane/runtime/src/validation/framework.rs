@@ -54,19 +54,19 @@ fn identity() -> [ConfigKey; 5] {
         ConfigKey::string(CONNECTOR_CLASS)
             .high()
             .shown(COMMON, 2, Width::Long, "Connector class")
-            .doc("The class of the connector: its full name, its simple name, or that without `Connector`."),
+            .doc("The class of the connector: its full name, its simple name, or its simple name without `Connector`."),
         version_key(CONNECTOR_VERSION, COMMON, "Connector version").in_group(3, Width::Medium),
         ConfigKey::int("tasks.max")
             .default("1")
             .valid(Validator::AtLeast(1))
             .high()
             .shown(COMMON, 4, Width::Short, "Tasks max")
-            .doc("The most tasks that the connector may have."),
+            .doc("The maximum number of tasks for the connector."),
         ConfigKey::boolean("tasks.max.enforce")
             .default("true")
             .low()
             .shown(COMMON, 5, Width::Short, "Enforce tasks max")
-            .doc("Whether a connector that makes more tasks than `tasks.max` fails. Deprecated."),
+            .doc("Whether the connector fails if it generates more tasks than `tasks.max`. Deprecated."),
     ]
 }
 
@@ -77,7 +77,7 @@ fn converters() -> [ConfigKey; 6] {
             .low()
             .shown(COMMON, order, Width::Short, title)
             .doc(format!(
-                "The converter of {of}; if it is not set, the worker's with the worker's settings."
+                "The converter for record {of}. Defaults to the worker's converter and its settings."
             ))
     };
     let version = |name, order, title| {
@@ -102,19 +102,21 @@ fn chains() -> [ConfigKey; 3] {
             .valid(Validator::Custom(aliases))
             .low()
             .shown("Transforms", 12, Width::Long, "Transforms")
-            .doc("Names of the transforms of each record, in the order in which they are applied."),
+            .doc("Aliases of the transforms (SMTs) to apply to each record, in order."),
         ConfigKey::list(PREDICATES)
             .default("")
             .valid(Validator::Custom(aliases))
             .low()
             .shown("Predicates", 13, Width::Long, "Predicates")
-            .doc("Names of the predicates that transforms may refer to."),
+            .doc("Aliases of the predicates that transforms can use."),
         ConfigKey::string("config.action.reload")
             .default("restart")
             .valid(Validator::OneOf(&["none", "restart"]))
             .low()
             .shown(COMMON, 14, Width::Medium, "Reload Action")
-            .doc("What happens when a secret that a config provider gave changes: `restart` the connector or `none`."),
+            .doc(
+                "The action when a value from a config provider changes: `restart` the connector, or `none`.",
+            ),
     ]
 }
 
@@ -123,7 +125,7 @@ fn error_handling() -> [ConfigKey; 5] {
         ConfigKey::long("errors.retry.timeout")
             .default("0")
             .shown(ERRORS, 1, Width::Medium, "Retry Timeout for Errors")
-            .doc("Milliseconds for which a failed operation is tried again; 0: never, -1: for ever."),
+            .doc("How long a failed operation is retried, in milliseconds. 0 disables retries, -1 retries forever."),
         ConfigKey::long("errors.retry.delay.max.ms")
             .default("60000")
             .shown(
@@ -132,7 +134,7 @@ fn error_handling() -> [ConfigKey; 5] {
                 Width::Medium,
                 "Maximum Delay Between Retries for Errors",
             )
-            .doc("The longest wait between two tries, in milliseconds."),
+            .doc("The maximum delay between retries, in milliseconds."),
         ConfigKey::string("errors.tolerance")
             .default("none")
             .valid(Validator::OneOf(&["none", "all"]))
@@ -163,12 +165,12 @@ fn sink() -> [ConfigKey; 5] {
             .high()
             .shown(COMMON, 4, Width::Long, "Topics regex")
             .doc(
-                "A regular expression; every topic whose whole name matches it is read. Instead of `topics`.",
+                "A regular expression that matches the whole names of the topics to read. Use instead of `topics`.",
             ),
         ConfigKey::string(DLQ_TOPIC)
             .default("")
             .shown(ERRORS, 6, Width::Medium, "Dead Letter Queue Topic Name")
-            .doc("The topic that gets the records that could not be processed; empty: none."),
+            .doc("The dead letter queue (DLQ) topic for records that could not be processed. Empty disables it."),
         ConfigKey::short("errors.deadletterqueue.topic.replication.factor")
             .default("3")
             .shown(
@@ -177,11 +179,11 @@ fn sink() -> [ConfigKey; 5] {
                 Width::Medium,
                 "Dead Letter Queue Topic Replication Factor",
             )
-            .doc("The replication factor of that topic if it has to be created."),
+            .doc("The replication factor of the dead letter topic, if it has to be created."),
         ConfigKey::boolean("errors.deadletterqueue.context.headers.enable")
             .default("false")
             .shown(ERRORS, 8, Width::Medium, "Enable Error Context Headers")
-            .doc("Whether dead letters carry headers that say what went wrong where."),
+            .doc("Whether dead letters carry headers that describe the error and where it occurred."),
     ]
 }
 
@@ -192,12 +194,12 @@ fn source() -> [ConfigKey; 5] {
             .valid(Validator::Custom(aliases))
             .low()
             .shown("Topic Creation", 1, Width::Long, "Topic Creation Groups")
-            .doc("Names of groups of topics that are created with settings of their own."),
+            .doc("Aliases of topic groups, each with its own settings for creating topics."),
         ConfigKey::string(EXACTLY_ONCE)
             .default("requested")
             .valid(Validator::OneOfIgnoreCase(&["REQUIRED", "REQUESTED"]))
             .shown(EXACTLY_ONCE_GROUP, 2, Width::Short, "Exactly once support")
-            .doc("`required`: the connector is refused unless it can deliver exactly once. `requested`: it is tried."),
+            .doc("`required` rejects the connector unless it can deliver exactly once. `requested` skips this check."),
         ConfigKey::string(TRANSACTION_BOUNDARY)
             .default("poll")
             .valid(Validator::OneOfIgnoreCase(&["INTERVAL", "POLL", "CONNECTOR"]))
@@ -213,13 +215,13 @@ fn source() -> [ConfigKey; 5] {
                 Width::Short,
                 "Transaction boundary interval",
             )
-            .doc("Milliseconds between the ends of transactions if their boundary is `interval`."),
+            .doc("Milliseconds between transaction commits if `transaction.boundary` is `interval`."),
         ConfigKey::string(OFFSETS_TOPIC)
             .default_null()
             .valid(Validator::NonEmptyString)
             .low()
             .shown("offsets.topic", 1, Width::Long, "Offsets topic")
-            .doc("An offsets topic of the connector's own."),
+            .doc("A separate offsets topic for this connector."),
     ]
 }
 

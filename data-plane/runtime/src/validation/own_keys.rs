@@ -32,9 +32,8 @@ pub(super) fn keys() -> [ConfigKey; 6] {
             .low()
             .shown("Placement", 1, Width::Long, "Worker selector")
             .doc(
-                "What the labels of a worker (`worker.labels`) have to be for it to run the connector and its tasks: \
-                 zone=a, zone!=a or zone in (a,b), all of them when there are commas between. If it is not set, any \
-                 worker may.",
+                "Restricts the connector and its tasks to workers whose `worker.labels` match: zone=a, zone!=a or \
+                 zone in (a,b). Comma-separated conditions must all match. By default, any worker may run them.",
             ),
         ConfigKey::string(RESTART_POLICY)
             .default("on-failure")
@@ -42,9 +41,9 @@ pub(super) fn keys() -> [ConfigKey; 6] {
             .low()
             .shown("Error Handling", 9, Width::Short, "Restart policy")
             .doc(
-                "`on-failure`: a connector or task that failed is started again after a while, unless somebody has to \
-                 change the configuration or a record first. `none`: it stays FAILED until it is restarted, as in Kafka \
-                 Connect.",
+                "`on-failure`: a failed connector or task is restarted automatically with backoff, unless its \
+                 configuration or a record must be fixed first. `none`: it stays FAILED until it is restarted, as in \
+                 Kafka Connect.",
             ),
         ConfigKey::string(JAVA_HOST)
             .default("shared")
@@ -52,22 +51,22 @@ pub(super) fn keys() -> [ConfigKey; 6] {
             .low()
             .shown("Java", 1, Width::Short, "Java host")
             .doc(
-                "`shared`: the Java class of `plugin.path` runs, also where Towpath has the connector itself, in one process \
-                 with other Java plugins of the worker. `own`: the same, in a process of its own. `none`: the native \
-                 connector runs, also where there is a jar.",
+                "`shared`: run the Java class from `plugin.path` in the worker's shared JVM, even if Towpath has a \
+                 native connector. `own`: run it in a separate JVM. `none`: run the native connector, even if a JAR \
+                 is installed.",
             ),
         ConfigKey::string(JAVA_OPTIONS)
             .default_null()
             .low()
             .shown("Java", 2, Width::Long, "Java options")
-            .doc("With `java.host=own`: more options of its JVM, blanks between them, for example -Xmx2g."),
+            .doc("Extra JVM options for `java.host=own`, separated by spaces, for example -Xmx2g."),
         ConfigKey::boolean(TRACING)
             .default("true")
             .low()
             .shown("Tracing", 1, Width::Short, "Enable tracing")
             .doc(
-                "`false`: records of this connector have no traces, and their headers stay as they are. Without effect if \
-                 the worker exports no traces.",
+                "If `false`, this connector's records are not traced and their headers are left unchanged. Has no \
+                 effect unless the worker exports traces.",
             ),
         ConfigKey::double(SAMPLING_RATIO)
             .default_null()
@@ -75,8 +74,8 @@ pub(super) fn keys() -> [ConfigKey; 6] {
             .low()
             .shown("Tracing", 2, Width::Short, "Sampling ratio")
             .doc(
-                "Of a source: the share of its records that a trace begins with, from 0 to 1. Records that come with a trace \
-                 go on with it. If it is not set, the worker's ratio counts.",
+                "The fraction of a source's records that start a trace, from 0 to 1. Records that already have a \
+                 trace context keep it. Defaults to the worker's ratio.",
             ),
     ]
 }

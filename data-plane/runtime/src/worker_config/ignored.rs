@@ -47,7 +47,9 @@ impl WorkerConfig {
             return Some("Kafka Connect removed it in version 3.0");
         }
         match key {
-            keys::ADMIN_LISTENERS => Some("the loggers are served where the rest of the REST API is"),
+            keys::ADMIN_LISTENERS => {
+                Some("the logger endpoints are served on the same listeners as the rest of the REST API")
+            }
             "access.control.allow.origin"
             | "access.control.allow.methods"
             | "response.http.headers.config"

@@ -108,7 +108,7 @@ fn other_json_is_refused_with_what_would_be_right() {
         r#"{"name": "j", "config": []}"#,
     ] {
         assert!(
-            refused(content).contains("neither an object of texts nor"),
+            refused(content).contains("neither a flat object nor"),
             "{content}"
         );
     }

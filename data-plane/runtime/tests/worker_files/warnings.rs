@@ -169,7 +169,7 @@ fn keys_that_were_removed_or_cannot_work_are_named() {
 #[test]
 fn keys_that_ask_for_something_else_than_what_happens_are_named() {
     let headers = "the REST API sets no such headers: put a proxy in front of it that does";
-    let loggers = "the loggers are served where the rest of the REST API is";
+    let loggers = "the logger endpoints are served on the same listeners as the rest of the REST API";
     for (line, reason) in [
         ("access.control.allow.origin=*", headers),
         ("access.control.allow.methods=GET", headers),

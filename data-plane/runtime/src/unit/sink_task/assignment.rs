@@ -168,7 +168,7 @@ impl SinkLoop {
             if backoff.attempts() == 0 {
                 warn!(
                     error,
-                    "assigned partitions wait until it is known where their group is"
+                    "cannot fetch the committed offsets of the assigned partitions; retrying"
                 );
             }
             tokio::select! {
@@ -183,7 +183,7 @@ impl SinkLoop {
     pub(super) async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions revoked");
         if let Err(error) = self.closing_commit(partitions).await {
-            warn!(error = %towpath_connect::error::Chain(&error), "revoked partitions were not committed; their records will come again");
+            warn!(error = %towpath_connect::error::Chain(&error), "the offsets of revoked partitions were not committed; their records will be redelivered");
         }
         self.forget(partitions).await;
         let completed = self.consumer.complete_revocation().await;
@@ -193,7 +193,7 @@ impl SinkLoop {
     pub(super) async fn lose(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         warn!(
             partitions = partitions.len(),
-            "partitions lost: the group went on without this task"
+            "partitions lost: the consumer group rebalanced without this task"
         );
         self.forget(partitions).await;
         let completed = self.consumer.complete_revocation().await;
@@ -290,7 +290,7 @@ impl SinkLoop {
         }
         debug!(
             partitions = first.len(),
-            "records arrived of paused partitions; reading them again"
+            "received records from paused partitions; seeking back to them"
         );
         let sought = self.consumer.seek(&first).await;
         sought.map_err(|error| self.consumer_error(error))

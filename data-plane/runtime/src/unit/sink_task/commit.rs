@@ -24,7 +24,7 @@ impl SinkLoop {
             Ok(committable) => self.allowed(&delivered, committable),
             Err(error) => {
                 let chain = towpath_connect::error::Chain(&error);
-                warn!(error = %chain, "the sink could not say what is written; going back to the last commit");
+                warn!(error = %chain, "the sink failed to flush before a commit; rewinding to the last committed offsets");
                 return self.rewind().await;
             }
         };

@@ -256,7 +256,7 @@ impl SinkLoop {
         match self.call_put().await {
             Ok(()) => self.delivered_batch(began),
             Err(error) => {
-                warn!(error = %towpath_connect::error::Chain(&error), "the records before it were not taken; they will come again");
+                warn!(error = %towpath_connect::error::Chain(&error), "the sink did not accept the records before the failed one; they will be redelivered");
                 Ok(())
             }
         }
@@ -339,7 +339,7 @@ impl SinkLoop {
         if self.retry_at.take().is_some() {
             self.context.history.clear_wait();
             if self.put_backoff.attempts() > 0 {
-                info!("the sink goes on");
+                info!("the task has resumed delivering records");
             }
             self.put_backoff.reset();
             self.resume_wanted()?;

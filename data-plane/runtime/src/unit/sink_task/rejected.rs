@@ -114,8 +114,8 @@ impl SinkLoop {
         let cause = self.consumer_error(failed.error);
         let topic = self.dead_letters.as_ref().map_or("", |topic| topic.name());
         let what = format!(
-            "{} could not be written; nothing is committed past it. Look at the topic (dead letters go to \"{topic}\"), \
-             its `max.message.bytes`, and the `max.request.size` and rights of the producer",
+            "{} could not be written; nothing is committed past it. Check the topic (dead letters go to \
+             \"{topic}\"), its `max.message.bytes`, and the producer's `max.request.size` and ACLs",
             failed.about
         );
         ConnectorError::new(cause.kind(), what).with_source(cause)

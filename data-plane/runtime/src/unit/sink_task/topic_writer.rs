@@ -141,7 +141,10 @@ impl TopicWriter {
                 Ok(Err(error)) => return Err(ClientError::Fenced(error.to_string())),
                 Err(_elapsed) => {
                     let seconds = SEND_TIMEOUT.as_secs();
-                    let what = format!("topic \"{}\" has taken nothing for {seconds} s", record.topic);
+                    let what = format!(
+                        "topic \"{}\" has accepted no records for {seconds} s",
+                        record.topic
+                    );
                     return Err(ClientError::Fenced(what));
                 }
             }

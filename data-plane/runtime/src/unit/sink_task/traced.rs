@@ -145,7 +145,7 @@ impl SinkTraces {
         for record in &self.waiting {
             let failure = spans::Failure {
                 kind: "not_taken",
-                message: "not taken by the task; it comes again",
+                message: "not accepted by the task; it will be redelivered",
             };
             self.task.process(&record.consumed, now(), Some(failure));
             self.task.export();

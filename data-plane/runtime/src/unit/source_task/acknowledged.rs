@@ -127,8 +127,8 @@ impl Acknowledged {
         self.needs_restart |= matches!(error, ClientError::Fenced(_));
         let (partition, offset) = self.tracker.place_of(token);
         let what = format!(
-            "the dead letter of the record with the source offset {} of source partition {} could not be written; the \
-             record is read again. Look at the dead letter topic, its `max.message.bytes` and the rights of the producer",
+            "the dead letter of the record with the source offset {} of source partition {} could not be written; \
+             the record is read again. Check the dead letter topic, its `max.message.bytes` and the producer's ACLs",
             json(offset.as_ref()),
             json(partition.as_deref())
         );

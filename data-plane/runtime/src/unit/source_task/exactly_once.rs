@@ -282,9 +282,7 @@ impl ExactlyOnceLoop {
         }
         if end == TransactionEnd::Abort {
             if !self.transaction.is_open() {
-                warn!(
-                    "the connector asked to abort a transaction that has no records; nothing is to be done"
-                );
+                warn!("the connector asked to abort a transaction that has no records; ignoring the request");
                 return Ok(());
             }
             self.transaction.drop_records().await?;
@@ -312,7 +310,7 @@ impl ExactlyOnceLoop {
             traces.committed(began);
         }
         if let Err(error) = self.polling.task.commit(&durable).await {
-            warn!(error = %towpath_connect::error::Chain(&error), "the source could not be told of committed offsets");
+            warn!(error = %towpath_connect::error::Chain(&error), "failed to notify the source of committed offsets");
         }
         self.copies.add(durable);
         self.topics

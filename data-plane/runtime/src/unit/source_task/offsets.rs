@@ -31,7 +31,7 @@ pub(in crate::unit) async fn kept(environment: &Environment, connector: &str) ->
         match environment.offsets.read(connector).await {
             Err(error) if error.kind() == ErrorKind::Retriable => {
                 if backoff.attempts() == 0 {
-                    warn!(error = %Chain(&error), "waiting for the offsets that the control plane keeps");
+                    warn!(error = %Chain(&error), "cannot read the source offsets from the control plane; retrying");
                 }
                 tokio::time::sleep(backoff.next_wait()).await;
             }
@@ -150,10 +150,10 @@ impl SourceOffsets {
     /// Reads the offsets topics after exactly-once runs, when they may hold the only copy of the latest offsets.
     async fn after_transactions(&self, marks: &KafkaMarks) -> Result<SharedOffsets, TopicsError> {
         let Some(topics) = OffsetsTopics::for_task(&self.environment, &self.start) else {
-            warn!("the connector has left offsets in Kafka, which only a worker of a cluster reads");
+            warn!("the connector has offsets in Kafka, which only a distributed worker can read");
             return SharedOffsets::open(&self.environment, self.offsets_owner()).await;
         };
-        info!("the connector has delivered exactly once before: looking for its offsets in Kafka");
+        info!("the connector has used exactly-once delivery before; reading its offsets from Kafka");
         let wanted: Vec<_> = marks
             .topics
             .iter()
@@ -194,7 +194,8 @@ impl SourceOffsets {
             return opened.map(Some);
         }
         warn!(
-            "Kafka does not answer: going on from the offsets of the control plane, whatever Kafka Connect has done since"
+            "timed out reading the offsets topic; resuming from the control plane's offsets and ignoring any newer \
+             ones from Kafka Connect"
         );
         Ok(None)
     }
@@ -210,7 +211,7 @@ impl SourceOffsets {
         };
         warn!(
             error,
-            "the offsets that the task goes on from are not where they should be yet"
+            "failed to copy the task's starting offsets to the control plane"
         );
     }
 }

@@ -106,7 +106,7 @@ impl Copies {
         };
         debug!(
             error,
-            "the control plane did not take a copy of the offsets; it is sent again"
+            "failed to copy the offsets to the control plane; retrying later"
         );
         for older in sent {
             self.pending.put_back(older);
@@ -127,7 +127,7 @@ impl Copies {
         };
         if tokio::time::timeout(timeout, last).await.is_err() {
             warn!(
-                "the control plane has not taken the last copy of the offsets; the next run of the task sends it"
+                "timed out copying the final offsets to the control plane; the task's next run will copy them"
             );
         }
     }

@@ -21,8 +21,9 @@ pub(super) struct Opened {
 /// Waits while the brokers or the control plane are unavailable. The order of steps matters, because the offsets are
 /// final only after every possible writer has been fenced.
 pub(super) async fn open(context: &UnitContext, start: &TaskStart) -> Result<Opened, Ended> {
-    let topics = OffsetsTopics::for_task(&context.environment, start)
-        .ok_or_else(|| ConnectorError::bug("an exactly-once task was started on a worker that has none"))?;
+    let topics = OffsetsTopics::for_task(&context.environment, start).ok_or_else(|| {
+        ConnectorError::bug("an exactly-once task was started on a worker without exactly-once support")
+    })?;
     let wanted = topics.settings.topics(&start.config);
     topics.ensure(&wanted).await.map_err(cannot_begin)?;
     if let Some(order) = context.spec.fence {
@@ -49,5 +50,5 @@ pub(super) async fn open(context: &UnitContext, start: &TaskStart) -> Result<Ope
 }
 
 fn cannot_begin(error: ClientError) -> Ended {
-    Ended::from_client_error(error, "The task cannot begin to write in transactions", "")
+    Ended::from_client_error(error, "The task cannot initialize exactly-once delivery", "")
 }

@@ -167,7 +167,7 @@ impl Transaction {
     async fn begin(&mut self) -> Result<(), Ended> {
         if !self.is_open {
             self.sending.producer.begin().await.map_err(|error| {
-                Ended::from_client_error(error, "A transaction cannot be begun", &self.task)
+                Ended::from_client_error(error, "Failed to begin a transaction", &self.task)
             })?;
             self.is_open = true;
         }
