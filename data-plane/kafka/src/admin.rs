@@ -19,15 +19,15 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tokio::time::Instant;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_librdkafka::{
-    EndsElsewhere, ErrorCode, GroupOffsets, GroupOffsetsError, Quiet, TopicPartition as GroupPartition,
-    change_group_offsets, connection_trouble, controller_id,
+    DropOnThread, ErrorCode, GroupOffsets, GroupOffsetsError, LoggingContext,
+    TopicPartition as GroupPartition, change_group_offsets, controller_id, take_connection_error,
 };
 use towpath_runtime::clients::{ClientError, NewTopic, Subscription};
 
 pub(crate) use self::probe::Probe;
 use crate::config::Translated;
+use crate::errors::{client_error, is_unrecoverable, kafka_error};
 use crate::subscription::TopicPattern;
-use crate::trouble::{client_error, is_hopeless, kafka_error};
 
 /// Backoff before retrying a request whose group coordinator is not available yet.
 const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
@@ -35,9 +35,9 @@ const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
 const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often to check for connection errors while waiting for a response.
-const LOOK: Duration = Duration::from_millis(200);
+const ERROR_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-type KafkaAdmin = EndsElsewhere<AdminClient<Quiet>>;
+type KafkaAdmin = DropOnThread<AdminClient<LoggingContext>>;
 
 /// Runs admin operations with a given set of admin client settings.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl Admin {
         translated.librdkafka.set("allow.auto.create.topics", "false");
         Self {
             config: translated.librdkafka.to_client_config(),
-            timeout: translated.ours.api_timeout,
+            timeout: translated.local.api_timeout,
             _of_worker: of_worker,
         }
     }
@@ -263,7 +263,9 @@ impl Admin {
 
     /// Creates a client for one request. It is dropped on another thread, so cancelling the request does not block.
     fn client(&self) -> KafkaResult<KafkaAdmin> {
-        self.config.create_with_context(Quiet).map(EndsElsewhere::new)
+        self.config
+            .create_with_context(LoggingContext)
+            .map(DropOnThread::new)
     }
 
     fn options(&self) -> AdminOptions {
@@ -302,9 +304,9 @@ async fn answered<T>(
     let mut answer = std::pin::pin!(answer);
     let mut reason = None;
     loop {
-        let answered = tokio::time::timeout(LOOK, &mut answer).await;
-        if let Some(trouble) = connection_trouble(client.inner()) {
-            if answered.is_err() && is_hopeless(trouble.code, &trouble.text) {
+        let answered = tokio::time::timeout(ERROR_CHECK_INTERVAL, &mut answer).await;
+        if let Some(trouble) = take_connection_error(client.inner()) {
+            if answered.is_err() && is_unrecoverable(trouble.code, &trouble.text) {
                 return Err(ClientError::Fatal(format!("{what}: {}", trouble.text)));
             }
             reason = Some(trouble.text);
@@ -337,7 +339,9 @@ pub(crate) async fn group_offsets(
     translated: Translated,
     subscription: &Subscription,
 ) -> Result<TopicPartitionOffsets, ClientError> {
-    let Translated { librdkafka, ours, .. } = translated;
+    let Translated {
+        librdkafka, local, ..
+    } = translated;
     let group = librdkafka.get("group.id").unwrap_or_default();
     let what = format!("the offsets of group \"{group}\" could not be read");
     let is_meant: Box<dyn Fn(&str) -> bool + Send> = match subscription {
@@ -346,14 +350,14 @@ pub(crate) async fn group_offsets(
             Box::new(move |name| topics.iter().any(|topic| topic == name))
         }
         Subscription::Pattern(pattern) => {
-            let pattern = TopicPattern::new(pattern, &ours)?;
+            let pattern = TopicPattern::new(pattern, &local)?;
             Box::new(move |name| pattern.matches(name))
         }
     };
-    let (config, timeout) = (librdkafka.to_client_config(), ours.api_timeout);
+    let (config, timeout) = (librdkafka.to_client_config(), local.api_timeout);
     // This consumer does not subscribe, so it does not join the group or cause a rebalance.
     blocking(&what, move || {
-        let consumer: BaseConsumer<Quiet> = config.create_with_context(Quiet)?;
+        let consumer: BaseConsumer<LoggingContext> = config.create_with_context(LoggingContext)?;
         let metadata = consumer.fetch_metadata(None, timeout)?;
         let mut wanted = TopicPartitionList::new();
         for topic in metadata.topics().iter().filter(|topic| is_meant(topic.name())) {

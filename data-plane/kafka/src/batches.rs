@@ -19,7 +19,7 @@ use crate::screening::Suspects;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The batch size is divided by this after each rejection. From librdkafka's default size, four rejections lead to one
 /// record per batch.
-const NEXT_PART: usize = 16;
+const SHRINK_FACTOR: usize = 16;
 /// Topic settings that limit the size of a batch.
 const LIMITS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
 /// A task that starts this soon after a topic has rejected a batch is probably replaying that batch.
@@ -63,15 +63,15 @@ impl BatchSizes {
             .iter()
             .filter_map(|key| config.get(*key)?.parse::<usize>().ok());
         let limit = limits.min().unwrap_or(usize::MAX);
-        let place = place(settings, topic);
-        let refused = self.refused().get(&place).copied();
+        let topic_key = topic_key(settings, topic);
+        let refused = self.refused().get(&topic_key).copied();
         let batch_bytes = match refused {
             // The configured limit does not explain the rejection, so try a smaller size.
-            Some(refused) if limit >= refused => (refused / NEXT_PART).max(1),
+            Some(refused) if limit >= refused => (refused / SHRINK_FACTOR).max(1),
             _ => limit,
         };
         let mut suspects = Suspects::from_config(&config);
-        if let Some(rejections) = self.rejected().get(&place) {
+        if let Some(rejections) = self.rejected().get(&topic_key) {
             suspects = suspects.after_rejection(rejections.last.elapsed() < REPLAY_WINDOW, rejections.count);
         }
         TopicLimits {
@@ -89,12 +89,12 @@ impl BatchSizes {
                 "the topic rejected a batch because of an invalid record: the task restarts and sends the records one by one. \
                  Grant DESCRIBE_CONFIGS on the topic, so that such records are found in advance"
             );
-            let (mut known, place) = (self.rejected(), place(settings, &topic));
+            let (mut known, topic_key) = (self.rejected(), topic_key(settings, &topic));
             let count = known
-                .get(&place)
+                .get(&topic_key)
                 .map_or(1, |earlier| earlier.count.saturating_add(1));
             let last = Instant::now();
-            known.insert(place, Rejections { count, last });
+            known.insert(topic_key, Rejections { count, last });
         }
     }
 
@@ -104,7 +104,7 @@ impl BatchSizes {
         let bytes = producer.batch_bytes();
         for topic in producer.refused_by() {
             let mut known = self.refused();
-            let refused = known.entry(place(settings, &topic)).or_insert(usize::MAX);
+            let refused = known.entry(topic_key(settings, &topic)).or_insert(usize::MAX);
             if bytes < *refused {
                 *refused = bytes;
                 tracing::warn!(
@@ -121,7 +121,7 @@ impl BatchSizes {
         self.transactional().insert(transactional_id.to_owned(), bytes);
     }
 
-    pub(crate) fn of_transactional(&self, id: &str) -> Option<usize> {
+    pub(crate) fn transactional_batch_bytes(&self, id: &str) -> Option<usize> {
         self.transactional().get(id).copied()
     }
 
@@ -138,7 +138,7 @@ impl BatchSizes {
     }
 }
 
-fn place(settings: &Settings, topic: &Topic) -> (String, Topic) {
+fn topic_key(settings: &Settings, topic: &Topic) -> (String, Topic) {
     let servers = settings.get("bootstrap.servers").unwrap_or_default();
     (servers.to_owned(), Arc::clone(topic))
 }

@@ -18,10 +18,10 @@ use crate::batches::BatchSizes;
 use crate::compacted;
 use crate::config::{self, Layer, Translated, Warning};
 use crate::consumer::TaskConsumer;
-use crate::membership::Places;
+use crate::membership::InstanceIds;
 use crate::outage::Outages;
 use crate::pool::ProducerPool;
-use crate::producer::{BeyondRepair, TaskProducer};
+use crate::producer::{OnFatalError, TaskProducer};
 use crate::quota::{BusyTasks, QuotaWatch, SHARED_CLIENT_ID, task_client_id};
 use crate::reader::Reader;
 use crate::statistics::Statistics;
@@ -59,7 +59,7 @@ pub struct RdKafkaClients {
     probe: Probe,
     /// Whether these are the worker's own clients, whose settings the user wrote without a prefix.
     is_workers_own: bool,
-    places: Arc<Places>,
+    instance_ids: Arc<InstanceIds>,
     outages: Arc<Outages>,
     statistics: Arc<Statistics>,
     /// A counter: its reference count is the number of admin clients plus one.
@@ -86,7 +86,7 @@ impl RdKafkaClients {
             busy_tasks: Arc::default(),
             probe: Probe::default(),
             is_workers_own: false,
-            places: Arc::new(Places::of(&worker)),
+            instance_ids: Arc::new(InstanceIds::from_worker_config(&worker)),
             outages: Arc::new(Outages::new(&bootstrap_servers)),
             worker,
             bootstrap_servers,
@@ -226,8 +226,8 @@ impl RdKafkaClients {
 
     fn warn_once(&self, connector: &str, prefix: &str, warnings: &[Warning]) {
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = format!("{prefix}{connector}");
-        if warnings.is_empty() || warned.get(&place).is_some_and(|known| known == warnings) {
+        let cache_key = format!("{prefix}{connector}");
+        if warnings.is_empty() || warned.get(&cache_key).is_some_and(|known| known == warnings) {
             return;
         }
         for Warning { key, what_happens } in warnings {
@@ -236,7 +236,7 @@ impl RdKafkaClients {
         if warned.len() >= REMEMBERED_WARNINGS {
             warned.clear();
         }
-        warned.insert(place, warnings.to_vec());
+        warned.insert(cache_key, warnings.to_vec());
     }
 
     fn consumer_settings(&self, owner: &ClientOwner) -> Result<Translated, ClientError> {
@@ -310,7 +310,7 @@ impl KafkaClients for RdKafkaClients {
         }
         let lane = self.producers.lane(translated)?;
         let batch_sizes = Arc::clone(&self.batch_sizes);
-        let producer = TaskProducer::new(lane, BeyondRepair::Replace, batch_sizes);
+        let producer = TaskProducer::new(lane, OnFatalError::Replace, batch_sizes);
         Ok(Box::new(producer.with_quota_watch(quota)))
     }
 
@@ -379,15 +379,15 @@ impl KafkaClients for RdKafkaClients {
             // deleted topic.
             translated.librdkafka.set("allow.auto.create.topics", "false");
         }
-        let place = self.places.name(&mut translated.librdkafka, owner);
-        let told = self.statistics.of_client(&mut translated.librdkafka, Some(owner));
+        let instance = self.instance_ids.name(&mut translated.librdkafka, owner);
+        let stats = self.statistics.register(&mut translated.librdkafka, Some(owner));
         let outages = Arc::clone(&self.outages);
         Ok(Box::new(TaskConsumer::new(
             translated,
             subscription,
-            place,
+            instance,
             outages,
-            told,
+            stats,
         )?))
     }
 

@@ -10,12 +10,12 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::{Headers, Message};
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-use towpath_librdkafka::{ErrorCode, LastingConsumer, Quiet};
+use towpath_librdkafka::{ErrorCode, LoggingContext, ResilientConsumer};
 use towpath_runtime::clients::{ClientError, CompactedRecord, CompactedTopic, NewTopic};
 
 use crate::admin::{Admin, blocking};
 use crate::config::Translated;
-use crate::trouble::{is_harmless_to_reader, kafka_error};
+use crate::errors::{is_harmless_to_reader, kafka_error};
 
 /// How long one librdkafka call may block its thread. A cancelled reader stops after at most this long.
 const SLICE: Duration = Duration::from_millis(200);
@@ -57,7 +57,7 @@ pub(crate) async fn read(
     keep: &(dyn for<'k> Fn(&'k [u8]) -> bool + Send + Sync),
 ) -> Result<CompactedTopic, ClientError> {
     let what = format!("topic \"{topic}\" could not be read");
-    let timeout = translated.ours.api_timeout;
+    let timeout = translated.local.api_timeout;
     // Read from the leader, because a closer replica may lag.
     translated.librdkafka.remove("client.rack");
     let mut config = translated.librdkafka.to_client_config();
@@ -93,7 +93,7 @@ async fn ends(
     config.set("isolation.level", "read_uncommitted");
     let topic = topic.to_owned();
     blocking(what, move || {
-        let consumer: BaseConsumer<Quiet> = config.create_with_context(Quiet)?;
+        let consumer: BaseConsumer<LoggingContext> = config.create_with_context(LoggingContext)?;
         let metadata = consumer.fetch_metadata(Some(&topic), timeout)?;
         if let Some(error) = metadata.topics().iter().find_map(MetadataTopic::error) {
             return Err(KafkaError::MetadataFetch(error.into()));
@@ -123,7 +123,7 @@ type Record = (Bytes, Option<CompactedRecord>);
 
 /// Reads each partition up to the end offset that it had when the read began.
 struct Reader {
-    consumer: LastingConsumer,
+    consumer: ResilientConsumer,
     topic: String,
     /// The partitions that are not fully read yet, with their end offsets.
     unread: HashMap<i32, i64>,
@@ -137,7 +137,7 @@ impl Reader {
         (ends, timeout): (&TopicPartitionList, Duration),
         what: &str,
     ) -> Result<Self, ClientError> {
-        let mut consumer = LastingConsumer::new(&config).map_err(|error| kafka_error(what, &error))?;
+        let mut consumer = ResilientConsumer::new(&config).map_err(|error| kafka_error(what, &error))?;
         let started = Instant::now();
         let mut said = false;
         loop {
@@ -187,7 +187,7 @@ impl Reader {
 
     /// Marks the partition as done if `offset` is its last one. A partition that is written continuously never reports
     /// EOF.
-    fn has_read(&mut self, partition: i32, offset: i64) {
+    fn mark_read(&mut self, partition: i32, offset: i64) {
         if self
             .unread
             .get(&partition)
@@ -199,7 +199,7 @@ impl Reader {
 
     /// Handles a partition EOF. The last offsets may hold transaction markers or be compacted away, so the last record
     /// can be below the end offset. An EOF from a broker whose high watermark is still below the end offset is ignored.
-    fn has_ended(&mut self, partition: i32) {
+    fn mark_eof(&mut self, partition: i32) {
         let known = self.consumer.high_watermark(&self.topic, partition);
         if self.unread.get(&partition).is_some_and(|end| known >= *end) {
             self.unread.remove(&partition);
@@ -223,9 +223,9 @@ impl Reader {
                         records.extend(key.map(|key| (key, record_of(&message))));
                         let (partition, offset) = (message.partition(), message.offset());
                         drop(message);
-                        self.has_read(partition, offset);
+                        self.mark_read(partition, offset);
                     }
-                    Some(Err(KafkaError::PartitionEOF(partition))) => self.has_ended(partition),
+                    Some(Err(KafkaError::PartitionEOF(partition))) => self.mark_eof(partition),
                     Some(Err(error)) if is_harmless_to_reader(&error) => {}
                     Some(Err(error)) => return Err(error),
                 }
@@ -248,7 +248,7 @@ fn record_of(message: &impl Message) -> Option<CompactedRecord> {
 
 /// Whether every transaction below these end offsets is committed or aborted.
 fn are_stable(
-    consumer: &LastingConsumer,
+    consumer: &ResilientConsumer,
     ends: &TopicPartitionList,
     timeout: Duration,
 ) -> rdkafka::error::KafkaResult<bool> {

@@ -52,7 +52,7 @@ pub struct Layer<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Translated {
     pub librdkafka: Settings,
-    pub ours: Ours,
+    pub local: LocalSettings,
     pub warnings: Vec<Warning>,
 }
 
@@ -89,7 +89,7 @@ impl fmt::Debug for Settings {
 
 /// Client settings that Towpath implements itself and does not pass to librdkafka.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ours {
+pub struct LocalSettings {
     pub buffer_memory: NonZeroUsize,
     /// How long to wait for a topic that does not exist. `None` waits forever.
     pub max_block: Option<Duration>,
@@ -108,7 +108,7 @@ pub struct Ours {
     pub transaction_timeout: Duration,
 }
 
-impl Default for Ours {
+impl Default for LocalSettings {
     fn default() -> Self {
         Self {
             buffer_memory: BUFFER_MEMORY,
@@ -140,7 +140,7 @@ impl fmt::Display for Warning {
 
 /// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
+pub struct InvalidSetting {
     /// The key as the user wrote it, including its prefix.
     pub key: String,
     /// What is wrong and which values are valid.
@@ -150,7 +150,7 @@ pub struct Problem {
 /// All invalid settings of one client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigError {
-    pub problems: Vec<Problem>,
+    pub problems: Vec<InvalidSetting>,
 }
 
 impl fmt::Display for ConfigError {

@@ -20,17 +20,20 @@ use towpath_runtime::clients::{
     ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription, Trouble,
 };
 
-use self::convert::{kafkas, kafkas_all, kafkas_offsets, our_offsets, ours, record};
+use self::convert::{
+    record, to_rdkafka_offsets, to_rdkafka_partition, to_rdkafka_partitions, to_runtime_offsets,
+    to_runtime_partitions,
+};
 use self::group::TaskGroup;
 use self::paused::Paused;
 use crate::clock;
-use crate::config::{Ours, Translated};
+use crate::config::{LocalSettings, Translated};
 use crate::coverage::GroupCheck;
-use crate::membership::{OnClose, Place};
-use crate::outage::{Contact, Outages};
-use crate::statistics::Told;
-use crate::subscription::Watched;
-use crate::trouble::{client_error, is_hopeless, kafka_error};
+use crate::errors::{client_error, is_unrecoverable, kafka_error};
+use crate::membership::{InstanceId, OnClose};
+use crate::outage::{ConnectionState, Outages};
+use crate::statistics::ClientStats;
+use crate::subscription::SubscriptionWatcher;
 
 /// How long to wait for leaving the group before it continues in the background. Equals a task's graceful shutdown
 /// time.
@@ -45,38 +48,40 @@ const POLLS_IN_INTERVAL: u64 = 3;
 pub(crate) struct TaskConsumer {
     /// `None` after `close`.
     consumer: Option<BatchConsumer>,
-    ours: Ours,
-    watched: Watched,
+    local: LocalSettings,
+    watched: SubscriptionWatcher,
     check: GroupCheck,
     /// The assigned partitions.
     own: Vec<KafkaPartition>,
     paused: Paused,
     longest_wait: Duration,
-    place: Place,
+    instance: InstanceId,
     /// Whether the consumer was dropped from its group and has not rejoined yet.
     is_lost: bool,
-    contact: Contact,
+    connection: ConnectionState,
     /// The last error, so that a recurring error is logged as a warning only once.
     last_error: Option<ErrorCode>,
-    told: Arc<Told>,
+    stats: Arc<ClientStats>,
 }
 
 impl TaskConsumer {
     pub(crate) fn new(
         translated: Translated,
         subscription: &Subscription,
-        place: Place,
+        instance: InstanceId,
         outages: Arc<Outages>,
-        told: Arc<Told>,
+        stats: Arc<ClientStats>,
     ) -> Result<Self, ClientError> {
-        let Translated { librdkafka, ours, .. } = translated;
-        let watched = Watched::new(subscription, &ours)?;
+        let Translated {
+            librdkafka, local, ..
+        } = translated;
+        let watched = SubscriptionWatcher::new(subscription, &local)?;
         let consumer = BatchConsumer::new(&librdkafka.to_client_config());
         let consumer = consumer.map_err(|error| ClientError::Config(error.to_string()))?;
-        let mut consumer = consumer.heard_by(Arc::clone(&told) as _);
+        let mut consumer = consumer.with_listener(Arc::clone(&stats) as _);
         consumer
             .subscribe(watched.topics().iter().map(String::as_str))
-            .map_err(of_consumer)?;
+            .map_err(from_consumer_error)?;
         let check = GroupCheck::new(librdkafka.get("group.instance.id").is_some());
         let interval = librdkafka
             .get("max.poll.interval.ms")
@@ -85,18 +90,18 @@ impl TaskConsumer {
             Duration::from_millis(interval.unwrap_or(MAX_POLL_INTERVAL_MS) / POLLS_IN_INTERVAL);
         let servers = librdkafka.get("bootstrap.servers").unwrap_or_default();
         Ok(Self {
-            contact: Contact::new(outages, servers),
+            connection: ConnectionState::new(outages, servers),
             longest_wait,
-            place,
+            instance,
             is_lost: false,
             check,
             own: Vec::new(),
-            paused: Paused::new(Arc::clone(&told)),
+            paused: Paused::new(Arc::clone(&stats)),
             consumer: Some(consumer),
-            ours,
+            local,
             watched,
             last_error: None,
-            told,
+            stats,
         })
     }
 
@@ -113,15 +118,15 @@ impl TaskConsumer {
                 return Ok(Some(event));
             }
             let limits = ReadLimits {
-                records: self.ours.max_poll_records,
-                bytes: self.ours.max_poll_bytes,
+                records: self.local.max_poll_records,
+                bytes: self.local.max_poll_bytes,
             };
             let read = self
                 .consumer()?
                 .read(limits, |message| batch.push(record(message)));
             if read > 0 {
                 self.last_error = None;
-                self.contact.works();
+                self.connection.mark_connected();
                 return Ok(Some(ConsumerEvent::Records));
             }
             if !self.consumer()?.has_errors() {
@@ -136,10 +141,10 @@ impl TaskConsumer {
             return Ok(Some(match event {
                 GroupEvent::Assigned(partitions) => {
                     self.is_lost = false;
-                    self.contact.works();
+                    self.connection.mark_connected();
                     self.check.assigned();
                     self.own.extend_from_slice(&partitions);
-                    ConsumerEvent::Assigned(ours(partitions))
+                    ConsumerEvent::Assigned(to_runtime_partitions(partitions))
                 }
                 GroupEvent::Revoked { partitions, lost } => {
                     self.own.retain(|own| !partitions.contains(own));
@@ -150,7 +155,7 @@ impl TaskConsumer {
                     } else {
                         ConsumerEvent::Revoked
                     };
-                    event(ours(partitions))
+                    event(to_runtime_partitions(partitions))
                 }
                 GroupEvent::Error(error) => {
                     self.judge(error)?;
@@ -174,7 +179,7 @@ impl TaskConsumer {
         }
         let ago = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let since = clock::now_ms().saturating_sub(ago).max(0);
-        let timeout = self.ours.api_timeout.min(COMMITTED_TIMEOUT);
+        let timeout = self.local.api_timeout.min(COMMITTED_TIMEOUT);
         let found = self.consumer()?.offsets_since(&new, since, timeout).await;
         start.extend(found.map_err(|error| self.cause_of(error))?);
         Ok(())
@@ -185,21 +190,21 @@ impl TaskConsumer {
         let closed = || ClientError::Fatal("the consumer was closed".to_owned());
         let consumer = self.consumer.as_mut().ok_or_else(closed)?;
         // Skip the end offset query while the cluster is unreachable, because it would block one thread per task.
-        let is_there = self.contact.trouble().is_none();
+        let is_reachable = self.connection.trouble().is_none();
         tokio::select! {
             waited = tokio::time::timeout_at(wake, consumer.ready()) => Ok(waited.is_err()),
             must = self.check.must_rejoin(consumer, self.watched.topics(), &self.own) => {
                 self.rejoin_if(must);
                 Ok(false)
             }
-            () = self.contact.is_back(consumer, self.watched.topics().first()) => Ok(false),
-            never = self.paused.follow(consumer), if is_there => match never {},
+            () = self.connection.wait_until_reachable(consumer, self.watched.topics().first()) => Ok(false),
+            never = self.paused.follow(consumer), if is_reachable => match never {},
         }
     }
 
     /// Advances the group coverage check without waiting, so that it also runs while records keep arriving.
     async fn check_group(&mut self) {
-        let Some(consumer) = self.consumer.as_ref().filter(|_| self.check.is_under_way()) else {
+        let Some(consumer) = self.consumer.as_ref().filter(|_| self.check.is_in_progress()) else {
             return;
         };
         let must = tokio::select! {
@@ -227,7 +232,7 @@ impl TaskConsumer {
         let fatal = self.consumer.as_ref().and_then(BatchConsumer::fatal_error);
         match fatal.map(|fatal| self.judge(fatal)) {
             Some(Err(cause)) => cause,
-            Some(Ok(())) | None => of_consumer(error),
+            Some(Ok(())) | None => from_consumer_error(error),
         }
     }
 
@@ -245,21 +250,21 @@ impl TaskConsumer {
         self.is_lost |= error.code == ErrorCode::PollExceeded;
         // A user's own `group.instance.id` must be unique, so fencing is fatal there. The exception is a consumer that
         // rejoins after being dropped: librdkafka then omits its member id, so it can fence itself.
-        let is_ours = self.place.on_close == OnClose::Leave;
-        if error.code == ErrorCode::FencedInstanceId && (is_ours || self.is_lost) {
+        let is_generated = self.instance.on_close == OnClose::Leave;
+        if error.code == ErrorCode::FencedInstanceId && (is_generated || self.is_lost) {
             if !self.is_lost {
-                self.place.is_lost();
+                self.instance.mark_fenced();
             }
             return Err(ClientError::Fenced(error.to_string()));
         }
-        if error.fatal || ends || is_hopeless(error.code, &error.text) {
+        if error.fatal || ends || is_unrecoverable(error.code, &error.text) {
             return Err(ClientError::Fatal(error.to_string()));
         }
         if error.code == ErrorCode::UnknownTopicOrPartition {
-            self.watched.something_is_missing();
+            self.watched.mark_topic_missing();
         }
-        let is_told = self.contact.note(error.code, &error.text);
-        if is_told || self.last_error.replace(error.code) == Some(error.code) {
+        let is_connection_error = self.connection.note(error.code, &error.text);
+        if is_connection_error || self.last_error.replace(error.code) == Some(error.code) {
             tracing::debug!(%error, "the consumer goes on");
         } else {
             tracing::warn!(%error, "the consumer goes on");
@@ -268,7 +273,7 @@ impl TaskConsumer {
     }
 }
 
-fn of_consumer(error: ConsumerError) -> ClientError {
+fn from_consumer_error(error: ConsumerError) -> ClientError {
     match error {
         ConsumerError::Commit { partitions, code } => client_error(
             format_args!("the offsets of {partitions} partitions could not be committed"),
@@ -297,18 +302,18 @@ impl GroupConsumer for TaskConsumer {
                 return Ok(event);
             }
             let mut wake = deadline;
-            if let (Some(look), Some(consumer)) = (self.watched.next_look(), &mut self.consumer) {
-                if look <= Instant::now()
-                    && let Err(error) = self.watched.look(consumer).await
+            if let (Some(refresh), Some(consumer)) = (self.watched.next_refresh(), &mut self.consumer) {
+                if refresh <= Instant::now()
+                    && let Err(error) = self.watched.refresh(consumer).await
                 {
                     // A fatal error arrives separately as an event.
                     tracing::warn!(error = %Chain(&error), "topics could not be subscribed to; trying again");
-                    self.watched.look_again();
+                    self.watched.retry_later();
                 }
                 wake = self
                     .watched
-                    .next_look()
-                    .map_or(deadline, |look| look.min(deadline));
+                    .next_refresh()
+                    .map_or(deadline, |refresh| refresh.min(deadline));
             }
             if self.wait(wake).await? && Instant::now() >= deadline {
                 return Ok(ConsumerEvent::Idle);
@@ -317,8 +322,8 @@ impl GroupConsumer for TaskConsumer {
     }
 
     async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<(), ClientError> {
-        let mut start = kafkas_offsets(start);
-        if let Some(duration) = self.ours.reset_by {
+        let mut start = to_rdkafka_offsets(start);
+        if let Some(duration) = self.local.reset_by {
             self.begin_ago(duration, &mut start).await?;
         }
         let taken = self.consumer()?.take_over(&start);
@@ -331,21 +336,21 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
-        let partitions = kafkas_all(partitions);
+        let partitions = to_rdkafka_partitions(partitions);
         self.paused.add(&partitions);
-        self.consumer()?.pause(&partitions).map_err(of_consumer)
+        self.consumer()?.pause(&partitions).map_err(from_consumer_error)
     }
 
     fn resume(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
-        let partitions = kafkas_all(partitions);
+        let partitions = to_rdkafka_partitions(partitions);
         self.paused.remove(&partitions);
-        self.consumer()?.resume(&partitions).map_err(of_consumer)
+        self.consumer()?.resume(&partitions).map_err(from_consumer_error)
     }
 
     async fn seek(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {
         for (partition, &offset) in offsets {
             let consumer = self.consumer()?;
-            let sought = consumer.seek(&kafkas(partition), offset).await;
+            let sought = consumer.seek(&to_rdkafka_partition(partition), offset).await;
             if let Err(error) = sought {
                 return Err(self.cause_of(error));
             }
@@ -360,18 +365,26 @@ impl GroupConsumer for TaskConsumer {
                 "the offsets of {count} partitions could not be committed: the group went on without this task"
             )));
         }
-        let offsets = kafkas_offsets(offsets);
-        self.consumer()?.commit(&offsets).await.map_err(of_consumer)
+        let offsets = to_rdkafka_offsets(offsets);
+        self.consumer()?
+            .commit(&offsets)
+            .await
+            .map_err(from_consumer_error)
     }
 
     async fn committed(
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<TopicPartitionOffsets, ClientError> {
-        let timeout = self.ours.api_timeout.min(COMMITTED_TIMEOUT);
+        let timeout = self.local.api_timeout.min(COMMITTED_TIMEOUT);
         self.consumer()?.stay();
-        let found = self.consumer()?.committed(&kafkas_all(partitions), timeout).await;
-        found.map(our_offsets).map_err(|error| self.cause_of(error))
+        let found = self
+            .consumer()?
+            .committed(&to_rdkafka_partitions(partitions), timeout)
+            .await;
+        found
+            .map(to_runtime_offsets)
+            .map_err(|error| self.cause_of(error))
     }
 
     fn stay(&mut self) {
@@ -383,16 +396,16 @@ impl GroupConsumer for TaskConsumer {
     fn group(&self) -> Option<Arc<dyn ConsumerGroup>> {
         Some(Arc::new(TaskGroup {
             view: self.consumer.as_ref()?.group_view(),
-            timeout: self.ours.api_timeout,
+            timeout: self.local.api_timeout,
         }))
     }
 
     fn trouble(&self) -> Option<Trouble> {
-        self.contact.trouble()
+        self.connection.trouble()
     }
 
     fn lag(&self) -> Option<u64> {
-        self.told.lag()
+        self.stats.lag()
     }
 
     async fn close(&mut self) {
@@ -402,7 +415,7 @@ impl GroupConsumer for TaskConsumer {
         // Cancel any end offset query in flight, which would keep the client alive.
         self.paused.remove(&self.own);
         let end = Instant::now() + CLOSE_TIMEOUT;
-        if self.place.on_close == OnClose::Leave {
+        if self.instance.on_close == OnClose::Leave {
             consumer.leave(CLOSE_TIMEOUT).await;
         }
         consumer

@@ -13,12 +13,12 @@ use tokio::time::Instant;
 use towpath_connect::error::Chain;
 use towpath_librdkafka::{BatchConsumer, ConsumerError, Coverage, TopicPartition};
 
-use crate::trouble::is_permanent;
+use crate::errors::is_permanent;
 
 /// The delay before the first check, so that fetching records starts first.
-const SOON: Duration = Duration::from_secs(1);
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(1);
 /// The delay before a check is repeated.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for one check.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -39,19 +39,19 @@ enum State {
 
 impl GroupCheck {
     /// Only static members need the check, because others never inherit an assignment.
-    pub(crate) fn new(has_place: bool) -> Self {
-        let state = if has_place { State::Joining } else { State::Done };
+    pub(crate) fn new(is_static: bool) -> Self {
+        let state = if is_static { State::Joining } else { State::Done };
         Self { state }
     }
 
     /// Schedules the check after the first assignment, which may have been inherited.
     pub(crate) fn assigned(&mut self) {
         if matches!(self.state, State::Joining) {
-            self.state = State::Due(Instant::now() + SOON);
+            self.state = State::Due(Instant::now() + FIRST_CHECK_DELAY);
         }
     }
 
-    pub(crate) fn is_under_way(&self) -> bool {
+    pub(crate) fn is_in_progress(&self) -> bool {
         matches!(self.state, State::Due(_) | State::Asking(_))
     }
 
@@ -84,7 +84,7 @@ impl GroupCheck {
         topics: &[String],
         own: &[TopicPartition],
     ) -> bool {
-        self.state = State::Due(Instant::now() + AGAIN);
+        self.state = State::Due(Instant::now() + RETRY_INTERVAL);
         match answer {
             Ok(Coverage::Rebalancing) => false,
             Ok(Coverage::Unread(unread)) => {

@@ -11,6 +11,7 @@ mod compacted;
 pub mod config;
 mod consumer;
 mod coverage;
+mod errors;
 mod membership;
 mod outage;
 mod pool;
@@ -22,7 +23,6 @@ mod setting_warnings;
 mod statistics;
 mod subscription;
 mod transactions;
-mod trouble;
 mod watcher;
 
 pub use admin::Admin;

@@ -30,7 +30,7 @@ const OF_PROCESS: [&str; 2] = ["offset.storage.file.filename", "listeners"];
 const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 
 /// Being fenced twice within this time means that another cluster uses the same instance id.
-const CONTEST: Duration = Duration::from_secs(300);
+const CONFLICT_WINDOW: Duration = Duration::from_secs(300);
 
 /// What becomes of the membership when the consumer is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(crate) enum OnClose {
 
 /// Assigns instance ids to a worker's sink tasks.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct InstanceIds {
     /// The suffix of every instance id in this cluster.
     cluster: String,
     /// Which instance ids were fenced, and when.
@@ -59,15 +59,15 @@ enum Lost {
 
 /// The instance id of one task.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
-    places: Arc<Places>,
+pub(crate) struct InstanceId {
+    instance_ids: Arc<InstanceIds>,
     name: String,
     pub(crate) on_close: OnClose,
 }
 
-impl Places {
+impl InstanceIds {
     /// Derives the id suffix of the cluster or standalone process from the worker configuration.
-    pub(crate) fn of(worker: &ConfigMap) -> Self {
+    pub(crate) fn from_worker_config(worker: &ConfigMap) -> Self {
         let host = std::fs::read_to_string(HOST_NAME).unwrap_or_default();
         Self {
             cluster: cluster(worker, &host),
@@ -76,39 +76,43 @@ impl Places {
     }
 
     /// Sets the task's `group.instance.id` in `settings`, unless the user has set one.
-    pub(crate) fn name(self: &Arc<Self>, settings: &mut Settings, owner: &ClientOwner) -> Place {
+    pub(crate) fn name(self: &Arc<Self>, settings: &mut Settings, owner: &ClientOwner) -> InstanceId {
         // With `group.protocol=consumer`, a new member cannot take over an instance id that is in use, so an id would
         // only block restarts.
         let is_classic = settings
             .get("group.protocol")
             .is_none_or(|protocol| protocol == "classic");
-        let mut place = Place {
-            places: Arc::clone(self),
+        let mut instance = InstanceId {
+            instance_ids: Arc::clone(self),
             name: String::new(),
             on_close: OnClose::AsConfigured,
         };
         if is_classic && settings.get(KEY).is_none() {
-            place.name = instance_id(owner, &self.cluster);
-            place.on_close = OnClose::Leave;
+            instance.name = instance_id(owner, &self.cluster);
+            instance.on_close = OnClose::Leave;
             let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
-            let name = match lost.get(&place.name) {
+            let name = match lost.get(&instance.name) {
                 Some(Lost::ToAnother(own)) => instance_id(owner, &format!("{own:016x}")),
-                Some(Lost::Once(_)) | None => place.name.clone(),
+                Some(Lost::Once(_)) | None => instance.name.clone(),
             };
             settings.set(KEY, name);
         }
-        place
+        instance
     }
 }
 
-impl Place {
+impl InstanceId {
     /// Records that another member fenced this id. Once means a newer instance of the task. Twice in a short time means
     /// another cluster with the same worker configuration, so the task switches to a random suffix.
-    pub(crate) fn is_lost(&self) {
+    pub(crate) fn mark_fenced(&self) {
         let now = Instant::now();
-        let mut lost = self.places.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lost = self
+            .instance_ids
+            .lost
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let next = match lost.get(&self.name) {
-            Some(Lost::Once(last)) if now - *last < CONTEST => {
+            Some(Lost::Once(last)) if now - *last < CONFLICT_WINDOW => {
                 tracing::warn!(
                     place = self.name,
                     "another cluster with the same `group.id` has a connector of this name: both share its partitions from now on"
@@ -168,56 +172,56 @@ mod tests {
         }
     }
 
-    fn places(worker: &[(&str, &str)]) -> Arc<Places> {
-        Arc::new(Places::of(&worker.iter().copied().collect()))
+    fn instance_ids(worker: &[(&str, &str)]) -> Arc<InstanceIds> {
+        Arc::new(InstanceIds::from_worker_config(&worker.iter().copied().collect()))
     }
 
-    fn name_in(places: &Arc<Places>) -> (String, Place) {
+    fn name_in(instance_ids: &Arc<InstanceIds>) -> (String, InstanceId) {
         let mut settings = Settings::default();
-        let place = places.name(&mut settings, &owner("orders", 3));
-        assert_eq!(place.on_close, OnClose::Leave);
-        (settings.get(KEY).unwrap().to_owned(), place)
+        let instance = instance_ids.name(&mut settings, &owner("orders", 3));
+        assert_eq!(instance.on_close, OnClose::Leave);
+        (settings.get(KEY).unwrap().to_owned(), instance)
     }
 
     #[test]
     fn a_task_has_a_place_of_its_own_in_each_cluster() {
         let cluster = |group, endpoints| {
             let settings = [("group.id", group), ("control.plane.endpoints", endpoints)];
-            name_in(&places(&settings)).0
+            name_in(&instance_ids(&settings)).0
         };
         let own = cluster("a", "x:1,y:1");
         assert!(own.starts_with("orders-3-"), "{own}");
         assert_eq!(cluster("a", "y:1, x:1"), own, "the order does not matter");
         assert_ne!(cluster("b", "x:1,y:1"), own);
         assert_ne!(cluster("a", "z:1"), own);
-        let process = |file| name_in(&places(&[("offset.storage.file.filename", file)])).0;
+        let process = |file| name_in(&instance_ids(&[("offset.storage.file.filename", file)])).0;
         assert_eq!(process("/a"), process("/a"));
         assert_ne!(process("/a"), process("/b"));
     }
 
     #[test]
     fn a_name_that_two_clusters_have_is_given_up_when_it_is_lost_again() {
-        let places = places(&[("group.id", "a")]);
-        let (name, place) = name_in(&places);
-        place.is_lost();
+        let instance_ids = instance_ids(&[("group.id", "a")]);
+        let (name, instance) = name_in(&instance_ids);
+        instance.mark_fenced();
         assert_eq!(
-            name_in(&places).0,
+            name_in(&instance_ids).0,
             name,
             "a later run has taken it, for all that is known"
         );
-        place.is_lost();
-        let (own, place) = name_in(&places);
+        instance.mark_fenced();
+        let (own, instance) = name_in(&instance_ids);
         assert_ne!(own, name);
-        place.is_lost();
-        assert_eq!(name_in(&places).0, own);
+        instance.mark_fenced();
+        assert_eq!(name_in(&instance_ids).0, own);
     }
 
     #[test]
     fn a_place_that_is_configured_is_kept() {
         let mut settings = Settings::default();
         settings.set(KEY, "mine");
-        let place = places(&[]).name(&mut settings, &owner("orders", 3));
-        assert_eq!(place.on_close, OnClose::AsConfigured);
+        let instance = instance_ids(&[]).name(&mut settings, &owner("orders", 3));
+        assert_eq!(instance.on_close, OnClose::AsConfigured);
         assert_eq!(settings.get(KEY), Some("mine"));
     }
 
@@ -225,8 +229,8 @@ mod tests {
     fn the_newer_protocol_has_no_places_to_take_over() {
         let mut settings = Settings::default();
         settings.set("group.protocol", "consumer");
-        let place = places(&[]).name(&mut settings, &owner("orders", 3));
-        assert_eq!(place.on_close, OnClose::AsConfigured);
+        let instance = instance_ids(&[]).name(&mut settings, &owner("orders", 3));
+        assert_eq!(instance.on_close, OnClose::AsConfigured);
         assert_eq!(settings.get(KEY), None);
     }
 

@@ -9,23 +9,23 @@ use futures::future::BoxFuture;
 use towpath_librdkafka::{BatchConsumer, ErrorCode};
 use towpath_runtime::clients::Trouble;
 
-use crate::trouble::is_hopeless;
+use crate::errors::is_unrecoverable;
 
 /// How often an unreachable cluster is probed while no records or assignments show that it has recovered.
-const ASK: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout for one probe.
-const ANSWER: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The unreachable clusters, keyed by bootstrap servers.
 #[derive(Debug)]
 pub(crate) struct Outages {
     /// The bootstrap servers of the worker's own cluster, whose outages the worker logs itself.
-    told_elsewhere: String,
-    away: Mutex<HashMap<String, Away>>,
+    worker_servers: String,
+    active: Mutex<HashMap<String, Outage>>,
 }
 
 #[derive(Debug)]
-struct Away {
+struct Outage {
     since: Instant,
     clients: usize,
 }
@@ -33,20 +33,20 @@ struct Away {
 impl Outages {
     pub(crate) fn new(workers_servers: &str) -> Self {
         Self {
-            told_elsewhere: workers_servers.to_owned(),
-            away: Mutex::default(),
+            worker_servers: workers_servers.to_owned(),
+            active: Mutex::default(),
         }
     }
 
     fn begin(&self, servers: &str, reason: &str) {
-        let mut away = self.away.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = away.get_mut(servers) {
+        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = active.get_mut(servers) {
             known.clients += 1;
             return;
         }
         let since = Instant::now();
-        away.insert(servers.to_owned(), Away { since, clients: 1 });
-        if servers != self.told_elsewhere {
+        active.insert(servers.to_owned(), Outage { since, clients: 1 });
+        if servers != self.worker_servers {
             tracing::warn!(
                 servers,
                 reason,
@@ -56,15 +56,15 @@ impl Outages {
     }
 
     fn end(&self, servers: &str, answers: bool) {
-        let mut away = self.away.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(known) = away.get_mut(servers) else {
+        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(known) = active.get_mut(servers) else {
             return;
         };
         known.clients -= 1;
         if known.clients == 0 {
             let elapsed_ms = known.since.elapsed().as_millis();
-            away.remove(servers);
-            if answers && servers != self.told_elsewhere {
+            active.remove(servers);
+            if answers && servers != self.worker_servers {
                 tracing::info!(servers, elapsed_ms, "this Kafka cluster answers again");
             }
         }
@@ -72,7 +72,7 @@ impl Outages {
 }
 
 /// The connection state of one consumer.
-pub(crate) struct Contact {
+pub(crate) struct ConnectionState {
     outages: Arc<Outages>,
     servers: String,
     /// The last connection error. Some brokers may be down while others are reachable.
@@ -81,7 +81,7 @@ pub(crate) struct Contact {
     answer: Option<BoxFuture<'static, bool>>,
 }
 
-impl Contact {
+impl ConnectionState {
     pub(crate) fn new(outages: Arc<Outages>, servers: &str) -> Self {
         Self {
             outages,
@@ -106,7 +106,7 @@ impl Contact {
                     self.outages.begin(&self.servers, &reason);
                     self.trouble = Some(Trouble {
                         since: Instant::now(),
-                        needs_a_person: is_hopeless(code, &reason),
+                        needs_a_person: is_unrecoverable(code, &reason),
                         reason,
                     });
                 }
@@ -126,7 +126,7 @@ impl Contact {
         }
     }
 
-    pub(crate) fn works(&mut self) {
+    pub(crate) fn mark_connected(&mut self) {
         if self.trouble.take().is_some() {
             self.outages.end(&self.servers, true);
         }
@@ -135,29 +135,29 @@ impl Contact {
     }
 
     /// Waits until an unreachable cluster responds again. Cancel safe.
-    pub(crate) async fn is_back(&mut self, consumer: &BatchConsumer, topic: Option<&String>) {
+    pub(crate) async fn wait_until_reachable(&mut self, consumer: &BatchConsumer, topic: Option<&String>) {
         let Some(topic) = topic.filter(|_| self.trouble.is_some()) else {
             return std::future::pending().await;
         };
         loop {
             let answer = self.answer.get_or_insert_with(|| {
-                let answers = consumer.answers(topic.clone(), ANSWER);
+                let answers = consumer.answers(topic.clone(), PROBE_TIMEOUT);
                 Box::pin(async move {
-                    tokio::time::sleep(ASK).await;
+                    tokio::time::sleep(PROBE_INTERVAL).await;
                     answers.await
                 })
             });
             let is_answered = answer.await;
             self.answer = None;
             if is_answered {
-                self.works();
+                self.mark_connected();
                 return;
             }
         }
     }
 }
 
-impl Drop for Contact {
+impl Drop for ConnectionState {
     fn drop(&mut self) {
         if self.trouble.is_some() {
             self.outages.end(&self.servers, false);

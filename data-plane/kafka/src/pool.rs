@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use towpath_librdkafka::{BatchProducer, Lane};
 use towpath_runtime::clients::{ClientError, ClientOwner};
 
-use crate::config::{Ours, Settings, Translated};
+use crate::config::{LocalSettings, Settings, Translated};
 use crate::statistics::Statistics;
 
 /// The settings that identify a pooled producer. They include passwords, which are kept only as long as the producer
@@ -15,7 +15,7 @@ use crate::statistics::Statistics;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {
     settings: Settings,
-    ours: Ours,
+    local: LocalSettings,
 }
 
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl ProducerPool {
     pub(crate) fn lane(self: &Arc<Self>, translated: Translated) -> Result<PooledLane, ClientError> {
         let key = Arc::new(Key {
             settings: translated.librdkafka,
-            ours: translated.ours,
+            local: translated.local,
         });
         self.lane_of(key)
     }
@@ -79,10 +79,10 @@ impl ProducerPool {
             Some(producer) => producer,
             None => {
                 let mut settings = key.settings.clone();
-                let told = self.statistics.of_client(&mut settings, self.owner.as_ref());
-                let made = BatchProducer::new(&settings.to_client_config(), key.ours.buffer_memory);
+                let stats = self.statistics.register(&mut settings, self.owner.as_ref());
+                let made = BatchProducer::new(&settings.to_client_config(), key.local.buffer_memory);
                 let made = made.map_err(|error| ClientError::Config(error.to_string()))?;
-                let producer = made.heard_by(told);
+                let producer = made.with_listener(stats);
                 // This evicts any producer that had a fatal error. That one is closed when its last lane is dropped.
                 producers.insert(Arc::clone(&key), producer.clone());
                 producer
@@ -127,8 +127,8 @@ impl PooledLane {
         &self.producer
     }
 
-    pub(crate) fn ours(&self) -> &Ours {
-        &self.key.ours
+    pub(crate) fn local(&self) -> &LocalSettings {
+        &self.key.local
     }
 
     pub(crate) fn settings(&self) -> &Settings {

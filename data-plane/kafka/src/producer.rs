@@ -11,10 +11,10 @@ use towpath_librdkafka::{Delivery as Report, ErrorCode, RecordRef, SendError, St
 use towpath_runtime::clients::{ClientError, Delivery, OutgoingRecord, RecordProducer, Trouble};
 
 use crate::batches::BatchSizes;
+use crate::errors::{is_permanent, is_unrecoverable};
 use crate::pool::PooledLane;
 use crate::quota::QuotaWatch;
 use crate::screening::Screening;
-use crate::trouble::{is_hopeless, is_permanent};
 
 /// The timeout for one topic metadata request.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub(crate) struct TaskProducer {
     last_known: Option<Topic>,
     /// Delivery reports that are not drained yet, such as those of a previous lane. The buffer is reused between polls.
     reports: Vec<Report>,
-    beyond_repair: BeyondRepair,
+    on_fatal_error: OnFatalError,
     batch_sizes: Arc<BatchSizes>,
     /// Whether a record is waiting for its topic to exist.
     waits: bool,
@@ -46,7 +46,7 @@ pub(crate) struct TaskProducer {
 
 /// What to do when the producer has a fatal error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BeyondRepair {
+pub(crate) enum OnFatalError {
     /// Switch to a new producer, provided that none of the task's records would be lost.
     Replace,
     /// Return the error, because a new producer could not continue the transaction.
@@ -54,7 +54,11 @@ pub(crate) enum BeyondRepair {
 }
 
 impl TaskProducer {
-    pub(crate) fn new(pooled: PooledLane, beyond_repair: BeyondRepair, batch_sizes: Arc<BatchSizes>) -> Self {
+    pub(crate) fn new(
+        pooled: PooledLane,
+        on_fatal_error: OnFatalError,
+        batch_sizes: Arc<BatchSizes>,
+    ) -> Self {
         Self {
             pooled,
             sends_singly: false,
@@ -64,7 +68,7 @@ impl TaskProducer {
             known: HashSet::new(),
             last_known: None,
             reports: Vec::new(),
-            beyond_repair,
+            on_fatal_error,
             batch_sizes,
             waits: false,
         }
@@ -103,7 +107,7 @@ impl TaskProducer {
     /// name is invalid.
     async fn topic_exists(&mut self, topic: &Topic) -> Result<bool, ClientError> {
         let started = tokio::time::Instant::now();
-        let max_block = self.pooled.ours().max_block;
+        let max_block = self.pooled.local().max_block;
         let mut backoff = METADATA_BACKOFF;
         loop {
             match self
@@ -131,7 +135,7 @@ impl TaskProducer {
                         "topic \"{topic}\" cannot be written: {code}"
                     )));
                 }
-                Err(_) => self.fail_if_hopeless(topic)?,
+                Err(_) => self.fail_if_unrecoverable(topic)?,
             }
             self.waits = true;
             if max_block.is_some_and(|limit| started.elapsed() >= limit) {
@@ -152,7 +156,7 @@ impl TaskProducer {
             .for_topic(pooled.producer(), pooled.settings(), topic);
         let limits = limits.await;
         // Screening does not help a transaction, which an invalid record aborts even if it is sent alone.
-        if self.beyond_repair == BeyondRepair::Replace {
+        if self.on_fatal_error == OnFatalError::Replace {
             self.screening.set(topic, limits.suspects);
         }
         let most = limits.batch_bytes;
@@ -160,7 +164,7 @@ impl TaskProducer {
             return Ok(());
         }
         tracing::info!(%topic, bytes = most, "the topic takes small batches only: the task's producer makes them");
-        if self.beyond_repair == BeyondRepair::Fail {
+        if self.on_fatal_error == OnFatalError::Fail {
             let id = pooled.settings().get("transactional.id").unwrap_or_default();
             self.batch_sizes.keep_for(id, most);
             return Err(ClientError::Fenced(format!(
@@ -197,19 +201,19 @@ impl TaskProducer {
     /// Waits for all delivery reports of the current lane, so that records of the next lane cannot overtake its
     /// records.
     async fn empty_lane(&mut self) -> Result<(), ClientError> {
-        self.pooled.lane().hurry();
+        self.pooled.lane().start_flush();
         while tokio::time::timeout(METADATA_TIMEOUT, self.pooled.lane().flushed())
             .await
             .is_err()
         {
             if let Some(topic) = &self.last_known {
-                self.fail_if_hopeless(topic)?;
+                self.fail_if_unrecoverable(topic)?;
             }
         }
         self.collect_reports();
         // The restarted task reads failed records again, so no later record may be written before them.
         let mut codes = self.reports.iter().filter_map(|report| report.result.err());
-        match codes.find(|code| !is_of_record(*code)) {
+        match codes.find(|code| !is_record_error(*code)) {
             Some(code) => Err(self.judge_delivery(code)),
             None => Ok(()),
         }
@@ -246,7 +250,7 @@ impl TaskProducer {
     /// of a producer that is not idempotent.
     fn check_idempotence(&self) -> Result<(), ClientError> {
         let code = self.pooled.producer().fatal_code();
-        let remedy = match code.filter(|_| self.beyond_repair == BeyondRepair::Replace) {
+        let remedy = match code.filter(|_| self.on_fatal_error == OnFatalError::Replace) {
             Some(ErrorCode::ClusterAuthorizationFailed) => {
                 "grant IDEMPOTENT_WRITE on the cluster to the producer's user (brokers before 2.8 require it)"
             }
@@ -266,14 +270,14 @@ impl TaskProducer {
             if tokio::time::timeout(METADATA_TIMEOUT, room).await.is_ok() {
                 return Ok(());
             }
-            self.fail_if_hopeless(topic)?;
+            self.fail_if_unrecoverable(topic)?;
         }
     }
 
     /// Fails if the cluster is unreachable because it rejects this client.
-    fn fail_if_hopeless(&self, topic: &Topic) -> Result<(), ClientError> {
-        match self.pooled.producer().trouble() {
-            Some(trouble) if is_hopeless(trouble.code, &trouble.text) => {
+    fn fail_if_unrecoverable(&self, topic: &Topic) -> Result<(), ClientError> {
+        match self.pooled.producer().connection_error() {
+            Some(trouble) if is_unrecoverable(trouble.code, &trouble.text) => {
                 let text = format!(
                     "topic \"{topic}\" cannot be written: {}: {}",
                     trouble.code, trouble.text
@@ -291,7 +295,7 @@ impl TaskProducer {
         let lane = self.pooled.lane();
         let has_nothing_there = lane.in_flight() == 0 && !lane.has_deliveries();
         match error {
-            SendError::Fatal { .. } if self.beyond_repair == BeyondRepair::Replace && has_nothing_there => {
+            SendError::Fatal { .. } if self.on_fatal_error == OnFatalError::Replace && has_nothing_there => {
                 tracing::warn!(%error, "the producer is replaced");
                 self.pooled.replace()
             }
@@ -305,7 +309,7 @@ impl TaskProducer {
     /// Whether the producer has a fatal error that a new producer would not have.
     fn is_lost(&self) -> bool {
         let code = self.pooled.producer().fatal_code();
-        self.beyond_repair == BeyondRepair::Replace && code.is_some_and(|code| !is_permanent(code))
+        self.on_fatal_error == OnFatalError::Replace && code.is_some_and(|code| !is_permanent(code))
     }
 
     /// Converts a delivery error. Some errors restart the task, which resends from the committed offsets: for example
@@ -317,18 +321,18 @@ impl TaskProducer {
     fn judge_delivery(&self, code: ErrorCode) -> ClientError {
         if code == ErrorCode::MessageBatchTooLarge {
             self.learn_batches();
-            return passed_by(code);
+            return restart_error(code);
         }
         if code == ErrorCode::InvalidDifferentRecord {
             self.batch_sizes
                 .learn_invalid(self.pooled.producer(), self.pooled.settings());
-            return passed_by(code);
+            return restart_error(code);
         }
         if let Err(error) = self.check_idempotence() {
             return error;
         }
-        if has_passed_by(code) || self.is_lost() {
-            return passed_by(code);
+        if is_transient(code) || self.is_lost() {
+            return restart_error(code);
         }
         not_written(code)
     }
@@ -444,24 +448,24 @@ impl RecordProducer for TaskProducer {
     }
 
     fn flush(&mut self) {
-        self.pooled.lane().hurry();
+        self.pooled.lane().start_flush();
     }
 
     fn trouble(&self) -> Option<Trouble> {
         if !self.waits && self.pooled.in_flight() == 0 {
             return None;
         }
-        let trouble = self.pooled.producer().trouble()?;
+        let trouble = self.pooled.producer().connection_error()?;
         Some(Trouble {
             since: trouble.since,
-            needs_a_person: is_hopeless(trouble.code, &trouble.text),
+            needs_a_person: is_unrecoverable(trouble.code, &trouble.text),
             reason: trouble.text,
         })
     }
 }
 
 /// Whether the error is caused by the record itself.
-pub(crate) fn is_of_record(code: ErrorCode) -> bool {
+pub(crate) fn is_record_error(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::MessageSizeTooLarge
@@ -472,7 +476,7 @@ pub(crate) fn is_of_record(code: ErrorCode) -> bool {
 }
 
 /// Whether a restarted task may be able to write the record.
-pub(crate) fn has_passed_by(code: ErrorCode) -> bool {
+pub(crate) fn is_transient(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::InvalidProducerEpoch
@@ -484,7 +488,7 @@ pub(crate) fn has_passed_by(code: ErrorCode) -> bool {
 }
 
 #[cold]
-pub(crate) fn passed_by(code: ErrorCode) -> ClientError {
+pub(crate) fn restart_error(code: ErrorCode) -> ClientError {
     ClientError::Fenced(format!("a record was not written to Kafka: {code}"))
 }
 
@@ -507,7 +511,7 @@ pub(crate) fn not_written(code: ErrorCode) -> ClientError {
         _ => "",
     };
     let text = format!("a record could not be written to Kafka: {code}{hint}");
-    if is_of_record(code) {
+    if is_record_error(code) {
         ClientError::Refused(text)
     } else {
         ClientError::Fatal(text)

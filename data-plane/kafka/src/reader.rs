@@ -9,20 +9,20 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::{Headers, Message};
 use rdkafka::{Offset, Timestamp, TopicPartitionList};
 use towpath_connect::{TimestampType, TopicPartition, TopicPartitionOffsets};
-use towpath_librdkafka::{ErrorCode, LastingConsumer};
+use towpath_librdkafka::{ErrorCode, ResilientConsumer};
 use towpath_runtime::clients::{ClientError, ConsumedRecord, Mark, OffsetRanges, Subscription, TopicReader};
 
-use crate::config::{Ours, Translated};
+use crate::config::{LocalSettings, Translated};
+use crate::errors::{client_error, is_harmless_to_reader, kafka_error};
 use crate::subscription::TopicPattern;
-use crate::trouble::{client_error, is_harmless_to_reader, kafka_error};
 
 /// The request timeout. It is short because a user is waiting for the result.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Reader {
-    consumer: LastingConsumer,
-    ours: Ours,
+    consumer: ResilientConsumer,
+    local: LocalSettings,
 }
 
 impl Reader {
@@ -40,8 +40,8 @@ impl Reader {
             .set("fetch.wait.max.ms", "50")
             .set("queued.min.messages", "1000");
         Ok(Self {
-            consumer: LastingConsumer::new(&config).map_err(failed)?,
-            ours: translated.ours,
+            consumer: ResilientConsumer::new(&config).map_err(failed)?,
+            local: translated.local,
         })
     }
 
@@ -84,7 +84,7 @@ impl TopicReader for Reader {
                 }
             }
             Subscription::Pattern(pattern) => {
-                let pattern = TopicPattern::new(pattern, &self.ours)?;
+                let pattern = TopicPattern::new(pattern, &self.local)?;
                 found.extend(
                     metadata
                         .topics()

@@ -24,13 +24,13 @@ const MAX_INTERVAL_MS: u32 = 120_000;
 #[derive(Debug, Default)]
 pub(crate) struct Statistics {
     /// A std mutex: held for a few lines, never across an await.
-    clients: Mutex<Vec<Weak<Told>>>,
+    clients: Mutex<Vec<Weak<ClientStats>>>,
 }
 
 /// The latest statistics of one client.
 #[derive(Debug)]
-pub(crate) struct Told {
-    who: Who,
+pub(crate) struct ClientStats {
+    info: ClientInfo,
     latest: Mutex<Option<Arc<ClientStatistics>>>,
     /// The number of failed records, by topic.
     failures: Mutex<HashMap<Box<str>, u64>>,
@@ -38,7 +38,7 @@ pub(crate) struct Told {
 
 /// Facts about a client that librdkafka's statistics omit or report unreliably.
 #[derive(Debug)]
-struct Who {
+struct ClientInfo {
     client_id: Arc<str>,
     /// The connector and task number, or `None` if tasks share the client.
     task: Option<(Arc<str>, u32)>,
@@ -48,7 +48,7 @@ struct Who {
     ends: Mutex<HashMap<TopicPartition, i64>>,
 }
 
-impl Who {
+impl ClientInfo {
     fn ends(&self) -> MutexGuard<'_, HashMap<TopicPartition, i64>> {
         self.ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -57,12 +57,12 @@ impl Who {
 impl Statistics {
     /// Enables statistics in `settings` and returns the listener for the new client. The client stays registered until
     /// the listener is dropped.
-    pub(crate) fn of_client(&self, settings: &mut Settings, owner: Option<&ClientOwner>) -> Arc<Told> {
+    pub(crate) fn register(&self, settings: &mut Settings, owner: Option<&ClientOwner>) -> Arc<ClientStats> {
         let mut clients = self.clients();
         let task = owner.map(|owner| (Arc::clone(&owner.connector), owner.task));
         let wanted = settings.get("client.id").unwrap_or_default();
-        let told = Arc::new(Told {
-            who: Who {
+        let stats = Arc::new(ClientStats {
+            info: ClientInfo {
                 client_id: free_name(wanted, task.as_ref(), &clients),
                 task,
                 reads_committed: settings.get("isolation.level") == Some("read_committed"),
@@ -72,31 +72,31 @@ impl Statistics {
             failures: Mutex::default(),
         });
         clients.retain(|known| known.strong_count() > 0);
-        clients.push(Arc::downgrade(&told));
+        clients.push(Arc::downgrade(&stats));
         settings.set("statistics.interval.ms", interval_ms(clients.len()).to_string());
-        told
+        stats
     }
 
     /// Returns the latest statistics of all clients, in no particular order. Clients that have not reported yet are
     /// omitted.
     pub(crate) fn all(&self) -> Vec<Arc<ClientStatistics>> {
         let clients: Vec<_> = self.clients().iter().filter_map(Weak::upgrade).collect();
-        clients.iter().filter_map(|told| told.latest()).collect()
+        clients.iter().filter_map(|stats| stats.latest()).collect()
     }
 
-    fn clients(&self) -> MutexGuard<'_, Vec<Weak<Told>>> {
+    fn clients(&self) -> MutexGuard<'_, Vec<Weak<ClientStats>>> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns the `client.id`, with a numeric suffix if another client has it, because Prometheus keeps only one of
 /// several series with equal labels. The same task's previous client, which may still be closing, is not a conflict.
-fn free_name(wanted: &str, task: Option<&(Arc<str>, u32)>, clients: &[Weak<Told>]) -> Arc<str> {
+fn free_name(wanted: &str, task: Option<&(Arc<str>, u32)>, clients: &[Weak<ClientStats>]) -> Arc<str> {
     let others = clients.iter().filter_map(Weak::upgrade);
     let taken: HashSet<Arc<str>> = others
-        .filter(|other| task.is_none() || other.who.task.as_ref() != task)
-        .filter(|other| other.who.client_id.starts_with(wanted))
-        .map(|other| Arc::clone(&other.who.client_id))
+        .filter(|other| task.is_none() || other.info.task.as_ref() != task)
+        .filter(|other| other.info.client_id.starts_with(wanted))
+        .map(|other| Arc::clone(&other.info.client_id))
         .collect();
     let (mut name, mut number) = (wanted.to_owned(), 1_u32);
     while taken.contains(name.as_str()) {
@@ -112,7 +112,7 @@ fn interval_ms(clients: usize) -> u32 {
     INTERVAL_MS.saturating_mul(times.max(1)).min(MAX_INTERVAL_MS)
 }
 
-impl Told {
+impl ClientStats {
     pub(crate) fn latest(&self) -> Option<Arc<ClientStatistics>> {
         self.lock().clone()
     }
@@ -124,7 +124,7 @@ impl Told {
 
     /// The end offsets of the consumer's paused partitions.
     pub(crate) fn ends(&self) -> MutexGuard<'_, HashMap<TopicPartition, i64>> {
-        self.who.ends()
+        self.info.ends()
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Arc<ClientStatistics>>> {
@@ -136,14 +136,14 @@ impl Told {
     }
 }
 
-impl Listener for Told {
+impl Listener for ClientStats {
     fn statistics(&self, json: &str) {
         let before = self.latest();
-        let read = reading::read(json, &self.who, (before.as_deref(), &self.failures()));
+        let read = reading::read(json, &self.info, (before.as_deref(), &self.failures()));
         match read {
             Ok(new) => *self.lock() = Some(Arc::new(new)),
             Err(error) => {
-                tracing::debug!(client = %self.who.client_id, %error, "what a Kafka client measures cannot be read");
+                tracing::debug!(client = %self.info.client_id, %error, "what a Kafka client measures cannot be read");
             }
         }
     }

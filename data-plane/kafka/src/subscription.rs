@@ -14,7 +14,7 @@ use towpath_connect::error::Chain;
 use towpath_librdkafka::{BatchConsumer, ConsumerError};
 use towpath_runtime::clients::{ClientError, Subscription};
 
-use crate::config::Ours;
+use crate::config::LocalSettings;
 
 /// Kafka's internal topics, to which `exclude.internal.topics` applies.
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
@@ -26,14 +26,14 @@ const NOTHING_YET: Duration = Duration::from_secs(5);
 
 /// A subscription and the time of its next refresh.
 #[derive(Debug)]
-pub(crate) struct Watched {
-    what: What,
+pub(crate) struct SubscriptionWatcher {
+    target: Target,
     timeout: Duration,
-    next_look: Option<Instant>,
+    next_refresh: Option<Instant>,
 }
 
 #[derive(Debug)]
-enum What {
+enum Target {
     Topics {
         names: Vec<String>,
         missing: Missing,
@@ -63,12 +63,12 @@ pub(crate) struct TopicPattern {
 }
 
 impl TopicPattern {
-    pub(crate) fn new(text: &str, ours: &Ours) -> Result<Self, ClientError> {
+    pub(crate) fn new(text: &str, local: &LocalSettings) -> Result<Self, ClientError> {
         let invalid = |error| ClientError::Config(format!("`topics.regex` is not a valid pattern: {error}"));
         let pattern = Pattern::compile(text).map_err(invalid)?;
         Ok(Self {
             pattern,
-            excludes_internal: ours.exclude_internal_topics,
+            excludes_internal: local.exclude_internal_topics,
         })
     }
 
@@ -78,29 +78,29 @@ impl TopicPattern {
     }
 }
 
-impl Watched {
-    pub(crate) fn new(subscription: &Subscription, ours: &Ours) -> Result<Self, ClientError> {
-        let timeout = ours.api_timeout;
+impl SubscriptionWatcher {
+    pub(crate) fn new(subscription: &Subscription, local: &LocalSettings) -> Result<Self, ClientError> {
+        let timeout = local.api_timeout;
         Ok(match subscription {
             Subscription::Topics(names) => Self {
-                what: What::Topics {
+                target: Target::Topics {
                     names: names.clone(),
                     missing: Missing::Nothing,
                 },
                 timeout,
-                next_look: None,
+                next_refresh: None,
             },
             Subscription::Pattern(text) => {
-                let pattern = TopicPattern::new(text, ours)?;
-                let what = What::Pattern {
+                let pattern = TopicPattern::new(text, local)?;
+                let target = Target::Pattern {
                     pattern,
-                    interval: ours.metadata_max_age,
+                    interval: local.metadata_max_age,
                     topics: Vec::new(),
                 };
                 Self {
-                    what,
+                    target,
                     timeout,
-                    next_look: Some(Instant::now()),
+                    next_refresh: Some(Instant::now()),
                 }
             }
         })
@@ -108,38 +108,38 @@ impl Watched {
 
     /// The topics that are subscribed to.
     pub(crate) fn topics(&self) -> &[String] {
-        match &self.what {
-            What::Topics { names, .. } => names,
-            What::Pattern { topics, .. } => topics,
+        match &self.target {
+            Target::Topics { names, .. } => names,
+            Target::Pattern { topics, .. } => topics,
         }
     }
 
-    /// When [`Self::look`] is due next.
-    pub(crate) fn next_look(&self) -> Option<Instant> {
-        self.next_look
+    /// When [`Self::refresh`] is due next.
+    pub(crate) fn next_refresh(&self) -> Option<Instant> {
+        self.next_refresh
     }
 
     /// Schedules an immediate refresh because a subscribed topic does not exist.
-    pub(crate) fn something_is_missing(&mut self) {
-        if let What::Topics {
+    pub(crate) fn mark_topic_missing(&mut self) {
+        if let Target::Topics {
             missing: missing @ Missing::Nothing,
             ..
-        } = &mut self.what
+        } = &mut self.target
         {
             *missing = Missing::Something;
-            self.next_look = Some(Instant::now());
+            self.next_refresh = Some(Instant::now());
         }
     }
 
     /// Schedules another refresh after a failure.
-    pub(crate) fn look_again(&mut self) {
-        self.next_look = Some(Instant::now() + NOTHING_YET);
+    pub(crate) fn retry_later(&mut self) {
+        self.next_refresh = Some(Instant::now() + NOTHING_YET);
     }
 
     /// Fetches topic metadata and subscribes to new topics. Cancelling only delays the refresh.
-    pub(crate) async fn look(&mut self, consumer: &mut BatchConsumer) -> Result<(), ConsumerError> {
-        match &mut self.what {
-            What::Topics { names, missing } => {
+    pub(crate) async fn refresh(&mut self, consumer: &mut BatchConsumer) -> Result<(), ConsumerError> {
+        match &mut self.target {
+            Target::Topics { names, missing } => {
                 let looked_for = if let Missing::These(these) = &missing {
                     these
                 } else {
@@ -160,14 +160,14 @@ impl Watched {
                     // The group notices a new topic only when the consumer subscribes again.
                     consumer.subscribe(names.iter().map(String::as_str))?;
                 }
-                self.next_look = (!still.is_empty()).then(|| Instant::now() + MISSING_TOPIC);
+                self.next_refresh = (!still.is_empty()).then(|| Instant::now() + MISSING_TOPIC);
                 *missing = if still.is_empty() {
                     Missing::Nothing
                 } else {
                     Missing::These(still)
                 };
             }
-            What::Pattern {
+            Target::Pattern {
                 pattern,
                 interval,
                 topics,
@@ -186,7 +186,7 @@ impl Watched {
                         NOTHING_YET
                     }
                 };
-                self.next_look = Some(Instant::now() + pause);
+                self.next_refresh = Some(Instant::now() + pause);
             }
         }
         Ok(())
@@ -219,8 +219,8 @@ mod tests {
 
     #[test]
     fn names_match_as_a_whole_and_internal_topics_only_on_request() {
-        let mut ours = Ours::default();
-        let pattern = TopicPattern::new(r"(?!secret).*events-\d+|__.*", &ours).unwrap();
+        let mut local = LocalSettings::default();
+        let pattern = TopicPattern::new(r"(?!secret).*events-\d+|__.*", &local).unwrap();
         let names = [
             "my-events-1",
             "my-events-1x",
@@ -232,13 +232,13 @@ mod tests {
             names.map(|name| pattern.matches(name)),
             [true, false, false, true, false]
         );
-        ours.exclude_internal_topics = false;
+        local.exclude_internal_topics = false;
         assert!(
-            TopicPattern::new("__.*", &ours)
+            TopicPattern::new("__.*", &local)
                 .unwrap()
                 .matches("__consumer_offsets")
         );
-        let error = TopicPattern::new("(", &ours).unwrap_err();
+        let error = TopicPattern::new("(", &local).unwrap_err();
         assert!(
             matches!(&error, ClientError::Config(text) if text.contains("topics.regex")),
             "{error}"

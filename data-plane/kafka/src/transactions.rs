@@ -12,11 +12,11 @@ use towpath_runtime::clients::{
 
 use crate::batches::BatchSizes;
 use crate::config::Translated;
+use crate::errors::is_permanent;
 use crate::pool::PooledLane;
 use crate::producer::{
-    BeyondRepair, TaskProducer, has_passed_by, is_of_record, not_written, passed_by, position,
+    OnFatalError, TaskProducer, is_record_error, is_transient, not_written, position, restart_error,
 };
-use crate::trouble::is_permanent;
 
 /// How long one librdkafka call may block its thread while brokers are unreachable. The call is then retried.
 const STEP: Duration = Duration::from_secs(10);
@@ -41,13 +41,13 @@ impl TaskTransactions {
         batch_sizes: Arc<BatchSizes>,
         lane: impl FnOnce(Translated) -> Result<PooledLane, ClientError>,
     ) -> Result<Self, ClientError> {
-        let timeout = translated.ours.transaction_timeout;
-        if let Some(bytes) = batch_sizes.of_transactional(id) {
+        let timeout = translated.local.transaction_timeout;
+        if let Some(bytes) = batch_sizes.transactional_batch_bytes(id) {
             translated.librdkafka.set("batch.size", bytes.to_string());
         }
         let lane = lane(translated)?;
         let mut this = Self {
-            producer: TaskProducer::new(lane, BeyondRepair::Fail, batch_sizes),
+            producer: TaskProducer::new(lane, OnFatalError::Fail, batch_sizes),
             id: id.to_owned(),
             begun: Instant::now(),
             timeout,
@@ -67,7 +67,7 @@ impl TaskTransactions {
         }
         let text = format!("transactional id \"{}\": {error}", self.id);
         // librdkafka uses the same code for an oversized record and an oversized batch.
-        if is_of_record(error.code) && !self.producer.pooled().producer().refused_by().is_empty() {
+        if is_record_error(error.code) && !self.producer.pooled().producer().refused_by().is_empty() {
             self.producer.learn_batches();
             return ClientError::Fenced(text);
         }
@@ -75,13 +75,13 @@ impl TaskTransactions {
             ErrorCode::Fenced | ErrorCode::ProducerFenced => ClientError::Fenced(text),
             ErrorCode::InvalidProducerIdMapping | ErrorCode::UnknownProducerId => self.forgotten(),
             // This transaction cannot be committed, but the next one may succeed after a restart.
-            code if error.requires_abort && !is_permanent(code) && !is_of_record(code) => {
+            code if error.requires_abort && !is_permanent(code) && !is_record_error(code) => {
                 ClientError::Fenced(text)
             }
             code if error.is_retriable && !is_permanent(code) => ClientError::Retriable(text),
             // Two producers are initializing the same id concurrently. The later one wins.
             ErrorCode::OperationTimedOut | ErrorCode::ConcurrentTransactions => ClientError::Retriable(text),
-            code if is_of_record(code) => ClientError::Refused(text),
+            code if is_record_error(code) => ClientError::Refused(text),
             _ => ClientError::Fatal(text),
         }
     }
@@ -127,7 +127,7 @@ impl TaskTransactions {
             self.id,
             self.timeout.as_millis()
         );
-        match self.producer.pooled().producer().trouble() {
+        match self.producer.pooled().producer().connection_error() {
             Some(trouble) => ClientError::Fenced(format!("{text}: {}", trouble.text)),
             None => ClientError::TransactionExpired(text),
         }
@@ -149,13 +149,13 @@ impl TaskTransactions {
             ErrorCode::MessageTimedOut => self.too_late(),
             ErrorCode::MessageBatchTooLarge => {
                 self.producer.learn_batches();
-                passed_by(code)
+                restart_error(code)
             }
             // The brokers have lost records of this producer. It cannot continue, but a new producer can.
             ErrorCode::OutOfOrderSequenceNumber
             | ErrorCode::UnknownProducerId
-            | ErrorCode::InvalidProducerIdMapping => passed_by(code),
-            code if has_passed_by(code) => passed_by(code),
+            | ErrorCode::InvalidProducerIdMapping => restart_error(code),
+            code if is_transient(code) => restart_error(code),
             // Some record of the batch is invalid, and the transaction cannot be committed without it.
             ErrorCode::InvalidDifferentRecord => not_written(ErrorCode::InvalidRecord),
             code => not_written(code),
@@ -239,7 +239,7 @@ impl TransactionalProducer for TaskTransactions {
     async fn abort(&mut self) -> Result<(), ClientError> {
         let pooled = self.producer.pooled();
         let producer = pooled.producer().clone();
-        pooled.lane().hurry();
+        pooled.lane().start_flush();
         pooled.lane().flushed().await;
         pooled.lane().drain_deliveries(&mut Vec::new());
         loop {

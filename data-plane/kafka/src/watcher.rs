@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::Consumer;
-use towpath_librdkafka::LastingConsumer;
+use towpath_librdkafka::ResilientConsumer;
 
 /// Watches partition 0 of a topic.
 #[derive(Clone)]
 pub struct TopicWatcher {
     /// `None` if the client could not be created.
-    consumer: Option<Arc<LastingConsumer>>,
+    consumer: Option<Arc<ResilientConsumer>>,
     topic: Arc<str>,
 }
 
@@ -30,7 +30,7 @@ impl TopicWatcher {
         config
             .set("bootstrap.servers", bootstrap_servers)
             .set("client.id", "towpath-watcher");
-        let consumer = LastingConsumer::new(&config).ok().map(Arc::new);
+        let consumer = ResilientConsumer::new(&config).ok().map(Arc::new);
         Self {
             consumer,
             topic: topic.into(),

@@ -17,7 +17,7 @@ mod group_view;
 mod headers;
 mod leave;
 mod partitions;
-mod questions;
+mod queries;
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -38,7 +38,7 @@ use crate::Header;
 use crate::error::{ClientError, ConsumerError};
 use crate::listener::Listener;
 use crate::native::Queue;
-use crate::reach::LastingConsumer;
+use crate::rebootstrap::ResilientConsumer;
 use assignment::OffsetReset;
 pub use commit::Commit;
 pub use coverage::Coverage;
@@ -110,7 +110,7 @@ pub struct BatchConsumer {
     group: String,
     listener: Option<Arc<dyn Listener>>,
     /// Declared last, because it must outlive the queues.
-    inner: Arc<LastingConsumer>,
+    inner: Arc<ResilientConsumer>,
 }
 
 #[derive(Debug)]
@@ -124,7 +124,7 @@ enum Pending {
 impl BatchConsumer {
     /// The configuration needs a `group.id`. Nothing is fetched before [`Self::subscribe`].
     pub fn new(config: &ClientConfig) -> Result<Self, ClientError> {
-        let inner = Arc::new(LastingConsumer::new(config)?);
+        let inner = Arc::new(ResilientConsumer::new(config)?);
         let keep = || Arc::clone(&inner) as Arc<dyn Any + Send + Sync>;
         let ready = Arc::new(Notify::new());
         // SAFETY: the client is alive. The queue exists, as the `rdkafka` crate has checked.
@@ -147,7 +147,7 @@ impl BatchConsumer {
             next: None,
             supersedes: false,
             membership: Membership::None,
-            reset: OffsetReset::of(config),
+            reset: OffsetReset::from_config(config),
             group: coverage::group_of(config),
             listener: None,
             inner,
@@ -155,7 +155,7 @@ impl BatchConsumer {
     }
 
     /// Sets the listener that receives the consumer's statistics whenever group events are polled.
-    pub fn heard_by(mut self, listener: Arc<dyn Listener>) -> Self {
+    pub fn with_listener(mut self, listener: Arc<dyn Listener>) -> Self {
         self.listener = Some(listener);
         self
     }
@@ -168,7 +168,7 @@ impl BatchConsumer {
             self.inner.unsubscribe();
             return Ok(());
         }
-        if matches!(self.membership, Membership::None | Membership::HeldUp) {
+        if matches!(self.membership, Membership::None | Membership::JoinDelayed) {
             self.membership = Membership::Joining;
         }
         self.inner

@@ -12,14 +12,14 @@ use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
 use crate::native::{self, Event};
-use crate::producer::Trouble;
+use crate::producer::ConnectionError;
 
 /// A client context that logs as producers do. Errors are logged only at debug level, because callers get them from
 /// their requests.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Quiet;
+pub struct LoggingContext;
 
-impl ClientContext for Quiet {
+impl ClientContext for LoggingContext {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, line: &str) {
         native::log(level as i32, "", facility, line);
     }
@@ -32,23 +32,23 @@ impl ClientContext for Quiet {
     }
 }
 
-impl ConsumerContext for Quiet {}
+impl ConsumerContext for LoggingContext {}
 
 /// Drains the events of a client that has no poll loop, and returns the last connection error among them.
-pub fn connection_trouble<C: ClientContext>(client: &Client<C>) -> Option<Trouble> {
+pub fn take_connection_error<C: ClientContext>(client: &Client<C>) -> Option<ConnectionError> {
     // SAFETY: the client is alive and outlives the queue reference, which is released below.
     let queue = unsafe { sys::rd_kafka_queue_get_main(client.native_ptr()) };
     let mut last = None;
     loop {
         // SAFETY: the reference is ours.
         let event = unsafe { sys::rd_kafka_queue_poll(queue, 0) };
-        let Some(event) = ptr::NonNull::new(event).map(Event::of) else {
+        let Some(event) = ptr::NonNull::new(event).map(Event::from_raw) else {
             break;
         };
         let code = RDKafkaErrorCode::from(event.error());
         // `AllBrokersDown` does not include the cause.
         if event.kind() == sys::RD_KAFKA_EVENT_ERROR && code != RDKafkaErrorCode::AllBrokersDown {
-            last = Some(Trouble::new(code, event.error_text()));
+            last = Some(ConnectionError::new(code, event.error_text()));
         }
     }
     // SAFETY: the reference is ours and not used after this.

@@ -12,31 +12,31 @@ use bytes::Bytes;
 
 mod consumer;
 mod context;
-mod ending;
+mod drop_on_thread;
 mod error;
 mod groups;
 mod listener;
 mod mock;
 mod native;
 mod producer;
-mod reach;
+mod rebootstrap;
 
 pub use consumer::{
     BatchConsumer, Commit, Coverage, GroupError, GroupEvent, GroupMetadata, GroupView, Message, ReadLimits,
     Timestamp, TimestampKind, TopicPartition,
 };
-pub use context::{Quiet, connection_trouble, controller_id, ping};
-pub use ending::EndsElsewhere;
+pub use context::{LoggingContext, controller_id, ping, take_connection_error};
+pub use drop_on_thread::DropOnThread;
 pub use error::{ClientError, ConsumerError, GroupOffsetsError, SendError, TransactionError};
 pub use groups::{GroupOffsets, change_group_offsets};
 pub use listener::Listener;
 pub use mock::{MockBroker, MockBrokerError};
 pub use producer::{
-    BatchProducer, Delivery, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, Position, ROUND_ROBIN, RecordRef, Sent,
-    Stop, TOKEN_BITS, Trouble,
+    BatchProducer, ConnectionError, Delivery, Lane, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, Position, ROUND_ROBIN,
+    RecordRef, Sent, Stop, TOKEN_BITS,
 };
 pub use rdkafka_sys::types::RDKafkaErrorCode as ErrorCode;
-pub use reach::LastingConsumer;
+pub use rebootstrap::ResilientConsumer;
 
 /// Name and value of a header.
 pub type Header = (Arc<str>, Option<Bytes>);

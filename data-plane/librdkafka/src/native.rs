@@ -133,7 +133,7 @@ pub(crate) struct Event(NonNull<sys::rd_kafka_event_t>);
 
 impl Event {
     /// Takes ownership of an event.
-    pub(crate) fn of(event: NonNull<sys::rd_kafka_event_t>) -> Self {
+    pub(crate) fn from_raw(event: NonNull<sys::rd_kafka_event_t>) -> Self {
         Self(event)
     }
 

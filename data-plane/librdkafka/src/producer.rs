@@ -31,7 +31,7 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
 
 use crate::Header;
-use crate::ending::drop_here;
+use crate::drop_on_thread::drop_here;
 use crate::error::{ClientError, SendError};
 use crate::listener::Listener;
 use crate::native::{Client, Event, Queue, Topic};
@@ -57,8 +57,8 @@ const STRETCH: usize = 16_384;
 const CHUNK: usize = 128;
 
 /// The time limit for prompting librdkafka to request a producer id early.
-const HASTE: Duration = Duration::from_secs(1);
-const MAX_HASTY_QUESTIONS: usize = 3;
+const PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_PRODUCER_ID_ATTEMPTS: usize = 3;
 
 /// A borrowed view of a record to send.
 #[derive(Debug, Clone, Copy)]
@@ -113,14 +113,14 @@ pub enum Stop {
 /// An error in the connection to the cluster. librdkafka always retries. The caller decides whether waiting can help;
 /// for a wrong password it cannot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trouble {
+pub struct ConnectionError {
     pub code: RDKafkaErrorCode,
     pub text: String,
     /// When the outage began.
     pub since: Instant,
 }
 
-impl Trouble {
+impl ConnectionError {
     pub(crate) fn new(code: RDKafkaErrorCode, text: String) -> Self {
         let since = Instant::now();
         Self { code, text, since }
@@ -145,7 +145,7 @@ struct Shared {
     queue: Queue,
     /// Notified when delivery reports free buffer space.
     freed: Notify,
-    trouble: Mutex<Option<Trouble>>,
+    connection_error: Mutex<Option<ConnectionError>>,
     /// Whether an idempotent producer may still be waiting needlessly for its producer id; see [`Shared::hasten_id`].
     may_lack_id: AtomicBool,
     listener: OnceLock<Arc<dyn Listener>>,
@@ -171,18 +171,18 @@ impl BatchProducer {
             .unwrap_or(STRETCH);
         let client = Arc::new(Client::producer(&config)?);
         let queue = Queue::main(&client);
-        let lanes = Mutex::new(Lanes::new(buffer_bytes.get(), Window::of(&config)));
-        let (freed, trouble) = (Notify::new(), Mutex::default());
+        let lanes = Mutex::new(Lanes::new(buffer_bytes.get(), Window::from_config(&config)));
+        let (freed, connection_error) = (Notify::new(), Mutex::default());
         let shared = Shared {
             topics: Mutex::default(),
             partitioning,
             keyed_topics: OnceLock::new(),
             stretch,
-            batches: Batches::of(&config),
+            batches: Batches::from_config(&config),
             lanes,
             queue,
             freed,
-            trouble,
+            connection_error,
             may_lack_id: AtomicBool::new(may_lack_id(&config)),
             listener: OnceLock::new(),
             client,
@@ -193,7 +193,7 @@ impl BatchProducer {
     }
 
     /// Sets the listener that receives the producer's statistics. Later calls have no effect.
-    pub fn heard_by(self, listener: Arc<dyn Listener>) -> Self {
+    pub fn with_listener(self, listener: Arc<dyn Listener>) -> Self {
         self.shared.listener.get_or_init(|| listener);
         self
     }
@@ -234,9 +234,9 @@ impl BatchProducer {
     }
 
     /// Returns the last connection error, unless a request has succeeded since.
-    pub fn trouble(&self) -> Option<Trouble> {
+    pub fn connection_error(&self) -> Option<ConnectionError> {
         self.shared.pump();
-        self.shared.trouble().clone()
+        self.shared.connection_error().clone()
     }
 
     /// Processes pending events. Needed only while all lanes are idle, because active lanes do this on every call.
@@ -269,8 +269,10 @@ impl Shared {
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn trouble(&self) -> MutexGuard<'_, Option<Trouble>> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
+    fn connection_error(&self) -> MutexGuard<'_, Option<ConnectionError>> {
+        self.connection_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the handle of a topic, or `None` if the name is invalid.
@@ -300,7 +302,7 @@ impl Shared {
         };
         let answer = enqueue::describe(&self.client, &topic, timeout);
         if answer.is_ok() {
-            *self.trouble() = None;
+            *self.connection_error() = None;
             self.hasten_id(&topic, timeout);
         }
         Ok(answer?.map(|topic| topic.partitions))
@@ -314,13 +316,13 @@ impl Shared {
         if !self.may_lack_id.swap(false, Ordering::Relaxed) {
             return;
         }
-        let end = Instant::now() + timeout.min(HASTE);
+        let end = Instant::now() + timeout.min(PRODUCER_ID_TIMEOUT);
         let asks = || {
             let left = end.saturating_duration_since(Instant::now());
             enqueue::describe(&self.client, topic, left).is_ok()
         };
         // Retry, because a request on the closing bootstrap connection fails at once.
-        let _asked = (0..MAX_HASTY_QUESTIONS).any(|_| asks());
+        let _asked = (0..MAX_PRODUCER_ID_ATTEMPTS).any(|_| asks());
     }
 
     /// Distributes pending delivery reports to the lanes. Returns whether there were any.
@@ -342,11 +344,11 @@ impl Shared {
                         lanes.deliver(report.opaque, report.bytes, report.result.map_err(judge));
                     });
                     if written {
-                        *self.trouble() = None;
+                        *self.connection_error() = None;
                     }
                     any = true;
                 }
-                sys::RD_KAFKA_EVENT_ERROR => self.note_trouble(&event),
+                sys::RD_KAFKA_EVENT_ERROR => self.note_connection_error(&event),
                 _ => {}
             }
             drop(lanes);
@@ -376,19 +378,20 @@ impl Shared {
         }
     }
 
-    fn note_trouble(&self, event: &Event) {
-        let mut trouble = Trouble::new(RDKafkaErrorCode::from(event.error()), event.error_text());
-        tracing::debug!(client = %self.client.name(), code = %trouble.code, "{}", trouble.text);
+    fn note_connection_error(&self, event: &Event) {
+        let mut connection_error =
+            ConnectionError::new(RDKafkaErrorCode::from(event.error()), event.error_text());
+        tracing::debug!(client = %self.client.name(), code = %connection_error.code, "{}", connection_error.text);
         // A fatal error is not about the connection, and `AllBrokersDown` does not include the cause.
         if !matches!(
-            trouble.code,
+            connection_error.code,
             RDKafkaErrorCode::Fatal | RDKafkaErrorCode::Fenced | RDKafkaErrorCode::AllBrokersDown
         ) {
-            let mut known = self.trouble();
+            let mut known = self.connection_error();
             if let Some(known) = &*known {
-                trouble.since = known.since;
+                connection_error.since = known.since;
             }
-            *known = Some(trouble);
+            *known = Some(connection_error);
         }
     }
 }

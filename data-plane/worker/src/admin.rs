@@ -120,7 +120,7 @@ async fn metrics(State(state): State<Metrics>, RawQuery(query): RawQuery) -> Res
 fn names_in(query: &str) -> Result<Names, String> {
     let mut names = Names::default();
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-        let known = parameter.strip_prefix("names=").and_then(Names::of);
+        let known = parameter.strip_prefix("names=").and_then(Names::parse);
         names = known.ok_or_else(|| {
             format!(
                 "metrics were not written: the query has `{parameter}`, but it may only have `names=strimzi` or \

@@ -53,7 +53,7 @@ pub(crate) struct Answering {
 #[derive(Debug)]
 pub(crate) struct Answers {
     answering: Answering,
-    under_way: JoinSet<v1::WorkerAnswer>,
+    in_progress: JoinSet<v1::WorkerAnswer>,
     /// The runtime for request handlers. They call plugins, which may block a whole thread.
     runtime: Handle,
 }
@@ -63,7 +63,7 @@ impl Answers {
     pub(crate) fn new(answering: Answering) -> Self {
         Self {
             answering,
-            under_way: JoinSet::new(),
+            in_progress: JoinSet::new(),
             runtime: Handle::current(),
         }
     }
@@ -72,7 +72,7 @@ impl Answers {
     pub(crate) fn start(&mut self, request: v1::WorkerRequest) {
         let answering = self.answering.clone();
         let request_id = request.request_id;
-        let is_full = self.under_way.len() >= MAX_REQUESTS;
+        let is_full = self.in_progress.len() >= MAX_REQUESTS;
         let answer = async move {
             let answer = if is_full {
                 error(
@@ -88,19 +88,19 @@ impl Answers {
                 answer: Some(answer),
             }
         };
-        self.under_way.spawn_on(answer, &self.runtime);
+        self.in_progress.spawn_on(answer, &self.runtime);
     }
 
     /// Discards the responses of all requests in progress. Each session numbers its requests from 1, so a late response
     /// would be matched to the wrong request. The work itself continues until its deadline.
     pub(crate) fn forget(&mut self) {
-        self.under_way.detach_all();
+        self.in_progress.detach_all();
     }
 
     /// Returns the next response. Stays pending while no request is in progress. Cancel safe.
     pub(crate) async fn next(&mut self) -> v1::WorkerAnswer {
         loop {
-            match self.under_way.join_next().await {
+            match self.in_progress.join_next().await {
                 Some(Ok(answer)) => return answer,
                 // The handler panicked. The control plane's request will time out.
                 Some(Err(panicked)) => {

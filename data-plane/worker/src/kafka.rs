@@ -20,7 +20,7 @@ const MAX_RETRY: Duration = Duration::from_secs(10);
 /// The interval between checks while Kafka is available.
 const INTERVAL: Duration = Duration::from_secs(15);
 /// Kafka is reported as unavailable after this long without a response, although the check keeps waiting.
-const PATIENCE: Duration = Duration::from_secs(10);
+const UNAVAILABLE_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct KafkaWatch {
     pub(crate) clients: Arc<dyn KafkaClients>,
@@ -38,7 +38,7 @@ impl KafkaWatch {
         let watch = async {
             let mut backoff = Backoff::new(FIRST_RETRY, MAX_RETRY);
             loop {
-                let wait = if self.ask().await {
+                let wait = if self.check().await {
                     backoff.reset();
                     INTERVAL
                 } else {
@@ -50,12 +50,15 @@ impl KafkaWatch {
         tokio::select! { () = watch => {}, () = stop.cancelled() => {} }
     }
 
-    async fn ask(&self) -> bool {
-        let mut asked = std::pin::pin!(self.look());
-        let answer = match tokio::time::timeout(PATIENCE, &mut asked).await {
+    async fn check(&self) -> bool {
+        let mut asked = std::pin::pin!(self.probe());
+        let answer = match tokio::time::timeout(UNAVAILABLE_AFTER, &mut asked).await {
             Ok(answer) => answer,
             Err(_) => {
-                self.away(format!("no broker has answered within {} s", PATIENCE.as_secs()));
+                self.mark_unavailable(format!(
+                    "no broker has answered within {} s",
+                    UNAVAILABLE_AFTER.as_secs()
+                ));
                 asked.await
             }
         };
@@ -67,13 +70,13 @@ impl KafkaWatch {
                 true
             }
             Err(error) => {
-                self.away(Chain(&error).to_string());
+                self.mark_unavailable(Chain(&error).to_string());
                 false
             }
         }
     }
 
-    async fn look(&self) -> Result<(), ClientError> {
+    async fn probe(&self) -> Result<(), ClientError> {
         let id = self.clients.cluster_id().await?;
         if self.cluster_id.set(id.clone()).is_ok() {
             info!(kafka_cluster_id = id, "Kafka answers");
@@ -98,7 +101,7 @@ impl KafkaWatch {
     }
 
     /// Publishes the error, and logs it once per outage.
-    fn away(&self, error: String) {
+    fn mark_unavailable(&self, error: String) {
         let error = masked(&error).into_owned();
         self.error.send_if_modified(|known| {
             if known.is_none() {

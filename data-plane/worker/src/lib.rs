@@ -281,7 +281,7 @@ impl RunningWorker {
         self.stop_units.cancel();
         while self.units.join_next().await.is_some() {}
         if let Some(log) = log {
-            log.read_out(followers).await;
+            log.wait_for_followers(followers).await;
         }
         self.stop_session.cancel();
         if timeout(SESSION_STOP, async {

@@ -33,7 +33,7 @@ const LINE_FRAME_BYTES: usize = 200;
 const GATHER: Duration = Duration::from_millis(50);
 
 /// How long a stopping worker waits for clients that follow its log.
-const READ_OUT: Duration = Duration::from_millis(500);
+const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A global, because a process has only one log.
 static KEPT: OnceLock<Arc<LogLines>> = OnceLock::new();
@@ -152,7 +152,7 @@ impl LogLines {
     }
 
     /// Waits briefly for `followers` readers to fetch the last lines, which are lost when the process exits.
-    pub(crate) async fn read_out(&self, followers: usize) {
+    pub(crate) async fn wait_for_followers(&self, followers: usize) {
         if followers == 0 {
             return;
         }
@@ -164,7 +164,7 @@ impl LogLines {
                 }
             }
         };
-        let _in_time = tokio::time::timeout(READ_OUT, read).await.is_ok();
+        let _in_time = tokio::time::timeout(FOLLOWER_TIMEOUT, read).await.is_ok();
     }
 
     fn look(&self, wanted: &Wanted) -> v1::LogRead {

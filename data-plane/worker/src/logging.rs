@@ -13,12 +13,12 @@ use crate::levels::LogControl;
 static CONTROL: OnceLock<LogControl> = OnceLock::new();
 
 /// Silences a spurious error, which this module logs whenever a consumer is dropped after it was closed.
-const UNTRUE: &str = "rdkafka::consumer::base_consumer=off";
+const SPURIOUS_ERRORS: &str = "rdkafka::consumer::base_consumer=off";
 
 /// Libraries that may log secrets, each with its most verbose safe level. Beyond it they log SQL statements with
 /// parameters, proxy addresses with passwords, and entries of the control plane's log. hyper, h2 and tonic are not
 /// listed, because they do not log header or body contents.
-const SECRETIVE: &[(&str, LevelFilter)] = &[
+const MAY_LOG_SECRETS: &[(&str, LevelFilter)] = &[
     ("tokio_postgres", LevelFilter::WARN),
     ("mysql_async", LevelFilter::WARN),
     ("reqwest", LevelFilter::INFO),
@@ -36,7 +36,7 @@ const SECRETIVE: &[(&str, LevelFilter)] = &[
 pub fn log_filter(levels: &LogLevels) -> Result<impl Layer<Registry> + Send + Sync + use<>, ParseError> {
     let limits = Targets::new()
         .with_default(LevelFilter::TRACE)
-        .with_targets(SECRETIVE.iter().copied());
+        .with_targets(MAY_LOG_SECRETS.iter().copied());
     let (filter, handle) = reload::Layer::new(wanted(levels)?);
     CONTROL.get_or_init(|| LogControl::new(handle, levels));
     Ok(limits.and_then(filter))
@@ -50,7 +50,7 @@ pub(crate) fn log_control() -> Option<&'static LogControl> {
 
 pub(crate) fn wanted(levels: &LogLevels) -> Result<EnvFilter, ParseError> {
     let filter = EnvFilter::try_new(levels)?;
-    Ok(filter.add_directive(UNTRUE.parse().expect("a directive")))
+    Ok(filter.add_directive(SPURIOUS_ERRORS.parse().expect("a directive")))
 }
 
 #[cfg(test)]

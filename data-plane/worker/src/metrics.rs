@@ -56,7 +56,7 @@ impl Metrics {
         tasks::write_tasks(out, names, tasks::rows(&units));
         let worker = Worker {
             id: &self.worker_id,
-            membered: self.membership.now(),
+            snapshot: self.membership.now(),
             connector_starts: self.diagnostics.connector_starts(),
             task_starts: self.diagnostics.task_starts(),
             seconds: self.began.elapsed().as_secs_f64(),

@@ -70,7 +70,7 @@ impl Outbox {
     }
 
     /// Wakes the session to send anything that an earlier [`Self::take`] left behind.
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn wake_session(&self) {
         self.wake.notify_one();
     }
 
@@ -88,7 +88,7 @@ impl Outbox {
     }
 
     /// Takes the pending messages. Commits stay queued while another is in flight, so that they are batched.
-    pub(crate) fn take(&self, commit_under_way: bool) -> Outgoing {
+    pub(crate) fn take(&self, commit_in_flight: bool) -> Outgoing {
         let mut guard = self.lock();
         let state = &mut *guard;
         let news = std::mem::take(&mut state.news);
@@ -106,7 +106,7 @@ impl Outbox {
                 .iter()
                 .filter_map(|unit| Some((unit.clone(), state.topics.get(unit)?.clone())))
                 .collect(),
-            commits: if commit_under_way {
+            commits: if commit_in_flight {
                 Vec::new()
             } else {
                 take_open(&mut state.commits)
@@ -127,7 +127,7 @@ impl Outbox {
     }
 
     /// Records that a unit has ended on this worker, and discards its reports.
-    pub(crate) fn let_go(&self, unit: &UnitId) {
+    pub(crate) fn release(&self, unit: &UnitId) {
         let mut state = self.lock();
         state.held.remove(unit);
         state.units.remove(unit);

@@ -124,7 +124,7 @@ impl Reconciler {
             if is_leaving {
                 self.leave();
             } else if std::mem::take(&mut may_differ) {
-                self.make_equal();
+                self.reconcile();
             }
             if self.deadlines.is_empty() {
                 self.membership.settled();
@@ -178,11 +178,11 @@ impl Reconciler {
         // The session has ended, so there will be no more assignments.
         self.units.stop_all(self.graceful).await;
         for unit in self.kinds.keys() {
-            self.outbox.let_go(unit);
+            self.outbox.release(unit);
         }
     }
 
-    fn make_equal(&mut self) {
+    fn reconcile(&mut self) {
         let wanted = Arc::clone(&self.wanted.borrow_and_update());
         self.membership.follows(wanted.revision);
         let here: Vec<(UnitId, Epoch)> = self
@@ -300,7 +300,7 @@ impl Reconciler {
 
     fn release(&mut self, unit: &UnitId) {
         self.retained.remove(unit);
-        self.outbox.let_go(unit);
+        self.outbox.release(unit);
     }
 
     fn end_overdue(&mut self) {

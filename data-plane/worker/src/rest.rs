@@ -42,13 +42,13 @@ const BODY_DEADLINE: Duration = Duration::from_secs(30);
 /// The maximum number of concurrently proxied requests. Further ones get 503.
 const MAX_REQUESTS: usize = 64;
 /// How long a request waits for a control plane connection. It is longer than a leader election.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CONTROL_PLANE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The node of the control plane that this worker has a session with.
 pub(crate) type ControlPlane = watch::Receiver<Option<Channel>>;
 
 #[derive(Clone)]
-struct Face {
+struct Proxy {
     worker_id: Arc<str>,
     control_plane: ControlPlane,
     slots: Arc<Semaphore>,
@@ -112,16 +112,16 @@ pub(crate) fn bind(
 }
 
 pub(crate) fn router(control_plane: ControlPlane, metrics: Metrics) -> Router {
-    let face = Face {
+    let proxy = Proxy {
         worker_id: Arc::clone(&metrics.worker_id),
         control_plane,
         slots: Arc::new(Semaphore::new(MAX_REQUESTS)),
     };
-    admin::router(metrics).fallback_service(axum::routing::any(pass_on).with_state(face))
+    admin::router(metrics).fallback_service(axum::routing::any(forward).with_state(proxy))
 }
 
-async fn pass_on(
-    State(face): State<Face>,
+async fn forward(
+    State(proxy): State<Proxy>,
     Extension(caller): Extension<Connection>,
     request: Request,
 ) -> Response {
@@ -135,17 +135,17 @@ async fn pass_on(
             return refused(StatusCode::PAYLOAD_TOO_LARGE, what);
         }
     };
-    let Ok(_slot) = face.slots.try_acquire() else {
+    let Ok(_slot) = proxy.slots.try_acquire() else {
         return busy();
     };
-    let deadline = Instant::now() + PATIENCE;
-    let mut control_plane = face.control_plane.clone();
+    let deadline = Instant::now() + CONTROL_PLANE_TIMEOUT;
+    let mut control_plane = proxy.control_plane.clone();
     loop {
         let Some(channel) = connected(&mut control_plane, deadline).await else {
             let what = "The control plane does not answer this worker; try again";
             return refused(StatusCode::SERVICE_UNAVAILABLE, what);
         };
-        let Some(request) = for_control_plane(&head, &body, (&caller, &face.worker_id)) else {
+        let Some(request) = for_control_plane(&head, &body, (&caller, &proxy.worker_id)) else {
             return refused(StatusCode::URI_TOO_LONG, "The path is too long");
         };
         let error = match channel.oneshot(request).await {
@@ -197,9 +197,9 @@ fn for_control_plane(
 ) -> Option<Request<tonic::body::Body>> {
     let mut request = Request::new(tonic::body::Body::new(Body::from(body.clone())));
     *request.method_mut() = head.method.clone();
-    *request.uri_mut() = path_there(&head.uri).parse().ok()?;
+    *request.uri_mut() = proxied_path(&head.uri).parse().ok()?;
     let headers = request.headers_mut();
-    let sent = head.headers.iter().filter(|(name, _)| travels(name));
+    let sent = head.headers.iter().filter(|(name, _)| is_forwarded(name));
     headers.extend(sent.map(|(name, value)| (name.clone(), value.clone())));
     // Responses may contain links, which must use the host name that the client used.
     if let Some(authority) = head.uri.authority()
@@ -219,7 +219,7 @@ fn for_control_plane(
 }
 
 /// Returns the path on the control plane, where the root has no trailing slash.
-fn path_there(uri: &Uri) -> String {
+fn proxied_path(uri: &Uri) -> String {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let path = if uri.path() == "/" {
         path.trim_start_matches('/')
@@ -230,7 +230,7 @@ fn path_there(uri: &Uri) -> String {
 }
 
 /// Whether a header is forwarded. Hop-by-hop headers and Towpath's internal headers are not.
-fn travels(name: &HeaderName) -> bool {
+fn is_forwarded(name: &HeaderName) -> bool {
     ![CONNECTION, TRANSFER_ENCODING, UPGRADE, CONTENT_LENGTH].contains(name)
         && *name != "keep-alive"
         && !name.as_str().starts_with("towpath-")

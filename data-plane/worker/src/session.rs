@@ -288,7 +288,7 @@ impl Session {
                 // Runs concurrently with the other branches, because stopping units still have to commit.
                 () = &mut announced, if !departure.noted.is_cancelled() => {}
                 () = self.outbox.news(), if stream.is_free() => self.take_news(&mut stream),
-                answer = self.answers.next() => stream.say(FromWorker::Answer(answer)),
+                answer = self.answers.next() => stream.enqueue(FromWorker::Answer(answer)),
                 Ok(()) = self.kafka_error.changed() => {
                     let error = self.kafka_error.borrow_and_update().clone();
                     if error.is_none() {
@@ -297,7 +297,7 @@ impl Session {
                     }
                     stream.kafka_state(error);
                 }
-                Ok(()) = self.plugins.changed(), if !stream.commit_is_under_way() => return Ok(Ended::PluginsChanged),
+                Ok(()) = self.plugins.changed(), if !stream.has_commit_in_flight() => return Ok(Ended::PluginsChanged),
                 // Treat the connection as dead if no heartbeat is acknowledged within one lease period.
                 () = stream.silent_for_too_long() => return Err(SessionError::Closed),
                 () = stop.cancelled() => return self.leave(stream, incoming).await,
@@ -310,7 +310,7 @@ impl Session {
     }
 
     fn take_news(&self, stream: &mut Stream) {
-        stream.take_up(self.outbox.take(stream.commit_is_under_way()));
+        stream.enqueue_all(self.outbox.take(stream.has_commit_in_flight()));
     }
 
     /// Sends the remaining messages and `Goodbye`, and waits until the control plane has written it to its log.
@@ -333,7 +333,7 @@ impl Session {
         match message {
             FromControlPlane::Registered(_) | FromControlPlane::Confirm(_) => {}
             FromControlPlane::HeartbeatAck(ack) => {
-                self.outputs.membership.heard();
+                self.outputs.membership.heartbeat_acknowledged();
                 if stream.heartbeat_answered(ack.sequence) {
                     self.renew_lease(stream);
                 }
@@ -349,7 +349,7 @@ impl Session {
             FromControlPlane::OffsetCommitted(answer) => {
                 stream.commit_answered(&answer);
                 // Send the commits that were queued in the meantime.
-                self.outbox.look_again();
+                self.outbox.wake_session();
             }
             FromControlPlane::OffsetsFound(answer) => stream.read_answered(answer),
             FromControlPlane::Request(request) => self.answers.start(request),

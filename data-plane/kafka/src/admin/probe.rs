@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use rdkafka::error::{KafkaError, KafkaResult};
 use tokio::time::Instant;
-use towpath_librdkafka::{ErrorCode, connection_trouble, ping};
+use towpath_librdkafka::{ErrorCode, ping, take_connection_error};
 use towpath_runtime::clients::ClientError;
 
 use super::{Admin, KafkaAdmin, answered, blocking};
-use crate::trouble::kafka_error;
+use crate::errors::kafka_error;
 
 /// How long one wait for the cluster id blocks its thread.
 const SLICE: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ impl Probe {
         let client = match self.kept.get() {
             Some(kept) => {
                 // Discard connection errors from before this check.
-                connection_trouble(kept.inner());
+                take_connection_error(kept.inner());
                 Arc::clone(kept)
             }
             None => Arc::new(admin.client().map_err(|error| kafka_error(WHAT, &error))?),

@@ -23,7 +23,7 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     request_timeout(draft);
     if let Some(age) = clamped(draft, "metadata.max.age.ms", 1, HOUR_MS) {
         draft.set("topic.metadata.refresh.interval.ms", age.to_string());
-        draft.ours.metadata_max_age = super::rules::millis(age.unsigned_abs());
+        draft.local.metadata_max_age = super::rules::millis(age.unsigned_abs());
     }
     // -1 is "never" for Java, 0 for librdkafka.
     if let Some(idle) = number(draft, "connections.max.idle.ms") {

@@ -67,8 +67,8 @@ fn reset(draft: &mut Draft<'_>) {
         "none" => return draft.set("auto.offset.reset", "error"),
         _ => {}
     }
-    draft.ours.reset_by = reset.strip_prefix("by_duration:").and_then(duration::parse);
-    if draft.ours.reset_by.is_none() {
+    draft.local.reset_by = reset.strip_prefix("by_duration:").and_then(duration::parse);
+    if draft.local.reset_by.is_none() {
         let wanted = "must be `earliest`, `latest`, `none` or `by_duration:` with a duration such as `PT12H`";
         draft.problem("auto.offset.reset", wanted);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use towpath_runtime::validation::Client;
 
-use super::{ConfigError, Layer, Ours, Problem, Settings, Translated, Warning};
+use super::{ConfigError, InvalidSetting, Layer, LocalSettings, Settings, Translated, Warning};
 
 /// The alternative sources of the key store and of the trust store. A layer that sets one key of a group overrides the
 /// whole group.
@@ -40,9 +40,9 @@ pub(super) struct Draft<'a> {
     pub(super) client: Client,
     given: BTreeMap<&'a str, Given<'a>>,
     pub(super) settings: Settings,
-    pub(super) ours: Ours,
+    pub(super) local: LocalSettings,
     warnings: Vec<Warning>,
-    problems: Vec<Problem>,
+    problems: Vec<InvalidSetting>,
 }
 
 impl<'a> Draft<'a> {
@@ -80,12 +80,12 @@ impl<'a> Draft<'a> {
                 );
             }
         }
-        let (settings, ours) = (Settings::default(), Ours::default());
+        let (settings, local) = (Settings::default(), LocalSettings::default());
         Self {
             client,
             given,
             settings,
-            ours,
+            local,
             warnings: Vec::new(),
             problems: Vec::new(),
         }
@@ -133,7 +133,7 @@ impl<'a> Draft<'a> {
 
     pub(super) fn problem(&mut self, key: &str, message: impl Into<String>) {
         let (key, message) = (self.full(key), message.into());
-        self.problems.push(Problem { key, message });
+        self.problems.push(InvalidSetting { key, message });
     }
 
     pub(super) fn finish(self) -> Result<Translated, ConfigError> {
@@ -144,7 +144,7 @@ impl<'a> Draft<'a> {
         }
         Ok(Translated {
             librdkafka: self.settings,
-            ours: self.ours,
+            local: self.local,
             warnings: self.warnings,
         })
     }

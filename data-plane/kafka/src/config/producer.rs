@@ -29,7 +29,7 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
         .and_then(|bytes| bytes.parse().ok())
         .unwrap_or(0);
     let kbytes = draft
-        .ours
+        .local
         .buffer_memory
         .get()
         .max(largest)
@@ -113,7 +113,7 @@ fn delivery(draft: &mut Draft<'_>) {
         draft.set("message.timeout.ms", timeout.to_string());
     }
     if let Some(block) = number(draft, "max.block.ms") {
-        draft.ours.max_block = (block < i64::MAX).then(|| super::rules::millis(block.max(0).unsigned_abs()));
+        draft.local.max_block = (block < i64::MAX).then(|| super::rules::millis(block.max(0).unsigned_abs()));
     }
 }
 

@@ -19,9 +19,9 @@ pub(super) enum Rule {
     /// A number with librdkafka's minimum and maximum. A value out of range is clamped, with a warning.
     Number(&'static str, i64, i64),
     /// A number that Towpath implements itself.
-    Ours(fn(&mut super::Ours, u64)),
+    Local(fn(&mut super::LocalSettings, u64)),
     /// A boolean that Towpath implements itself.
-    OursFlag(fn(&mut super::Ours, bool)),
+    LocalFlag(fn(&mut super::LocalSettings, bool)),
     /// Depends on other keys, and is translated in the named module.
     Elsewhere(#[expect(dead_code, reason = "for the reader of the table")] &'static str),
     /// Has no librdkafka equivalent. Holds the warning text.
@@ -71,14 +71,14 @@ fn apply_row(draft: &mut Draft<'_>, row: &Row) {
                 draft.set(name, number.to_string());
             }
         }
-        Rule::Ours(take) => {
+        Rule::Local(take) => {
             if let Some(number) = number(draft, key) {
-                take(&mut draft.ours, u64::try_from(number).unwrap_or(0));
+                take(&mut draft.local, u64::try_from(number).unwrap_or(0));
             }
         }
-        Rule::OursFlag(take) => {
+        Rule::LocalFlag(take) => {
             if let Some(flag) = flag(draft, key) {
-                take(&mut draft.ours, flag);
+                take(&mut draft.local, flag);
             }
         }
         Rule::Elsewhere(_) => {}

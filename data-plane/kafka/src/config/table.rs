@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 
 use towpath_runtime::validation::Client::{self, Admin, Consumer, Producer};
 
-use super::rules::Rule::{self, Elsewhere, Flag, Lower, Number, Ours, OursFlag, Text, Without};
+use super::rules::Rule::{self, Elsewhere, Flag, Local, LocalFlag, Lower, Number, Text, Without};
 use super::rules::millis;
 
 pub(super) struct Row {
@@ -93,7 +93,7 @@ pub(super) const ROWS: &[Row] = &[
     row(
         "default.api.timeout.ms",
         CA,
-        Ours(|ours, ms| ours.api_timeout = millis(ms)),
+        Local(|local, ms| local.api_timeout = millis(ms)),
     ),
     // JVM features that Towpath provides in another way or not at all.
     row(
@@ -117,9 +117,9 @@ pub(super) const ROWS: &[Row] = &[
     row(
         "buffer.memory",
         P,
-        Ours(|ours, bytes| {
+        Local(|local, bytes| {
             let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-            ours.buffer_memory = NonZeroUsize::new(bytes).unwrap_or(NonZeroUsize::MIN);
+            local.buffer_memory = NonZeroUsize::new(bytes).unwrap_or(NonZeroUsize::MIN);
         }),
     ),
     row("compression.gzip.level", P, Elsewhere("producer")),
@@ -174,7 +174,7 @@ pub(super) const ROWS: &[Row] = &[
     row(
         "exclude.internal.topics",
         C,
-        OursFlag(|ours, flag| ours.exclude_internal_topics = flag),
+        LocalFlag(|local, flag| local.exclude_internal_topics = flag),
     ),
     row("fetch.max.bytes", C, Elsewhere("consumer")),
     row(
@@ -197,7 +197,7 @@ pub(super) const ROWS: &[Row] = &[
     row(
         "max.poll.bytes",
         C,
-        Ours(|ours, bytes| ours.max_poll_bytes = usize::try_from(bytes).unwrap_or(usize::MAX).max(1)),
+        Local(|local, bytes| local.max_poll_bytes = usize::try_from(bytes).unwrap_or(usize::MAX).max(1)),
     ),
     row(
         "max.poll.interval.ms",
@@ -207,7 +207,7 @@ pub(super) const ROWS: &[Row] = &[
     row(
         "max.poll.records",
         C,
-        Ours(|ours, count| ours.max_poll_records = usize::try_from(count).unwrap_or(usize::MAX).max(1)),
+        Local(|local, count| local.max_poll_records = usize::try_from(count).unwrap_or(usize::MAX).max(1)),
     ),
     row("partition.assignment.strategy", C, Elsewhere("consumer")),
     row("session.timeout.ms", C, Elsewhere("consumer")),

@@ -47,14 +47,14 @@ fn problems(client: Client, settings: &[(&str, &str)]) -> Vec<String> {
 fn the_table_has_each_key_of_kafkas_own_list_and_no_other() {
     for client in [Client::Producer, Client::Consumer, Client::Admin] {
         let mut kafkas: Vec<&str> = client.keys().keys().iter().map(|key| key.name.as_ref()).collect();
-        let mut ours: Vec<&str> = ROWS
+        let mut listed: Vec<&str> = ROWS
             .iter()
             .filter(|row| row.clients.contains(&client))
             .map(|row| row.key)
             .collect();
         kafkas.sort_unstable();
-        ours.sort_unstable();
-        assert_eq!(ours, kafkas, "{client:?}");
+        listed.sort_unstable();
+        assert_eq!(listed, kafkas, "{client:?}");
     }
 }
 

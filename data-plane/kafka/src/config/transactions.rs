@@ -65,7 +65,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
     let (least, most) = TIMEOUT_MS;
     let timeout = clamped(draft, "transaction.timeout.ms", least, most).unwrap_or(DEFAULT_TIMEOUT_MS);
     draft.set("transaction.timeout.ms", timeout.to_string());
-    draft.ours.transaction_timeout = super::rules::millis(timeout.unsigned_abs());
+    draft.local.transaction_timeout = super::rules::millis(timeout.unsigned_abs());
     // Record and request timeouts must not exceed the transaction timeout.
     for name in ["message.timeout.ms", "socket.timeout.ms"] {
         let longer = number(draft, name).is_some_and(|millis| millis == 0 || millis > timeout);

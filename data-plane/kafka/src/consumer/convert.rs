@@ -24,33 +24,34 @@ pub(super) fn record(message: Message) -> ConsumedRecord {
     }
 }
 
-pub(super) fn ours(partitions: Vec<KafkaPartition>) -> Vec<TopicPartition> {
-    let ours = |entry: KafkaPartition| TopicPartition {
+pub(super) fn to_runtime_partitions(partitions: Vec<KafkaPartition>) -> Vec<TopicPartition> {
+    let convert = |entry: KafkaPartition| TopicPartition {
         topic: entry.topic,
         partition: entry.partition,
     };
-    partitions.into_iter().map(ours).collect()
+    partitions.into_iter().map(convert).collect()
 }
 
-pub(super) fn kafkas(partition: &TopicPartition) -> KafkaPartition {
+pub(super) fn to_rdkafka_partition(partition: &TopicPartition) -> KafkaPartition {
     KafkaPartition {
         topic: Arc::clone(&partition.topic),
         partition: partition.partition,
     }
 }
 
-pub(super) fn kafkas_all(partitions: &[TopicPartition]) -> Vec<KafkaPartition> {
-    partitions.iter().map(kafkas).collect()
+pub(super) fn to_rdkafka_partitions(partitions: &[TopicPartition]) -> Vec<KafkaPartition> {
+    partitions.iter().map(to_rdkafka_partition).collect()
 }
 
-pub(super) fn kafkas_offsets(offsets: &TopicPartitionOffsets) -> Vec<(KafkaPartition, i64)> {
+pub(super) fn to_rdkafka_offsets(offsets: &TopicPartitionOffsets) -> Vec<(KafkaPartition, i64)> {
     let entries = offsets.iter();
     entries
-        .map(|(partition, &offset)| (kafkas(partition), offset))
+        .map(|(partition, &offset)| (to_rdkafka_partition(partition), offset))
         .collect()
 }
 
-pub(super) fn our_offsets(offsets: Vec<(KafkaPartition, i64)>) -> TopicPartitionOffsets {
-    let ours = |(KafkaPartition { topic, partition }, offset)| (TopicPartition { topic, partition }, offset);
-    offsets.into_iter().map(ours).collect()
+pub(super) fn to_runtime_offsets(offsets: Vec<(KafkaPartition, i64)>) -> TopicPartitionOffsets {
+    let convert =
+        |(KafkaPartition { topic, partition }, offset)| (TopicPartition { topic, partition }, offset);
+    offsets.into_iter().map(convert).collect()
 }

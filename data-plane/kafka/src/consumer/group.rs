@@ -7,7 +7,7 @@ use towpath_connect::sink::{ConsumerGroup, GroupMetadata};
 use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
 use towpath_librdkafka::{ConsumerError, GroupView};
 
-use super::convert::{kafkas_all, our_offsets};
+use super::convert::{to_rdkafka_partitions, to_runtime_offsets};
 
 #[derive(Debug)]
 pub(super) struct TaskGroup {
@@ -28,8 +28,11 @@ impl ConsumerGroup for TaskGroup {
     }
 
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionOffsets> {
-        let found = self.view.committed(&kafkas_all(partitions), self.timeout).await;
-        found.map(our_offsets).map_err(unanswered)
+        let found = self
+            .view
+            .committed(&to_rdkafka_partitions(partitions), self.timeout)
+            .await;
+        found.map(to_runtime_offsets).map_err(unanswered)
     }
 }
 

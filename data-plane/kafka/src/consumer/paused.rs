@@ -10,12 +10,12 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use towpath_librdkafka::{BatchConsumer, TopicPartition};
 
-use crate::statistics::Told;
+use crate::statistics::ClientStats;
 
 /// The interval between end offset queries, and the delay before the first, so that a short pause causes none.
-const ASK: Duration = Duration::from_secs(5);
+const QUERY_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for one query.
-const ANSWER: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Ends = Vec<(TopicPartition, i64)>;
 
@@ -23,22 +23,22 @@ pub(super) struct Paused {
     partitions: BTreeSet<TopicPartition>,
     due: Instant,
     answer: Option<BoxFuture<'static, Option<Ends>>>,
-    told: Arc<Told>,
+    stats: Arc<ClientStats>,
 }
 
 impl Paused {
-    pub(super) fn new(told: Arc<Told>) -> Self {
+    pub(super) fn new(stats: Arc<ClientStats>) -> Self {
         Self {
             partitions: BTreeSet::new(),
             due: Instant::now(),
             answer: None,
-            told,
+            stats,
         }
     }
 
     pub(super) fn add(&mut self, partitions: &[TopicPartition]) {
         if self.partitions.is_empty() {
-            self.due = Instant::now() + ASK;
+            self.due = Instant::now() + QUERY_INTERVAL;
         }
         self.partitions.extend(partitions.iter().cloned());
     }
@@ -49,7 +49,7 @@ impl Paused {
             self.partitions.remove(partition);
         }
         self.answer = None;
-        self.told
+        self.stats
             .ends()
             .retain(|known, _| self.partitions.contains(known));
     }
@@ -62,14 +62,14 @@ impl Paused {
         loop {
             tokio::time::sleep_until(self.due).await;
             let partitions = &self.partitions;
-            let answer = self
-                .answer
-                .get_or_insert_with(|| Box::pin(consumer.ends(partitions.iter().cloned().collect(), ANSWER)));
+            let answer = self.answer.get_or_insert_with(|| {
+                Box::pin(consumer.ends(partitions.iter().cloned().collect(), QUERY_TIMEOUT))
+            });
             let ends = answer.await;
             self.answer = None;
-            self.due = Instant::now() + ASK;
+            self.due = Instant::now() + QUERY_INTERVAL;
             if let Some(ends) = ends {
-                self.told.ends().extend(ends);
+                self.stats.ends().extend(ends);
             } else {
                 tracing::debug!("Kafka has not said where paused partitions end; their lag stays as it was");
             }

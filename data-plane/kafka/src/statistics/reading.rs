@@ -10,7 +10,7 @@ use towpath_runtime::clients::{
     ProducerStatistics, RoleStatistics, Spread, TopicStatistics, Traffic,
 };
 
-use super::Who;
+use super::ClientInfo;
 use crate::clock;
 
 static LIBRARY: LazyLock<Arc<str>> = LazyLock::new(|| rdkafka::util::get_rdkafka_version().1.into());
@@ -122,7 +122,7 @@ type Known<'a> = (Option<&'a ClientStatistics>, &'a HashMap<Box<str>, u64>);
 
 pub(super) fn read(
     json: &str,
-    who: &Who,
+    info: &ClientInfo,
     (before, failures): Known<'_>,
 ) -> Result<ClientStatistics, ReadError> {
     let (_, numbers) = json.split_once(BEGIN).ok_or(ReadError::NoBegin)?;
@@ -130,7 +130,7 @@ pub(super) fn read(
     let now = clock::now_ms();
     let reader = Reader {
         client: &client,
-        who,
+        info,
         before,
         seconds: before.map_or(client.age, |before| client.ts - before.taken) / MICROS_IN_SECOND,
     };
@@ -141,8 +141,8 @@ pub(super) fn read(
     let closed: f64 = brokers().map(|broker| broker.disconnects).sum();
     let known = |of: fn(&ClientStatistics) -> Count| before.map(of);
     Ok(ClientStatistics {
-        client_id: Arc::clone(&who.client_id),
-        task: who.task.clone(),
+        client_id: Arc::clone(&info.client_id),
+        task: info.task.clone(),
         library: Arc::clone(&LIBRARY),
         taken: client.ts,
         began: seconds_of(now) - client.age / MICROS_IN_SECOND,
@@ -165,7 +165,7 @@ pub(super) fn read(
 
 struct Reader<'a> {
     client: &'a Client,
-    who: &'a Who,
+    info: &'a ClientInfo,
     before: Option<&'a ClientStatistics>,
     /// Seconds since the previous report.
     seconds: f64,
@@ -270,12 +270,12 @@ impl Reader<'_> {
         // A partition in one of these fetch states is not assigned.
         let is_assigned = |p: &&Partition| !matches!(p.fetch_state.as_str(), "none" | "stopping" | "stopped");
         let assigned = topic.partitions.values().filter(is_assigned);
-        let (name, ends) = (Arc::<str>::from(name), self.who.ends());
+        let (name, ends) = (Arc::<str>::from(name), self.info.ends());
         let mut partitions: Vec<_> = assigned
             .map(|partition| {
                 let mut before = before.into_iter().flat_map(|before| &before.partitions);
                 let before = before.find(|known| known.partition == partition.partition);
-                let end = if self.who.reads_committed {
+                let end = if self.info.reads_committed {
                     partition.ls_offset
                 } else {
                     partition.hi_offset

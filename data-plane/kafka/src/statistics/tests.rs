@@ -26,18 +26,18 @@ fn settings(pairs: &[(&str, &str)]) -> Settings {
 }
 
 /// Waits until the client reports statistics that satisfy `is_it`, calling `attend` to poll it.
-async fn told(
-    told: &Told,
+async fn wait_for_stats(
+    stats: &ClientStats,
     mut attend: impl FnMut(),
     is_it: impl Fn(&ClientStatistics) -> bool,
 ) -> Arc<ClientStatistics> {
     let end = Instant::now() + DEADLINE;
     loop {
         attend();
-        if let Some(latest) = told.latest().filter(|latest| is_it(latest)) {
+        if let Some(latest) = stats.latest().filter(|latest| is_it(latest)) {
             return latest;
         }
-        assert!(Instant::now() < end, "{:?}", told.latest());
+        assert!(Instant::now() < end, "{:?}", stats.latest());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -60,11 +60,11 @@ async fn clients_tell_what_they_have_written_and_what_is_before_them() {
     let (statistics, servers) = (Statistics::default(), broker.bootstrap_servers());
     // A name that breaks librdkafka's JSON.
     let mut written = settings(&[("bootstrap.servers", &servers), ("client.id", "a\"b")]);
-    let about_producer = statistics.of_client(&mut written, None);
+    let about_producer = statistics.register(&mut written, None);
     written.set("statistics.interval.ms", "100");
-    let buffer = crate::config::Ours::default().buffer_memory;
+    let buffer = crate::config::LocalSettings::default().buffer_memory;
     let producer = BatchProducer::new(&written.to_client_config(), buffer).unwrap();
-    let producer = producer.heard_by(Arc::clone(&about_producer) as _);
+    let producer = producer.with_listener(Arc::clone(&about_producer) as _);
     let mut lane = producer.lane().unwrap();
     let topic: Arc<str> = "in".into();
     let mut send = |records: u64| {
@@ -81,8 +81,8 @@ async fn clients_tell_what_they_have_written_and_what_is_before_them() {
         assert_eq!(lane.try_send(&tokens, view).unwrap().count, tokens.len());
     };
     send(20);
-    let has_moved = |told: &ClientStatistics| told.topics.iter().any(|topic| topic.records.total >= 20.0);
-    let latest = told(&about_producer, || producer.listen(), has_moved).await;
+    let has_moved = |stats: &ClientStatistics| stats.topics.iter().any(|topic| topic.records.total >= 20.0);
+    let latest = wait_for_stats(&about_producer, || producer.listen(), has_moved).await;
     assert_eq!((&*latest.client_id, &latest.task), ("a\"b", &None));
     assert!((latest.topics[0].bytes.total - 200.0).abs() < 0.5, "{latest:?}");
     assert!(
@@ -92,10 +92,10 @@ async fn clients_tell_what_they_have_written_and_what_is_before_them() {
     assert_eq!(latest.lag(), None);
 
     let mut read = settings_of_a_sink(&servers);
-    let about_consumer = statistics.of_client(&mut read, Some(&owner()));
+    let about_consumer = statistics.register(&mut read, Some(&owner()));
     read.set("statistics.interval.ms", "100");
     let consumer = BatchConsumer::new(&read.to_client_config()).unwrap();
-    let mut consumer = consumer.heard_by(Arc::clone(&about_consumer) as _);
+    let mut consumer = consumer.with_listener(Arc::clone(&about_consumer) as _);
     consumer.subscribe(["in"]).unwrap();
     let mut records = 0;
     let attend = || {
@@ -104,17 +104,17 @@ async fn clients_tell_what_they_have_written_and_what_is_before_them() {
         }
         records += consumer.read(ReadLimits::records(20), drop);
     };
-    let has_all = |told: &ClientStatistics| has_moved(told) && told.lag() == Some(0);
-    let latest = told(&about_consumer, attend, has_all).await;
+    let has_all = |stats: &ClientStatistics| has_moved(stats) && stats.lag() == Some(0);
+    let latest = wait_for_stats(&about_consumer, attend, has_all).await;
     assert_eq!(latest.task, Some(("orders".into(), 3)));
     assert_eq!((records, latest.topics[0].partitions[0].lead), (20, Some(20)));
 
     // These records are prefetched but not consumed.
     send(5);
-    let latest = told(
+    let latest = wait_for_stats(
         &about_consumer,
         || drop(consumer.poll_event()),
-        |told| told.lag() == Some(5),
+        |stats| stats.lag() == Some(5),
     )
     .await;
     let RoleStatistics::Consumer(role) = latest.role else {
@@ -172,12 +172,12 @@ fn consumer(seconds: u32, requests: u32) -> String {
 fn numbers_are_those_of_javas_clients() {
     let statistics = Statistics::default();
     let mut read = settings(&[("client.id", "c"), ("isolation.level", "read_committed")]);
-    let told = statistics.of_client(&mut read, Some(&owner()));
+    let stats = statistics.register(&mut read, Some(&owner()));
     assert_eq!(read.get("statistics.interval.ms"), Some("10000"));
-    told.statistics(&consumer(10, 100));
-    told.statistics("no JSON");
-    told.statistics(&consumer(20, 150));
-    let latest = told.latest().unwrap();
+    stats.statistics(&consumer(10, 100));
+    stats.statistics("no JSON");
+    stats.statistics(&consumer(20, 150));
+    let latest = stats.latest().unwrap();
     let mut ids: Vec<i32> = latest.nodes.iter().map(|node| node.id).collect();
     ids.sort_unstable();
     assert_eq!(ids, [-1, 1, 2_147_483_646]);
@@ -210,7 +210,7 @@ fn numbers_are_those_of_javas_clients() {
 fn clients_with_one_id_are_told_apart() {
     let statistics = Statistics::default();
     let client = |id: &str, owner: Option<&ClientOwner>| {
-        statistics.of_client(&mut settings(&[("client.id", id)]), owner)
+        statistics.register(&mut settings(&[("client.id", id)]), owner)
     };
     let clients = [
         client("shared", None),
@@ -219,7 +219,7 @@ fn clients_with_one_id_are_told_apart() {
         // The same task after a restart.
         client("own", Some(&owner())),
     ];
-    let names = clients.each_ref().map(|told| &*told.who.client_id);
+    let names = clients.each_ref().map(|stats| &*stats.info.client_id);
     assert_eq!(names, ["shared", "shared-2", "own", "own"]);
 }
 

@@ -20,7 +20,7 @@ pub(super) enum OffsetReset {
 
 impl OffsetReset {
     /// Accepts librdkafka's aliases as well as Java's values. librdkafka has already validated the value.
-    pub(super) fn of(config: &ClientConfig) -> Self {
+    pub(super) fn from_config(config: &ClientConfig) -> Self {
         match config.get("auto.offset.reset") {
             Some("smallest" | "earliest" | "beginning") => Self::Beginning,
             Some("error") => Self::Refuse,

@@ -17,7 +17,7 @@ use super::TopicPartition;
 use super::partitions::list_with_offsets;
 use crate::error::ConsumerError;
 use crate::native::{Event, Queue};
-use crate::reach::LastingConsumer;
+use crate::rebootstrap::ResilientConsumer;
 
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
 
@@ -38,7 +38,7 @@ impl std::fmt::Debug for Commit {
 }
 
 impl Commit {
-    pub(super) fn start(consumer: &Arc<LastingConsumer>, offsets: &[(TopicPartition, i64)]) -> Self {
+    pub(super) fn start(consumer: &Arc<ResilientConsumer>, offsets: &[(TopicPartition, i64)]) -> Self {
         let partitions = offsets.len();
         if offsets.is_empty() {
             return Self {
@@ -72,7 +72,7 @@ impl Future for Commit {
     }
 }
 
-fn send(consumer: &Arc<LastingConsumer>, offsets: &TopicPartitionList) -> Result<Queue, RDKafkaErrorCode> {
+fn send(consumer: &Arc<ResilientConsumer>, offsets: &TopicPartitionList) -> Result<Queue, RDKafkaErrorCode> {
     let client = consumer.client().native_ptr();
     // SAFETY: the client is alive.
     let queue = unsafe { sys::rd_kafka_queue_new(client) };

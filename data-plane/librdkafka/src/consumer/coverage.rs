@@ -12,7 +12,7 @@ use rdkafka::metadata::{MetadataPartition, MetadataTopic};
 
 use super::{BatchConsumer, TopicPartition, blocking};
 use crate::error::ConsumerError;
-use crate::reach::LastingConsumer;
+use crate::rebootstrap::ResilientConsumer;
 
 /// The state of a group that has finished rebalancing.
 const STABLE: &str = "Stable";
@@ -46,7 +46,7 @@ impl BatchConsumer {
 // Uses the older group list API. If the newer describe call times out, librdkafka 2.12 resumes it when the coordinator
 // is back and then uses freed memory.
 fn look(
-    consumer: &LastingConsumer,
+    consumer: &ResilientConsumer,
     group: &str,
     topics: &[String],
     own: Vec<TopicPartition>,

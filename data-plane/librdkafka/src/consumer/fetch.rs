@@ -26,7 +26,7 @@ const CHUNK: usize = 256;
 /// The record size that is assumed until the first record arrives.
 const FIRST_BYTES: usize = 64 << 20;
 /// The expected record size shrinks by at most this factor per chunk.
-const FORGETS: usize = 64;
+const SIZE_DECAY_FACTOR: usize = 64;
 
 type Topics = Vec<(*mut sys::rd_kafka_topic_t, Arc<str>)>;
 
@@ -133,7 +133,7 @@ impl DataQueue {
             drop(batch);
             let is_over = errors.front().is_some_and(|error| error.fatal);
             if taken > 0 {
-                self.expected_bytes = largest.max(self.expected_bytes / FORGETS).max(1);
+                self.expected_bytes = largest.max(self.expected_bytes / SIZE_DECAY_FACTOR).max(1);
             }
             if taken < wanted || is_over {
                 break;
@@ -184,7 +184,7 @@ impl Batch<'_> {
         out: &mut impl FnMut(Message),
         errors: &mut VecDeque<GroupError>,
     ) -> usize {
-        let mut arena = Arena::of(self);
+        let mut arena = Arena::from_batch(self);
         let mut count = 0;
         for message in self.messages() {
             let read = match message.err {
@@ -222,7 +222,7 @@ struct Arena {
 }
 
 impl Arena {
-    fn of(batch: &Batch<'_>) -> Self {
+    fn from_batch(batch: &Batch<'_>) -> Self {
         let records = || batch.messages().filter(|message| message.err == NO_ERROR);
         let mut bytes = Vec::with_capacity(records().map(|message| message.len + message.key_len).sum());
         for message in records() {
@@ -264,7 +264,7 @@ fn read_message(
         timestamp: timestamp_of(message),
         key: key_of(message).map(|key| arena.next(key)),
         value: value_of(message).map(|value| arena.next(value)),
-        headers: headers::of(message)?,
+        headers: headers::read(message)?,
     })
 }
 

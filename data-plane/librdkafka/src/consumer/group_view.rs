@@ -10,11 +10,11 @@ use super::partitions::{list_of, offsets_of};
 use super::{TopicPartition, blocking};
 use crate::error::ConsumerError;
 use crate::native;
-use crate::reach::LastingConsumer;
+use crate::rebootstrap::ResilientConsumer;
 
 /// A handle for querying a consumer's group. It does not keep the consumer alive.
 #[derive(Debug)]
-pub struct GroupView(pub(super) Weak<LastingConsumer>);
+pub struct GroupView(pub(super) Weak<ResilientConsumer>);
 
 /// The identity of a member, as its coordinator knows it.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl GroupView {
     }
 }
 
-fn metadata(consumer: &LastingConsumer) -> Option<GroupMetadata> {
+fn metadata(consumer: &ResilientConsumer) -> Option<GroupMetadata> {
     // SAFETY: the client is alive.
     let raw = unsafe { sys::rd_kafka_consumer_group_metadata(consumer.client().native_ptr()) };
     if raw.is_null() {

@@ -14,7 +14,7 @@ use crate::native;
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
 
 /// Returns the headers of a message, or an error if they cannot be parsed.
-pub(super) fn of(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKafkaErrorCode> {
+pub(super) fn read(message: &sys::rd_kafka_message_t) -> Result<Vec<Header>, RDKafkaErrorCode> {
     if has_none(message) {
         debug_assert_eq!(
             parse(message),

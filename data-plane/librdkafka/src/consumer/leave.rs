@@ -10,12 +10,12 @@ use rdkafka::consumer::Consumer;
 use rdkafka_sys as sys;
 
 use super::{BatchConsumer, GroupError, Pending, blocking};
-use crate::ending::drop_here;
+use crate::drop_on_thread::drop_here;
 use crate::error::ConsumerError;
 use crate::native;
 
 /// How often to check whether the consumer has left. librdkafka has no event for that.
-const LOOK: Duration = Duration::from_millis(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The consumer's view of its group membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(super) enum Membership {
     /// response.
     Joining,
     /// The consumer has asked to join, but an error has occurred.
-    HeldUp,
+    JoinDelayed,
     Member,
     /// Another member has taken its instance id, or it had another fatal error.
     Fenced,
@@ -36,7 +36,7 @@ impl Membership {
     pub(super) fn after(self, error: &GroupError) -> Self {
         match self {
             _ if error.fatal => Self::Fenced,
-            Self::Joining => Self::HeldUp,
+            Self::Joining => Self::JoinDelayed,
             other => other,
         }
     }
@@ -47,10 +47,7 @@ impl BatchConsumer {
     /// are confirmed automatically. A consumer that is still joining finishes the join, since otherwise it could stay a
     /// member until its session times out; this can take as long as the group's initial rebalance delay.
     pub async fn leave(&mut self, deadline: Duration) {
-        if tokio::time::timeout(deadline, self.give_up_place())
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(deadline, self.leave_group()).await.is_err() {
             tracing::warn!(
                 elapsed_ms = deadline.as_millis(),
                 "the consumer did not leave its group in time; the group waits for it until its session times out"
@@ -58,7 +55,7 @@ impl BatchConsumer {
         }
     }
 
-    async fn give_up_place(&mut self) {
+    async fn leave_group(&mut self) {
         self.confirm_pending();
         while self.membership == Membership::Joining {
             self.confirm_events().await;
@@ -110,7 +107,7 @@ impl BatchConsumer {
             any = true;
         }
         if !any {
-            let _either = tokio::time::timeout(LOOK, self.ready()).await;
+            let _either = tokio::time::timeout(CHECK_INTERVAL, self.ready()).await;
         }
     }
 

@@ -8,7 +8,7 @@ use rdkafka::error::KafkaResult;
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::TopicPartition;
-use crate::reach::LastingConsumer;
+use crate::rebootstrap::ResilientConsumer;
 
 pub(super) fn list_of(partitions: &[TopicPartition]) -> KafkaResult<TopicPartitionList> {
     let mut list = TopicPartitionList::with_capacity(partitions.len());
@@ -29,7 +29,7 @@ pub(super) fn list_with_offsets(offsets: &[(TopicPartition, i64)]) -> KafkaResul
 /// Returns the first offset at or after each timestamp in the list, or the end offset if there is none. Blocks the
 /// thread.
 pub(super) fn since(
-    consumer: &LastingConsumer,
+    consumer: &ResilientConsumer,
     times: TopicPartitionList,
     timeout: Duration,
 ) -> KafkaResult<Vec<(TopicPartition, i64)>> {
@@ -51,7 +51,7 @@ pub(super) fn since(
 
 /// Returns the end offsets of these partitions, with one request per broker. Blocks the thread.
 pub(super) fn ends(
-    consumer: &LastingConsumer,
+    consumer: &ResilientConsumer,
     partitions: &[TopicPartition],
     timeout: Duration,
 ) -> KafkaResult<Vec<(TopicPartition, i64)>> {

@@ -69,7 +69,7 @@ impl Replies {
         let millis = c_int::try_from(timeout.as_millis()).unwrap_or(c_int::MAX);
         // SAFETY: the queue is ours.
         let event = unsafe { sys::rd_kafka_queue_poll(self.ptr(), millis) };
-        NonNull::new(event).map(Event::of)
+        NonNull::new(event).map(Event::from_raw)
     }
 }
 

@@ -13,10 +13,10 @@ use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 
 use super::{client_name, text};
-use crate::ending::EndsElsewhere;
+use crate::drop_on_thread::DropOnThread;
 use crate::error::ClientError;
 use crate::producer::sticky::Sticky;
-use crate::reach::Reach;
+use crate::rebootstrap::RebootstrapGuard;
 
 /// librdkafka writes at most this much of an error text.
 const ERROR_TEXT_BYTES: usize = 512;
@@ -27,7 +27,7 @@ type ThrottledAt = Mutex<Option<Instant>>;
 /// A native librdkafka client. Its log lines go directly to `tracing`, so no queue must be polled for them.
 pub(crate) struct Client {
     rk: NonNull<sys::rd_kafka_t>,
-    ending: EndsElsewhere<Ending>,
+    owner: DropOnThread<NativeOwner>,
 }
 
 // SAFETY: librdkafka documents that a client handle may be used from several threads at once.
@@ -35,10 +35,10 @@ unsafe impl Send for Client {}
 // SAFETY: as above.
 unsafe impl Sync for Client {}
 
-/// Destroys the client when dropped. `reach` is dropped before the client, and the other fields after it.
-struct Ending {
+/// Destroys the client when dropped. `guard` is dropped before the client, and the other fields after it.
+struct NativeOwner {
     rk: NonNull<sys::rd_kafka_t>,
-    reach: Option<Reach>,
+    guard: Option<RebootstrapGuard>,
     /// The state of the topics' partitioners, which librdkafka may call until it is destroyed.
     stickies: Mutex<Vec<Arc<Sticky>>>,
     /// The client's opaque, which the throttle callback writes to.
@@ -46,11 +46,11 @@ struct Ending {
 }
 
 // SAFETY: as for the client.
-unsafe impl Send for Ending {}
+unsafe impl Send for NativeOwner {}
 
-impl Drop for Ending {
+impl Drop for NativeOwner {
     fn drop(&mut self) {
-        drop(self.reach.take());
+        drop(self.guard.take());
         // SAFETY: this is the only owner; topics and queues hold an `Arc` of the client, so they are gone by now.
         unsafe { sys::rd_kafka_destroy(self.rk.as_ptr()) };
     }
@@ -68,22 +68,22 @@ impl Client {
         unsafe { sys::rd_kafka_conf_set_log_cb(native.ptr(), Some(log_line)) };
         let throttled_at = Arc::<ThrottledAt>::default();
         let opaque = Arc::as_ptr(&throttled_at).cast_mut().cast::<c_void>();
-        // SAFETY: as above; `Ending` keeps the opaque's object until the client is destroyed.
+        // SAFETY: as above; `NativeOwner` keeps the opaque's object until the client is destroyed.
         unsafe { sys::rd_kafka_conf_set_opaque(native.ptr(), opaque) };
         // SAFETY: as above. `note_throttle` is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_conf_set_throttle_cb(native.ptr(), Some(note_throttle)) };
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
-        // SAFETY: `Ending` drops this value before it destroys the client.
-        let reach = unsafe { Reach::new(rk, config) };
-        let ending = Ending {
+        // SAFETY: `NativeOwner` drops this value before it destroys the client.
+        let guard = unsafe { RebootstrapGuard::new(rk, config) };
+        let owner = NativeOwner {
             rk,
-            reach: Some(reach),
+            guard: Some(guard),
             stickies: Mutex::default(),
             throttled_at,
         };
         Ok(Self {
             rk,
-            ending: EndsElsewhere::new(ending),
+            owner: DropOnThread::new(owner),
         })
     }
 
@@ -118,17 +118,13 @@ impl Client {
     }
 
     pub(super) fn keep(&self, sticky: &Arc<Sticky>) {
-        let mut kept = self
-            .ending
-            .stickies
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.owner.stickies.lock().unwrap_or_else(PoisonError::into_inner);
         kept.push(Arc::clone(sticky));
     }
 
     pub(crate) fn throttled_at(&self) -> Option<Instant> {
         *self
-            .ending
+            .owner
             .throttled_at
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -173,7 +169,7 @@ unsafe extern "C" fn note_throttle(
     throttle_ms: c_int,
     opaque: *mut c_void,
 ) {
-    // SAFETY: the opaque is the `ThrottledAt` that `Ending` keeps for as long as the client exists.
+    // SAFETY: the opaque is the `ThrottledAt` that `NativeOwner` keeps for as long as the client exists.
     let throttled_at = unsafe { &*opaque.cast_const().cast::<ThrottledAt>() };
     if throttle_ms > 0 {
         *throttled_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());

@@ -38,7 +38,7 @@ pub(super) struct Batches {
 }
 
 impl Batches {
-    pub(super) fn of(config: &ClientConfig) -> Self {
+    pub(super) fn from_config(config: &ClientConfig) -> Self {
         let bytes = |key| config.get(key).and_then(|bytes| bytes.parse().ok());
         let limits = ["batch.size", "message.max.bytes"].map(|key| bytes(key).unwrap_or(BATCH_BYTES));
         Self {

@@ -40,7 +40,7 @@ enum Target {
 }
 
 impl Target {
-    fn of(topic: &Topic, record: &RecordRef<'_>) -> Self {
+    fn for_record(topic: &Topic, record: &RecordRef<'_>) -> Self {
         match record.partition {
             Some(partition) => Self::Given(partition),
             None if topic.sticky().is_for(record.key) => Self::Sticky(topic.sticky().partition()),
@@ -68,7 +68,7 @@ pub(super) fn run<'r, R>(
         refused.push((first.token, cost_of(&first), RDKafkaErrorCode::InvalidTopic));
         return Run { taken: 1, halt: None };
     };
-    let target = Target::of(topic, &first);
+    let target = Target::for_record(topic, &first);
     if !is_plain(&first) {
         return single(topic, target, lane, &first, refused);
     }

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::lanes::{Hurry, LaneIndex};
+use super::lanes::{FlushAction, LaneIndex};
 use super::{BatchProducer, CHUNK, Delivery, MAX_TOKEN, RecordRef, Sent, Shared, Stop, cost_of, enqueue};
 use crate::error::SendError;
 use crate::native::Topic;
 
-/// The duration of each flush call in [`Lane::hurry`]. It is short and repeated because a flush wakes librdkafka's
+/// The duration of each flush call in [`Lane::start_flush`]. It is short and repeated because a flush wakes librdkafka's
 /// threads only at its start, so a partition that has no known leader at that moment keeps lingering.
-const HURRY: Duration = Duration::from_millis(100);
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// One user's handle to a shared producer. Its records keep their order within each partition, including across
 /// retries, if the producer's settings guarantee that. Dropping a lane discards its outstanding delivery reports but
@@ -126,12 +126,12 @@ impl Lane {
 
     /// Starts a background flush, which ends when as many records are reported as are in flight now, or when the lane
     /// is dropped. Other lanes' records do not linger during that time either.
-    pub fn hurry(&mut self) {
-        if self.shared.lanes().hurry(self.index) == Hurry::Begin {
+    pub fn start_flush(&mut self) {
+        if self.shared.lanes().start_flush(self.index) == FlushAction::Begin {
             let (shared, index) = (Arc::clone(&self.shared), self.index);
             let _ends_by_itself = tokio::task::spawn_blocking(move || {
-                while shared.lanes().is_hurried(index) {
-                    enqueue::flush(&shared.client, HURRY);
+                while shared.lanes().keep_flushing(index) {
+                    enqueue::flush(&shared.client, FLUSH_TIMEOUT);
                     shared.pump();
                 }
             });

@@ -30,7 +30,7 @@ impl LaneIndex {
         u64::from(self.0) << TOKEN_BITS | token
     }
 
-    fn of(opaque: u64) -> (Self, u64) {
+    fn split_opaque(opaque: u64) -> (Self, u64) {
         (Self((opaque >> TOKEN_BITS) as u16), opaque & MAX_TOKEN)
     }
 
@@ -49,15 +49,15 @@ struct Lane {
     /// The total number of records that have been reported.
     reported: u64,
     /// The background flush continues until `reported` reaches this.
-    hurried_until: u64,
+    flush_until: u64,
     /// Whether a background flush is running.
-    is_hurried: bool,
+    is_flushing: bool,
 }
 
 /// Whether the caller must start a background flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hurry {
-    /// Start flushing, and continue while [`Lanes::is_hurried`] returns `true`.
+pub(super) enum FlushAction {
+    /// Start flushing, and continue while [`Lanes::keep_flushing`] returns `true`.
     Begin,
     /// A flush is already running, or nothing is in flight.
     Nothing,
@@ -100,8 +100,8 @@ impl Lanes {
             closed: false,
             delivered: Arc::clone(&delivered),
             reported: 0,
-            hurried_until: 0,
-            is_hurried: false,
+            flush_until: 0,
+            is_flushing: false,
         };
         let index = match self.free.pop() {
             Some(index) => index,
@@ -164,7 +164,7 @@ impl Lanes {
 
     /// Routes a delivery report to its lane. `bytes` is the size of the message's key and value.
     pub(super) fn deliver(&mut self, opaque: u64, bytes: usize, result: Result<Position, RDKafkaErrorCode>) {
-        let (index, token) = LaneIndex::of(opaque);
+        let (index, token) = LaneIndex::split_opaque(opaque);
         self.settle(index, MESSAGE_OVERHEAD_BYTES + bytes, Delivery { token, result });
     }
 
@@ -219,23 +219,23 @@ impl Lanes {
     }
 
     /// Requests a flush of the records that are in flight now.
-    pub(super) fn hurry(&mut self, index: LaneIndex) -> Hurry {
+    pub(super) fn start_flush(&mut self, index: LaneIndex) -> FlushAction {
         let lane = self.lane(index);
-        lane.hurried_until = lane.reported + lane.in_flight as u64;
-        if lane.is_hurried || lane.in_flight == 0 {
-            return Hurry::Nothing;
+        lane.flush_until = lane.reported + lane.in_flight as u64;
+        if lane.is_flushing || lane.in_flight == 0 {
+            return FlushAction::Nothing;
         }
-        lane.is_hurried = true;
-        Hurry::Begin
+        lane.is_flushing = true;
+        FlushAction::Begin
     }
 
     /// Returns whether the background flush must continue. After `false`, it counts as stopped.
-    pub(super) fn is_hurried(&mut self, index: LaneIndex) -> bool {
+    pub(super) fn keep_flushing(&mut self, index: LaneIndex) -> bool {
         let Some(lane) = &mut self.slots[index.slot()] else {
             return false;
         };
-        lane.is_hurried = !lane.closed && lane.reported < lane.hurried_until;
-        lane.is_hurried
+        lane.is_flushing = !lane.closed && lane.reported < lane.flush_until;
+        lane.is_flushing
     }
 
     pub(super) fn drained(&self) -> u64 {

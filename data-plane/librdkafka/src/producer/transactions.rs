@@ -14,7 +14,7 @@ use crate::error::TransactionError;
 use crate::native::{Client, text};
 
 /// The timeout for a call that librdkafka's main thread can answer without a broker.
-const MOMENT: Duration = Duration::from_secs(1);
+const LOCAL_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl BatchProducer {
     /// Initializes transactions, which fences the previous producer with this id and aborts its open transaction. Call
@@ -61,7 +61,8 @@ impl BatchProducer {
     /// from the transaction: on a healthy transaction it would commit. Blocks briefly on librdkafka's main thread.
     pub fn abort_cause(&self) -> Option<TransactionError> {
         // SAFETY: the client is alive.
-        let error = unsafe { sys::rd_kafka_commit_transaction(self.shared.client.ptr(), millis(MOMENT)) };
+        let error =
+            unsafe { sys::rd_kafka_commit_transaction(self.shared.client.ptr(), millis(LOCAL_CALL_TIMEOUT)) };
         let cause = outcome("commit a transaction", error).err()?;
         cause.requires_abort.then_some(cause)
     }

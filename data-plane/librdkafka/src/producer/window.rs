@@ -23,7 +23,7 @@ pub(super) struct Window {
 impl Window {
     /// Allows one batch in flight plus half of the next. Batches count as at least the default size, because smaller
     /// ones are sent faster. The window grows with the linger time.
-    pub(super) fn of(config: &ClientConfig) -> Self {
+    pub(super) fn from_config(config: &ClientConfig) -> Self {
         let number = |key, default| {
             // `linger.ms` may have a fraction.
             let whole = config.get(key).and_then(|text| text.split('.').next());
@@ -55,7 +55,7 @@ mod tests {
         for (key, value) in settings {
             config.set(*key, *value);
         }
-        Window::of(&config)
+        Window::from_config(&config)
     }
 
     #[test]

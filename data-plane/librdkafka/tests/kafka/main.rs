@@ -11,9 +11,9 @@ mod producer_ids;
 #[cfg(test)]
 mod producing;
 #[cfg(test)]
-mod reach;
-#[cfg(test)]
 mod rebalances;
+#[cfg(test)]
+mod rebootstrap;
 #[cfg(test)]
 mod restarts;
 #[cfg(test)]

@@ -341,7 +341,7 @@ async fn what_lingers_is_hurried_also_if_its_broker_is_away_when_that_begins() {
     let mut lane = producer.lane().unwrap();
     broker.cluster().broker_down(1).unwrap();
     lane.try_send(&numbered(&topic, 0..10), Record::view).unwrap();
-    lane.hurry();
+    lane.start_flush();
     let none = tokio::time::timeout(Duration::from_millis(500), lane.delivered()).await;
     assert!(none.is_err(), "nothing can be delivered without a broker");
     broker.cluster().broker_up(1).unwrap();

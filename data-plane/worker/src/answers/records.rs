@@ -3,7 +3,7 @@
 
 mod causes;
 mod cursor;
-mod letters;
+mod dead_letters;
 mod replay;
 mod shown;
 mod tap;

@@ -142,7 +142,7 @@ fn write_producers(
         .iter()
         .map(|&(client, role)| Row {
             labels: labels(names, PRODUCERS.domain, client, Vec::new()),
-            subject: (client, *role, Totals::of(client)),
+            subject: (client, *role, Totals::for_client(client)),
         })
         .collect();
     write(out, names, PRODUCERS.client, &producer(), &rows);
@@ -173,7 +173,7 @@ fn write_consumers(
     for (client, role) in consumers {
         fetches.push(Row {
             labels: labels(names, CONSUMERS.domain, client, Vec::new()),
-            subject: Fetched::All(client, role, Totals::of(client)),
+            subject: Fetched::All(client, role, Totals::for_client(client)),
         });
         for topic in &client.topics {
             fetches.push(Row {
@@ -228,7 +228,7 @@ fn topic_labels<'a>(
 }
 
 impl Totals {
-    fn of(client: &ClientStatistics) -> Self {
+    fn for_client(client: &ClientStatistics) -> Self {
         let add = |sum: Count, count: Count| Count {
             total: sum.total + count.total,
             recent: sum.recent + count.recent,

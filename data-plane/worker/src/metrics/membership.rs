@@ -31,7 +31,7 @@ struct State {
 /// A snapshot of the membership metrics. A rebalance begins when this worker's assignment changes, and ends when the
 /// revoked units have stopped.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Membered {
+pub(super) struct MembershipSnapshot {
     /// The address of the control plane's leader, while there is a session.
     pub(super) leader: Option<Arc<str>>,
     pub(super) registrations: u64,
@@ -62,7 +62,7 @@ impl Membership {
     }
 
     /// Records that the control plane has acknowledged a heartbeat.
-    pub(crate) fn heard(&self) {
+    pub(crate) fn heartbeat_acknowledged(&self) {
         let mut state = self.lock();
         state.heartbeats += 1;
         state.heartbeat = Some(Instant::now());
@@ -90,11 +90,11 @@ impl Membership {
         }
     }
 
-    pub(super) fn now(&self) -> Membered {
+    pub(super) fn now(&self) -> MembershipSnapshot {
         let state = self.lock();
         let now = Instant::now();
         let since = |at: Option<Instant>| Some(now.duration_since(at?).as_secs_f64());
-        Membered {
+        MembershipSnapshot {
             leader: state.leader.clone(),
             registrations: state.registrations,
             heartbeats: state.heartbeats,

@@ -71,7 +71,7 @@ pub(super) const fn full<S>(name: &'static str, value: fn(&S) -> Option<f64>) ->
 
 impl Names {
     /// Parses a scheme name. Returns `None` if it is unknown.
-    pub(crate) fn of(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         match name {
             "strimzi" => Some(Self::Strimzi),
             "confluent" => Some(Self::Confluent),

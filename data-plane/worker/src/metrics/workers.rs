@@ -8,7 +8,7 @@ use towpath_runtime::meter::Starts;
 use towpath_telemetry::metrics::{Kind, Label, Samples, length, number};
 use towpath_types::UnitState;
 
-use super::membership::Membered;
+use super::membership::MembershipSnapshot;
 use super::names::{Attribute, CONNECTOR, Group, Names, Row, both, full, jmx, measured, write};
 
 const WORKER_GROUP: Group = Group {
@@ -30,7 +30,7 @@ const SECONDS_IN_HOUR: f64 = 3_600.0;
 /// The data for the worker-level metrics.
 pub(super) struct Worker<'a> {
     pub(super) id: &'a str,
-    pub(super) membered: Membered,
+    pub(super) snapshot: MembershipSnapshot,
     pub(super) connector_starts: &'a Starts,
     pub(super) task_starts: &'a Starts,
     /// The worker's uptime.
@@ -89,7 +89,7 @@ fn member_id<'a>(worker: &Worker<'_>) -> Cow<'a, str> {
 }
 
 fn write_texts(out: &mut dyn Samples, worker: &Worker<'_>) {
-    let leader = worker.membered.leader.as_deref();
+    let leader = worker.snapshot.leader.as_deref();
     let texts: [(&str, &'static str, Option<&str>); 2] = [
         (
             "kafka_connect_worker_rebalance_connect_protocol",
@@ -194,17 +194,17 @@ fn tasks_of_connector() -> Vec<Attribute<TaskCounts>> {
 
 fn rebalances<'a>() -> Vec<Attribute<&'a Worker<'a>>> {
     vec![
-        both("epoch", |w| Some(number(w.membered.revision))),
+        both("epoch", |w| Some(number(w.snapshot.revision))),
         both("completed-rebalances-total", |w| {
-            Some(number(w.membered.rebalances))
+            Some(number(w.snapshot.rebalances))
         }),
         both("rebalancing", |w| {
-            Some(f64::from(u8::from(w.membered.is_rebalancing)))
+            Some(f64::from(u8::from(w.snapshot.is_rebalancing)))
         }),
-        both("rebalance-max-time-ms", |w| measured(w.membered.times.max)),
-        both("rebalance-avg-time-ms", |w| measured(w.membered.times.average())),
+        both("rebalance-max-time-ms", |w| measured(w.snapshot.times.max)),
+        both("rebalance-avg-time-ms", |w| measured(w.snapshot.times.average())),
         both("time-since-last-rebalance-ms", |w| {
-            let seconds = w.membered.seconds_since_rebalance;
+            let seconds = w.snapshot.seconds_since_rebalance;
             Some(seconds.map_or(f64::INFINITY, |seconds| seconds * 1_000.0))
         }),
     ]
@@ -214,26 +214,26 @@ fn coordinator<'a>() -> Vec<Attribute<&'a Worker<'a>>> {
     vec![
         both("assigned-connectors", |w| Some(length(w.connectors))),
         both("assigned-tasks", |w| Some(length(w.tasks))),
-        both("heartbeat-total", |w| Some(number(w.membered.heartbeats))),
+        both("heartbeat-total", |w| Some(number(w.snapshot.heartbeats))),
         full("heartbeat-rate", |w| {
-            Some(number(w.membered.heartbeats) / w.seconds)
+            Some(number(w.snapshot.heartbeats) / w.seconds)
         }),
         both("last-heartbeat-seconds-ago", |w| {
-            w.membered.seconds_since_heartbeat
+            w.snapshot.seconds_since_heartbeat
         }),
-        both("join-total", |w| Some(number(w.membered.registrations))),
+        both("join-total", |w| Some(number(w.snapshot.registrations))),
         full("join-rate", |w| {
-            Some(number(w.membered.registrations) / w.seconds)
+            Some(number(w.snapshot.registrations) / w.seconds)
         }),
-        both("rebalance-total", |w| Some(number(w.membered.rebalances))),
+        both("rebalance-total", |w| Some(number(w.snapshot.rebalances))),
         full("rebalance-rate-per-hour", |w| {
-            Some(number(w.membered.rebalances) / w.seconds * SECONDS_IN_HOUR)
+            Some(number(w.snapshot.rebalances) / w.seconds * SECONDS_IN_HOUR)
         }),
-        both("rebalance-latency-total", |w| Some(w.membered.rebalance_ms)),
-        both("rebalance-latency-avg", |w| measured(w.membered.times.average())),
-        full("rebalance-latency-max", |w| measured(w.membered.times.max)),
+        both("rebalance-latency-total", |w| Some(w.snapshot.rebalance_ms)),
+        both("rebalance-latency-avg", |w| measured(w.snapshot.times.average())),
+        full("rebalance-latency-max", |w| measured(w.snapshot.times.max)),
         both("last-rebalance-seconds-ago", |w| {
-            w.membered.seconds_since_rebalance
+            w.snapshot.seconds_since_rebalance
         }),
     ]
 }

@@ -72,7 +72,7 @@ pub(super) async fn open(
         .tcp_nodelay(true);
     let channel = dialer.connect(&target).await.map_err(connect)?;
     let mut client = WorkerSessionsClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    say(&outgoing, register).await?;
+    send(&outgoing, register).await?;
     let registration = async {
         let mut incoming = client
             .open(ReceiverStream::new(receiver))
@@ -81,8 +81,8 @@ pub(super) async fn open(
             .into_inner();
         let mut answer = incoming.message().await.map_err(refused)?;
         // Older control plane versions do not ask for this confirmation.
-        if is_question(answer.as_ref()) {
-            say(&outgoing, FromWorker::Confirmed(v1::Confirmed {})).await?;
+        if is_confirm_request(answer.as_ref()) {
+            send(&outgoing, FromWorker::Confirmed(v1::Confirmed {})).await?;
             answer = incoming.message().await.map_err(refused)?;
         }
         match answer.and_then(|message| message.message) {
@@ -99,7 +99,7 @@ pub(super) async fn open(
         .map_err(|_| SessionError::NotRegistered)?
 }
 
-async fn say(outgoing: &mpsc::Sender<v1::WorkerMessage>, message: FromWorker) -> Result<(), SessionError> {
+async fn send(outgoing: &mpsc::Sender<v1::WorkerMessage>, message: FromWorker) -> Result<(), SessionError> {
     let message = v1::WorkerMessage {
         message: Some(message),
     };
@@ -107,7 +107,7 @@ async fn say(outgoing: &mpsc::Sender<v1::WorkerMessage>, message: FromWorker) ->
 }
 
 /// Whether the control plane asks the worker to confirm that this connection is still in use.
-fn is_question(message: Option<&v1::ControlMessage>) -> bool {
+fn is_confirm_request(message: Option<&v1::ControlMessage>) -> bool {
     let said = message.and_then(|message| message.message.as_ref());
     matches!(said, Some(FromControlPlane::Confirm(_)))
 }

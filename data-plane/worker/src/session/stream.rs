@@ -88,7 +88,7 @@ impl Stream {
         Ok(())
     }
 
-    pub(super) fn say(&mut self, message: FromWorker) {
+    pub(super) fn enqueue(&mut self, message: FromWorker) {
         self.waiting.push_back(message);
     }
 
@@ -114,7 +114,7 @@ impl Stream {
 
     pub(super) fn kafka_state(&mut self, error: Option<String>) {
         if self.takes_parts {
-            self.say(FromWorker::KafkaState(v1::KafkaState { error }));
+            self.enqueue(FromWorker::KafkaState(v1::KafkaState { error }));
         }
     }
 
@@ -125,24 +125,24 @@ impl Stream {
         }
     }
 
-    pub(super) fn commit_is_under_way(&self) -> bool {
+    pub(super) fn has_commit_in_flight(&self) -> bool {
         !self.commits.is_empty()
     }
 
     /// Queues the messages that were taken from the outbox.
-    pub(super) fn take_up(&mut self, outgoing: Outgoing) {
+    pub(super) fn enqueue_all(&mut self, outgoing: Outgoing) {
         self.waiting.extend(encode::unit_reports(&outgoing.units));
         for report in &outgoing.task_configs {
             self.task_sets
                 .extend(encode::task_configs(report, self.takes_parts));
         }
         for (task, topics) in &outgoing.topics {
-            self.say(FromWorker::TopicsUsed(encode::topics(task, topics)));
+            self.enqueue(FromWorker::TopicsUsed(encode::topics(task, topics)));
         }
         for (connector, answers) in outgoing.reads {
             let request_id = self.take_id();
             self.reads.insert(request_id, answers);
-            self.say(FromWorker::OffsetRead(v1::OffsetRead {
+            self.enqueue(FromWorker::OffsetRead(v1::OffsetRead {
                 request_id,
                 connector,
             }));
@@ -150,7 +150,7 @@ impl Stream {
         for (units, answers) in encode::commits(outgoing.commits) {
             let request_id = self.take_id();
             self.commits.insert(request_id, answers);
-            self.say(FromWorker::OffsetCommit(v1::OffsetCommit { request_id, units }));
+            self.enqueue(FromWorker::OffsetCommit(v1::OffsetCommit { request_id, units }));
         }
     }
 

@@ -166,7 +166,7 @@ fn settings_with_a_counterpart_are_translated_without_a_warning() {
 
 #[test]
 fn each_row_of_the_table_is_tested() {
-    let ours = [
+    let local = [
         "default.api.timeout.ms",
         "exclude.internal.topics",
         "max.block.ms",
@@ -184,7 +184,7 @@ fn each_row_of_the_table_is_tested() {
             row.key.starts_with("sasl.") || row.key.starts_with("ssl.") || row.key == "security.protocol";
         let done = TRANSLATED.iter().any(|(key, ..)| *key == row.key)
             || matches!(row.rule, Rule::Without(_))
-            || ours.contains(&row.key)
+            || local.contains(&row.key)
             || several.contains(&row.key)
             || row.key == "group.remote.assignor"
             || row.key.starts_with("transaction")
@@ -334,14 +334,14 @@ fn what_is_no_number_or_flag_is_a_problem() {
 fn what_towpath_does_itself_is_kept_apart() {
     let producer = overrides(Producer, &[("buffer.memory", "1000"), ("max.block.ms", "9")])
         .unwrap()
-        .ours;
+        .local;
     assert_eq!(
         (producer.buffer_memory.get(), producer.max_block),
         (1000, Some(Duration::from_millis(9)))
     );
     let for_ever = overrides(Producer, &[("max.block.ms", "9223372036854775807")])
         .unwrap()
-        .ours;
+        .local;
     assert_eq!(
         (for_ever.max_block, for_ever.buffer_memory),
         (None, NonZeroUsize::new(32 << 20).unwrap())
@@ -354,7 +354,7 @@ fn what_towpath_does_itself_is_kept_apart() {
         ("default.api.timeout.ms", "5"),
         ("metadata.max.age.ms", "6"),
     ];
-    let consumer = overrides(Consumer, &settings).unwrap().ours;
+    let consumer = overrides(Consumer, &settings).unwrap().local;
     assert_eq!(
         (consumer.max_poll_records, consumer.exclude_internal_topics),
         (7, false)
@@ -363,7 +363,7 @@ fn what_towpath_does_itself_is_kept_apart() {
         (consumer.max_poll_bytes, consumer.reset_by),
         (8, Some(Duration::from_secs(3600)))
     );
-    let silent = overrides(Consumer, &[]).unwrap().ours;
+    let silent = overrides(Consumer, &[]).unwrap().local;
     assert_eq!(
         silent.metadata_max_age,
         Duration::from_secs(5),

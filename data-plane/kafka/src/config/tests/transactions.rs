@@ -47,7 +47,7 @@ fn neither_a_record_nor_a_request_outlives_its_transaction() {
     let done = transactional(&[]);
     assert_eq!(done.librdkafka.get("transaction.timeout.ms"), Some("60000"));
     assert_eq!(done.librdkafka.get("message.timeout.ms"), Some("60000"));
-    assert_eq!(done.ours.transaction_timeout, Duration::from_secs(60));
+    assert_eq!(done.local.transaction_timeout, Duration::from_secs(60));
     let short = [
         ("transaction.timeout.ms", "9000"),
         ("request.timeout.ms", "20000"),

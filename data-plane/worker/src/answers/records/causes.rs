@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use towpath_runtime::clients::ConsumedRecord;
 use towpath_wire::v1;
 
-use super::letters::{context, id_of};
+use super::dead_letters::{context, id_of};
 use super::shown::brief;
 
 const NO_CONTEXT: &str = "no cause was recorded: set `errors.deadletterqueue.context.headers.enable=true`";

@@ -10,7 +10,7 @@ use towpath_connect::{ConverterRole, TopicPartition};
 use towpath_runtime::clients::{ClientError, ConsumedRecord, Delivery, OutgoingRecord, ReadAs, Subscription};
 use towpath_wire::v1;
 
-use super::letters::{CONTEXT_PREFIX, context, id_of};
+use super::dead_letters::{CONTEXT_PREFIX, context, id_of};
 use super::shown::{Decoder, unreadable};
 use super::{RecordsError, Subject, refuse};
 
@@ -35,7 +35,7 @@ impl Subject<'_> {
         if request.letters.len() > 1 && (key.is_some() || value.is_some()) {
             return refuse("a new key or value is for one letter: send mended letters one at a time");
         }
-        let mut letters = self.find_letters(&request.letters)?;
+        let mut letters = self.find_dead_letters(&request.letters)?;
         // Remove duplicates: a task that dies before it commits writes a second dead letter for the same record.
         let mut seen = HashSet::new();
         letters.retain(|letter| {
@@ -46,7 +46,7 @@ impl Subject<'_> {
             .reader(ReadAs::Consumer)?
             .partitions(&Subscription::of(self.config)?)?;
         let ids: Vec<_> = letters.iter().map(id_of).collect();
-        let mut decoder = Decoder::of(self)?;
+        let mut decoder = Decoder::new(self)?;
         let mut records = Vec::new();
         for (token, mut letter) in (0..).zip(letters) {
             let origin = origin(&letter, &allowed)?;

@@ -30,7 +30,7 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub(super) fn of(subject: &Subject<'_>) -> Result<Self> {
+    pub(super) fn new(subject: &Subject<'_>) -> Result<Self> {
         let converter = |role| subject.environment.plugins.converter(subject.config, role);
         let plain = [
             ("schemas.enable", "false"),

@@ -83,7 +83,7 @@ impl Subject<'_> {
             return Ok(shown);
         }
         sort(read);
-        let mut decoder = Decoder::of(self)?;
+        let mut decoder = Decoder::new(self)?;
         while shown.len() < limit as usize
             && bytes < MAX_ANSWER_BYTES
             && let Some(record) = read.pop()

@@ -21,32 +21,32 @@ use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::KafkaResult;
 use rdkafka_sys as sys;
 
-use crate::context::Quiet;
-use crate::ending::EndsElsewhere;
+use crate::context::LoggingContext;
+use crate::drop_on_thread::DropOnThread;
 use crate::native;
 
 /// The interval between checks. An outage of the only broker lasts longer than this.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of checks between two re-bootstraps. They back off because the client keeps a copy of the
 /// addresses each time.
-const RARELY: u32 = 64;
+const MAX_BACKOFF_CHECKS: u32 = 64;
 
 static GUARDED: Guarded = Guarded {
     clients: Mutex::new(Vec::new()),
-    came: Condvar::new(),
+    registered: Condvar::new(),
 };
 static GUARD: Once = Once::new();
 
 struct Guarded {
     clients: Mutex<Vec<Watched>>,
-    came: Condvar,
+    registered: Condvar,
 }
 
 struct Watched {
     rk: NonNull<sys::rd_kafka_t>,
     bootstrap_servers: CString,
     /// The number of consecutive checks in which the client knew no broker.
-    looks_without: u32,
+    checks_without_brokers: u32,
     /// Whether the client has ever known a broker.
     knew_brokers: bool,
 }
@@ -57,14 +57,14 @@ unsafe impl Send for Watched {}
 
 /// Keeps a client registered for re-bootstrapping. It must be dropped before the client is destroyed.
 #[derive(Debug)]
-pub(crate) struct Reach(NonNull<sys::rd_kafka_t>);
+pub(crate) struct RebootstrapGuard(NonNull<sys::rd_kafka_t>);
 
 // SAFETY: the pointer is only compared, never dereferenced.
-unsafe impl Send for Reach {}
+unsafe impl Send for RebootstrapGuard {}
 // SAFETY: as above.
-unsafe impl Sync for Reach {}
+unsafe impl Sync for RebootstrapGuard {}
 
-impl Reach {
+impl RebootstrapGuard {
     /// # Safety
     /// The client is alive until the returned value is dropped.
     pub(crate) unsafe fn new(rk: NonNull<sys::rd_kafka_t>, config: &ClientConfig) -> Self {
@@ -79,16 +79,16 @@ impl Reach {
             GUARDED.clients().push(Watched {
                 rk,
                 bootstrap_servers,
-                looks_without: 0,
+                checks_without_brokers: 0,
                 knew_brokers: false,
             });
-            GUARDED.came.notify_one();
+            GUARDED.registered.notify_one();
         }
         Self(rk)
     }
 }
 
-impl Drop for Reach {
+impl Drop for RebootstrapGuard {
     fn drop(&mut self) {
         GUARDED.clients().retain(|watched| watched.rk != self.0);
     }
@@ -113,12 +113,14 @@ fn start() {
 fn guard() {
     loop {
         let clients = GUARDED.clients();
-        let waited = GUARDED.came.wait_while(clients, |clients| clients.is_empty());
+        let waited = GUARDED
+            .registered
+            .wait_while(clients, |clients| clients.is_empty());
         let mut clients = waited.unwrap_or_else(PoisonError::into_inner);
-        clients.iter_mut().for_each(Watched::look);
+        clients.iter_mut().for_each(Watched::check);
         drop(clients);
         // Used as a sleep: nothing unparks this thread.
-        std::thread::park_timeout(LOOK);
+        std::thread::park_timeout(CHECK_INTERVAL);
     }
 }
 
@@ -126,20 +128,22 @@ impl Watched {
     /// Re-adds the bootstrap servers if the client knows no broker. That is harmless for a client that is still
     /// connecting, because known servers are not added twice. It repeats because a client can lose its brokers again
     /// between two checks.
-    fn look(&mut self) {
+    fn check(&mut self) {
         if self.knows_brokers() {
-            self.looks_without = 0;
+            self.checks_without_brokers = 0;
             self.knew_brokers = true;
             return;
         }
-        self.looks_without = self.looks_without.saturating_add(1);
-        if self.looks_without == 1 && self.knew_brokers {
+        self.checks_without_brokers = self.checks_without_brokers.saturating_add(1);
+        if self.checks_without_brokers == 1 && self.knew_brokers {
             tracing::warn!(
                 client = %native::client_name(self.rk.as_ptr()),
                 "the cluster has named no broker; asking the bootstrap servers again"
             );
         }
-        if self.looks_without.is_power_of_two() || self.looks_without.is_multiple_of(RARELY) {
+        if self.checks_without_brokers.is_power_of_two()
+            || self.checks_without_brokers.is_multiple_of(MAX_BACKOFF_CHECKS)
+        {
             // SAFETY: the client is alive, and the text ends with a zero byte and is copied.
             unsafe { sys::rd_kafka_brokers_add(self.rk.as_ptr(), self.bootstrap_servers.as_ptr()) };
         }
@@ -157,24 +161,24 @@ impl Watched {
 
 /// An `rdkafka` consumer that re-bootstraps after losing all brokers and may be dropped on any thread. It dereferences
 /// to the consumer, for its `Consumer` methods.
-pub struct LastingConsumer(EndsElsewhere<Watching>);
+pub struct ResilientConsumer(DropOnThread<Watching>);
 
 struct Watching {
     /// Declared first so that it is dropped first. A consumer that loses its brokers while closing does not reconnect
     /// to leave its group.
-    _reach: Reach,
-    consumer: BaseConsumer<Quiet>,
+    _guard: RebootstrapGuard,
+    consumer: BaseConsumer<LoggingContext>,
 }
 
-impl LastingConsumer {
+impl ResilientConsumer {
     pub fn new(config: &ClientConfig) -> KafkaResult<Self> {
-        let consumer: BaseConsumer<Quiet> = config.create_with_context(Quiet)?;
+        let consumer: BaseConsumer<LoggingContext> = config.create_with_context(LoggingContext)?;
         let rk =
             NonNull::new(consumer.client().native_ptr()).expect("the crate checks that there is a client");
         // SAFETY: the consumer owns the client and is dropped after the value; moving the consumer does not move the client.
-        let reach = unsafe { Reach::new(rk, config) };
-        Ok(Self(EndsElsewhere::new(Watching {
-            _reach: reach,
+        let guard = unsafe { RebootstrapGuard::new(rk, config) };
+        Ok(Self(DropOnThread::new(Watching {
+            _guard: guard,
             consumer,
         })))
     }
@@ -193,16 +197,16 @@ impl LastingConsumer {
     }
 }
 
-impl Deref for LastingConsumer {
-    type Target = BaseConsumer<Quiet>;
+impl Deref for ResilientConsumer {
+    type Target = BaseConsumer<LoggingContext>;
 
-    fn deref(&self) -> &BaseConsumer<Quiet> {
+    fn deref(&self) -> &BaseConsumer<LoggingContext> {
         &self.0.consumer
     }
 }
 
-impl fmt::Debug for LastingConsumer {
+impl fmt::Debug for ResilientConsumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LastingConsumer").finish_non_exhaustive()
+        f.debug_struct("ResilientConsumer").finish_non_exhaustive()
     }
 }

@@ -11,7 +11,7 @@ use super::shown::{self, Decoder, brief};
 use super::{RecordsError, Subject, checked_limit, refuse, window};
 
 pub(super) const CONTEXT_PREFIX: &str = "__connect.errors.";
-const MAX_LETTERS: u32 = 1_000;
+const MAX_DEAD_LETTERS: u32 = 1_000;
 /// The display limit for a key or value. It keeps a dead letter within the 4 MB message limit of gRPC clients.
 const SHOWN_BYTES: usize = 512 << 10;
 
@@ -20,8 +20,8 @@ impl Subject<'_> {
         &self,
         request: &v1::ListDeadLettersRequest,
     ) -> Result<v1::DeadLetters, RecordsError> {
-        let limit = checked_limit(request.limit.unwrap_or(MAX_LETTERS), MAX_LETTERS)?;
-        let (reader, mut ranges) = self.open_letters()?;
+        let limit = checked_limit(request.limit.unwrap_or(MAX_DEAD_LETTERS), MAX_DEAD_LETTERS)?;
+        let (reader, mut ranges) = self.open_dlq()?;
         for range in ranges.values_mut() {
             range.end = request.before.unwrap_or(range.end).clamp(range.start, range.end);
         }
@@ -42,7 +42,7 @@ impl Subject<'_> {
             })
         })?;
         Ok(v1::DeadLetters {
-            topic: self.letter_topic()?.to_owned(),
+            topic: self.dlq_topic()?.to_owned(),
             causes: by_cause(letters),
             before,
             is_partial: !unread.is_empty(),
@@ -50,7 +50,7 @@ impl Subject<'_> {
     }
 
     pub(super) fn dead_letter(&self, id: String) -> Result<v1::DeadLetter, RecordsError> {
-        let mut letter = self.find_letters(&[id])?.remove(0);
+        let mut letter = self.find_dead_letters(&[id])?.remove(0);
         let mut record = shown::raw(&letter, SHOWN_BYTES);
         let original_topic = context(&letter, "topic").map(brief);
         let mut decoded_value = None;
@@ -58,7 +58,7 @@ impl Subject<'_> {
             && let Some(topic) = &original_topic
         {
             letter.topic = topic.as_str().into();
-            match Decoder::of(self)
+            match Decoder::new(self)
                 .and_then(|mut decoder| decoder.json(&letter, ConverterRole::Value, SHOWN_BYTES))
             {
                 Ok(json) => decoded_value = Some(json),
@@ -75,15 +75,17 @@ impl Subject<'_> {
     }
 
     /// Returns each of these dead letters once, in partition order. Fails if any is missing.
-    pub(super) fn find_letters(&self, ids: &[String]) -> Result<Vec<ConsumedRecord>, RecordsError> {
-        if !(1..=MAX_LETTERS as usize).contains(&ids.len()) {
-            return refuse(format!("`letters` must name from 1 to {MAX_LETTERS} letters"));
+    pub(super) fn find_dead_letters(&self, ids: &[String]) -> Result<Vec<ConsumedRecord>, RecordsError> {
+        if !(1..=MAX_DEAD_LETTERS as usize).contains(&ids.len()) {
+            return refuse(format!(
+                "`letters` must name from 1 to {MAX_DEAD_LETTERS} letters"
+            ));
         }
         let mut places = ids
             .iter()
             .map(|id| place(id))
             .collect::<Result<BTreeSet<_>, _>>()?;
-        let (reader, mut ranges) = self.open_letters()?;
+        let (reader, mut ranges) = self.open_dlq()?;
         for (at, range) in &mut ranges {
             let offsets = places.range((at.partition, range.start)..(at.partition, range.end));
             *range = offsets
@@ -112,7 +114,7 @@ impl Subject<'_> {
         }
     }
 
-    fn letter_topic(&self) -> Result<&str, RecordsError> {
+    fn dlq_topic(&self) -> Result<&str, RecordsError> {
         const KEY: &str = "errors.deadletterqueue.topic.name";
         match self.config.get(KEY).map(str::trim) {
             None | Some("") => refuse(format!(
@@ -123,8 +125,8 @@ impl Subject<'_> {
         }
     }
 
-    fn open_letters(&self) -> Result<(Box<dyn TopicReader>, OffsetRanges), RecordsError> {
-        let topic = Subscription::Topics(vec![self.letter_topic()?.to_owned()]);
+    fn open_dlq(&self) -> Result<(Box<dyn TopicReader>, OffsetRanges), RecordsError> {
+        let topic = Subscription::Topics(vec![self.dlq_topic()?.to_owned()]);
         let reader = self.reader(ReadAs::Producer)?;
         let ranges = window::available(&*reader, &reader.partitions(&topic)?)?;
         Ok((reader, ranges))
@@ -134,8 +136,8 @@ impl Subject<'_> {
     /// one of them.
     fn owns(&self, letter: &ConsumedRecord) -> bool {
         let setting = self.config.get("errors.deadletterqueue.context.headers.enable");
-        let signs_its_letters = setting.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-        context(letter, "connector.name").map_or(!signs_its_letters, |name| name == self.name)
+        let writes_context = setting.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+        context(letter, "connector.name").map_or(!writes_context, |name| name == self.name)
     }
 }
 

@@ -16,18 +16,18 @@ thread_local! {
 
 /// Wraps a client, or its innermost part, so that it can be dropped anywhere. Inside a runtime it is dropped on a
 /// detached thread, which even process exit does not wait for.
-pub struct EndsElsewhere<T: Send + 'static> {
+pub struct DropOnThread<T: Send + 'static> {
     /// `None` only during `drop`.
     client: Option<T>,
 }
 
-impl<T: Send + 'static> EndsElsewhere<T> {
+impl<T: Send + 'static> DropOnThread<T> {
     pub fn new(client: T) -> Self {
         Self { client: Some(client) }
     }
 }
 
-impl<T: Send + 'static> Deref for EndsElsewhere<T> {
+impl<T: Send + 'static> Deref for DropOnThread<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -36,7 +36,7 @@ impl<T: Send + 'static> Deref for EndsElsewhere<T> {
     }
 }
 
-impl<T: Send + 'static> Drop for EndsElsewhere<T> {
+impl<T: Send + 'static> Drop for DropOnThread<T> {
     fn drop(&mut self) {
         if MAY_BLOCK.get() || Handle::try_current().is_err() {
             return;
@@ -48,9 +48,9 @@ impl<T: Send + 'static> Drop for EndsElsewhere<T> {
     }
 }
 
-impl<T: Send + 'static> fmt::Debug for EndsElsewhere<T> {
+impl<T: Send + 'static> fmt::Debug for DropOnThread<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EndsElsewhere").finish_non_exhaustive()
+        f.debug_struct("DropOnThread").finish_non_exhaustive()
     }
 }
 
@@ -77,9 +77,9 @@ mod tests {
         }
     }
 
-    fn ended_on(end: impl FnOnce(EndsElsewhere<Client>)) -> ThreadId {
+    fn ended_on(end: impl FnOnce(DropOnThread<Client>)) -> ThreadId {
         let (told, ended) = mpsc::channel();
-        end(EndsElsewhere::new(Client(told)));
+        end(DropOnThread::new(Client(told)));
         ended.recv_timeout(Duration::from_secs(60)).unwrap()
     }
 

@@ -35,13 +35,14 @@ pub(crate) fn is_permanent(code: ErrorCode) -> bool {
 /// Whether a client error is permanent, judging by its code and its text. The code alone is ambiguous: a disconnect
 /// during the SASL handshake, as when a broker stops, has the code of a rejected login, and a rejected certificate has
 /// the code of a disconnect.
-pub(crate) fn is_hopeless(code: ErrorCode, text: &str) -> bool {
+pub(crate) fn is_unrecoverable(code: ErrorCode, text: &str) -> bool {
     let is_broken_handshake = code == ErrorCode::Authentication && text.contains("handshake failed: Local: ");
-    (is_permanent(code) && !is_broken_handshake) || REFUSALS.iter().any(|refusal| text.contains(refusal))
+    (is_permanent(code) && !is_broken_handshake)
+        || TLS_REJECTIONS.iter().any(|refusal| text.contains(refusal))
 }
 
 /// OpenSSL's messages for a TLS handshake that either side rejects. The last ones indicate a protocol mismatch.
-const REFUSALS: [&str; 9] = [
+const TLS_REJECTIONS: [&str; 9] = [
     "certificate verify failed",
     "alert bad certificate",
     "alert certificate",
@@ -90,14 +91,14 @@ mod tests {
             )
         };
         let broken = text("Local: Broker transport failure");
-        assert!(!is_hopeless(ErrorCode::Authentication, &broken));
+        assert!(!is_unrecoverable(ErrorCode::Authentication, &broken));
         let unknown = text("Broker: Unsupported SASL mechanism");
-        assert!(is_hopeless(ErrorCode::Authentication, &unknown));
-        assert!(is_hopeless(
+        assert!(is_unrecoverable(ErrorCode::Authentication, &unknown));
+        assert!(is_unrecoverable(
             ErrorCode::Authentication,
             "SASL authentication error: Authentication failed"
         ));
-        assert!(!is_hopeless(
+        assert!(!is_unrecoverable(
             ErrorCode::BrokerTransportFailure,
             "Connection refused"
         ));
@@ -105,11 +106,11 @@ mod tests {
 
     #[test]
     fn a_certificate_that_is_refused_does_not_become_right_by_waiting() {
-        let ours = "SSL handshake failed: error:0A000086:SSL routines::certificate verify failed: broker certificate could not";
-        assert!(is_hopeless(ErrorCode::SSL, ours));
-        let theirs = "Receive failed: ssl/record/rec_layer_s3.c:918: error:0A00045C:SSL routines::tlsv13 alert certificate required";
-        assert!(is_hopeless(ErrorCode::BrokerTransportFailure, theirs));
-        assert!(!is_hopeless(
+        let by_client = "SSL handshake failed: error:0A000086:SSL routines::certificate verify failed: broker certificate could not";
+        assert!(is_unrecoverable(ErrorCode::SSL, by_client));
+        let by_broker = "Receive failed: ssl/record/rec_layer_s3.c:918: error:0A00045C:SSL routines::tlsv13 alert certificate required";
+        assert!(is_unrecoverable(ErrorCode::BrokerTransportFailure, by_broker));
+        assert!(!is_unrecoverable(
             ErrorCode::SSL,
             "SSL handshake failed: unexpected eof while reading"
         ));
