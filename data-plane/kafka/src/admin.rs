@@ -113,7 +113,7 @@ impl Admin {
         }
         let cannot = || {
             ClientError::Fatal(format!(
-                "{what}: the broker creates no topics on request, so it has to be created by other means"
+                "{what}: the broker does not support CreateTopics, so the topic must be created by other means"
             ))
         };
         if found == Found::NoController {
@@ -145,7 +145,7 @@ impl Admin {
     }
 
     async fn look_for(&self, client: &Arc<KafkaAdmin>, topic: &str) -> Result<Found, ClientError> {
-        let what = format!("it could not be found out whether topic \"{topic}\" exists");
+        let what = format!("could not check whether topic \"{topic}\" exists");
         let (asked, topic, timeout) = (Arc::clone(client), topic.to_owned(), self.timeout);
         let found = blocking(&what, move || {
             let metadata = asked.inner().fetch_metadata(Some(&topic), timeout)?;

@@ -110,7 +110,7 @@ impl BatchSizes {
                 tracing::warn!(
                     %topic,
                     bytes,
-                    "the topic has refused a batch (`max.message.bytes`): its records are sent again in smaller ones"
+                    "the topic rejected a batch as too large (`max.message.bytes`); resending its records in smaller batches"
                 );
             }
         }

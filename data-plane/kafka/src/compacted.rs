@@ -155,9 +155,9 @@ impl Reader {
                 said = true;
                 tracing::warn!(
                     topic,
-                    "transactions over the offsets topic are open; waiting until they are committed or aborted. A producer that is \
-                     gone has `transaction.timeout.ms` for it; what stays open for longer was left hanging by the broker: \
-                     `kafka-transactions.sh find-hanging` names it, and `abort` ends it"
+                    "waiting for open transactions on the offsets topic to be committed or aborted. A dead producer's transaction \
+                     is aborted after `transaction.timeout.ms`; one that stays open longer is hanging: find it with \
+                     `kafka-transactions.sh find-hanging` and end it with `abort`"
                 );
             }
             tokio::time::sleep(OPEN_TRANSACTION_PAUSE).await;

@@ -222,7 +222,7 @@ impl TaskConsumer {
             _ => Ok(()),
         };
         if let Err(error) = joined {
-            tracing::warn!(error = %Chain(&error), "the group could not be joined again; trying later");
+            tracing::warn!(error = %Chain(&error), "could not rejoin the consumer group; retrying later");
         }
     }
 
@@ -265,9 +265,9 @@ impl TaskConsumer {
         }
         let is_connection_error = self.connection.note(error.code, &error.text);
         if is_connection_error || self.last_error.replace(error.code) == Some(error.code) {
-            tracing::debug!(%error, "the consumer goes on");
+            tracing::debug!(%error, "transient consumer error; continuing");
         } else {
-            tracing::warn!(%error, "the consumer goes on");
+            tracing::warn!(%error, "transient consumer error; continuing");
         }
         Ok(())
     }
@@ -307,7 +307,7 @@ impl GroupConsumer for TaskConsumer {
                     && let Err(error) = self.watched.refresh(consumer).await
                 {
                     // A fatal error arrives separately as an event.
-                    tracing::warn!(error = %Chain(&error), "topics could not be subscribed to; trying again");
+                    tracing::warn!(error = %Chain(&error), "could not subscribe to the topics; retrying");
                     self.watched.retry_later();
                 }
                 wake = self
@@ -362,7 +362,7 @@ impl GroupConsumer for TaskConsumer {
         if self.consumer()?.is_lost() {
             let count = offsets.len();
             return Err(ClientError::Retriable(format!(
-                "the offsets of {count} partitions could not be committed: the group went on without this task"
+                "the offsets of {count} partitions could not be committed: this task was removed from its consumer group"
             )));
         }
         let offsets = to_rdkafka_offsets(offsets);

@@ -98,19 +98,19 @@ impl GroupCheck {
                 tracing::info!(
                     unread = unread.len(),
                     unwanted,
-                    "the group does not read what it is there for since this task took its place in it over; joining again"
+                    "the assignment that this task inherited does not match its subscription; rejoining the group"
                 );
                 true
             }
             Err(ConsumerError::Coverage { source })
                 if source.rdkafka_error_code().is_some_and(is_permanent) =>
             {
-                tracing::debug!(error = %source, "the group cannot be asked what it reads");
+                tracing::debug!(error = %source, "the group's assignment cannot be checked");
                 self.state = State::Done;
                 false
             }
             Err(error) => {
-                tracing::debug!(error = %Chain(&error), "the group did not say what it reads; asking again");
+                tracing::debug!(error = %Chain(&error), "could not fetch the group's assignment; retrying");
                 false
             }
         }

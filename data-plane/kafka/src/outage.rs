@@ -47,11 +47,7 @@ impl Outages {
         let since = Instant::now();
         active.insert(servers.to_owned(), Outage { since, clients: 1 });
         if servers != self.worker_servers {
-            tracing::warn!(
-                servers,
-                reason,
-                "this Kafka cluster does not answer; trying until it does"
-            );
+            tracing::warn!(servers, reason, "this Kafka cluster is unreachable; retrying");
         }
     }
 
@@ -65,7 +61,7 @@ impl Outages {
             let elapsed_ms = known.since.elapsed().as_millis();
             active.remove(servers);
             if answers && servers != self.worker_servers {
-                tracing::info!(servers, elapsed_ms, "this Kafka cluster answers again");
+                tracing::info!(servers, elapsed_ms, "this Kafka cluster is reachable again");
             }
         }
     }

@@ -163,12 +163,12 @@ impl TaskProducer {
         if most >= pooled.producer().batch_bytes() {
             return Ok(());
         }
-        tracing::info!(%topic, bytes = most, "the topic takes small batches only: the task's producer makes them");
+        tracing::info!(%topic, bytes = most, "the topic accepts only small batches; reducing the task's batch size");
         if self.on_fatal_error == OnFatalError::Fail {
             let id = pooled.settings().get("transactional.id").unwrap_or_default();
             self.batch_sizes.keep_for(id, most);
             return Err(ClientError::Fenced(format!(
-                "topic \"{topic}\" takes batches of {most} bytes at most, so the transaction begins anew with such"
+                "topic \"{topic}\" accepts batches of at most {most} bytes, so the transaction restarts with smaller batches"
             )));
         }
         self.change_setting("batch.size", &most.to_string()).await
@@ -296,7 +296,7 @@ impl TaskProducer {
         let has_nothing_there = lane.in_flight() == 0 && !lane.has_deliveries();
         match error {
             SendError::Fatal { .. } if self.on_fatal_error == OnFatalError::Replace && has_nothing_there => {
-                tracing::warn!(%error, "the producer is replaced");
+                tracing::warn!(%error, "replacing the producer after a fatal error");
                 self.pooled.replace()
             }
             SendError::Fatal { .. } if self.is_lost() => Err(ClientError::Fenced(error.to_string())),
@@ -501,12 +501,11 @@ pub(crate) fn not_written(code: ErrorCode) -> ClientError {
         }
         ErrorCode::MessageTimedOut => " (`delivery.timeout.ms`)",
         ErrorCode::InvalidTopic => {
-            ": no topic can have the name that it goes to, so look at what names it (`topic` keys and transforms)"
+            ": its topic name is invalid; check the connector's topic settings and transforms"
         }
         ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp => {
-            ": a record of a compacted topic needs a key, and its time has to be as near as \
-             `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms` of the topic want it (is the clock of the \
-             worker right?)"
+            ": a record of a compacted topic needs a key, and its timestamp must be within the topic's \
+             `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms` (is the worker's clock correct?)"
         }
         _ => "",
     };

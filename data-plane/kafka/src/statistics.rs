@@ -143,7 +143,7 @@ impl Listener for ClientStats {
         match read {
             Ok(new) => *self.lock() = Some(Arc::new(new)),
             Err(error) => {
-                tracing::debug!(client = %self.info.client_id, %error, "what a Kafka client measures cannot be read");
+                tracing::debug!(client = %self.info.client_id, %error, "could not parse the statistics of a Kafka client");
             }
         }
     }

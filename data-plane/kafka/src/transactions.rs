@@ -98,7 +98,7 @@ impl TaskTransactions {
             }
             code if is_permanent(code) => return None,
             code => {
-                let text = format!("the producer of \"{id}\" can write nothing more: {code}");
+                let text = format!("the producer of \"{id}\" had a fatal error: {code}");
                 return Some(ClientError::Fenced(text));
             }
         }
@@ -114,7 +114,7 @@ impl TaskTransactions {
     /// when its records have been deleted.
     fn forgotten(&self) -> ClientError {
         ClientError::Fenced(format!(
-            "Kafka has forgotten the transactional id \"{}\"",
+            "Kafka no longer knows the transactional id \"{}\"",
             self.id
         ))
     }

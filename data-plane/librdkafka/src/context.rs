@@ -27,7 +27,7 @@ impl ClientContext for LoggingContext {
     fn error(&self, error: KafkaError, reason: &str) {
         // Reaching the end of a partition is expected.
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::PartitionEOF) {
-            tracing::debug!(%error, reason, "a Kafka client goes on");
+            tracing::debug!(%error, reason, "Kafka client error; continuing");
         }
     }
 }

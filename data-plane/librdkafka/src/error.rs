@@ -145,13 +145,13 @@ pub enum ConsumerError {
         #[source]
         source: KafkaError,
     },
-    #[error("could not find where {partitions} partitions were some time ago")]
+    #[error("could not look up offsets by timestamp for {partitions} partitions")]
     Since {
         partitions: usize,
         #[source]
         source: KafkaError,
     },
-    #[error("could not ask the group what it reads")]
+    #[error("could not fetch the group's assignment")]
     Coverage {
         #[source]
         source: KafkaError,

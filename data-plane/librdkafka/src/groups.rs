@@ -37,9 +37,14 @@ pub fn change_group_offsets<C: ClientContext>(
         code,
         reason: reason.to_owned(),
     };
-    let invalid = |_| refused(RDKafkaErrorCode::InvalidArgument, "it cannot be asked for");
+    let invalid = |_| {
+        refused(
+            RDKafkaErrorCode::InvalidArgument,
+            "a partition or offset is invalid",
+        )
+    };
     let name = CString::new(group)
-        .map_err(|_| refused(RDKafkaErrorCode::InvalidGroupId, "no group can have this name"))?;
+        .map_err(|_| refused(RDKafkaErrorCode::InvalidGroupId, "the group name is invalid"))?;
     let list = change.list().map_err(invalid)?;
     let rk = client.native_ptr();
     // SAFETY: the client is borrowed and outlives both the options and the queue.
@@ -50,7 +55,7 @@ pub fn change_group_offsets<C: ClientContext>(
     // librdkafka fails a request that is not sent or answered within `timeout`, so the longer wait is only a safeguard.
     let event = queue
         .wait(timeout.saturating_mul(2))
-        .ok_or_else(|| refused(RDKafkaErrorCode::OperationTimedOut, "no answer came in time"))?;
+        .ok_or_else(|| refused(RDKafkaErrorCode::OperationTimedOut, "the request timed out"))?;
     if event.error() != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
         return Err(refused(
             RDKafkaErrorCode::from(event.error()),
@@ -122,7 +127,7 @@ impl GroupOffsets<'_> {
         let Some(group) = self.group_result(event) else {
             return Err((
                 RDKafkaErrorCode::BadMessage,
-                "the answer names no group".to_owned(),
+                "the response contains no group".to_owned(),
             ));
         };
         // SAFETY: the result, and everything that it points to, lives as long as the borrowed event.

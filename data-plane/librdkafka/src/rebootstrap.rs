@@ -106,7 +106,7 @@ fn start() {
         .name("kafka-reach".to_owned())
         .spawn(guard);
     if let Err(error) = started {
-        tracing::error!(%error, "no thread for clients that lose all their brokers: they would wait for ever");
+        tracing::error!(%error, "could not start the re-bootstrap thread; a client that loses all its brokers may hang");
     }
 }
 
@@ -138,7 +138,7 @@ impl Watched {
         if self.checks_without_brokers == 1 && self.knew_brokers {
             tracing::warn!(
                 client = %native::client_name(self.rk.as_ptr()),
-                "the cluster has named no broker; asking the bootstrap servers again"
+                "the cluster metadata lists no brokers; reconnecting to the bootstrap servers"
             );
         }
         if self.checks_without_brokers.is_power_of_two()

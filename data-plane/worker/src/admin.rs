@@ -64,7 +64,7 @@ async fn health(State(state): State<Metrics>) -> (StatusCode, Json<Value>) {
     let mut answer = json!({ "status": "healthy", "worker_id": state.worker_id.as_ref() });
     let (code, status, message) = if !*state.registered.borrow() {
         let message =
-            "the control plane does not answer or has refused this worker; nothing new is started".to_owned();
+            "the control plane is unreachable or has rejected this worker; no new connectors or tasks are started".to_owned();
         (StatusCode::SERVICE_UNAVAILABLE, "disconnected", message)
     } else if let Some(error) = &*state.kafka_error.borrow() {
         let message = format!("Kafka cannot be used: {error}");

@@ -104,7 +104,7 @@ impl Answers {
                 Some(Ok(answer)) => return answer,
                 // The handler panicked. The control plane's request will time out.
                 Some(Err(panicked)) => {
-                    tracing::error!(error = %panicked, "a request of the control plane panicked");
+                    tracing::error!(error = %panicked, "the handler of a control plane request panicked");
                 }
                 None => return std::future::pending().await,
             }

@@ -65,7 +65,7 @@ impl KafkaWatch {
         match answer {
             Ok(()) => {
                 if self.error.send_replace(None).is_some() {
-                    info!("Kafka can be used again");
+                    info!("Kafka is available again");
                 }
                 true
             }
@@ -105,7 +105,7 @@ impl KafkaWatch {
         let error = masked(&error).into_owned();
         self.error.send_if_modified(|known| {
             if known.is_none() {
-                warn!(error, "Kafka cannot be used; trying until it can");
+                warn!(error, "Kafka is unavailable; retrying");
             }
             let is_news = known.as_ref() != Some(&error);
             *known = Some(error);

@@ -82,7 +82,7 @@ impl Metrics {
             (
                 "towpath_worker_registered",
                 *self.registered.borrow(),
-                "1 while the control plane knows this worker",
+                "1 while this worker is registered with the control plane",
             ),
             (
                 "towpath_worker_kafka_usable",

@@ -313,7 +313,7 @@ impl Reconciler {
             .collect();
         for unit in overdue {
             let (connector, task) = (unit.connector_name(), unit.task_number().map(TaskNumber::get));
-            warn!(%unit, %connector, task, "the unit did not stop in time and is ended where it is");
+            warn!(%unit, %connector, task, "the unit did not stop in time and is aborted");
             self.units.abort(&unit);
             self.deadlines.remove(&unit);
         }
@@ -323,10 +323,10 @@ impl Reconciler {
         self.lease_is_lost = true;
         let what = match self.policy {
             LeaseLost::Stop | LeaseLost::Continue if self.environment.exactly_once().is_some() => {
-                "all tasks go on, Kafka fences each against a second one"
+                "all tasks continue, because Kafka fences duplicates"
             }
-            LeaseLost::Stop => "source tasks stop until it answers again, sinks go on",
-            LeaseLost::Continue => "all tasks go on, so a source task may run twice",
+            LeaseLost::Stop => "source tasks stop until it answers again, sinks continue",
+            LeaseLost::Continue => "all tasks continue, so a source task may run twice",
         };
         warn!("the control plane has not answered within the lease: {what}");
     }

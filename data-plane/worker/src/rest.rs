@@ -99,8 +99,8 @@ pub(crate) fn bind(
             }
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && protection.is_open() => warn!(
                 address = address(),
-                "another process listens here already, as the control plane of this machine may; this worker goes on without \
-                 this port. If it is somebody else, choose another one with `listeners`"
+                "another process listens here already, possibly this host's control plane; the worker continues without \
+                 this port. To use another port, set `listeners`"
             ),
             Err(source) => {
                 let address = address();
@@ -152,17 +152,17 @@ async fn forward(
             Ok(response) => return response.map(Body::new),
             Err(error) => error,
         };
-        debug!(error = %Chain(&error), "the control plane went away");
+        debug!(error = %Chain(&error), "the control plane connection was lost");
         // Only read-only requests are safe to retry.
         if !head.method.is_safe() {
-            let what = "The control plane went away; look whether the request was carried out, and try again";
+            let what = "The control plane connection was lost; check whether the request was applied, then try again";
             return refused(StatusCode::SERVICE_UNAVAILABLE, what);
         }
         // Wait for the session to connect to another node.
         if !matches!(timeout_at(deadline, control_plane.changed()).await, Ok(Ok(()))) {
             return refused(
                 StatusCode::SERVICE_UNAVAILABLE,
-                "The control plane went away; try again",
+                "The control plane connection was lost; try again",
             );
         }
     }

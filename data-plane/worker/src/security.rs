@@ -127,7 +127,7 @@ impl WorkerSettings {
         }
         if self.security.https.is_some() || self.security.passwords.is_some() {
             tracing::warn!(
-                "this file's TLS and login guard only its `listeners`; the control plane's own ports are open until it has `--tls-cert` and `--access-file`"
+                "the worker's TLS and authentication settings protect only its `listeners`; the control plane's own ports are open until it has `--tls-cert` and `--access-file`"
             );
         }
     }

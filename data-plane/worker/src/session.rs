@@ -119,7 +119,7 @@ pub(crate) enum SessionError {
     Closed,
     #[error("the control plane did not answer the registration within {} s", REGISTRATION_TIMEOUT.as_secs())]
     NotRegistered,
-    #[error("the control plane sent something that cannot be used")]
+    #[error("the control plane sent an invalid message")]
     Message(#[from] towpath_wire::convert::WireError),
 }
 
@@ -169,7 +169,7 @@ impl Session {
                 quick.reset();
                 backoff.reset();
                 reported.clear();
-                warn!(error = %towpath_connect::error::Chain(&ended), "lost the control plane; trying again until it is back");
+                warn!(error = %towpath_connect::error::Chain(&ended), "lost the control plane; reconnecting");
             } else if self.may_be_denial(&ended) {
                 // Log each distinct error once, because the first may only say that a node is not the leader.
                 let error = towpath_connect::error::Chain(&ended).to_string();
@@ -178,7 +178,7 @@ impl Session {
                     reported.push(error);
                 }
             } else if backoff.attempts() == 0 && !self.has_lease() {
-                warn!(error = %towpath_connect::error::Chain(&ended), "no control plane yet; trying until there is one");
+                warn!(error = %towpath_connect::error::Chain(&ended), "the control plane is not reachable yet; retrying");
             }
             if matches!(ended, SessionError::Foreign { .. }) && !self.has_lease() {
                 self.give_up_units();

@@ -166,7 +166,7 @@ fn assignment(draft: &mut Draft<'_>) {
             other => {
                 draft.warn(
                     KEY,
-                    format!("`{other}` is left out: there are range, round robin and cooperative sticky"),
+                    format!("`{other}` is ignored: only the range, round robin and cooperative sticky assignors are supported"),
                 );
                 continue;
             }
@@ -178,7 +178,7 @@ fn assignment(draft: &mut Draft<'_>) {
             draft.warn(
                 KEY,
                 format!(
-                    "`{strategy}` is left out: it cannot be mixed with `{}`",
+                    "`{strategy}` is ignored: it cannot be combined with `{}`",
                     chosen.join(",")
                 ),
             );

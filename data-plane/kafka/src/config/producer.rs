@@ -151,7 +151,7 @@ fn partitioner(draft: &mut Draft<'_>) {
         Some(_) => {
             draft.warn(
                 "partitioner.class",
-                "is not loaded, it is a Java class: the partition follows from the hash of the key, as is Kafka's default",
+                "is a Java class and is not loaded: records are partitioned by key hash, which is Kafka's default",
             );
             default
         }

@@ -93,7 +93,7 @@ pub(super) fn clamped(draft: &mut Draft<'_>, key: &str, least: i64, most: i64) -
     if within != number {
         draft.warn(
             key,
-            format!("{within} is used: librdkafka takes {least} to {most}"),
+            format!("{within} is used: librdkafka accepts {least} to {most}"),
         );
     }
     Some(within)

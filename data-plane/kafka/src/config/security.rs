@@ -102,10 +102,7 @@ fn file(draft: &mut Draft<'_>, key: &str, path: &str) -> Option<Vec<u8>> {
     match std::fs::read(path) {
         Ok(store) => Some(store),
         Err(error) => {
-            draft.problem(
-                key,
-                format!("must be a file that can be read, but reading it says: {error}"),
-            );
+            draft.problem(key, format!("must be a readable file: {error}"));
             None
         }
     }
@@ -228,7 +225,7 @@ fn handler(draft: &mut Draft<'_>) {
     {
         draft.warn(
             KEY,
-            "is not loaded, it is a Java class: tokens come from `sasl.oauthbearer.token.endpoint.url`",
+            "is a Java class and is not loaded: tokens come from `sasl.oauthbearer.token.endpoint.url`",
         );
     }
 }

@@ -25,12 +25,11 @@ const INT: i64 = i32::MAX as i64;
 const FIVE_MINUTES: i64 = 300_000;
 
 const METRICS: &str = "does nothing: Towpath has metrics of its own, at the worker's admin port";
-const BYTES: &str = "does nothing: converters give and take bytes, so clients need no serializer";
+const BYTES: &str = "does nothing: converters serialize the records, so clients need no serializer";
 const CLASS: &str = "does nothing: Java classes are not loaded";
 const JVM_TLS: &str = "does nothing: TLS is done by OpenSSL, not by the JVM";
 const KERBEROS: &str = "does nothing: Kerberos (GSSAPI) is not built in";
-const LOGIN: &str =
-    "does nothing: librdkafka renews tokens by itself, when four fifths of their life are over";
+const LOGIN: &str = "does nothing: librdkafka refreshes tokens automatically after 80% of their lifetime";
 const TOKEN_CHECK: &str = "does nothing: tokens are checked by the broker, not by the client";
 
 const fn row(key: &'static str, clients: &'static [Client], rule: Rule) -> Row {
@@ -152,7 +151,7 @@ pub(super) const ROWS: &[Row] = &[
     row(
         "retries",
         A,
-        Without("does nothing: a request is repeated until its time is over"),
+        Without("does nothing: a request is retried until it times out"),
     ),
     row("transaction.timeout.ms", P, Elsewhere("transactions")),
     row(
@@ -344,12 +343,12 @@ pub(super) const ROWS: &[Row] = &[
     row(
         "ssl.cipher.suites",
         ALL,
-        Without("does nothing: OpenSSL offers its own list, which has other names"),
+        Without("does nothing: OpenSSL's default cipher suites are used"),
     ),
     row(
         "ssl.enabled.protocols",
         ALL,
-        Without("does nothing: the best version that both sides know is used"),
+        Without("does nothing: the highest version that both sides support is used"),
     ),
     row(
         "ssl.endpoint.identification.algorithm",
@@ -367,7 +366,7 @@ pub(super) const ROWS: &[Row] = &[
     row(
         "ssl.protocol",
         ALL,
-        Without("does nothing: the best version that both sides know is used"),
+        Without("does nothing: the highest version that both sides support is used"),
     ),
     row("ssl.provider", ALL, Without(JVM_TLS)),
     row("ssl.secure.random.implementation", ALL, Without(JVM_TLS)),

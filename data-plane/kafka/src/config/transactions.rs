@@ -22,15 +22,18 @@ pub(super) fn none(draft: &mut Draft<'_>) {
 
 /// Configures a transactional producer. Values that transactions require override the user's settings.
 pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
-    draft.warn("transactional.id", "is replaced: the task's own is used");
+    draft.warn(
+        "transactional.id",
+        "is ignored: each task has its own transactional id",
+    );
     draft.warn(
         "transaction.two.phase.commit.enable",
-        "does nothing: a transaction of a task has one phase",
+        "does nothing: tasks do not use two-phase commit",
     );
     if flag(draft, "enable.idempotence") == Some(false) {
         draft.warn(
             "enable.idempotence",
-            "is replaced by true, which transactions ask for",
+            "is replaced by true, which transactions require",
         );
     }
     let replaced = [
@@ -51,7 +54,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
         ),
     ];
     for (key, _, with) in replaced.iter().filter(|(_, is_against, _)| *is_against) {
-        draft.warn(key, format!("is replaced by {with}, which transactions ask for"));
+        draft.warn(key, format!("is replaced by {with}, which transactions require"));
     }
     draft.set("transactional.id", id);
     draft.set("enable.idempotence", "true");
@@ -78,7 +81,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
     if number(draft, "linger.ms").is_some_and(|millis| millis > longest) {
         draft.warn(
             "linger.ms",
-            format!("{longest} is used: a transaction may not be open for longer"),
+            format!("{longest} is used: it must not exceed half of `transaction.timeout.ms`"),
         );
         draft.set("linger.ms", longest.to_string());
     }

@@ -71,7 +71,9 @@ impl Paused {
             if let Some(ends) = ends {
                 self.stats.ends().extend(ends);
             } else {
-                tracing::debug!("Kafka has not said where paused partitions end; their lag stays as it was");
+                tracing::debug!(
+                    "could not fetch the end offsets of paused partitions; their lag is not updated"
+                );
             }
         }
     }

@@ -408,7 +408,7 @@ async fn a_member_that_the_group_went_on_without_commits_nothing_and_comes_back(
     };
     assert_eq!(
         text,
-        "the offsets of 1 partitions could not be committed: the group went on without this task"
+        "the offsets of 1 partitions could not be committed: this task was removed from its consumer group"
     );
     assert!(matches!(event(reader.as_mut()).await.0, ConsumerEvent::Lost(_)));
     reader.complete_revocation().await.unwrap();

@@ -251,7 +251,7 @@ async fn a_record_for_a_topic_that_cannot_be_is_refused_alone() {
     for delivery in deliveries(producer.as_mut(), 3).await {
         match (delivery.token, delivery.result.map(drop)) {
             (1, Err(ClientError::Refused(text))) => {
-                assert!(text.contains("no topic can have the name"), "{text}");
+                assert!(text.contains("its topic name is invalid"), "{text}");
             }
             (0 | 2, Ok(())) => {}
             other => panic!("unexpected {other:?}"),

@@ -221,7 +221,10 @@ async fn a_transactional_id_that_kafka_has_forgotten_is_for_the_next_run_to_take
         let Err(ClientError::Fenced(text)) = delivery.result else {
             panic!("unexpected {delivery:?}")
         };
-        assert_eq!(text, format!("Kafka has forgotten the transactional id \"{id}\""));
+        assert_eq!(
+            text,
+            format!("Kafka no longer knows the transactional id \"{id}\"")
+        );
     }
     drop(producer);
     in_transaction(open(&clients, &id).await.as_mut(), &numbered(&topic, 10..20)).await;

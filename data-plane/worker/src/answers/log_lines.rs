@@ -10,7 +10,8 @@ use super::descriptions::millis;
 use super::error;
 use crate::log_lines::{Begin, Wanted, kept};
 
-const NO_LINES: &str = "It keeps no log lines: the program that contains this worker has a log of its own";
+const NO_LINES: &str =
+    "This worker keeps no log lines: the program that embeds it configures its own logging";
 
 pub(super) async fn read(question: v1::ReadLog, deadline: Duration) -> Answer {
     let Some(lines) = kept() else {

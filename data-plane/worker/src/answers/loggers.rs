@@ -13,7 +13,7 @@ use crate::levels::Logger;
 use crate::logging::log_control;
 
 const NO_LOG: &str =
-    "The levels cannot be changed: the program that contains this worker has a log of its own";
+    "The levels cannot be changed: the program that embeds this worker configures its own logging";
 
 pub(super) fn list() -> Answer {
     match log_control() {

@@ -112,14 +112,18 @@ fn write_application(
             out.family(&name, Kind::Untyped, "1 for the version of the client");
             clients.iter().for_each(|row| version(row, out));
             let name = format!("kafka_{domain}_start_time_seconds");
-            out.family(&name, Kind::Gauge, "When the client began, since the epoch");
+            out.family(
+                &name,
+                Kind::Gauge,
+                "Start time of the client, since the Unix epoch",
+            );
             for row in clients {
                 out.sample(&row.labels, row.subject.began);
             }
         }
         Names::Confluent => {
             let name = format!("kafka_{domain}_app_info");
-            out.family(&name, Kind::Untyped, "1 for what the client is");
+            out.family(&name, Kind::Untyped, "Always 1; the labels describe the client");
             for row in clients {
                 version(row, out);
                 let began = format!("{:.0}", row.subject.began * 1_000.0);

@@ -22,7 +22,7 @@ pub(super) fn write_process(out: &mut dyn Samples, names: Names, metrics: &Metri
     out.family(
         &names.name(ADMIN_CLIENT, "connection-count"),
         Kind::Gauge,
-        "Clients that ask something of the cluster now: each lives for one question",
+        "Admin clients in use; each is created for one request",
     );
     let id: Label<'_> = (names.client_keys().0, Cow::Borrowed("connector-adminclient"));
     out.sample(&[id], length(metrics.clients.admin_client_count()));
@@ -34,7 +34,7 @@ fn write_as_java(out: &mut dyn Samples, process: &Process) {
     out.family(
         "jvm_memory_used_bytes",
         Kind::Gauge,
-        "Memory that this process has; there is no Java in it",
+        "Resident memory of this process, which is not a JVM",
     );
     if let Some(bytes) = process.resident_bytes {
         out.sample(&area("heap"), bytes);
@@ -42,7 +42,7 @@ fn write_as_java(out: &mut dyn Samples, process: &Process) {
     out.family(
         "jvm_threads_current",
         Kind::Gauge,
-        "Threads of this process; there is no Java in it",
+        "Threads of this process, which is not a JVM",
     );
     if let Some(threads) = process.threads {
         out.sample(&[], threads);
@@ -50,7 +50,7 @@ fn write_as_java(out: &mut dyn Samples, process: &Process) {
     out.family(
         "jvm_gc_collection_seconds_sum",
         Kind::Counter,
-        "Nothing here collects garbage",
+        "Always 0: this process has no garbage collector",
     );
     out.sample(&[("gc", Cow::Borrowed("none"))], 0.0);
 }
@@ -76,7 +76,7 @@ fn write_version(out: &mut dyn Samples, names: Names, (worker, began): (&str, Op
             out.family(
                 "kafka_connect_start_time_seconds",
                 Kind::Gauge,
-                "When the worker began, since the epoch",
+                "Start time of the worker, since the Unix epoch",
             );
             for id in &ids {
                 if let Some(began) = began {
@@ -88,7 +88,7 @@ fn write_version(out: &mut dyn Samples, names: Names, (worker, began): (&str, Op
             out.family(
                 "kafka_connect_app_info",
                 Kind::Untyped,
-                "1 for what the worker is",
+                "Always 1; the labels describe the worker",
             );
             for id in &ids {
                 out.sample(&version(id), 1.0);

@@ -135,11 +135,7 @@ fn write_outcomes(out: &mut dyn Samples, tasks: &[Row<'_, Task<'_>>]) {
     for row in tasks {
         out.sample(&row.labels, number(row.subject.meter().read.get()));
     }
-    out.family(
-        RECORDS,
-        Kind::Counter,
-        "What became of the records that tasks have read",
-    );
+    out.family(RECORDS, Kind::Counter, "Records that tasks have read, by outcome");
     for row in tasks {
         let meter = row.subject.meter();
         let (skipped, letters) = (meter.skipped.get(), meter.dead_letters.get());
@@ -181,13 +177,13 @@ pub(super) fn write_connectors(out: &mut dyn Samples, names: Names, units: &[Uni
         out.family(
             "kafka_connect_connector_metrics",
             Kind::Untyped,
-            "What a connector is",
+            "Status, class, type and version of a connector",
         );
     }
     for (key, value) in facts {
         if names == Names::Strimzi {
             let name = names.name(CONNECTOR_GROUP, key);
-            out.family(&name, Kind::Gauge, "1 for what the connector is");
+            out.family(&name, Kind::Gauge, "Always 1; the labels describe the connector");
         }
         for unit in instances() {
             if let Some(value) = value(unit) {

@@ -103,7 +103,7 @@ fn write_texts(out: &mut dyn Samples, worker: &Worker<'_>) {
         ),
     ];
     for (name, key, value) in texts {
-        out.family(name, Kind::Untyped, "1 for what it is");
+        out.family(name, Kind::Untyped, "Always 1; the label holds the value");
         if let Some(value) = value {
             let label: Label<'_> = (key, Cow::Borrowed(value));
             out.sample(&[label], 1.0);

@@ -33,7 +33,7 @@ pub(super) fn for_listeners(file: &ConfigMap) -> Result<Tls, SettingError> {
     if plain.client_auth()? != ClientAuth::None && prefixed.get(CLIENT_AUTH).is_none() {
         return Err(plain.error(
             CLIENT_AUTH,
-            "has no effect beside `listeners.https.*` keys: set `listeners.https.ssl.client.auth`",
+            "has no effect when `listeners.https.*` keys are set: set `listeners.https.ssl.client.auth`",
         ));
     }
     prefixed.load()

@@ -32,12 +32,12 @@ pub(super) async fn announce(
         if backoff.attempts() == 0 {
             warn!(
                 error = %Chain(&refused),
-                "the control plane has not noted that this worker stops; its units are handed over together, at the end"
+                "the control plane has not acknowledged this worker's shutdown; until it does, units are handed over only at exit"
             );
         }
         tokio::time::sleep(backoff.next_wait()).await;
     }
-    info!("this worker stops, and hands its units over one by one");
+    info!("this worker is stopping and hands over each unit as it ends");
     departure.noted.cancel();
 }
 

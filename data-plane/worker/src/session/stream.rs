@@ -160,7 +160,7 @@ impl Stream {
             let result = match &answer.error {
                 Some(error) => Err(ConnectorError::retriable(error.clone())),
                 None if answer.refused.contains(&wire) => Err(ConnectorError::external(format!(
-                    "the offsets of {unit} were refused: this run of it is over"
+                    "the offsets of {unit} were rejected: the task has been restarted or reassigned"
                 ))),
                 None => Ok(()),
             };

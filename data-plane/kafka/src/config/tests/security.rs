@@ -319,7 +319,7 @@ fn a_truststore_may_be_jks_pkcs12_or_pem() {
     }
     let wrong_password = ssl(&[(KEY, &store("trust.jks")), ("ssl.truststore.password", "x")]);
     assert!(wrong(&wrong_password).contains(&format!("{KEY}: cannot be opened: the password is wrong")));
-    assert!(wrong(&ssl(&[(KEY, "/nowhere")])).contains("must be a file that can be read"));
+    assert!(wrong(&ssl(&[(KEY, "/nowhere")])).contains("must be a readable file"));
     assert!(
         wrong(&ssl(&[(KEY, &store("make"))]))
             .ends_with("must be PEM, PKCS#12 or JKS, but it is none of them")

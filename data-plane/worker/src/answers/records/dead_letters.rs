@@ -78,7 +78,7 @@ impl Subject<'_> {
     pub(super) fn find_dead_letters(&self, ids: &[String]) -> Result<Vec<ConsumedRecord>, RecordsError> {
         if !(1..=MAX_DEAD_LETTERS as usize).contains(&ids.len()) {
             return refuse(format!(
-                "`letters` must name from 1 to {MAX_DEAD_LETTERS} letters"
+                "`letters` must name from 1 to {MAX_DEAD_LETTERS} dead letters"
             ));
         }
         let mut places = ids
@@ -99,7 +99,7 @@ impl Subject<'_> {
         })?;
         if !unread.is_empty() {
             return refuse(
-                "the letters could not be read within the limits of one request: name fewer, or lower `--limit`",
+                "the dead letters could not be read within the limits of one request: name fewer, or lower `--limit`",
             );
         }
         for letter in &letters {
@@ -162,7 +162,7 @@ fn place(id: &str) -> Result<(i32, i64), RecordsError> {
     {
         Some((Ok(partition), Ok(offset))) => Ok((partition, offset)),
         _ => refuse(format!(
-            "`{}` does not name a letter: write PARTITION:OFFSET, for example `0:17`",
+            "`{}` does not name a dead letter: write PARTITION:OFFSET, for example `0:17`",
             brief(id)
         )),
     }

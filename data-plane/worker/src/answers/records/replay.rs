@@ -33,7 +33,7 @@ impl Subject<'_> {
             bytes_of("value", request.value.as_ref())?,
         );
         if request.letters.len() > 1 && (key.is_some() || value.is_some()) {
-            return refuse("a new key or value is for one letter: send mended letters one at a time");
+            return refuse("a new key or value applies to one dead letter: replay them one at a time");
         }
         let mut letters = self.find_dead_letters(&request.letters)?;
         // Remove duplicates: a task that dies before it commits writes a second dead letter for the same record.
@@ -66,7 +66,7 @@ impl Subject<'_> {
             for role in [ConverterRole::Key, ConverterRole::Value] {
                 if let Err(error) = decoder.read(&letter, role) {
                     return refuse(format!(
-                        "nothing was sent, because letter {} would fail again: {}",
+                        "nothing was sent, because dead letter {} would fail again: {}",
                         id_of(&letter),
                         unreadable(role, &error)
                     ));
@@ -97,7 +97,7 @@ impl Subject<'_> {
         if !self.is_sink {
             return refuse(
                 "a source's dead letters cannot be sent again, because they would bypass its transforms and converters: \
-                 mend the data at its origin, or set the offsets back",
+                 fix the data in the source system, or rewind the offsets",
             );
         }
         let worker = &self.environment.plugins.worker;
@@ -108,7 +108,7 @@ impl Subject<'_> {
         };
         if brokers("consumer") != brokers("producer") {
             return refuse(
-                "the letters might go to the wrong cluster: the connector's consumer and producer need the same \
+                "the dead letters might go to the wrong cluster: the connector's consumer and producer need the same \
                  `bootstrap.servers`",
             );
         }
@@ -150,7 +150,7 @@ impl Subject<'_> {
             .cloned()
             .collect();
         Err(ClientError::Fatal(format!(
-            "{} of {} letters were sent: {failure}; look at the topic before you send these again: {}",
+            "{} of {} dead letters were sent: {failure}; check the topic before you replay these again: {}",
             sent.len(),
             ids.len(),
             open.join(" ")
@@ -186,8 +186,8 @@ fn origin(letter: &ConsumedRecord, allowed: &[TopicPartition]) -> Result<TopicPa
     let partition = context(letter, "partition").and_then(|text| text.parse().ok());
     let (Some(topic), Some(partition)) = (context(letter, "topic"), partition) else {
         return refuse(format!(
-            "nothing was sent, because letter {id} does not say where it came from: set \
-             `errors.deadletterqueue.context.headers.enable=true` for future letters"
+            "nothing was sent, because dead letter {id} does not say where it came from: set \
+             `errors.deadletterqueue.context.headers.enable=true` for future dead letters"
         ));
     };
     let origin = TopicPartition {
@@ -196,7 +196,7 @@ fn origin(letter: &ConsumedRecord, allowed: &[TopicPartition]) -> Result<TopicPa
     };
     if !allowed.contains(&origin) {
         return refuse(format!(
-            "nothing was sent, because letter {id} came from partition {partition} of topic \"{topic}\", which the \
+            "nothing was sent, because dead letter {id} came from partition {partition} of topic \"{topic}\", which the \
              connector does not read"
         ));
     }

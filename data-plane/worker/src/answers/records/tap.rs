@@ -26,7 +26,7 @@ impl Subject<'_> {
     ) -> Result<v1::TappedRecords, RecordsError> {
         let limit = checked_limit(request.limit.unwrap_or(DEFAULT_RECORDS), MAX_RECORDS)?;
         let Some(after) = cursor::parse(&request.after) else {
-            return refuse("`after` must be what the last answer gave in `after`");
+            return refuse("`after` must be the cursor from the previous response");
         };
         let (reader, topics) = if self.is_sink {
             (self.reader(ReadAs::Consumer)?, Subscription::of(self.config)?)
