@@ -128,7 +128,7 @@ fn boxed_header(converter: impl Converter + 'static) -> Result<Box<dyn HeaderCon
 }
 
 /// Matches an integer too large for INT64, which JsonConverter reads as a Decimal when there is no schema.
-pub(crate) fn great_integer(value: &Value) -> Option<&Decimal> {
+pub(crate) fn big_integer(value: &Value) -> Option<&Decimal> {
     match value {
         Value::Decimal(number) if number.scale() == 0 && number.to_i64().is_none() => Some(number),
         _ => None,

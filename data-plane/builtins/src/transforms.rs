@@ -139,15 +139,15 @@ fn regex(key: &str, value: &ConfigValue) -> Result<(), String> {
 /// Prepares values for a new struct with the same fields. If `replace` is set, each null becomes its field's default.
 ///
 /// # Errors
-/// See [`refuse_nulls`].
-fn settle_nulls(fields: &[Field], values: &mut [Value], replace: bool) -> Result<()> {
+/// See [`check_required`].
+fn resolve_nulls(fields: &[Field], values: &mut [Value], replace: bool) -> Result<()> {
     if !have_nulls(values) {
         return Ok(());
     }
     if replace {
         replace_nulls(fields, values);
     }
-    refuse_nulls(fields, values)
+    check_required(fields, values)
 }
 
 /// A fast check that avoids reading the field schemas, because most records contain no nulls.
@@ -174,7 +174,7 @@ fn replace_nulls(fields: &[Field], values: &mut [Value]) {
 ///
 /// # Errors
 /// `Data` if a required field is null, even if the field has a default.
-fn refuse_nulls(fields: &[Field], values: &[Value]) -> Result<()> {
+fn check_required(fields: &[Field], values: &[Value]) -> Result<()> {
     if !have_nulls(values) {
         return Ok(());
     }

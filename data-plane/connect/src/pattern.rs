@@ -9,7 +9,7 @@ use std::fmt;
 
 /// The backtracking limit for one match. Only lookaround and backreferences backtrack, and with nested repetition they
 /// could run for hours. This limit allows a few milliseconds, far more than a topic name needs.
-const MAX_STEPS_BACK: usize = 100_000;
+const BACKTRACK_LIMIT: usize = 100_000;
 
 /// A compiled Java regular expression.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ impl Pattern {
         let translated = translate::translate(text)
             .map_err(|problem| PatternError(syntax::located(&problem.text, text, problem.index)))?;
         let full = fancy_regex::RegexBuilder::new(&format!(r"\A(?:{translated})\z"))
-            .backtrack_limit(MAX_STEPS_BACK)
+            .backtrack_limit(BACKTRACK_LIMIT)
             .build()
             .map_err(|error| {
                 PatternError(syntax::java_message(text).unwrap_or_else(|| root_cause(&error)))

@@ -69,15 +69,15 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
             continue;
         }
         let mut logical = line.to_owned();
-        let mut goes_on = ends_in_a_backslash(line);
-        while goes_on {
+        let mut continues = ends_in_a_backslash(line);
+        while continues {
             logical.pop();
             let next = lines
                 .next()
                 .map_or("", |(next, _)| next.trim_start_matches(BLANKS));
             logical.push_str(next);
             // Check only the new line. Rescanning the joined line would take quadratic time.
-            goes_on = ends_in_a_backslash(next);
+            continues = ends_in_a_backslash(next);
         }
         found.push((number, logical));
     }

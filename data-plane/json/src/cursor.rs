@@ -162,9 +162,9 @@ impl<'a> Cursor<'a> {
         let Some(rest) = self.bytes[self.at..].strip_prefix(word.as_bytes()) else {
             return Err(self.error("a word that is neither null, true nor false"));
         };
-        let goes_on =
+        let continues_word =
             |&byte: &u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'$' || byte >= 0x80;
-        if rest.first().is_some_and(goes_on) {
+        if rest.first().is_some_and(continues_word) {
             return Err(self.error("a word that is neither null, true nor false"));
         }
         self.at += word.len();

@@ -27,25 +27,25 @@ pub fn read_scalar(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read
         Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => integer(cursor, schema.kind(), kind)?,
         Type::Float32 => Value::Float32(match kind {
             Kind::Number => cursor.number()?.float(),
-            _ => instead(cursor, kind, 0.0)?,
+            _ => skip_and_return(cursor, kind, 0.0)?,
         }),
         Type::Float64 => Value::Float64(match kind {
             Kind::Number => cursor.number()?.double(),
-            _ => instead(cursor, kind, 0.0)?,
+            _ => skip_and_return(cursor, kind, 0.0)?,
         }),
         Type::Boolean => Value::Boolean(match kind {
             Kind::Boolean => cursor.boolean()?,
-            _ => instead(cursor, kind, false)?,
+            _ => skip_and_return(cursor, kind, false)?,
         }),
         Type::String if kind == Kind::String => Value::String(cursor.string()?),
         Type::Bytes if kind == Kind::String => bytes(cursor)?,
-        Type::String | Type::Bytes => instead(cursor, kind, Value::Null)?,
+        Type::String | Type::Bytes => skip_and_return(cursor, kind, Value::Null)?,
         Type::Array | Type::Map | Type::Struct => return Ok(None),
     }))
 }
 
 /// Skips a JSON value of the wrong kind and returns `value` in its place.
-fn instead<T>(cursor: &mut Cursor<'_>, kind: Kind, value: T) -> Read<T> {
+fn skip_and_return<T>(cursor: &mut Cursor<'_>, kind: Kind, value: T) -> Read<T> {
     if kind != Kind::Missing {
         cursor.skip()?;
     }
@@ -54,14 +54,14 @@ fn instead<T>(cursor: &mut Cursor<'_>, kind: Kind, value: T) -> Read<T> {
 
 fn integer(cursor: &mut Cursor<'_>, wanted: Type, kind: Kind) -> Read<Value> {
     if kind != Kind::Number {
-        let zero = instead(cursor, kind, 0)?;
+        let zero = skip_and_return(cursor, kind, 0)?;
         return Ok(narrow(wanted, zero).unwrap_or_default());
     }
     let number = cursor.number()?;
     number
         .long()
         .and_then(|long| narrow(wanted, long))
-        .ok_or_else(|| too_great(number, wanted))
+        .ok_or_else(|| out_of_range(number, wanted))
 }
 
 fn bytes(cursor: &mut Cursor<'_>) -> Read<Value> {
@@ -89,7 +89,7 @@ fn logical(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read<Option<
                 .transpose()?
                 .filter(|number| number.is_integral());
             let number = number.ok_or_else(|| wrong_number("Timestamp", "integral", kind))?;
-            Value::Instant(number.long().ok_or_else(|| too_great(number, Type::Int64))?)
+            Value::Instant(number.long().ok_or_else(|| out_of_range(number, Type::Int64))?)
         }
         _ => return Ok(None),
     }))
@@ -157,7 +157,7 @@ fn narrow(kind: Type, long: i64) -> Option<Value> {
     })
 }
 
-fn too_great(number: Number<'_>, wanted: Type) -> ReadError {
+fn out_of_range(number: Number<'_>, wanted: Type) -> ReadError {
     data(format!(
         "the number {} is too great for {wanted}, which its schema asks for: it needs a schema of a wider type, or of text",
         number.text()

@@ -24,7 +24,7 @@ const TRIPLE_DES_BYTES: usize = 24;
 
 /// The key derivation parameters of every scheme except PBES2.
 #[derive(Sequence)]
-struct Salted {
+struct PbeParameters {
     salt: OctetString,
     rounds: i32,
 }
@@ -41,11 +41,11 @@ pub(crate) fn decrypt(der: &[u8], password: Option<&str>) -> Result<PrivateKeyDe
         let parameters = parameters.map_err(|_| KeyStoreError::Encryption("PBES2".to_owned()))?;
         parameters.decrypt(password, data).ok()
     } else {
-        let salted = Salted::from_der(&parameters).map_err(damaged)?;
+        let salted = PbeParameters::from_der(&parameters).map_err(damaged)?;
         match algorithm.oid {
-            MD5_DES => first_way::<Md5>(password, &salted, data),
-            SHA1_DES => first_way::<Sha1>(password, &salted, data),
-            SHA1_TRIPLE_DES => as_in_stores(password, &salted, data),
+            MD5_DES => decrypt_pbes1::<Md5>(password, &salted, data),
+            SHA1_DES => decrypt_pbes1::<Sha1>(password, &salted, data),
+            SHA1_TRIPLE_DES => decrypt_pkcs12_pbe(password, &salted, data),
             other => return Err(KeyStoreError::Encryption(other.to_string())),
         }
     };
@@ -56,7 +56,7 @@ pub(crate) fn decrypt(der: &[u8], password: Option<&str>) -> Result<PrivateKeyDe
 }
 
 /// Decrypts with PBES1, which derives a DES key by repeatedly hashing the password and salt (PBKDF1).
-fn first_way<D: Digest>(password: &str, salted: &Salted, data: &[u8]) -> Option<Vec<u8>> {
+fn decrypt_pbes1<D: Digest>(password: &str, salted: &PbeParameters, data: &[u8]) -> Option<Vec<u8>> {
     let mut hash = D::new()
         .chain_update(password)
         .chain_update(salted.salt.as_bytes())
@@ -65,19 +65,19 @@ fn first_way<D: Digest>(password: &str, salted: &Salted, data: &[u8]) -> Option<
         hash = D::digest(&hash);
     }
     let (key, rest) = hash.split_at(DES_BYTES);
-    unlocked::<Des>(key, rest.get(..DES_BYTES)?, data)
+    decrypt_cbc::<Des>(key, rest.get(..DES_BYTES)?, data)
 }
 
-fn as_in_stores(password: &str, salted: &Salted, data: &[u8]) -> Option<Vec<u8>> {
+fn decrypt_pkcs12_pbe(password: &str, salted: &PbeParameters, data: &[u8]) -> Option<Vec<u8>> {
     let derived = |kind, bytes| {
         derive_key_utf8::<Sha1>(password, salted.salt.as_bytes(), kind, salted.rounds, bytes).ok()
     };
     let key = derived(Pkcs12KeyType::EncryptionKey, TRIPLE_DES_BYTES)?;
-    let start = derived(Pkcs12KeyType::Iv, DES_BYTES)?;
-    unlocked::<TdesEde3>(&key, &start, data)
+    let iv = derived(Pkcs12KeyType::Iv, DES_BYTES)?;
+    decrypt_cbc::<TdesEde3>(&key, &iv, data)
 }
 
-fn unlocked<C: KeyInit + BlockCipherDecrypt>(key: &[u8], start: &[u8], data: &[u8]) -> Option<Vec<u8>> {
-    let cipher = cbc::Decryptor::<C>::new_from_slices(key, start).ok()?;
+fn decrypt_cbc<C: KeyInit + BlockCipherDecrypt>(key: &[u8], iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+    let cipher = cbc::Decryptor::<C>::new_from_slices(key, iv).ok()?;
     cipher.decrypt_padded_vec::<Pkcs7>(data).ok()
 }

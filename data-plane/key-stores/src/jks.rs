@@ -23,7 +23,7 @@ struct Entry<'a> {
     chain: Vec<CertificateDer<'static>>,
 }
 
-pub(crate) fn is_one(store: &[u8]) -> bool {
+pub(crate) fn is_jks(store: &[u8]) -> bool {
     store.starts_with(JKS) || store.starts_with(JCEKS)
 }
 

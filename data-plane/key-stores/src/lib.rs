@@ -66,7 +66,7 @@ pub struct Identity {
 /// # Errors
 /// If the store cannot be read or contains no certificate.
 pub fn trusted(store: &[u8], password: Option<&str>) -> Result<Vec<CertificateDer<'static>>, KeyStoreError> {
-    let certificates = match Kind::of(store) {
+    let certificates = match Kind::detect(store) {
         Kind::Pem => pem::certificates(store)?,
         Kind::Jks => jks::trusted(store, password)?,
         Kind::Pkcs12 => pkcs12::trusted(store, password)?,
@@ -84,7 +84,7 @@ pub fn trusted(store: &[u8], password: Option<&str>) -> Result<Vec<CertificateDe
 /// # Errors
 /// If the store cannot be read, or contains no key or no certificate for it.
 pub fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identity, KeyStoreError> {
-    let identity = match Kind::of(store) {
+    let identity = match Kind::detect(store) {
         Kind::Pem => Identity {
             key: private_key(store, passwords.key)?,
             chain: pem::certificates(store)?,
@@ -104,7 +104,7 @@ pub fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identity, KeyS
 /// # Errors
 /// If the input contains no key, or the key cannot be decrypted.
 pub fn private_key(key: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, KeyStoreError> {
-    match Kind::of(key) {
+    match Kind::detect(key) {
         Kind::Pem => pem::private_key(key, password),
         // By its first ASN.1 tags, an encrypted DER key is detected as a certificate, and an unencrypted one as a
         // PKCS#12 store.
@@ -126,10 +126,10 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(store: &[u8]) -> Self {
+    fn detect(store: &[u8]) -> Self {
         const SEQUENCE: u8 = 0x30;
         const NUMBER: u8 = 0x02;
-        if jks::is_one(store) {
+        if jks::is_jks(store) {
             return Self::Jks;
         }
         if store.first() == Some(&SEQUENCE) {
@@ -141,7 +141,7 @@ impl Kind {
                 _ => Self::Unknown,
             };
         }
-        if pem::is_some(store) {
+        if pem::is_pem(store) {
             Self::Pem
         } else {
             Self::Unknown

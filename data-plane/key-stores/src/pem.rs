@@ -12,7 +12,7 @@ const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 const LINE: usize = 64;
 
-pub(crate) fn is_some(text: &[u8]) -> bool {
+pub(crate) fn is_pem(text: &[u8]) -> bool {
     text.windows(BEGIN.len()).any(|window| window == BEGIN.as_bytes())
 }
 

@@ -22,7 +22,7 @@ use tonic_prost::ProstCodec;
 use crate::settings::{Protocol, Target};
 
 /// The backoff between retries of one request.
-const PAUSES: [Duration; 3] = [
+const RETRY_BACKOFFS: [Duration; 3] = [
     Duration::from_millis(100),
     Duration::from_millis(200),
     Duration::from_millis(400),
@@ -74,7 +74,7 @@ enum Client {
 }
 
 /// The error from one attempt to send a request.
-struct Failure {
+struct SendError {
     cause: String,
     /// The minimum delay before a retry, or `None` if the error is not retryable.
     retry_after: Option<Duration>,
@@ -108,7 +108,7 @@ impl Collector {
     /// Sends a request, retrying briefly on retryable errors. On failure, returns the last error message.
     pub(crate) async fn send(&self, request: impl Message + Clone + 'static) -> Result<(), String> {
         let began = Instant::now();
-        for pause in PAUSES {
+        for pause in RETRY_BACKOFFS {
             let Err(failure) = self.attempt(request.clone()).await else {
                 return Ok(());
             };
@@ -119,38 +119,45 @@ impl Collector {
         self.attempt(request).await.map_err(|failure| failure.cause)
     }
 
-    async fn attempt(&self, request: impl Message + 'static) -> Result<(), Failure> {
+    async fn attempt(&self, request: impl Message + 'static) -> Result<(), SendError> {
         match &self.client {
             Client::Grpc(client) => self.call(client.clone(), request).await,
             Client::Http(client) => self.post(client, request.encode_to_vec()).await,
         }
     }
 
-    async fn call<M: Message + 'static>(&self, mut client: Grpc<Channel>, request: M) -> Result<(), Failure> {
+    async fn call<M: Message + 'static>(
+        &self,
+        mut client: Grpc<Channel>,
+        request: M,
+    ) -> Result<(), SendError> {
         let mut request = tonic::Request::new(request);
         *request.metadata_mut() = MetadataMap::from_headers(self.target.headers.clone());
-        client.ready().await.map_err(|error| Failure::of(&error, true))?;
+        client
+            .ready()
+            .await
+            .map_err(|error| SendError::new(&error, true))?;
         let method = PathAndQuery::from_static(self.method);
         match client
             .unary(request, method, ProstCodec::<M, ()>::default())
             .await
         {
             Ok(_) => Ok(()),
-            Err(status) => Err(Failure::of(&status, RETRYABLE_CODES.contains(&status.code()))),
+            Err(status) => Err(SendError::new(&status, RETRYABLE_CODES.contains(&status.code()))),
         }
     }
 
-    async fn post(&self, client: &reqwest::Client, mut body: Vec<u8>) -> Result<(), Failure> {
+    async fn post(&self, client: &reqwest::Client, mut body: Vec<u8>) -> Result<(), SendError> {
         let mut post = client
             .post(self.target.url.clone())
             .headers(self.target.headers.clone())
             .header(CONTENT_TYPE, "application/x-protobuf");
         if self.target.is_compressed {
-            body = gzip(&body).map_err(|error| Failure::of(&error, false))?;
+            body = gzip(&body).map_err(|error| SendError::new(&error, false))?;
             post = post.header(CONTENT_ENCODING, "gzip");
         }
         let answer = post.body(body).send().await;
-        let answer = answer.map_err(|error| Failure::of(&error.without_url(), true))?;
+        let answer = answer.map_err(|error| SendError::new(&error.without_url(), true))?;
         let status = answer.status();
         let asked = answer.headers().get(RETRY_AFTER);
         let seconds = asked.and_then(|seconds| seconds.to_str().ok()?.parse().ok());
@@ -160,15 +167,15 @@ impl Collector {
             return Ok(());
         }
         let is_retryable = RETRYABLE_STATUSES.contains(&status.as_u16());
-        Err(Failure {
+        Err(SendError {
             cause: format!("the collector answers {status}"),
             retry_after: is_retryable.then(|| Duration::from_secs(seconds.unwrap_or(0))),
         })
     }
 }
 
-impl Failure {
-    fn of(error: &dyn std::error::Error, is_retryable: bool) -> Self {
+impl SendError {
+    fn new(error: &dyn std::error::Error, is_retryable: bool) -> Self {
         let mut cause = error.to_string();
         let mut next = error.source();
         while let Some(source) = next {
@@ -183,7 +190,7 @@ impl Failure {
 }
 
 /// Converts the SDK resource that describes this process to its OTLP message.
-pub(crate) fn described(resource: &opentelemetry_sdk::Resource) -> Resource {
+pub(crate) fn to_otlp_resource(resource: &opentelemetry_sdk::Resource) -> Resource {
     Resource {
         attributes: ResourceAttributesWithSchema::from(resource).attributes.0,
         ..Resource::default()

@@ -39,7 +39,7 @@ pub(crate) struct Exporter {
     resource: Bytes,
     /// The encoded fields of `ScopeSpans` other than the spans.
     scope: Vec<u8>,
-    is_away: bool,
+    is_unavailable: bool,
 }
 
 impl Exporter {
@@ -56,7 +56,7 @@ impl Exporter {
             collector: Collector::new(target, METHOD)?,
             resource: resource.encode_to_vec().into(),
             scope: scope.encode_to_vec(),
-            is_away: false,
+            is_unavailable: false,
         })
     }
 
@@ -64,7 +64,7 @@ impl Exporter {
     pub(crate) async fn run(mut self, queue: Queue, mut ended: oneshot::Receiver<()>) -> bool {
         loop {
             let is_last = tokio::select! {
-                () = queue.is_due() => false,
+                () = queue.wait_until_due() => false,
                 _ = &mut ended => true,
             };
             // Send only the batches queued so far. Spans that arrive in the meantime wait for the next round.
@@ -72,7 +72,7 @@ impl Exporter {
                 self.send(spans).await;
             }
             if is_last {
-                return !self.is_away;
+                return !self.is_unavailable;
             }
         }
     }
@@ -88,12 +88,12 @@ impl Exporter {
         let sent = self.collector.send(Request { resource_spans }).await;
         let collector = self.collector.url();
         match &sent {
-            Err(error) if !self.is_away => {
+            Err(error) if !self.is_unavailable => {
                 tracing::warn!(%collector, error, spans, "traces cannot be exported; they are dropped until they can");
             }
-            Ok(()) if self.is_away => tracing::info!(%collector, "traces are exported again"),
+            Ok(()) if self.is_unavailable => tracing::info!(%collector, "traces are exported again"),
             Ok(()) | Err(_) => {}
         }
-        self.is_away = sent.is_err();
+        self.is_unavailable = sent.is_err();
     }
 }

@@ -55,7 +55,7 @@ where
 {
     match format {
         LogFormat::Text => tracing_subscriber::fmt::layer()
-            .fmt_fields(HarmlessFields)
+            .fmt_fields(EscapedFields)
             .with_ansi(stderr().is_terminal())
             .with_writer(|| MaskedStderr)
             // If the disk is full, reporting the logging error would fail too, and the thread that logs would panic.
@@ -80,9 +80,9 @@ fn masked(text: &str) -> Cow<'_, str> {
 
 /// Escapes log fields. They can hold data from records and external systems, which must not inject terminal escapes or
 /// forge log lines.
-struct HarmlessFields;
+struct EscapedFields;
 
-impl<'writer> FormatFields<'writer> for HarmlessFields {
+impl<'writer> FormatFields<'writer> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;

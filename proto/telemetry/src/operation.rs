@@ -35,7 +35,7 @@ const GRPC_CODES: [&str; 17] = [
     "UNAUTHENTICATED",
 ];
 /// The codes that mark a server span as failed. For a client span, every code except `OK` is an error.
-const GRPC_FAULTS: [&str; 6] = [
+const GRPC_SERVER_ERRORS: [&str; 6] = [
     "UNKNOWN",
     "DEADLINE_EXCEEDED",
     "UNIMPLEMENTED",
@@ -194,7 +194,7 @@ impl Operation {
             .copied()
             .unwrap_or("UNKNOWN");
         self.set("rpc.response.status_code", code);
-        if GRPC_FAULTS.contains(&code) || (self.is_client && code != GRPC_CODES[0]) {
+        if GRPC_SERVER_ERRORS.contains(&code) || (self.is_client && code != GRPC_CODES[0]) {
             self.failed(code.to_owned(), String::new());
         }
     }

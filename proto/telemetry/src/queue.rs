@@ -64,7 +64,7 @@ impl Queue {
         waiting.spans += spans.count();
         waiting.filling.append(spans);
         if waiting.filling.count() >= batch.min(room) || waiting.filling.as_bytes().len() >= BATCH_BYTES {
-            let next = Spans::with_room_of(&waiting.filling);
+            let next = Spans::with_capacity_like(&waiting.filling);
             let full = std::mem::replace(&mut waiting.filling, next);
             waiting.full.push_back(full);
             self.0.batch_is_full.notify_one();
@@ -72,7 +72,7 @@ impl Queue {
     }
 
     /// Waits until a batch is full or the export delay has elapsed.
-    pub(crate) async fn is_due(&self) {
+    pub(crate) async fn wait_until_due(&self) {
         let _either = tokio::time::timeout(self.0.limits.delay, self.0.batch_is_full.notified()).await;
     }
 
@@ -102,7 +102,7 @@ impl SpanProcessor for Queue {
     fn on_start(&self, _span: &mut Span, _context: &Context) {}
 
     fn on_end(&self, span: SpanData) {
-        self.add(&Spans::of(span));
+        self.add(&Spans::from_sdk_span(span));
     }
 
     fn force_flush(&self) -> OTelSdkResult {

@@ -174,15 +174,15 @@ impl Default for Sampling {
 
 impl Settings {
     /// Reads the variables of this process.
-    pub(crate) fn of_environment() -> Result<Self, VariableError> {
-        Self::of(|name| {
+    pub(crate) fn from_env() -> Result<Self, VariableError> {
+        Self::from_lookup(|name| {
             let value = std::env::var_os(name)?;
             // A non-UTF-8 value matches no valid value, and is reported as invalid.
             Some(value.to_string_lossy().into_owned())
         })
     }
 
-    pub(crate) fn of(value: impl Fn(&str) -> Option<String>) -> Result<Self, VariableError> {
+    pub(crate) fn from_lookup(value: impl Fn(&str) -> Option<String>) -> Result<Self, VariableError> {
         let variables = Variables {
             value,
             ignored: RefCell::default(),

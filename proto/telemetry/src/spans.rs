@@ -106,7 +106,7 @@ pub struct Spans {
 
 impl Spans {
     /// Encodes a span created by the OpenTelemetry SDK.
-    pub(crate) fn of(span: SpanData) -> Self {
+    pub(crate) fn from_sdk_span(span: SpanData) -> Self {
         let spans = ScopeSpans {
             spans: vec![span.into()],
             ..ScopeSpans::default()
@@ -118,7 +118,7 @@ impl Spans {
     }
 
     /// Creates an empty buffer with slightly more capacity than `others` uses.
-    pub(crate) fn with_room_of(others: &Self) -> Self {
+    pub(crate) fn with_capacity_like(others: &Self) -> Self {
         Self {
             encoded: Vec::with_capacity(others.encoded.len() / 4 * 5),
             count: 0,

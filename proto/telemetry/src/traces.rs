@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::collector::{ExporterError, described};
+use crate::collector::{ExporterError, to_otlp_resource};
 use crate::exporter::Exporter;
 use crate::metrics::MetricExport;
 use crate::queue::Queue;
@@ -70,7 +70,7 @@ impl Traces {
     /// If an endpoint, credentials or a certificate are invalid. The error names the variable. Other invalid variables
     /// are ignored with a warning.
     pub fn start(program: &Program) -> Result<Self, TracesError> {
-        Self::start_with(program, Settings::of_environment()?)
+        Self::start_with(program, Settings::from_env()?)
     }
 
     fn start_with(program: &Program, settings: Settings) -> Result<Self, TracesError> {
@@ -82,7 +82,7 @@ impl Traces {
         }
         let resource = resource(program, &settings);
         if let Some(metrics) = settings.metrics {
-            MetricExport::new(metrics, described(&resource)).publish();
+            MetricExport::new(metrics, to_otlp_resource(&resource)).publish();
         }
         let Some(target) = &settings.target else {
             return Ok(Self {
@@ -98,7 +98,7 @@ impl Traces {
             .map_err(TracesError::Thread)?;
         let exporter = {
             let _inside = runtime.enter();
-            Exporter::new(target, &described(&resource))?
+            Exporter::new(target, &to_otlp_resource(&resource))?
         };
         let queue = Queue::new(settings.batching);
         let (end, ended) = oneshot::channel();

@@ -19,7 +19,7 @@ pub(super) enum Charset {
 
 impl Charset {
     /// Looks up a character set by its Java name or alias, ignoring case.
-    pub(super) fn of(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         Some(match name.to_ascii_uppercase().as_str() {
             "UTF-8" | "UTF8" => Self::Utf8,
             "US-ASCII" | "ASCII" | "ISO646-US" => Self::Ascii,

@@ -24,7 +24,7 @@ use settings::Settings;
 use writer::Writer;
 
 /// The hint for the most common converter mix-up: reading Schema Registry messages as JSON.
-const OF_REGISTRY: &str = "the message begins with a zero byte, as those of a schema registry's converters do; read it \
+const SCHEMA_REGISTRY_HINT: &str = "the message begins with a zero byte, as those of a schema registry's converters do; read it \
                            with the converter that has written it, such as io.confluent.connect.avro.AvroConverter";
 
 /// Converts values to and from JSON.
@@ -98,7 +98,7 @@ impl Converter for JsonConverter {
     fn to_connect(&mut self, _topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         match bytes {
             None => Ok(SchemaAndValue::default()),
-            Some(bytes) => match self.reader.read_like_before(bytes) {
+            Some(bytes) => match self.reader.read_with_cached_prefix(bytes) {
                 Some(read) => Ok(read),
                 None => self.reader.read(&readable(bytes)?),
             },
@@ -110,7 +110,8 @@ impl Converter for JsonConverter {
 /// Otherwise the parser reports truncated input.
 fn readable(bytes: &Bytes) -> Result<ByteString> {
     if bytes.first() == Some(&0) {
-        return Err(ConnectorError::data(envelope::NO_JSON).with_source(ConnectorError::data(OF_REGISTRY)));
+        return Err(ConnectorError::data(envelope::INVALID_JSON)
+            .with_source(ConnectorError::data(SCHEMA_REGISTRY_HINT)));
     }
     if let Ok(text) = ByteString::try_from(bytes.clone()) {
         return Ok(text);
@@ -119,9 +120,8 @@ fn readable(bytes: &Bytes) -> Result<ByteString> {
     let text = ByteString::try_from(bytes.slice(..valid)).unwrap_or_default();
     if text.trim().is_empty() {
         // Blank text would be read as null and hide the error.
-        return Err(
-            ConnectorError::data(envelope::NO_JSON).with_source(ConnectorError::data("the text is no UTF-8"))
-        );
+        return Err(ConnectorError::data(envelope::INVALID_JSON)
+            .with_source(ConnectorError::data("the text is no UTF-8")));
     }
     Ok(text)
 }

@@ -49,7 +49,7 @@ impl HeaderConverter for SimpleHeaderConverter {
         Ok(match value {
             Value::Null => None,
             Value::String(text) => Some(text.clone().into_bytes()),
-            other => Some(text::of(schema, other).into()),
+            other => Some(text::format_value(schema, other).into()),
         })
     }
 

@@ -44,7 +44,7 @@ impl StringConverter {
             .string(ENCODING)
             .to_owned();
         Ok(Self {
-            charset: Charset::of(&encoding),
+            charset: Charset::from_name(&encoding),
             encoding,
             schema: Schema::optional(Type::String),
         })

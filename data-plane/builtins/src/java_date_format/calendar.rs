@@ -23,7 +23,7 @@ pub(super) struct Date {
 }
 
 impl Date {
-    pub(super) fn of(days: i64) -> Self {
+    pub(super) fn from_days(days: i64) -> Self {
         let (year, month, day) = if days >= CUTOVER {
             civil_from_days(days)
         } else {
@@ -103,7 +103,7 @@ pub(super) fn first_week(start: i64) -> i64 {
 /// Returns the week number and the year that the week belongs to. The last days of December can be in week 1 of the
 /// next year.
 pub(super) fn week_of_year(days: i64) -> (i64, i64) {
-    let year = Date::of(days).year;
+    let year = Date::from_days(days).year;
     let next = first_week(month_start(year + 1, 1));
     if days >= next {
         return (1, year + 1);
@@ -114,7 +114,7 @@ pub(super) fn week_of_year(days: i64) -> (i64, i64) {
 
 /// Subtracts a number of calendar years from an instant.
 pub(super) fn years_before(millis: i64, years: i64) -> i64 {
-    let date = Date::of(millis.div_euclid(MILLIS_PER_DAY));
+    let date = Date::from_days(millis.div_euclid(MILLIS_PER_DAY));
     let days = month_start(date.year - years, date.month) + date.day - 1;
     days * MILLIS_PER_DAY + millis.rem_euclid(MILLIS_PER_DAY)
 }

@@ -31,7 +31,7 @@ pub(super) const DAYS: [&str; 7] = [
 
 /// `length` is the expected length of the result, used to preallocate it.
 pub(super) fn format(items: &[Item], millis: i64, length: usize) -> String {
-    let moment = Moment::of(millis);
+    let moment = Moment::from_millis(millis);
     let mut out = String::with_capacity(length);
     for item in items {
         match item {
@@ -51,11 +51,11 @@ struct Moment {
 }
 
 impl Moment {
-    fn of(millis: i64) -> Self {
+    fn from_millis(millis: i64) -> Self {
         let days = millis.div_euclid(MILLIS_PER_DAY);
         Self {
             days,
-            date: Date::of(days),
+            date: Date::from_days(days),
             of_day: millis.rem_euclid(MILLIS_PER_DAY),
         }
     }

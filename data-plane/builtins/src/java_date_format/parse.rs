@@ -119,7 +119,7 @@ impl<'a> Parser<'a> {
         let length = before.len() - self.rest.len();
         let two_digits = length == 2 && before.bytes().take(2).all(|byte| byte.is_ascii_digit());
         if count <= 2 && two_digits {
-            let start = calendar::Date::of(self.century_start_ms.div_euclid(MILLIS_PER_DAY)).year;
+            let start = calendar::Date::from_days(self.century_start_ms.div_euclid(MILLIS_PER_DAY)).year;
             self.ambiguous_year = year == start % 100;
             year += start / 100 * 100 + if year < start % 100 { 100 } else { 0 };
         }

@@ -39,7 +39,7 @@ pub(super) enum Part {
 }
 
 impl Part {
-    fn of(letter: char) -> Option<Self> {
+    fn from_letter(letter: char) -> Option<Self> {
         Some(match letter {
             'G' => Self::Era,
             'y' => Self::Year,
@@ -98,8 +98,8 @@ pub(super) fn compile(pattern: &str) -> Result<Vec<Item>, PatternError> {
 }
 
 fn part(letter: char, count: usize) -> Result<Part, PatternError> {
-    let part =
-        Part::of(letter).ok_or_else(|| PatternError(format!("Illegal pattern character '{letter}'")))?;
+    let part = Part::from_letter(letter)
+        .ok_or_else(|| PatternError(format!("Illegal pattern character '{letter}'")))?;
     if part == Part::ZoneIso8601 && count > 3 {
         return Err(PatternError(format!("invalid ISO 8601 format: length={count}")));
     }

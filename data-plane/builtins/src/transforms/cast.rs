@@ -93,7 +93,7 @@ impl Cast {
             check(&after.fields()[index], &value)?;
             values[index] = value;
         }
-        super::refuse_nulls(after.fields(), &values)?;
+        super::check_required(after.fields(), &values)?;
         let value = Struct::of(SchemaRef::clone(&after), values)?;
         Ok((after, Value::Struct(value)))
     }

@@ -8,7 +8,7 @@ use towpath_connect::{
 
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_name, require_struct};
-use crate::converters::great_integer;
+use crate::converters::big_integer;
 
 const DELIMITER: &str = "delimiter";
 const PURPOSE: &str = "flattening";
@@ -143,7 +143,7 @@ impl Names {
                     value.java_class(),
                     self.join(prefix, name)
                 )),
-                Value::Decimal(_) | Value::Instant(_) if great_integer(&value).is_none() => Some(format!(
+                Value::Decimal(_) | Value::Instant(_) if big_integer(&value).is_none() => Some(format!(
                     "Flatten transformation was passed a value of type class {} which is not supported by Connect's \
                      data API",
                     value.java_class()
@@ -169,7 +169,7 @@ fn flatten_struct(schema: &Schema, value: Option<Struct>, flat: &mut Vec<Value>)
     let mut values = match value {
         Some(value) => {
             let mut values = value.into_values();
-            super::settle_nulls(schema.fields(), &mut values, true)?;
+            super::resolve_nulls(schema.fields(), &mut values, true)?;
             values.into_iter()
         }
         None => Vec::new().into_iter(),

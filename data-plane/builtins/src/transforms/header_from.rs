@@ -138,7 +138,7 @@ impl HeaderFrom {
             .iter()
             .map(|&index| std::mem::take(&mut values[index]))
             .collect::<Vec<Value>>();
-        super::settle_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
         let value = Struct::of(SchemaRef::clone(&plan.schema), values)?;
         Ok((SchemaRef::clone(&plan.schema), Value::Struct(value)))
     }

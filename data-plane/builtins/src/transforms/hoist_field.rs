@@ -11,7 +11,7 @@ use super::side::Side;
 const FIELD: &str = "field";
 
 /// The number of values to reserve in the new struct, because a later transform usually adds fields.
-const ROOM: usize = 4;
+const RESERVED_FIELDS: usize = 4;
 
 /// Wraps a value in a struct or map.
 #[derive(Debug)]
@@ -61,9 +61,9 @@ impl Transform for HoistField {
                         .field(field, SchemaRef::clone(schema))
                         .build()
                 })?;
-                let mut values = Vec::with_capacity(ROOM);
+                let mut values = Vec::with_capacity(RESERVED_FIELDS);
                 values.push(value);
-                super::settle_nulls(after.fields(), &mut values, false)?;
+                super::resolve_nulls(after.fields(), &mut values, false)?;
                 let value = Struct::of(SchemaRef::clone(after), values)?;
                 (Some(SchemaRef::clone(after)), Value::Struct(value))
             }

@@ -122,10 +122,14 @@ impl InsertField {
         let after = self
             .schemas
             .get_or_make(schema, |schema| extended(schema, insertions))?;
-        super::settle_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
         values.reserve_exact(insertions.len());
         for insertion in insertions {
-            values.push(insertion.content.of(record, origin, &mut self.last_topic)?);
+            values.push(
+                insertion
+                    .content
+                    .value_for(record, origin, &mut self.last_topic)?,
+            );
         }
         let value = Struct::of(SchemaRef::clone(after), values)?;
         Ok((SchemaRef::clone(after), Value::Struct(value)))
@@ -134,7 +138,10 @@ impl InsertField {
     fn schemaless(&mut self, value: Value, record: &ConnectRecord, origin: RecordOrigin) -> Result<Value> {
         let mut map = require_map(value, PURPOSE)?;
         for insertion in &self.insertions {
-            let content = match insertion.content.of(record, origin, &mut self.last_topic)? {
+            let content = match insertion
+                .content
+                .value_for(record, origin, &mut self.last_topic)?
+            {
                 Value::Null => continue,
                 Value::Instant(millis) => Value::Int64(millis),
                 content => content,
@@ -195,7 +202,7 @@ impl Insertion {
 
 impl Content {
     /// Returns the value to insert, which is null if the record has no partition or timestamp.
-    fn of(
+    fn value_for(
         &self,
         record: &ConnectRecord,
         origin: RecordOrigin,

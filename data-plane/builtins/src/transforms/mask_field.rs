@@ -12,7 +12,7 @@ use towpath_connect::{
 
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_struct};
-use crate::converters::great_integer;
+use crate::converters::big_integer;
 
 const FIELDS: &str = "fields";
 const REPLACEMENT: &str = "replacement";
@@ -98,7 +98,7 @@ impl MaskField {
 
     fn with_schema(&mut self, schema: &SchemaRef, value: Value) -> Result<Value> {
         let mut values = require_struct(value, PURPOSE)?.into_values();
-        super::settle_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
         let fields = &self.fields;
         let indexes = self.indexes.get_or_make(schema, |schema| {
             let index = |field: &Value| Some(schema.field(field.as_str()?)?.index);
@@ -117,7 +117,7 @@ impl MaskField {
                 .as_str()
                 .and_then(|name| map.get(name))
                 .unwrap_or(&Value::Null);
-            let masked = match great_integer(before) {
+            let masked = match big_integer(before) {
                 Some(_) => self.mask.hide(&Value::Int64(0))?,
                 None => self.mask.hide(before)?,
             };
@@ -145,7 +145,7 @@ impl Mask {
         match self {
             _ if value.is_null() => Ok(Value::Null),
             Self::Empty => empty(value),
-            Self::Replacement(replacement) => replacement.of(value),
+            Self::Replacement(replacement) => replacement.with_type_of(value),
         }
     }
 }
@@ -191,7 +191,7 @@ impl Replacement {
         clippy::cast_possible_truncation,
         reason = "Java narrows by dropping the high bits"
     )]
-    fn of(&self, value: &Value) -> Result<Value> {
+    fn with_type_of(&self, value: &Value) -> Result<Value> {
         let number = |what| {
             self.number.as_ref().ok_or_else(|| {
                 ConnectorError::data(format!(

@@ -64,13 +64,13 @@ impl RegexRouter {
         }
         let to = match self.known.get(topic) {
             Some(to) => Arc::clone(to),
-            None => self.work_out(topic)?,
+            None => self.compute_route(topic)?,
         };
         self.last = Some((Arc::clone(topic), Arc::clone(&to)));
         Ok(to)
     }
 
-    fn work_out(&mut self, topic: &Topic) -> Result<Topic> {
+    fn compute_route(&mut self, topic: &Topic) -> Result<Topic> {
         let replaced = self
             .pattern
             .replace_full_match(topic, &self.replacement)

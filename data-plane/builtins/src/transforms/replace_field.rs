@@ -105,7 +105,7 @@ impl ReplaceField {
             }
         }
         values.truncate(plan.kept.len());
-        super::settle_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
         Ok((
             SchemaRef::clone(&plan.schema),
             Struct::of(SchemaRef::clone(&plan.schema), values)?,

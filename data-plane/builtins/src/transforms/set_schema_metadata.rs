@@ -88,7 +88,7 @@ impl Transform for SetSchemaMetadata {
         let value = match value {
             Value::Struct(value) => {
                 let mut values = value.into_values();
-                super::settle_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
+                super::resolve_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
                 Value::Struct(Struct::of(SchemaRef::clone(after), values)?)
             }
             other => other,

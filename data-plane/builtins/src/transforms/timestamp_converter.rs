@@ -95,7 +95,7 @@ impl TimestampConverter {
 
     fn with_schema(&mut self, schema: SchemaRef, value: Value) -> Result<(SchemaRef, Value)> {
         let Some(field) = &self.field else {
-            let form = Form::of_schema(&schema)?;
+            let form = Form::from_schema(&schema)?;
             let converted = self.conversion.convert(form, value)?;
             return Ok((self.conversion.schemas.get(schema.is_optional()), converted));
         };
@@ -115,13 +115,13 @@ impl TimestampConverter {
             super::replace_nulls(schema.fields(), &mut values);
         }
         if let Some(index) = plan.converted {
-            let form = Form::of_schema(&schema.fields()[index].schema)?;
+            let form = Form::from_schema(&schema.fields()[index].schema)?;
             let converted = conversion.convert(form, std::mem::take(&mut values[index]))?;
             let field = &plan.schema.fields()[index];
             validate::named(&validate::Place::Field(&field.name), &field.schema, &converted)?;
             values[index] = converted;
         }
-        super::refuse_nulls(plan.schema.fields(), &values)?;
+        super::check_required(plan.schema.fields(), &values)?;
         let value = Struct::of(SchemaRef::clone(&plan.schema), values)?;
         Ok((SchemaRef::clone(&plan.schema), Value::Struct(value)))
     }
@@ -162,7 +162,7 @@ impl Transform for TimestampConverter {
 }
 
 fn conversion(parsed: &ParsedConfig) -> Result<Conversion> {
-    let target = Form::of_name(parsed.string(TARGET_TYPE));
+    let target = Form::from_name(parsed.string(TARGET_TYPE));
     let pattern = parsed.string(FORMAT);
     if target == Form::String && pattern.is_empty() {
         return Err(ConnectorError::config(
@@ -183,8 +183,8 @@ fn conversion(parsed: &ParsedConfig) -> Result<Conversion> {
         target,
         pattern: pattern.to_owned(),
         format,
-        precision: Precision::of_name(parsed.string(UNIX_PRECISION)),
-        schemas: TargetSchemas::of(target)?,
+        precision: Precision::from_name(parsed.string(UNIX_PRECISION)),
+        schemas: TargetSchemas::new(target)?,
         last_text: None,
     })
 }

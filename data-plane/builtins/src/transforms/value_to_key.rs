@@ -69,7 +69,7 @@ impl ValueToKey {
             .iter()
             .map(|&index| value.values()[index].clone())
             .collect();
-        super::settle_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
         let key = Struct::of(SchemaRef::clone(&plan.schema), values)?;
         Ok((SchemaRef::clone(&plan.schema), Value::Struct(key)))
     }

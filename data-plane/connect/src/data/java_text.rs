@@ -116,7 +116,7 @@ pub fn append_float64(out: &mut impl Write, value: f64) -> fmt::Result {
         return out.write_str(non_finite(value.is_nan(), value > 0.0));
     }
     if (PLAIN_FROM..PLAIN_BELOW).contains(&value.abs()) {
-        return match FewDecimals::of(value) {
+        return match FewDecimals::from_f64(value) {
             Some(number) => number.append(out),
             None => out.write_str(ryu::Buffer::new().format_finite(value)),
         };
@@ -194,7 +194,7 @@ impl FewDecimals {
     const DECIMALS: usize = 4;
     const SCALE: u64 = 10_000;
 
-    fn of(value: f64) -> Option<Self> {
+    fn from_f64(value: f64) -> Option<Self> {
         const SCALE: f64 = 10_000.0;
         // 2^52. Adding it rounds to an integer, which can then be read from the low 52 bits.
         const WHOLE: f64 = 4_503_599_627_370_496.0;

@@ -24,7 +24,7 @@ impl Map {
         if all_keys_differ(&entries) {
             return Self { entries };
         }
-        let places = first_places(&entries);
+        let places = first_indexes(&entries);
         let mut kept: Vec<Option<(Value, Value)>> = Vec::with_capacity(entries.len());
         for (index, entry) in entries.into_iter().enumerate() {
             let place = places[index];
@@ -45,7 +45,7 @@ impl Map {
     /// Like [`Map::from_entries`], but faster because it skips the duplicate check. The caller must ensure that all
     /// keys are distinct.
     pub fn of_distinct(entries: Vec<(Value, Value)>) -> Self {
-        debug_assert!(first_places(&entries).iter().copied().eq(0..entries.len()));
+        debug_assert!(first_indexes(&entries).iter().copied().eq(0..entries.len()));
         Self { entries }
     }
 
@@ -118,11 +118,11 @@ impl PartialEq for Map {
 }
 
 /// The largest map for which duplicate keys are detected without a hash table.
-const FEW: usize = 32;
+const MAX_LINEAR_SCAN: usize = 32;
 
 /// A fast check that all keys are distinct. May return false even if they are.
 fn all_keys_differ(entries: &[(Value, Value)]) -> bool {
-    if entries.len() > FEW {
+    if entries.len() > MAX_LINEAR_SCAN {
         return false;
     }
     let mut marks = 0_u64;
@@ -150,7 +150,7 @@ fn mark(text: &str) -> u64 {
 }
 
 /// Returns, for each entry, the index of the first entry with the same key.
-fn first_places(entries: &[(Value, Value)]) -> Vec<usize> {
+fn first_indexes(entries: &[(Value, Value)]) -> Vec<usize> {
     let mut by_key: HashMap<Key<'_>, usize> = HashMap::with_capacity(entries.len());
     let places = entries.iter().enumerate();
     places

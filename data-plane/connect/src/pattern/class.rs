@@ -2,10 +2,10 @@
 //! neither set differences (`--`, `~~`) nor `[:name:]` classes.
 
 use super::escape;
-use super::translate::{Problem, Source};
+use super::translate::{Source, SyntaxError};
 
 /// Translates a character class whose opening `[` has been consumed.
-pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Problem> {
+pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
     out.push('[');
     if source.eat('^') {
         out.push('^');
@@ -41,7 +41,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Pro
                 out.push('-');
             }
             _ if start.is_some_and(|start| c < start) => {
-                return Err(Problem {
+                return Err(SyntaxError {
                     text: "Illegal character range".to_owned(),
                     index: source.position() - 1,
                 });
@@ -52,7 +52,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Pro
         // The end of one range cannot start another.
         last = Some(c).filter(|c| start.is_none() && !matches!(c, '[' | '\\' | '&'));
     }
-    Err(Problem {
+    Err(SyntaxError {
         text: "Unclosed character class".to_owned(),
         index: source.position().saturating_sub(1),
     })

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::translate::{Problem, Source};
+use super::translate::{Source, SyntaxError};
 
 /// The single-character line terminators.
 const LINE_ENDS: &str = r"\n\x0B\f\r\x{85}\x{2028}\x{2029}";
@@ -16,7 +16,7 @@ pub(super) enum Where {
 }
 
 /// Translates an escape whose backslash has been consumed.
-pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> Result<(), Problem> {
+pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> Result<(), SyntaxError> {
     let Some(c) = source.next() else {
         return Err(source.problem("Unexpected internal error"));
     };
@@ -48,7 +48,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> 
 }
 
 /// Translates the escapes that are valid only outside a character class.
-fn outside(source: &mut Source, out: &mut String, c: char) -> Result<(), Problem> {
+fn outside(source: &mut Source, out: &mut String, c: char) -> Result<(), SyntaxError> {
     match c {
         'b' if source.peek() == Some('{') => return Err(unsupported(source)),
         'k' => super::translate::named_reference(source, out)?,
@@ -63,8 +63,8 @@ fn outside(source: &mut Source, out: &mut String, c: char) -> Result<(), Problem
     Ok(())
 }
 
-fn unsupported(source: &Source) -> Problem {
-    Problem {
+fn unsupported(source: &Source) -> SyntaxError {
+    SyntaxError {
         text: "Illegal/unsupported escape sequence".to_owned(),
         index: source.position() - 1,
     }
@@ -96,12 +96,12 @@ fn coded_literal(out: &mut String, code: u32) {
 }
 
 /// Translates an octal, hexadecimal, Unicode or control-character escape.
-fn coded(source: &mut Source, out: &mut String, kind: char) -> Result<(), Problem> {
+fn coded(source: &mut Source, out: &mut String, kind: char) -> Result<(), SyntaxError> {
     let code = match kind {
         'c' => match source.next() {
             Some(c) => u32::from(c) ^ 64,
             None => {
-                return Err(Problem {
+                return Err(SyntaxError {
                     text: "Illegal control escape sequence".to_owned(),
                     index: source.position() - 1,
                 });
@@ -159,7 +159,7 @@ fn exactly(source: &mut Source, count: usize) -> Option<u32> {
 
 /// Translates a `\p` or `\P` property. POSIX classes match ASCII only. Any other name is rejected unless the regex
 /// engine knows it.
-fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), Problem> {
+fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), SyntaxError> {
     let name = if source.eat('{') {
         source
             .take_until('}')
@@ -173,7 +173,7 @@ fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), 
     }
     let known = engine_property(&name);
     if fancy_regex::Regex::new(&format!("[{known}]")).is_err() {
-        return Err(Problem {
+        return Err(SyntaxError {
             text: format!("Unknown character property name {{{name}}}"),
             index: source.position() - 1,
         });

@@ -6,13 +6,13 @@ use super::{class, escape};
 
 /// A syntax error and the index of the character where it occurs.
 #[derive(Debug)]
-pub(super) struct Problem {
+pub(super) struct SyntaxError {
     pub(super) text: String,
     pub(super) index: usize,
 }
 
 /// Returns the pattern in the regex engine's syntax.
-pub(super) fn translate(pattern: &str) -> Result<String, Problem> {
+pub(super) fn translate(pattern: &str) -> Result<String, SyntaxError> {
     let mut source = Source::new(pattern);
     let mut out = String::with_capacity(pattern.len());
     while let Some(c) = source.next() {
@@ -109,8 +109,8 @@ impl Source {
     }
 
     /// Creates an error located at the next character.
-    pub(super) fn problem(&self, text: impl Into<String>) -> Problem {
-        Problem {
+    pub(super) fn problem(&self, text: impl Into<String>) -> SyntaxError {
+        SyntaxError {
             text: text.into(),
             index: self.at,
         }
@@ -118,7 +118,7 @@ impl Source {
 }
 
 /// Translates a group that starts with `(?`. The `(` has been consumed.
-fn group(source: &mut Source, out: &mut String) -> Result<(), Problem> {
+fn group(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
     source.next();
     for kind in [":", "=", "!", ">", "<=", "<!"] {
         if source.eat_all(kind) {
@@ -133,7 +133,7 @@ fn group(source: &mut Source, out: &mut String) -> Result<(), Problem> {
         }
         let name = group_name(source)?;
         if source.names.contains(&name) {
-            return Err(Problem {
+            return Err(SyntaxError {
                 text: format!("Named capturing group <{name}> is already defined"),
                 index: source.at - 1,
             });
@@ -148,13 +148,13 @@ fn group(source: &mut Source, out: &mut String) -> Result<(), Problem> {
 }
 
 /// Translates a named backreference. The `\k` has been consumed.
-pub(super) fn named_reference(source: &mut Source, out: &mut String) -> Result<(), Problem> {
+pub(super) fn named_reference(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
     if !source.eat('<') {
         return Err(source.problem("\\k is not followed by '<' for named capturing group"));
     }
     let name = group_name(source)?;
     if !source.names.contains(&name) {
-        return Err(Problem {
+        return Err(SyntaxError {
             text: format!("named capturing group <{name}> does not exist"),
             index: source.at - 1,
         });
@@ -166,7 +166,7 @@ pub(super) fn named_reference(source: &mut Source, out: &mut String) -> Result<(
 }
 
 /// Consumes a group name and the closing `>`.
-fn group_name(source: &mut Source) -> Result<String, Problem> {
+fn group_name(source: &mut Source) -> Result<String, SyntaxError> {
     let mut name = String::new();
     while let Some(c) = source.peek().filter(char::is_ascii_alphanumeric) {
         name.push(c);
@@ -179,7 +179,7 @@ fn group_name(source: &mut Source) -> Result<String, Problem> {
 }
 
 /// Translates a counted repetition whose `{` has been consumed. Java allows no other use of an unescaped `{`.
-fn counted(source: &mut Source, out: &mut String) -> Result<(), Problem> {
+fn counted(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
     let start = source.at - 1;
     if !source.peek().is_some_and(|c| c.is_ascii_digit()) {
         return Err(source.problem("Illegal repetition"));
@@ -195,7 +195,7 @@ fn counted(source: &mut Source, out: &mut String) -> Result<(), Problem> {
     Ok(())
 }
 
-fn count(source: &mut Source) -> Result<i32, Problem> {
+fn count(source: &mut Source) -> Result<i32, SyntaxError> {
     let mut count = 0_i32;
     while let Some(digit) = source.peek().and_then(|c| c.to_digit(10)) {
         count = i32::try_from(digit)
@@ -209,7 +209,7 @@ fn count(source: &mut Source) -> Result<i32, Problem> {
 
 /// Translates inline flags. Two flags that the regex engine lacks are dropped because they make no difference here: `u`
 /// (Unicode case folding, which is always on) and `d` (only the newline character ends a line).
-fn flags(source: &mut Source, out: &mut String) -> Result<(), Problem> {
+fn flags(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
     let mut kept = String::new();
     let end = loop {
         match source.peek() {

@@ -38,22 +38,22 @@ impl Cursor<'_> {
         let (value, length) = match wanted {
             Type::String => return self.plain_string(b"\"").map(Value::String),
             Type::Int64 => {
-                let number = Digits::of(rest);
+                let number = Digits::parse(rest);
                 (Value::Int64(number.integer()?), number.length)
             }
             Type::Int32 => {
-                let number = Digits::of(rest);
+                let number = Digits::parse(rest);
                 (Value::Int32(number.integer()?.try_into().ok()?), number.length)
             }
             Type::Float64 => {
-                let number = Digits::of(rest);
+                let number = Digits::parse(rest);
                 (Value::Float64(number.float()?), number.length)
             }
             Type::Boolean if rest.starts_with(b"true") => (Value::Boolean(true), 4),
             Type::Boolean if rest.starts_with(b"false") => (Value::Boolean(false), 5),
             _ => return None,
         };
-        self.pass_scalar(rest, length).then_some(value)
+        self.consume_scalar(rest, length).then_some(value)
     }
 
     /// Reads the next value if it is a simple scalar literal of any type.
@@ -63,7 +63,7 @@ impl Cursor<'_> {
         let (value, length) = match rest.first()? {
             b'"' => return self.plain_string(b"\"").map(Value::String),
             b'-' | b'0'..=b'9' => {
-                let number = Digits::of(rest);
+                let number = Digits::parse(rest);
                 let value = match number.integer() {
                     Some(integer) => Value::Int64(integer),
                     None => Value::Float64(number.float()?),
@@ -75,7 +75,7 @@ impl Cursor<'_> {
             b'n' if rest.starts_with(b"null") => (Value::Null, 4),
             _ => return None,
         };
-        self.pass_scalar(rest, length).then_some(value)
+        self.consume_scalar(rest, length).then_some(value)
     }
 
     /// Reads a member name that has no escapes, and the colon after it.
@@ -85,7 +85,7 @@ impl Cursor<'_> {
     }
 
     /// Consumes a scalar of `length` bytes, but only if a delimiter follows it.
-    fn pass_scalar(&mut self, rest: &[u8], length: usize) -> bool {
+    fn consume_scalar(&mut self, rest: &[u8], length: usize) -> bool {
         let is_over = matches!(rest.get(length), Some(b',' | b'}' | b']'));
         if is_over {
             self.at += length;
@@ -122,7 +122,7 @@ struct Digits {
 
 impl Digits {
     #[inline]
-    fn of(text: &[u8]) -> Self {
+    fn parse(text: &[u8]) -> Self {
         let is_negative = text.first() == Some(&b'-');
         let mut digits = Self {
             is_negative,

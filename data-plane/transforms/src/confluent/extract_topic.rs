@@ -110,8 +110,8 @@ impl Place {
                 None | Some(Value::Null) => Value::Null,
                 Some(value) => Value::string(java_text::to_string(value)),
             },
-            Self::Whole(side) => parts::of(record, *side).1.clone(),
-            Self::Field(side, field) => match parts::of(record, *side).1 {
+            Self::Whole(side) => parts::get(record, *side).1.clone(),
+            Self::Field(side, field) => match parts::get(record, *side).1 {
                 Value::Struct(inner) if inner.schema().field(field).is_none() => Value::Null,
                 Value::Struct(inner) => inner.get(field)?.clone(),
                 Value::Map(map) => map.get(field).cloned().unwrap_or_default(),
@@ -123,7 +123,7 @@ impl Place {
                     )));
                 }
             },
-            Self::Path(side, path) => match path.find(parts::of(record, *side).1)? {
+            Self::Path(side, path) => match path.find(parts::get(record, *side).1)? {
                 Found::One(value) => value.clone(),
                 Found::Missing | Found::Several(_) => Value::Null,
             },

@@ -80,7 +80,7 @@ impl Filter {
 
 impl Transform for Filter {
     fn apply(&mut self, record: ConnectRecord, _origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
-        let (_, value) = parts::of(&record, self.side);
+        let (_, value) = parts::get(&record, self.side);
         let is_kept = match self.condition.find_requiring_fields(value)? {
             Found::Missing | Found::One(Value::Null) => self.keeps_without_field.ok_or_else(|| {
                 ConnectorError::data(format!(

@@ -188,7 +188,7 @@ impl ByLogicalTableRouter {
         Ok(Self {
             topics: Replacement::new(parsed.string(TOPIC_REGEX), parsed.string(TOPIC_REPLACEMENT))?,
             table_field,
-            adjustment: choice::of(&CHOICES, parsed.string(SCHEMA_NAME_ADJUSTMENT))
+            adjustment: choice::parse(&CHOICES, parsed.string(SCHEMA_NAME_ADJUSTMENT))
                 .unwrap_or(Adjustment::None),
             limit: parsed.count(cache_key),
             routes: HashMap::new(),

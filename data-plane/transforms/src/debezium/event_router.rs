@@ -42,7 +42,7 @@ impl EventRouter {
         let settings = Settings::parse(config)?;
         Ok(Self {
             topics: RegexRouter::new(&settings.routing)?,
-            wrapping: Wrapping::of(&settings),
+            wrapping: Wrapping::from_settings(&settings),
             settings,
             payload_schemas: SchemaCache::new(),
             has_warned: false,

@@ -91,7 +91,7 @@ fn what_a_record_says_cannot_steer_the_terminal_or_make_a_line_of_the_text_log()
     let written = Written::default();
     let writer = written.clone();
     let layer = tracing_subscriber::fmt::layer()
-        .fmt_fields(HarmlessFields)
+        .fmt_fields(EscapedFields)
         .with_ansi(false)
         .with_writer(move || writer.clone());
     tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {

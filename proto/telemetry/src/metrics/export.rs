@@ -71,19 +71,19 @@ impl MetricExport {
             }
         };
         tracing::info!(collector = %self.target.url, "metrics are exported");
-        let mut was_away = false;
+        let mut was_unavailable = false;
         loop {
             tokio::time::sleep(self.interval).await;
             let sent = self.send_all(&collector, Arc::clone(&collect)).await;
             let collector = collector.url();
             match &sent {
-                Err(error) if !was_away => {
+                Err(error) if !was_unavailable => {
                     tracing::warn!(%collector, error, "metrics cannot be exported; trying again and again");
                 }
-                Ok(()) if was_away => tracing::info!(%collector, "metrics are exported again"),
+                Ok(()) if was_unavailable => tracing::info!(%collector, "metrics are exported again"),
                 Ok(()) | Err(_) => {}
             }
-            was_away = sent.is_err();
+            was_unavailable = sent.is_err();
         }
     }
 

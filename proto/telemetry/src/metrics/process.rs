@@ -26,7 +26,7 @@ impl Process {
     /// Reads the current values from `/proc`.
     pub fn now() -> Self {
         let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
-        let mut process = Self::of(
+        let mut process = Self::parse(
             &read("/proc/self/stat"),
             &read("/proc/self/status"),
             &read("/proc/stat"),
@@ -38,7 +38,7 @@ impl Process {
         process
     }
 
-    fn of(stat: &str, status: &str, system: &str) -> Self {
+    fn parse(stat: &str, status: &str, system: &str) -> Self {
         // The program name may contain any character, so split at the last closing parenthesis.
         let (_, numbers) = stat.rsplit_once(')').unwrap_or_default();
         let numbers: Vec<&str> = numbers.split_whitespace().collect();
@@ -112,7 +112,7 @@ mod tests {
     fn a_process_is_read_whatever_its_name_is() {
         let stat = "71 (a ) b) S 1 71 71 0 -1 4194560 300 0 0 0 250 50 0 0 20 0 9 0 1000 90000 800 1 1 1";
         let status = "Name:\ta ) b\nVmSize:\t   2048 kB\nVmRSS:\t     100 kB\nThreads:\t9\n";
-        let process = Process::of(stat, status, "cpu 1 2 3\nbtime 1700000000\n");
+        let process = Process::parse(stat, status, "cpu 1 2 3\nbtime 1700000000\n");
         assert_eq!(
             process,
             Process {
@@ -124,6 +124,6 @@ mod tests {
                 began_seconds: Some(1_700_000_010.0),
             }
         );
-        assert_eq!(Process::of("", "", ""), Process::default());
+        assert_eq!(Process::parse("", "", ""), Process::default());
     }
 }

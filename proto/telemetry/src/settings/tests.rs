@@ -3,7 +3,7 @@
 use super::*;
 
 fn read(variables: &[(&str, &str)]) -> Result<Settings, VariableError> {
-    Settings::of(|name| {
+    Settings::from_lookup(|name| {
         let found = variables.iter().find(|(known, _)| *known == name);
         found.map(|(_, value)| (*value).to_owned())
     })

@@ -21,7 +21,7 @@ const PROGRAM: Program = Program {
 
 fn settings(port: u16) -> Settings {
     let endpoint = format!("http://127.0.0.1:{port}");
-    Settings::of(|name| match name {
+    Settings::from_lookup(|name| match name {
         "OTEL_EXPORTER_OTLP_ENDPOINT" => Some(endpoint.clone()),
         "OTEL_EXPORTER_OTLP_HEADERS" => Some("api-key=open%20sesame".to_owned()),
         _ => None,
@@ -91,7 +91,7 @@ fn spans_of_commands_and_records_arrive_together_before_the_end_also_at_a_busy_c
 
 #[test]
 fn without_a_collector_there_is_nothing_to_end() {
-    let traces = Traces::start_with(&PROGRAM, Settings::of(|_| None).unwrap()).unwrap();
+    let traces = Traces::start_with(&PROGRAM, Settings::from_lookup(|_| None).unwrap()).unwrap();
     assert!(traces.exporting.is_none());
     assert!(traces.end(Duration::ZERO));
 }
@@ -132,7 +132,7 @@ fn a_collector_that_is_away_is_told_once_without_secrets() {
     let settings = settings(port);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _inside = runtime.enter();
-    let resource = described(&resource(&PROGRAM, &settings));
+    let resource = to_otlp_resource(&resource(&PROGRAM, &settings));
     let mut exporter = Exporter::new(settings.target.as_ref().unwrap(), &resource).unwrap();
     let log = logged(|| {
         for _ in 0..2 {

@@ -171,7 +171,7 @@ impl<'c, 'a> Directed<'c, 'a> {
         let mut fields = FieldsFound::new(schema);
         if !self.cursor.open(b'}', 0)? {
             loop {
-                match fields.of_next_member(self.cursor)? {
+                match fields.next_member_field(self.cursor)? {
                     Some(index) => match self.plain_field(&schema.fields()[index].schema) {
                         Some(value) => fields.set_plain(index, value),
                         None => fields.set(index, self.field(schema, index)?),
@@ -251,7 +251,7 @@ impl<'s> FieldsFound<'s> {
     }
 
     /// Consumes the next member name and returns the index of its field, if there is one.
-    fn of_next_member(&mut self, cursor: &mut Cursor<'_>) -> Read<Option<usize>> {
+    fn next_member_field(&mut self, cursor: &mut Cursor<'_>) -> Read<Option<usize>> {
         let expected = self.schema.fields().get(self.next);
         let index = match expected {
             Some(field) if cursor.eat_member_name(&field.name) => self.next,

@@ -7,7 +7,7 @@ use towpath_connect::{ConnectorError, ConverterRole, Result, SchemaAndValue, Sch
 use towpath_json::{Cursor, Kind, ReadError, schemaless};
 
 use super::directed::Directed;
-use super::layout::{MapLayout, Patience, StructLayout};
+use super::layout::{LearnThrottle, MapLayout, StructLayout};
 use super::schema_cache::SchemaCache;
 use super::schema_reader;
 use super::settings::Settings;
@@ -15,7 +15,7 @@ use super::settings::Settings;
 const SCHEMA: &str = "schema";
 const PAYLOAD: &str = "payload";
 /// The error message for invalid JSON. The syntax error is attached as the cause.
-pub(super) const NO_JSON: &str =
+pub(super) const INVALID_JSON: &str =
     "Converting byte[] to Kafka Connect data failed due to serialization error: ";
 
 /// Parses JSON messages and caches their schemas and layouts.
@@ -25,14 +25,14 @@ pub(super) struct Reader {
     replace_null_with_default: bool,
     schemas: SchemaCache,
     /// A cached envelope prefix. Almost every message starts with the same bytes as the previous one.
-    beginning: Option<Beginning>,
-    patience: Patience,
+    prefix: Option<EnvelopePrefix>,
+    throttle: LearnThrottle,
     role: ConverterRole,
 }
 
 /// The bytes before an envelope's payload, and the schema parsed from them.
 #[derive(Debug)]
-struct Beginning {
+struct EnvelopePrefix {
     text: Box<[u8]>,
     schema: Option<SchemaRef>,
     layout: Option<StructLayout>,
@@ -64,29 +64,29 @@ impl Reader {
             form,
             replace_null_with_default,
             schemas: SchemaCache::new(settings.schemas_cache_size),
-            beginning: None,
-            patience: Patience::default(),
+            prefix: None,
+            throttle: LearnThrottle::default(),
             role: settings.role,
         })
     }
 
     /// The fast path for an envelope that starts with the cached prefix. Returns `None` if the message differs or is
     /// invalid.
-    pub(super) fn read_like_before(&self, bytes: &Bytes) -> Option<SchemaAndValue> {
-        let beginning = self.beginning.as_ref()?;
-        if !bytes.starts_with(&beginning.text) {
+    pub(super) fn read_with_cached_prefix(&self, bytes: &Bytes) -> Option<SchemaAndValue> {
+        let prefix = self.prefix.as_ref()?;
+        if !bytes.starts_with(&prefix.text) {
             return None;
         }
-        let text = ByteString::try_from(bytes.slice(beginning.text.len()..)).ok()?;
+        let text = ByteString::try_from(bytes.slice(prefix.text.len()..)).ok()?;
         // This is the middle of the message, so a byte order mark must not be skipped.
         let payload = Cursor::new(&text).at(0);
-        let schema = beginning.schema.as_ref();
+        let schema = prefix.schema.as_ref();
         let read = |layout: &StructLayout| {
             let mut cursor = payload.clone();
             let value = layout.read(&mut cursor, self.replace_null_with_default)?;
             cursor.eat(b'}').then_some(value)
         };
-        let value = match beginning.layout.as_ref().and_then(read) {
+        let value = match prefix.layout.as_ref().and_then(read) {
             Some(value) => value,
             None => self.payload(&mut payload.clone(), schema)?,
         };
@@ -108,7 +108,7 @@ impl Reader {
         };
         read.map_err(|error| match error {
             ReadError::Data(error) => error,
-            ReadError::Syntax(cause) => ConnectorError::data(NO_JSON).with_source(cause),
+            ReadError::Syntax(cause) => ConnectorError::data(INVALID_JSON).with_source(cause),
         })
     }
 
@@ -123,13 +123,13 @@ impl Reader {
         if !cursor.eat(b',') || cursor.member_name().ok()? != PAYLOAD {
             return None;
         }
-        let beginning = cursor.since(0);
+        let prefix = cursor.since(0);
         let value = self.payload(cursor, schema.as_ref())?;
-        if self.patience.is_over() {
-            self.beginning = Some(Beginning {
-                text: beginning.as_bytes().into(),
+        if self.throttle.record_miss() {
+            self.prefix = Some(EnvelopePrefix {
+                text: prefix.as_bytes().into(),
                 schema: schema.clone(),
-                layout: schema.as_ref().and_then(StructLayout::of),
+                layout: schema.as_ref().and_then(StructLayout::for_schema),
             });
         }
         Some(SchemaAndValue { schema, value })

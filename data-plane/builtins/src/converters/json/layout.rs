@@ -9,20 +9,24 @@ use towpath_json::{Cursor, Text, schemaless};
 use super::directed::Directed;
 
 /// The number of layout misses between attempts to learn a new layout. Learning costs more than parsing a record.
-const PATIENCE: u32 = 50;
+const MISSES_BETWEEN_LEARNING: u32 = 50;
 
 /// Limits how often a new layout is learned.
 #[derive(Debug, Default)]
-pub(super) struct Patience {
+pub(super) struct LearnThrottle {
     left: u32,
 }
 
-impl Patience {
+impl LearnThrottle {
     /// Counts a record that missed the cached layout, and returns whether to learn its layout.
-    pub(super) fn is_over(&mut self) -> bool {
-        let is_over = self.left == 0;
-        self.left = if is_over { PATIENCE } else { self.left - 1 };
-        is_over
+    pub(super) fn record_miss(&mut self) -> bool {
+        let should_learn = self.left == 0;
+        self.left = if should_learn {
+            MISSES_BETWEEN_LEARNING
+        } else {
+            self.left - 1
+        };
+        should_learn
     }
 }
 
@@ -42,7 +46,7 @@ struct Field {
 
 impl StructLayout {
     /// Returns `None` unless the schema is a struct with at least one field.
-    pub(super) fn of(schema: &SchemaRef) -> Option<Self> {
+    pub(super) fn for_schema(schema: &SchemaRef) -> Option<Self> {
         if schema.kind() != Type::Struct || schema.fields().is_empty() {
             return None;
         }
@@ -84,7 +88,7 @@ impl StructLayout {
 #[derive(Debug, Default)]
 pub(super) struct MapLayout {
     members: Vec<(Box<[u8]>, ByteString)>,
-    patience: Patience,
+    throttle: LearnThrottle,
 }
 
 impl MapLayout {
@@ -110,7 +114,7 @@ impl MapLayout {
 
     /// Learns the layout of a value that missed the cached layout, subject to throttling.
     pub(super) fn learn(&mut self, value: &Value) {
-        if !self.patience.is_over() {
+        if !self.throttle.record_miss() {
             return;
         }
         let names = value

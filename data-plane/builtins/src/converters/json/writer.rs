@@ -4,7 +4,7 @@ use towpath_connect::{ConnectorError, Map, Result, Schema, SchemaRef, Struct, Ty
 use towpath_json::Text;
 
 use super::settings::Settings;
-use crate::converters::great_integer;
+use crate::converters::big_integer;
 
 pub(super) struct Writer<'a> {
     out: &'a mut Text,
@@ -53,7 +53,7 @@ impl<'a> Writer<'a> {
     }
 
     fn schemaless(&mut self, value: &Value) -> Result<()> {
-        if let Some(number) = great_integer(value) {
+        if let Some(number) = big_integer(value) {
             self.out.number(number);
             return Ok(());
         }

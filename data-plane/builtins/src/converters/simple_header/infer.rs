@@ -18,7 +18,7 @@ pub(super) struct Typed {
 }
 
 impl Typed {
-    pub(super) fn of(schema: SchemaRef, value: Value) -> Self {
+    pub(super) fn new(schema: SchemaRef, value: Value) -> Self {
         Self {
             schema: Some(schema),
             value,
@@ -26,7 +26,7 @@ impl Typed {
     }
 
     fn boolean(value: bool) -> Self {
-        Self::of(Schema::required(Type::Boolean), Value::Boolean(value))
+        Self::new(Schema::required(Type::Boolean), Value::Boolean(value))
     }
 
     fn null() -> Self {
@@ -162,7 +162,7 @@ impl Parser<'_> {
         }
         self.temporals
             .parse(&content)
-            .unwrap_or_else(|| Typed::of(Schema::required(Type::String), Value::String(content.into())))
+            .unwrap_or_else(|| Typed::new(Schema::required(Type::String), Value::String(content.into())))
     }
 
     fn array(&mut self, depth: usize) -> Option<Typed> {
@@ -178,7 +178,7 @@ impl Parser<'_> {
                         .collect::<Option<_>>()?;
                 }
                 let schema = SchemaBuilder::untyped(Type::Array, None, schema).build().ok()?;
-                return Some(Typed::of(schema, Value::Array(elements)));
+                return Some(Typed::new(schema, Value::Array(elements)));
             }
             if self.tokens.take(",") {
                 return None;
@@ -233,5 +233,5 @@ fn typed_map(entries: Map, keys: Option<SchemaRef>, values: Option<SchemaRef>) -
         .map(|(key, value)| Some((fit(&keys, key)?, fit(&values, value)?)))
         .collect::<Option<Map>>()?;
     let schema = SchemaBuilder::untyped(Type::Map, keys, values).build().ok()?;
-    Some(Typed::of(schema, Value::Map(entries)))
+    Some(Typed::new(schema, Value::Map(entries)))
 }

@@ -49,7 +49,7 @@ impl Temporals {
         let text = text.replace("\\:", ":");
         let temporal = self.formats.iter().find(|t| t.length == text.len())?;
         let millis = temporal.format.parse(&text)?;
-        Some(Typed::of(
+        Some(Typed::new(
             SchemaRef::clone(&temporal.schema),
             Value::Instant(millis),
         ))
@@ -69,18 +69,21 @@ pub(super) fn number(text: &str) -> Option<Typed> {
     }
     let float: f32 = text.parse().ok()?;
     if float.is_finite() {
-        return Some(Typed::of(Schema::required(Type::Float32), Value::Float32(float)));
+        return Some(Typed::new(Schema::required(Type::Float32), Value::Float32(float)));
     }
     let double: f64 = text.parse().ok()?;
     if double.is_finite() {
-        return Some(Typed::of(Schema::required(Type::Float64), Value::Float64(double)));
+        return Some(Typed::new(
+            Schema::required(Type::Float64),
+            Value::Float64(double),
+        ));
     }
     as_decimal(decimal)
 }
 
 fn as_decimal(decimal: Decimal) -> Option<Typed> {
     let schema = logical::decimal(decimal.scale()).build().ok()?;
-    Some(Typed::of(schema, Value::Decimal(decimal)))
+    Some(Typed::new(schema, Value::Decimal(decimal)))
 }
 
 /// Returns the number if it is an integer that fits in 64 bits.
@@ -113,5 +116,5 @@ fn integer(n: i64) -> Typed {
     } else {
         (Type::Int64, Value::Int64(n))
     };
-    Typed::of(Schema::required(kind), value)
+    Typed::new(Schema::required(kind), value)
 }

@@ -13,7 +13,7 @@ pub(super) const TIME: &str = "HH:mm:ss.SSS'Z'";
 pub(super) const TIMESTAMP: &str = "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'";
 
 /// Formats a value that is neither null nor a string.
-pub(super) fn of(schema: Option<&SchemaRef>, value: &Value) -> String {
+pub(super) fn format_value(schema: Option<&SchemaRef>, value: &Value) -> String {
     let mut out = String::new();
     if let Value::Bytes(bytes) = value {
         STANDARD.encode_string(bytes, &mut out);

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use towpath_connect::data::{java_text, logical};
 use towpath_connect::{ConnectorError, Decimal, Result, Schema, Type, Value};
 
-use crate::converters::great_integer;
+use crate::converters::big_integer;
 use crate::converters::simple_header::text;
 
 /// The maximum capacity that the string buffer keeps between values.
@@ -19,7 +19,7 @@ pub(super) fn cast(schema: Option<&Schema>, value: Value, target: Type, text: &m
         return Ok(value);
     }
     // Cast a very large integer via its text, so that it is rejected if out of range instead of losing digits.
-    let value = match great_integer(&value) {
+    let value = match big_integer(&value) {
         Some(number) if schema.is_none() && target != Type::Boolean => {
             Value::String(number.to_string().into())
         }
@@ -70,11 +70,11 @@ fn encoded(schema: Option<&Schema>, value: Value) -> Result<Value> {
 
 fn to_number_or_boolean(value: &Value, target: Type) -> Result<Value> {
     if let Value::String(text) = value {
-        return of_text(text, target).ok_or_else(|| {
+        return parse_text(text, target).ok_or_else(|| {
             ConnectorError::data(format!("Value ({text}) was out of range for requested data type"))
         });
     }
-    let number = Number::of(value).ok_or_else(|| {
+    let number = Number::from_value(value).ok_or_else(|| {
         ConnectorError::data(format!(
             "Unexpected type in Cast transformation: class {}",
             value.java_class()
@@ -83,7 +83,7 @@ fn to_number_or_boolean(value: &Value, target: Type) -> Result<Value> {
     Ok(number.narrow(target))
 }
 
-fn of_text(text: &str, target: Type) -> Option<Value> {
+fn parse_text(text: &str, target: Type) -> Option<Value> {
     Some(match target {
         Type::Int8 => Value::Int8(text.parse().ok()?),
         Type::Int16 => Value::Int16(text.parse().ok()?),
@@ -105,7 +105,7 @@ enum Number {
 }
 
 impl Number {
-    fn of(value: &Value) -> Option<Self> {
+    fn from_value(value: &Value) -> Option<Self> {
         Some(match value {
             Value::Float32(n) => Self::Float32(*n),
             Value::Float64(n) => Self::Float64(*n),

@@ -18,7 +18,7 @@ pub(super) enum Form {
 
 impl Form {
     /// Parses a `target.type` that has already been validated.
-    pub(super) fn of_name(name: &str) -> Self {
+    pub(super) fn from_name(name: &str) -> Self {
         match name {
             "string" => Self::String,
             "unix" => Self::Unix,
@@ -28,7 +28,7 @@ impl Form {
         }
     }
 
-    pub(super) fn of_schema(schema: &Schema) -> Result<Self> {
+    pub(super) fn from_schema(schema: &Schema) -> Result<Self> {
         match (schema.name(), schema.kind()) {
             (Some(logical::TIMESTAMP), _) => Ok(Self::Timestamp),
             (Some(logical::DATE), _) => Ok(Self::Date),
@@ -41,7 +41,7 @@ impl Form {
         }
     }
 
-    fn of_value(value: &Value) -> Result<Self> {
+    fn from_value(value: &Value) -> Result<Self> {
         match value {
             Value::Instant(_) => Ok(Self::Timestamp),
             Value::Int64(_) => Ok(Self::Unix),
@@ -65,7 +65,7 @@ pub(super) enum Precision {
 
 impl Precision {
     /// Parses a `unix.precision` that has already been validated.
-    pub(super) fn of_name(name: &str) -> Self {
+    pub(super) fn from_name(name: &str) -> Self {
         match name {
             "nanoseconds" => Self::Nanoseconds,
             "microseconds" => Self::Microseconds,
@@ -84,7 +84,7 @@ impl Precision {
         }
     }
 
-    fn of_millis(self, millis: i64) -> i64 {
+    fn scale_millis(self, millis: i64) -> i64 {
         match self {
             Self::Nanoseconds => millis.saturating_mul(1_000_000),
             Self::Microseconds => millis.saturating_mul(1000),
@@ -102,12 +102,12 @@ pub(super) struct Conversion {
     pub(super) format: Option<DateFormat>,
     pub(super) precision: Precision,
     pub(super) schemas: TargetSchemas,
-    pub(super) last_text: Option<TextOfMoment>,
+    pub(super) last_text: Option<CachedText>,
 }
 
 /// The most recently formatted timestamp. Consecutive records often fall within the same second.
 #[derive(Debug)]
-pub(super) struct TextOfMoment {
+pub(super) struct CachedText {
     /// The timestamp divided by the format's resolution.
     moment: i64,
     text: ByteString,
@@ -121,7 +121,7 @@ pub(super) struct TargetSchemas {
 }
 
 impl TargetSchemas {
-    pub(super) fn of(form: Form) -> Result<Self> {
+    pub(super) fn new(form: Form) -> Result<Self> {
         let builder = || match form {
             Form::String => SchemaBuilder::new(Type::String),
             Form::Unix => SchemaBuilder::new(Type::Int64),
@@ -146,7 +146,7 @@ impl Conversion {
         if value.is_null() {
             return Ok(value);
         }
-        self.convert(Form::of_value(&value)?, value)
+        self.convert(Form::from_value(&value)?, value)
     }
 
     /// Converts a value that has the representation `from`. Null stays null.
@@ -157,7 +157,7 @@ impl Conversion {
         let millis = self.instant(from, &value)?;
         Ok(match self.target {
             Form::String => Value::String(self.text(millis)?),
-            Form::Unix => Value::Int64(self.precision.of_millis(millis)),
+            Form::Unix => Value::Int64(self.precision.scale_millis(millis)),
             // Midnight of the earliest representable day underflows an `i64`. Java's calendar also wraps around there.
             Form::Date => Value::Instant(millis.wrapping_sub(millis.rem_euclid(MILLIS_PER_DAY))),
             Form::Time => Value::Instant(millis.rem_euclid(MILLIS_PER_DAY)),
@@ -174,7 +174,7 @@ impl Conversion {
             return Ok(last.text.clone());
         }
         let text = ByteString::from(format.format(millis));
-        self.last_text = Some(TextOfMoment {
+        self.last_text = Some(CachedText {
             moment,
             text: text.clone(),
         });

@@ -219,7 +219,7 @@ fn additional_field(item: &str) -> Option<AdditionalField> {
     };
     Some(AdditionalField {
         column: column.to_owned(),
-        placement: choice::of(&PLACEMENTS, placement)?,
+        placement: choice::parse(&PLACEMENTS, placement)?,
         new_name: new_name.to_owned(),
     })
 }
@@ -244,18 +244,18 @@ impl Settings {
             ("regex", parsed.string(ROUTE_REGEX)),
             ("replacement", parsed.string(ROUTE_REPLACEMENT)),
         ];
-        let on_update = choice::of(&ON_UPDATE, parsed.string(INVALID_OPERATION));
+        let on_update = choice::parse(&ON_UPDATE, parsed.string(INVALID_OPERATION));
         Ok(Self {
             columns: columns(&parsed),
             additional_fields: additional_fields
                 .filter_map(|item| additional_field(item))
                 .collect(),
-            ignores_missing: choice::of(&MISSING, parsed.string(ADDITIONAL_MISSING)) == Some(false),
+            ignores_missing: choice::parse(&MISSING, parsed.string(ADDITIONAL_MISSING)) == Some(false),
             on_update: on_update
                 .ok_or_else(|| ConnectorError::config(format!("`{INVALID_OPERATION}` is not set")))?,
             payload: Payload {
                 is_expanded: parsed.boolean(EXPAND_JSON),
-                keeps_nulls: choice::of(&NULLS, parsed.string(JSON_NULLS)) == Some(true),
+                keeps_nulls: choice::parse(&NULLS, parsed.string(JSON_NULLS)) == Some(true),
                 makes_tombstones: parsed.boolean(TOMBSTONES),
             },
             routing: routing.into_iter().collect(),

@@ -8,10 +8,10 @@ use serde_json::{Number, Value as Json};
 use towpath_connect::{Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
 
 /// The reason that a payload could not be expanded.
-type Problem = String;
+type ExpandError = String;
 
 /// Parses a payload as a JSON object.
-pub(super) fn read(text: &str) -> Result<Json, Problem> {
+pub(super) fn read(text: &str) -> Result<Json, ExpandError> {
     // Debezium does not expand top-level arrays either.
     if !text.starts_with('{') {
         return Err("it is not a JSON object".to_owned());
@@ -22,7 +22,7 @@ pub(super) fn read(text: &str) -> Result<Json, Problem> {
 
 /// Infers the schema of a document. `name` is the name of the outermost struct and the prefix for the names of nested
 /// structs.
-pub(super) fn schema(name: &str, document: &Json, keeps_nulls: bool) -> Result<SchemaRef, Problem> {
+pub(super) fn schema(name: &str, document: &Json, keeps_nulls: bool) -> Result<SchemaRef, ExpandError> {
     schema_of(Some(name), &[document], keeps_nulls)?.ok_or_else(|| "it has no schema".to_owned())
 }
 
@@ -53,7 +53,11 @@ pub(super) fn value(json: &Json, schema: &SchemaRef) -> Value {
 }
 
 /// Infers one schema for all values at the same position. Returns `None` if they are all null or empty arrays.
-fn schema_of(name: Option<&str>, samples: &[&Json], keeps_nulls: bool) -> Result<Option<SchemaRef>, Problem> {
+fn schema_of(
+    name: Option<&str>,
+    samples: &[&Json],
+    keeps_nulls: bool,
+) -> Result<Option<SchemaRef>, ExpandError> {
     let samples: Vec<&Json> = samples
         .iter()
         .copied()
@@ -113,14 +117,14 @@ fn schema_of(name: Option<&str>, samples: &[&Json], keeps_nulls: bool) -> Result
     }
 }
 
-fn built(builder: SchemaBuilder) -> Result<SchemaRef, Problem> {
+fn built(builder: SchemaBuilder) -> Result<SchemaRef, ExpandError> {
     builder
         .optional()
         .build()
         .map_err(|error| error.message().to_owned())
 }
 
-fn kind(json: &Json) -> Result<Type, Problem> {
+fn kind(json: &Json) -> Result<Type, ExpandError> {
     Ok(match json {
         Json::Null => Type::Bytes,
         Json::Bool(_) => Type::Boolean,

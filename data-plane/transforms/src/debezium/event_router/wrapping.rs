@@ -18,12 +18,12 @@ pub(super) struct Wrapping {
     ignores_missing: bool,
     version: Option<String>,
     /// Cached schemas, keyed by the value of the routing column and the schema version.
-    schemas: HashMap<(String, Option<i32>), OfTopic>,
+    schemas: HashMap<(String, Option<i32>), TopicSchemas>,
 }
 
 /// The cached value schemas for one topic.
 #[derive(Debug)]
-struct OfTopic {
+struct TopicSchemas {
     /// The table schema that the cached schemas were built for.
     row: SchemaRef,
     /// The output schemas, keyed by payload schema.
@@ -32,7 +32,7 @@ struct OfTopic {
 
 impl Wrapping {
     /// Returns `None` if no column is placed in the envelope.
-    pub(super) fn of(settings: &Settings) -> Option<Self> {
+    pub(super) fn from_settings(settings: &Settings) -> Option<Self> {
         let fields = settings.additional_fields.iter();
         let columns: Vec<_> = fields
             .filter(|field| field.placement == Placement::Envelope)
@@ -70,7 +70,7 @@ impl Wrapping {
         if self.schemas.len() >= LIMIT {
             self.schemas.clear();
         }
-        let new = || OfTopic {
+        let new = || TopicSchemas {
             row: Arc::clone(row.schema()),
             values: SchemaCache::new(),
         };

@@ -31,7 +31,7 @@ const OPERATION_HEADER: &str = "operation.header";
 const PREFIX: &str = "__";
 
 pub(in crate::debezium) fn config_def() -> ConfigDef {
-    old_keys(today()).warn_with(unset_mode_warning)
+    old_keys(current_keys()).warn_with(unset_mode_warning)
 }
 
 /// The default changed in Debezium 3.2, so a migrated sink could start to delete rows that it used to keep.
@@ -50,7 +50,7 @@ fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
     vec![ConfigWarning::new(DELETE_TOMBSTONE_HANDLING, message)]
 }
 
-fn today() -> ConfigDef {
+fn current_keys() -> ConfigDef {
     ConfigDef::new()
         .define(
             // This key has no default, so that the legacy keys apply when only they are set.
@@ -170,11 +170,11 @@ pub(super) fn parse(config: &ConfigMap) -> Result<ExtractNewRecordState> {
     }
     let route_by_field = parsed.string(ROUTE_BY_FIELD);
     Ok(ExtractNewRecordState {
-        deletes: Deletes::of(&parsed),
+        deletes: Deletes::from_config(&parsed),
         replace_null_with_default: parsed.boolean(REPLACE_NULL),
         route_by_field: Some(route_by_field.to_owned()).filter(|field| !field.is_empty()),
         additions: Additions { fields, headers },
-        dropped_fields: DroppedFields::of(&parsed),
+        dropped_fields: DroppedFields::from_config(&parsed),
         plans: SchemaCache::new(),
         has_warned: false,
     })

@@ -50,9 +50,9 @@ pub(super) const OLD_MODES: [(&str, Delete); 3] = [
 
 impl Deletes {
     /// Uses `delete.tombstone.handling.mode` if it is set. Otherwise uses the legacy keys, with their own defaults.
-    pub(super) fn of(config: &ParsedConfig) -> Self {
+    pub(super) fn from_config(config: &ParsedConfig) -> Self {
         let today = config.string(DELETE_TOMBSTONE_HANDLING);
-        if let Some(deletes) = choice::of(&MODES, today) {
+        if let Some(deletes) = choice::parse(&MODES, today) {
             return deletes;
         }
         let is_set = |key| *config.value(key) != ConfigValue::Null;
@@ -69,7 +69,7 @@ impl Deletes {
             Delete::Drop
         };
         deletes(
-            choice::of(&OLD_MODES, config.string(DELETE_HANDLING)).unwrap_or(without_mode),
+            choice::parse(&OLD_MODES, config.string(DELETE_HANDLING)).unwrap_or(without_mode),
             is_set(DROP_TOMBSTONES) && !config.boolean(DROP_TOMBSTONES),
         )
     }

@@ -22,7 +22,7 @@ pub(super) struct DroppedFields {
 }
 
 impl DroppedFields {
-    pub(super) fn of(config: &ParsedConfig) -> Option<Self> {
+    pub(super) fn from_config(config: &ParsedConfig) -> Option<Self> {
         let header = config.string(DROP_FIELDS_HEADER);
         (!header.is_empty()).then(|| Self {
             header: header.to_owned(),
@@ -46,11 +46,11 @@ impl DroppedFields {
             .cloned()
             .collect();
         let record = if self.from_key {
-            self.drop_of(Side::Key, &names, record, origin)?
+            self.drop_from_side(Side::Key, &names, record, origin)?
         } else {
             record
         };
-        self.drop_of(Side::Value, &of_value, record, origin)
+        self.drop_from_side(Side::Value, &of_value, record, origin)
     }
 
     fn names(&self, record: &ConnectRecord) -> Result<Vec<String>> {
@@ -74,14 +74,14 @@ impl DroppedFields {
         }
     }
 
-    fn drop_of(
+    fn drop_from_side(
         &mut self,
         side: Side,
         names: &[String],
         record: ConnectRecord,
         origin: RecordOrigin,
     ) -> Result<ConnectRecord> {
-        let (schema, value) = parts::of(&record, side);
+        let (schema, value) = parts::get(&record, side);
         let (Some(schema), false) = (schema, value.is_null()) else {
             return Ok(record);
         };

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use url::Url;
 
 use super::*;
-use crate::collector::described;
+use crate::collector::to_otlp_resource;
 use crate::metrics::Kind;
 use crate::settings::Protocol;
 
@@ -48,7 +48,10 @@ async fn a_collector_that_was_away_gets_the_next_metrics() {
     };
     let attributes = [opentelemetry::KeyValue::new("service.name", "towpath-worker")];
     let resource = opentelemetry_sdk::Resource::builder_empty().with_attributes(attributes);
-    let export = MetricExport::new((target, Duration::from_millis(5)), described(&resource.build()));
+    let export = MetricExport::new(
+        (target, Duration::from_millis(5)),
+        to_otlp_resource(&resource.build()),
+    );
     let collect = |out: &mut dyn Samples| {
         out.family("records_total", Kind::Counter, "records");
         out.sample(&[("task", "0".into())], 7.0);
