@@ -140,7 +140,7 @@ fn converter_type() -> ConfigKey {
     ConfigKey::string(CONVERTER_TYPE)
         .low()
         .valid(Validator::OneOf(&["key", "value", "header"]))
-        .doc("What the converter is used for: keys, values or headers. Follows from where it is configured.")
+        .doc("Whether the converter handles keys, values or headers. The worker sets this automatically.")
 }
 
 /// The definition for converters that have no keys of their own.

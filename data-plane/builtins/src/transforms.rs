@@ -121,9 +121,9 @@ fn plugin(class: &'static str, config_def: fn() -> ConfigDef, new: NewTransform)
 
 /// Defines `replace.null.with.default`, a key that several transforms share.
 fn replace_null() -> ConfigKey {
-    ConfigKey::boolean(REPLACE_NULL).default("true").doc(
-        "Whether a null in a field becomes the default of the field, if that has one, when it is copied.",
-    )
+    ConfigKey::boolean(REPLACE_NULL)
+        .default("true")
+        .doc("Whether a null field is replaced with its default value, if it has one.")
 }
 
 /// Validates a regular expression. For null, returns the message of the `NullPointerException` that Kafka Connect's

@@ -32,7 +32,8 @@ enum Hosts {
 /// key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "names `{0}`, which connectors may not reach; ask your operator to add it to `{ALLOWED_HOSTS}` in the worker's file"
+    "names `{0}`, which connectors may not reach; ask your operator to add it to `{ALLOWED_HOSTS}` in the worker \
+     configuration"
 )]
 pub struct ForbiddenHost(String);
 

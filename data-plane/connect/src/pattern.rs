@@ -71,7 +71,7 @@ impl Pattern {
 
     fn takes_too_long(&self, input: &str) -> PatternError {
         PatternError(format!(
-            "the pattern `{}` takes too long to match \"{input}\": it repeats what is itself repeated; write it simpler",
+            "the pattern `{}` takes too long to match \"{input}\": it has nested repetition; simplify it",
             self.text
         ))
     }

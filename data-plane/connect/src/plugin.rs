@@ -52,7 +52,7 @@ impl PluginKind {
 
 /// The constructor of a plugin, which also determines its kind.
 #[derive(Clone, Copy, Debug)]
-#[expect(missing_docs, reason = "one a kind")]
+#[expect(missing_docs, reason = "one variant per plugin kind")]
 pub enum PluginFactory {
     Source(fn() -> Box<dyn SourceConnector>),
     Sink(fn() -> Box<dyn SinkConnector>),

@@ -141,7 +141,7 @@ impl<'a> Cursor<'a> {
             Some(b't' | b'f') => Ok(Kind::Boolean),
             Some(b'n') => Ok(Kind::Null),
             Some(b'N' | b'I') if self.non_finite => Ok(Kind::Number),
-            Some(_) => Err(self.error("no value begins like this")),
+            Some(_) => Err(self.error("expected a value")),
             None => Err(self.error("a value is missing")),
         }
     }
@@ -160,12 +160,12 @@ impl<'a> Cursor<'a> {
 
     fn word(&mut self, word: &'static str) -> Result<(), SyntaxError> {
         let Some(rest) = self.bytes[self.at..].strip_prefix(word.as_bytes()) else {
-            return Err(self.error("a word that is neither null, true nor false"));
+            return Err(self.error("expected null, true or false"));
         };
         let continues_word =
             |&byte: &u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'$' || byte >= 0x80;
         if rest.first().is_some_and(continues_word) {
-            return Err(self.error("a word that is neither null, true nor false"));
+            return Err(self.error("expected null, true or false"));
         }
         self.at += word.len();
         Ok(())
@@ -195,7 +195,7 @@ impl<'a> Cursor<'a> {
         }
         match self.peek() {
             Some(byte) if !is_blank(byte) && !matches!(byte, b',' | b']' | b'}') => {
-                Err(self.error("a number is followed by something else"))
+                Err(self.error("unexpected character after a number"))
             }
             _ if self.at - start > MAX_NUMBER_BYTES => Err(self.error("a number is too long")),
             _ => Ok(Number::new(self.since(start), integral)),
@@ -228,7 +228,7 @@ impl<'a> Cursor<'a> {
         if self.skip_string()? {
             return unescape(self.text.get(start..self.at - 1).unwrap_or_default())
                 .map(Cow::Owned)
-                .ok_or_else(|| self.at(start).error("a string has an escape that does not exist"));
+                .ok_or_else(|| self.at(start).error("invalid escape sequence in a string"));
         }
         Ok(Cow::Borrowed(
             self.text.get(start..self.at - 1).unwrap_or_default(),
@@ -251,7 +251,7 @@ impl<'a> Cursor<'a> {
                     self.at += 2;
                 }
                 Some(_) => return Err(self.error("a string has a control character in it")),
-                None => return Err(self.error("a string has no end")),
+                None => return Err(self.error("unterminated string")),
             }
             if self.at > self.bytes.len() {
                 self.at = self.bytes.len();
@@ -409,7 +409,7 @@ impl<'a> Cursor<'a> {
     pub fn check_root_ended(&self, kind: Kind) -> Result<(), SyntaxError> {
         match self.peek() {
             Some(byte) if kind == Kind::Number && !is_blank(byte) => {
-                Err(self.error("a number is followed by something else"))
+                Err(self.error("unexpected character after a number"))
             }
             _ => Ok(()),
         }

@@ -4,7 +4,7 @@ use towpath_connect::ConnectorError;
 
 /// The error for invalid JSON. The message never quotes the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the text is no JSON from byte {at} on: {problem}")]
+#[error("invalid JSON at byte {at}: {problem}")]
 pub struct SyntaxError {
     /// The zero-based byte offset of the error.
     pub at: usize,

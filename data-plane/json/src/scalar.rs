@@ -128,9 +128,9 @@ fn decimal(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read<Value> 
 
 fn decimal_of_text(schema: &Schema, text: &str) -> Result<Value, ConnectorError> {
     let bytes = base64_text::decode(text)
-        .map_err(|cause| ConnectorError::data("the text is no Base64").with_source(cause))?;
+        .map_err(|cause| ConnectorError::data("the text is not valid Base64").with_source(cause))?;
     if bytes.is_empty() {
-        return Err(ConnectorError::data("the text has no bytes of a number"));
+        return Err(ConnectorError::data("the Base64 text is empty"));
     }
     let scale = logical::decimal_scale(schema)?;
     logical::decimal_from_bytes(&bytes, scale).map(Value::Decimal)
@@ -159,7 +159,7 @@ fn narrow(kind: Type, long: i64) -> Option<Value> {
 
 fn out_of_range(number: Number<'_>, wanted: Type) -> ReadError {
     data(format!(
-        "the number {} is too great for {wanted}, which its schema asks for: it needs a schema of a wider type, or of text",
+        "the number {} is out of range for {wanted}; use a wider type or a string in its schema",
         number.text()
     ))
 }

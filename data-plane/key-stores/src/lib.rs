@@ -40,7 +40,7 @@ pub enum KeyStoreError {
     #[error("is damaged: {0}")]
     Damaged(String),
     #[error(
-        "has a private key that is encrypted in a way that is not known here ({0}): convert it with `openssl pkcs8 -topk8`"
+        "has a private key that uses an unsupported encryption scheme ({0}): convert it with `openssl pkcs8 -topk8`"
     )]
     Encryption(String),
 }

@@ -50,7 +50,9 @@ pub(crate) fn private_key(
         "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(der.into())),
         "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(der.into())),
         "ENCRYPTED PRIVATE KEY" => encrypted::decrypt(&der, password),
-        other => Err(KeyStoreError::Damaged(format!("`{other}` is no kind of key"))),
+        other => Err(KeyStoreError::Damaged(format!(
+            "`{other}` is not a supported key type"
+        ))),
     }
 }
 
@@ -68,7 +70,7 @@ fn sections(text: &str) -> impl Iterator<Item = (&str, &str)> {
 
 fn decoded(body: &str) -> Result<Vec<u8>, KeyStoreError> {
     let letters: String = body.split_whitespace().collect();
-    let not_base64 = |_| KeyStoreError::Damaged("what is between its dashes is not Base64".to_owned());
+    let not_base64 = |_| KeyStoreError::Damaged("a PEM section is not valid Base64".to_owned());
     STANDARD.decode(letters).map_err(not_base64)
 }
 

@@ -60,7 +60,7 @@ pub fn client_identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Opti
     };
     if let Some(own) = chain.first() {
         ParsedCertificate::try_from(own).map_err(|error| {
-            let hint = "it must be of X.509 version 3: `openssl x509 -req` makes such with `-extfile`";
+            let hint = "it must be an X.509 version 3 certificate: pass `-extfile` to `openssl x509 -req`";
             (
                 source,
                 format!("has a certificate that cannot be used ({error}); {hint}"),

@@ -141,7 +141,7 @@ impl Step {
                 _ if !is_definite => {}
                 other => {
                     return Err(ConnectorError::data(format!(
-                        "a condition `[?(…)]` can be put to an object or an array, but found: {}",
+                        "a condition `[?(…)]` requires an object or an array, but found: {}",
                         other.java_class()
                     )));
                 }

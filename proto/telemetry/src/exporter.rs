@@ -89,7 +89,7 @@ impl Exporter {
         let collector = self.collector.url();
         match &sent {
             Err(error) if !self.is_unavailable => {
-                tracing::warn!(%collector, error, spans, "traces cannot be exported; they are dropped until they can");
+                tracing::warn!(%collector, error, spans, "traces cannot be exported; dropping spans until export succeeds");
             }
             Ok(()) if self.is_unavailable => tracing::info!(%collector, "traces are exported again"),
             Ok(()) | Err(_) => {}

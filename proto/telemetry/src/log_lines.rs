@@ -33,7 +33,7 @@ pub enum LogFormat {
 
 /// The error for an unknown log format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the form `{0}` of the log is not known: write `text` or `json`")]
+#[error("unknown log format `{0}`: use `text` or `json`")]
 pub struct LogFormatError(String);
 
 impl FromStr for LogFormat {

@@ -42,7 +42,7 @@ pub trait Samples {
 }
 
 /// Converts a count to a sample value. Counts above 2^53 lose precision.
-#[expect(clippy::cast_precision_loss, reason = "says so")]
+#[expect(clippy::cast_precision_loss, reason = "the loss is documented")]
 pub fn number(count: u64) -> f64 {
     count as f64
 }

@@ -55,8 +55,8 @@ impl Queue {
             self.0.overflow.call_once(|| {
                 tracing::warn!(
                     room,
-                    "spans come faster than the collector takes them, so that traces lack some: have fewer records \
-                     traced (`tracing.sampling.ratio`), or set `OTEL_BSP_MAX_QUEUE_SIZE`"
+                    "the span queue is full, so spans are dropped and traces are incomplete: lower \
+                     `tracing.sampling.ratio` or raise `OTEL_BSP_MAX_QUEUE_SIZE`"
                 );
             });
             return;

@@ -390,7 +390,7 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
             "traceidratio" => self.ratio()?,
             _ => {
                 let known =
-                    "`always_on`, `always_off` or `traceidratio`, or one of these behind `parentbased_`";
+                    "`always_on`, `always_off` or `traceidratio`, optionally prefixed with `parentbased_`";
                 return Err(unknown(SAMPLER, name, known));
             }
         };
@@ -460,12 +460,11 @@ fn parse_url(variable: &'static str, text: &str) -> Result<Url, VariableError> {
     };
     let url = Url::parse(text).ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
-    let url = url.ok_or_else(|| {
-        wrong("is no address that can be used: write `http://HOST:PORT` or `https://HOST:PORT`")
-    })?;
+    let url =
+        url.ok_or_else(|| wrong("is not a valid URL: write `http://HOST:PORT` or `https://HOST:PORT`"))?;
     if !url.username().is_empty() || url.password().is_some() {
         return Err(wrong(
-            "holds a login: put it into `OTEL_EXPORTER_OTLP_HEADERS`, as `authorization=Basic%20…`",
+            "contains credentials: put them in `OTEL_EXPORTER_OTLP_HEADERS`, as `authorization=Basic%20…`",
         ));
     }
     Ok(url)

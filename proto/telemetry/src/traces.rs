@@ -78,7 +78,7 @@ impl Traces {
             global::set_text_map_propagator(TraceContextPropagator::new());
         }
         for error in &settings.ignored {
-            tracing::warn!(%error, "a variable counts as not set");
+            tracing::warn!(%error, "ignoring an invalid environment variable");
         }
         let resource = resource(program, &settings);
         if let Some(metrics) = settings.metrics {

@@ -45,7 +45,7 @@ impl ConfigProvider for DirectoryConfigProvider {
             };
             let bytes = file::read(&file).map_err(failed)?;
             let text = properties::decode(&bytes)
-                .ok_or_else(|| failed(std::io::Error::other("it is no text; save it as UTF-8")))?;
+                .ok_or_else(|| failed(std::io::Error::other("it is not a text file; save it as UTF-8")))?;
             found.insert((*key).to_owned(), text.into_owned());
         }
         Ok(found)

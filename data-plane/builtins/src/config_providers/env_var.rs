@@ -47,7 +47,8 @@ impl EnvVarConfigProvider {
         Ok(Self {
             environment,
             allowed: allowed.map_err(|cause| {
-                ConnectorError::config(format!("`{ALLOWLIST}` is no regular expression")).with_source(cause)
+                ConnectorError::config(format!("`{ALLOWLIST}` is not a valid regular expression"))
+                    .with_source(cause)
             })?,
         })
     }

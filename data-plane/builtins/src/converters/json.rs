@@ -24,8 +24,8 @@ use settings::Settings;
 use writer::Writer;
 
 /// The hint for the most common converter mix-up: reading Schema Registry messages as JSON.
-const SCHEMA_REGISTRY_HINT: &str = "the message begins with a zero byte, as those of a schema registry's converters do; read it \
-                           with the converter that has written it, such as io.confluent.connect.avro.AvroConverter";
+const SCHEMA_REGISTRY_HINT: &str = "the message begins with a zero byte, which indicates the Schema Registry wire \
+    format; read it with the converter that wrote it, such as io.confluent.connect.avro.AvroConverter";
 
 /// Converts values to and from JSON.
 #[derive(Debug)]
@@ -121,7 +121,7 @@ fn readable(bytes: &Bytes) -> Result<ByteString> {
     if text.trim().is_empty() {
         // Blank text would be read as null and hide the error.
         return Err(ConnectorError::data(envelope::INVALID_JSON)
-            .with_source(ConnectorError::data("the text is no UTF-8")));
+            .with_source(ConnectorError::data("the message is not valid UTF-8")));
     }
     Ok(text)
 }

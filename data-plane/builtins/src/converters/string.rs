@@ -53,7 +53,7 @@ impl StringConverter {
     fn charset(&self, attempt: &str) -> Result<Charset> {
         self.charset.ok_or_else(|| {
             ConnectorError::data(attempt).with_source(ConnectorError::config(format!(
-                "`{ENCODING}` is `{}`, which is no character set known here; use for example `UTF-8`",
+                "`{ENCODING}` is `{}`, which is not a supported character set; use for example `UTF-8`",
                 self.encoding
             )))
         })

@@ -36,8 +36,8 @@ pub(super) fn config_def() -> ConfigDef {
                 .valid(Validator::OneOfIgnoreCase(&["V1", "V2"]))
                 .high()
                 .doc(
-                    "How `field` is read: V1 as a name, V2 as a path of names with dots between them; a name with dots \
-                     stands in backticks.",
+                    "The syntax of `field`: V1 is a plain name, and V2 is a dot-separated path. In V2, put backticks \
+                     around a name that contains dots.",
                 ),
         )
 }

@@ -31,7 +31,7 @@ pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new().define(
         ConfigKey::string(DELIMITER)
             .default(".")
-            .doc("What stands between the names of a field and of the one around it in the new name."),
+            .doc("The separator between parent and child field names in a flattened name."),
     )
 }
 

@@ -23,7 +23,8 @@ pub struct HoistField {
 }
 
 pub(super) fn config_def() -> ConfigDef {
-    ConfigDef::new().define(ConfigKey::string(FIELD).doc("The name of the one field that there will be."))
+    ConfigDef::new()
+        .define(ConfigKey::string(FIELD).doc("The name of the single field in the resulting struct or map."))
 }
 
 impl HoistField {

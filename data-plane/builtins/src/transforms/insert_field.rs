@@ -52,8 +52,8 @@ enum Content {
 pub(super) fn config_def() -> ConfigDef {
     let field = |key, what| {
         ConfigKey::string(key).default_null().doc(format!(
-            "The name of a new field for {what}. With `!` behind it the field is required, with `?` or nothing it is \
-             optional."
+            "The name of a new field for {what}. Append `!` to make the field required, or `?` to make it optional \
+             (the default)."
         ))
     };
     ConfigDef::new()

@@ -58,7 +58,7 @@ pub(super) fn config_def() -> ConfigDef {
             ConfigKey::list(FIELDS)
                 .valid(Validator::SomeUniqueItems)
                 .high()
-                .doc("The fields to hide."),
+                .doc("The fields to mask."),
         )
         .define(
             ConfigKey::string(REPLACEMENT)
@@ -66,8 +66,8 @@ pub(super) fn config_def() -> ConfigDef {
                 .valid(Validator::NonEmptyString)
                 .low()
                 .doc(
-                    "What the fields get instead of their values. Only fields that hold text or numbers can be \
-                     replaced so. When it is not set, every field gets the empty value of its type.",
+                    "The replacement value, which works only for string and numeric fields. If not set, each field \
+                     gets the empty value of its type.",
                 ),
         )
         .define(super::replace_null())

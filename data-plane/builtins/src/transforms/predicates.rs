@@ -44,7 +44,7 @@ fn has_header_key_def() -> ConfigDef {
     ConfigDef::new().define(
         ConfigKey::string(NAME)
             .valid(Validator::NonEmptyString)
-            .doc("The name of the header, in its exact case."),
+            .doc("The name of the header (case-sensitive)."),
     )
 }
 
@@ -114,8 +114,9 @@ impl TopicNameMatches {
     /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = topic_name_matches_def().parse(config)?;
-        let pattern = Pattern::compile(parsed.string(PATTERN))
-            .map_err(|cause| ConnectorError::config("`pattern` is no pattern").with_source(cause))?;
+        let pattern = Pattern::compile(parsed.string(PATTERN)).map_err(|cause| {
+            ConnectorError::config("`pattern` is not a valid regular expression").with_source(cause)
+        })?;
         Ok(Self { pattern, last: None })
     }
 }

@@ -46,8 +46,9 @@ impl RegexRouter {
     /// `Config` if the configuration is invalid.
     pub fn new(config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
-        let pattern = Pattern::compile(parsed.string(REGEX))
-            .map_err(|cause| ConnectorError::config("`regex` is no pattern").with_source(cause))?;
+        let pattern = Pattern::compile(parsed.string(REGEX)).map_err(|cause| {
+            ConnectorError::config("`regex` is not a valid regular expression").with_source(cause)
+        })?;
         Ok(Self {
             pattern,
             replacement: parsed.string(REPLACEMENT).to_owned(),

@@ -182,7 +182,7 @@ fn with_new_names(config: &ConfigMap) -> ConfigMap {
                 "ReplaceField ignores `{old}`, the old name of `{new}`, since `{new}` is set too; remove `{old}`"
             );
         } else {
-            tracing::warn!("ReplaceField takes `{old}` for `{new}`, as it is called now; rename it");
+            tracing::warn!("ReplaceField: `{old}` is deprecated; rename it to `{new}`");
             renamed.insert(new, value);
         }
     }

@@ -54,11 +54,11 @@ pub(super) fn config_def() -> ConfigDef {
             ConfigKey::string(TARGET_TYPE)
                 .valid(Validator::OneOf(&["string", "unix", "Date", "Time", "Timestamp"]))
                 .high()
-                .doc("What it is converted to."),
+                .doc("The representation to convert to."),
         )
         .define(
             ConfigKey::string(FORMAT).default("").doc(
-                "The pattern of dates in text, as for Java's `SimpleDateFormat`, in UTC. Needed to read or write text.",
+                "A Java `SimpleDateFormat` pattern, applied in UTC. Required to parse or produce strings.",
             ),
         )
         .define(
@@ -71,7 +71,7 @@ pub(super) fn config_def() -> ConfigDef {
                     "seconds",
                 ]))
                 .low()
-                .doc("The unit of numbers that are read or written."),
+                .doc("The unit of Unix timestamps that are read or written."),
         )
         .define(super::replace_null())
 }

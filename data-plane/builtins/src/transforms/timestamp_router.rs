@@ -40,7 +40,7 @@ pub(super) fn config_def() -> ConfigDef {
             ConfigKey::string(TIMESTAMP_FORMAT)
                 .default("yyyyMMdd")
                 .high()
-                .doc("The pattern of the timestamp, as for Java's `SimpleDateFormat`, in UTC."),
+                .doc("The format of the timestamp, as a Java `SimpleDateFormat` pattern applied in UTC."),
         )
 }
 
@@ -53,7 +53,9 @@ impl TimestampRouter {
         let parsed = config_def().parse(config)?;
         let format = |key| {
             parsed.optional_string(key).ok_or_else(|| {
-                ConnectorError::config(format!("`{key}` is null; leave it out for the usual format"))
+                ConnectorError::config(format!(
+                    "`{key}` is null; remove the key to use the default format"
+                ))
             })
         };
         let pattern = format(TIMESTAMP_FORMAT)?;

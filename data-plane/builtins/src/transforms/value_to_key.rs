@@ -36,7 +36,7 @@ pub(super) fn config_def() -> ConfigDef {
             ConfigKey::list(FIELDS)
                 .valid(Validator::SomeUniqueItems)
                 .high()
-                .doc("The fields of the value that make the key, in the order of the key."),
+                .doc("The value fields to copy into the key, in order."),
         )
         .define(super::replace_null())
 }

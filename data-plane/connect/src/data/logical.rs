@@ -96,8 +96,9 @@ pub fn date_to_days(millis: i64) -> Result<i32> {
             "Kafka Connect Date type should not have any time fields set to non-zero values.",
         ));
     }
-    i32::try_from(millis.div_euclid(MILLIS_PER_DAY))
-        .map_err(|cause| ConnectorError::data("the date lies beyond what a Date can hold").with_source(cause))
+    i32::try_from(millis.div_euclid(MILLIS_PER_DAY)).map_err(|cause| {
+        ConnectorError::data("the date is out of range for the Date type").with_source(cause)
+    })
 }
 
 /// Encodes a Time: converts an instant to milliseconds since midnight.
@@ -110,8 +111,9 @@ pub fn time_to_millis(millis: i64) -> Result<i32> {
             "Kafka Connect Time type should not have any date fields set to non-zero values.",
         ));
     }
-    i32::try_from(millis)
-        .map_err(|cause| ConnectorError::data("the time lies beyond a day").with_source(cause))
+    i32::try_from(millis).map_err(|cause| {
+        ConnectorError::data("the time is out of range for the Time type").with_source(cause)
+    })
 }
 
 /// Decodes a Date: converts days since the epoch to milliseconds since the epoch.

@@ -35,8 +35,8 @@ pub(super) fn config_def() -> ConfigDef {
             .default("nullify")
             .valid(Validator::OneOf(&["nullify", "retain", "validate", "force_optional"]))
             .doc(
-                "What becomes of the schema: `nullify` drops it, `retain` keeps it, `validate` fails if null is no value of \
-                 it, `force_optional` makes null a value of it.",
+                "How to handle the schema: `nullify` drops it, `retain` keeps it, `validate` fails unless it is \
+                 optional, and `force_optional` makes it optional.",
             ),
     )
 }

@@ -56,7 +56,8 @@ pub(super) fn config_def() -> ConfigDef {
         .define(
             ConfigKey::boolean(SKIP)
                 .default("false")
-                .doc("Whether a record without this text stays in its topic. Otherwise it fails."),
+                .doc("Whether a record with a missing, null or empty topic name keeps its topic instead of causing an \
+                 error."),
         )
 }
 
@@ -87,7 +88,7 @@ impl ExtractTopic {
                 let path = JsonPath::parse(field).map_err(|problem| refused(&problem))?;
                 if !path.is_definite() {
                     return Err(refused(
-                        "the path may lead to several values, but a record has one topic",
+                        "the path can match several values, but a record has one topic",
                     ));
                 }
                 Place::Path(side, path)
@@ -142,11 +143,11 @@ impl Transform for ExtractTopic {
             }
             Value::Null | Value::String(_) if self.skips_missing => return Ok(Some(record)),
             Value::Null | Value::String(_) => "missing, null or empty".to_owned(),
-            other => format!("no text, but {}", other.java_class()),
+            other => format!("not a string but {}", other.java_class()),
         };
         let from = Arc::clone(&record.topic);
         Err(ConnectorError::data(format!(
-            "what names the topic of a record of topic \"{from}\" is {problem}"
+            "the new topic name for a record from topic \"{from}\" is {problem}"
         )))
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn config_def() -> ConfigDef {
             ConfigKey::string(CONDITION)
                 .valid(Validator::Custom(check_condition))
                 .high()
-                .doc("A JSONPath that matches if it leads to something: `$.field`, `$[?(@.field == 'text')]`."),
+                .doc("A JSONPath that matches if it selects anything: `$.field`, `$[?(@.field == 'text')]`."),
         )
         .define(
             ConfigKey::string(TYPE)

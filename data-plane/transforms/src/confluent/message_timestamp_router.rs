@@ -33,19 +33,19 @@ pub(super) fn config_def() -> ConfigDef {
             ConfigKey::string(MESSAGE_TIMESTAMP)
                 .default("")
                 .high()
-                .doc("The pattern of the time in the message, as for Java's `DateTimeFormatter`. Empty: ISO 8601."),
+                .doc("The Java `DateTimeFormatter` pattern of the timestamp in the message. Empty means ISO 8601."),
         )
         .define(
             ConfigKey::string(TOPIC_TIMESTAMP)
                 .default("yyyyMMdd")
                 .high()
-                .doc("The pattern of the time in the topic, in UTC."),
+                .doc("The format of the timestamp in the topic name, in UTC."),
         )
         .define(
             ConfigKey::list(KEYS)
                 .valid(Validator::NonEmptyList)
                 .high()
-                .doc("Fields that may hold the time; the first that is there counts."),
+                .doc("The fields that may hold the timestamp. The first one that is present is used."),
         )
         .warn_with(|config| {
             let message = "this key is not set, so topics are named with `yyyyMMdd`, and Confluent's transform may use \
@@ -98,12 +98,12 @@ impl MessageTimestampRouter {
         match found {
             Some(Value::String(text)) => self.format.parse(text).ok_or_else(|| {
                 ConnectorError::data(format!(
-                    "a time does not match the pattern ({}) of `{MESSAGE_TIMESTAMP}`",
+                    "the timestamp does not match the pattern ({}) of `{MESSAGE_TIMESTAMP}`",
                     self.pattern
                 ))
             }),
             Some(other) => Err(ConnectorError::data(format!(
-                "a time has to be text that matches `{MESSAGE_TIMESTAMP}`, found: {}",
+                "the timestamp must be a string that matches `{MESSAGE_TIMESTAMP}`, found: {}",
                 other.java_class()
             ))),
             None => Err(ConnectorError::data(format!(

@@ -70,7 +70,8 @@ fn a_filter_without_a_condition_in_brackets_asks_for_a_field() {
     );
     assert_eq!(
         refused.unwrap_err().message(),
-        "Invalid value $[a] for configuration filter.condition: `a` in brackets is no index; names in brackets stand in quotes"
+        "Invalid value $[a] for configuration filter.condition: `a` in brackets is not an index; put quotes around a \
+         name in brackets"
     );
 }
 
@@ -126,7 +127,7 @@ fn a_topic_is_taken_from_a_record() {
     .unwrap_err();
     assert_eq!(
         error.message(),
-        "what names the topic of a record of topic \"bar\" is no text, but java.lang.Long"
+        "the new topic name for a record from topic \"bar\" is not a string but java.lang.Long"
     );
     for config in [&[][..], &[("field", "h"), ("field.format", "json_path")]] {
         assert!(

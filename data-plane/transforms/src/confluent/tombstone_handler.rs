@@ -24,7 +24,7 @@ pub(super) fn config_def() -> ConfigDef {
         ConfigKey::string(BEHAVIOR)
             .default("warn")
             .valid(Validator::OneOf(&["ignore", "warn", "fail"]))
-            .doc("What happens at a record without a value: `ignore` drops it, `warn` also logs it, `fail` fails."),
+            .doc("How to handle a tombstone: `ignore` drops it, `warn` drops and logs it, `fail` raises an error."),
     )
 }
 

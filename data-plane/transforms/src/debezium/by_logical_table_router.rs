@@ -94,7 +94,7 @@ fn keys(default_field_name: &str) -> ConfigDef {
             ConfigKey::string(TOPIC_REPLACEMENT)
                 .valid(Validator::NonEmptyString)
                 .low()
-                .doc("The topic they go to; `$1` or `${name}` is the text that a group matched."),
+                .doc("The new topic name; `$1` or `${name}` is the text that a group matched."),
         )
         .define(
             ConfigKey::boolean(KEY_ENFORCE_UNIQUENESS)
@@ -106,35 +106,40 @@ fn keys(default_field_name: &str) -> ConfigDef {
             ConfigKey::string(KEY_FIELD_NAME)
                 .default(default_field_name)
                 .low()
-                .doc("The name of that field."),
+                .doc("The name of the key field that identifies the table."),
         )
         .define(
             ConfigKey::string(KEY_FIELD_REGEX)
                 .default_null()
                 .valid(Validator::Regex)
                 .low()
-                .doc("The pattern that makes the name of the table of the old topic. Not set: it is the old topic."),
+                .doc(
+                    "The regex that derives the table name from the original topic. Default: the topic name.",
+                ),
         )
         .define(
             ConfigKey::string(KEY_FIELD_REPLACEMENT)
                 .default_null()
                 .low()
-                .doc("The name of the table, with groups of `key.field.regex`."),
+                .doc("The table name, which may refer to groups of `key.field.regex`."),
         )
         .define(
             ConfigKey::string(SCHEMA_NAME_ADJUSTMENT)
                 .default("none")
-                .valid(Validator::Custom(|key, value| choice::check(&CHOICES, key, value)))
+                .valid(Validator::Custom(|key, value| {
+                    choice::check(&CHOICES, key, value)
+                }))
                 .low()
-                .doc("How names of schemas, made of the topic, are adjusted: `none`, `avro`, `avro_unicode`."),
+                .doc("How schema names derived from the topic are adjusted: `none`, `avro`, `avro_unicode`."),
         )
         .define(cache_size(NEW_CACHE_SIZE))
 }
 
 impl Replacement {
     fn new(regex: &str, replacement: &str) -> Result<Self> {
-        let pattern = Pattern::compile(regex)
-            .map_err(|cause| ConnectorError::config(format!("`{regex}` is no pattern")).with_source(cause))?;
+        let pattern = Pattern::compile(regex).map_err(|cause| {
+            ConnectorError::config(format!("`{regex}` is not a valid regular expression")).with_source(cause)
+        })?;
         Ok(Self {
             pattern,
             replacement: replacement.to_owned(),

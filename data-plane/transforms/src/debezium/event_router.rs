@@ -88,7 +88,9 @@ impl EventRouter {
                 }
                 Err(problem) if !self.has_warned => {
                     self.has_warned = true;
-                    tracing::warn!("a payload stays text, since {problem}; further ones are not reported");
+                    tracing::warn!(
+                        "cannot expand a JSON payload, so it stays a string: {problem}; this is logged only once"
+                    );
                 }
                 Err(_) => {}
             }

@@ -68,7 +68,7 @@ impl<'t> Reader<'t> {
             "" => Ok(path),
             rest if rest.starts_with('(') => Err("functions are not supported".to_owned()),
             rest => Err(format!(
-                "`{rest}` is no part of a path; conditions are written `$[?(@.field == 'text')]`"
+                "`{rest}` is not valid in a path; conditions are written `$[?(@.field == 'text')]`"
             )),
         }
     }
@@ -90,7 +90,7 @@ impl<'t> Reader<'t> {
         loop {
             if self.eat("..") {
                 if steps.iter().any(|step| matches!(step, Step::Descend)) {
-                    return Err("`..` may stand in a path once".to_owned());
+                    return Err("`..` may appear only once in a path".to_owned());
                 }
                 steps.push(Step::Descend);
                 if !self.rest.starts_with('[') {
@@ -142,10 +142,9 @@ impl<'t> Reader<'t> {
             return self.quoted().map(Step::Name);
         }
         let index = self.until(|c| "],:".contains(c)).trim();
-        index
-            .parse()
-            .map(Step::Index)
-            .map_err(|_| format!("`{index}` in brackets is no index; names in brackets stand in quotes"))
+        index.parse().map(Step::Index).map_err(|_| {
+            format!("`{index}` in brackets is not an index; put quotes around a name in brackets")
+        })
     }
 
     /// Parses a single- or double-quoted string. A backslash escapes the next character.
@@ -155,7 +154,7 @@ impl<'t> Reader<'t> {
         let mut text = String::new();
         loop {
             match rest.next() {
-                None => return Err("a quote has no end".to_owned()),
+                None => return Err("unterminated string".to_owned()),
                 Some('\\') => text.extend(rest.next()),
                 end if end == quote => {
                     self.rest = rest.as_str();
@@ -185,7 +184,9 @@ impl<'t> Reader<'t> {
     /// Parses a comparison, a negation or a parenthesized condition, including surrounding whitespace.
     fn single(&mut self, depth: usize) -> Result<Condition> {
         if depth > MAX_DEPTH {
-            return Err(format!("conditions may be nested {MAX_DEPTH} times"));
+            return Err(format!(
+                "conditions may be nested at most {MAX_DEPTH} levels deep"
+            ));
         }
         self.blanks();
         let condition = if self.eat("!") {
@@ -211,7 +212,7 @@ impl<'t> Reader<'t> {
         let ends = |rest: &str| rest.is_empty() || rest.starts_with([')', '&', '|']);
         if ends(self.rest) {
             return match left {
-                Operand::Literal(_) => Err("a value alone is no condition".to_owned()),
+                Operand::Literal(_) => Err("a literal on its own is not a condition".to_owned()),
                 path => Ok(Condition::Exists(path)),
             };
         }
@@ -231,7 +232,7 @@ impl<'t> Reader<'t> {
         known.map(|(_, operator)| *operator).ok_or_else(|| {
             let names: Vec<&str> = OPERATORS.iter().map(|(name, _)| *name).collect();
             format!(
-                "`{word}` is no operator of a condition; there are {} and =~",
+                "`{word}` is not a valid operator; use one of {} and =~",
                 names.join(" ")
             )
         })
@@ -245,7 +246,7 @@ impl<'t> Reader<'t> {
                     return Err("functions are not supported".to_owned());
                 }
                 if !path.is_definite() {
-                    return Err("a path in a condition has to lead to one value".to_owned());
+                    return Err("a path in a condition must select a single value".to_owned());
                 }
                 return Ok(of(path));
             }
@@ -273,14 +274,16 @@ impl<'t> Reader<'t> {
         let is_number = word.starts_with(|c: char| c == '-' || c.is_ascii_digit());
         match word.parse() {
             Ok(number) if is_number => Ok(Value::Float64(number)),
-            _ => Err(format!("`{word}` is no value; text stands in quotes")),
+            _ => Err(format!(
+                "`{word}` is not a valid value; put quotes around a string"
+            )),
         }
     }
 
     /// Parses the list literal that follows a `[`.
     fn list(&mut self, depth: usize) -> Result<Value> {
         if depth > MAX_DEPTH {
-            return Err(format!("lists may be nested {MAX_DEPTH} times"));
+            return Err(format!("lists may be nested at most {MAX_DEPTH} levels deep"));
         }
         let mut elements = Vec::new();
         self.blanks();
@@ -302,7 +305,7 @@ impl<'t> Reader<'t> {
         let mut text = String::new();
         loop {
             match rest.next() {
-                None => return Err("a pattern ends with `/`".to_owned()),
+                None => return Err("a regular expression must end with `/`".to_owned()),
                 Some('/') => break,
                 Some('\\') => match rest.next() {
                     Some('/') => text.push('/'),
@@ -319,7 +322,8 @@ impl<'t> Reader<'t> {
         if !flags.is_empty() {
             text = format!("(?{flags}){text}");
         }
-        Pattern::compile(&text).map_err(|problem| format!("`{text}` is no pattern: {problem}"))
+        Pattern::compile(&text)
+            .map_err(|problem| format!("`{text}` is not a valid regular expression: {problem}"))
     }
 }
 

@@ -41,7 +41,7 @@ fn what_is_not_supported_is_named() {
     for (path, problem) in [
         (
             "$.a[b]",
-            "`b` in brackets is no index; names in brackets stand in quotes",
+            "`b` in brackets is not an index; put quotes around a name in brackets",
         ),
         (
             "$['a','b']",
@@ -51,24 +51,25 @@ fn what_is_not_supported_is_named() {
         ("$[?(@.a.length() > 1)]", "functions are not supported"),
         (
             "$[?(@.a = 'x')]",
-            "`=` is no operator of a condition; there are == != <= >= < > in nin contains size empty anyof noneof subsetof and =~",
+            "`=` is not a valid operator; use one of == != <= >= < > in nin contains size empty anyof noneof subsetof \
+             and =~",
         ),
         (
             "$.a == 'x'",
-            "` == 'x'` is no part of a path; conditions are written `$[?(@.field == 'text')]`",
+            "` == 'x'` is not valid in a path; conditions are written `$[?(@.field == 'text')]`",
         ),
         (
             "$[?(@.a =~ /(/)]",
-            "`(` is no pattern: Unclosed group near index 1\n(",
+            "`(` is not a valid regular expression: Unclosed group near index 1\n(",
         ),
-        ("$..a..b", "`..` may stand in a path once"),
+        ("$..a..b", "`..` may appear only once in a path"),
     ] {
         assert_eq!(JsonPath::parse(path).unwrap_err(), problem, "{path}");
     }
     let deep = format!("$[?({}@.a{})]", "(".repeat(100_000), ")".repeat(100_000));
     assert_eq!(
         JsonPath::parse(&deep).unwrap_err(),
-        "conditions may be nested 32 times"
+        "conditions may be nested at most 32 levels deep"
     );
 }
 

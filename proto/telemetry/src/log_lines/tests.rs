@@ -82,7 +82,7 @@ fn the_form_is_one_of_two_words() {
     let refused = "xml".parse::<LogFormat>().unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "the form `xml` of the log is not known: write `text` or `json`"
+        "unknown log format `xml`: use `text` or `json`"
     );
 }
 

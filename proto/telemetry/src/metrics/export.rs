@@ -78,7 +78,7 @@ impl MetricExport {
             let collector = collector.url();
             match &sent {
                 Err(error) if !was_unavailable => {
-                    tracing::warn!(%collector, error, "metrics cannot be exported; trying again and again");
+                    tracing::warn!(%collector, error, "metrics cannot be exported; retrying at each interval");
                 }
                 Ok(()) if was_unavailable => tracing::info!(%collector, "metrics are exported again"),
                 Ok(()) | Err(_) => {}
@@ -105,7 +105,7 @@ impl MetricExport {
 }
 
 /// Returns the timestamps for data points. Counters start at the process start time.
-#[expect(clippy::disallowed_methods, reason = "what is sent has to say when it was so")]
+#[expect(clippy::disallowed_methods, reason = "data points need wall-clock times")]
 fn times() -> Times {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let nanos = |since_epoch: Duration| u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX);

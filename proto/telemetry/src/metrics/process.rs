@@ -69,19 +69,19 @@ impl Process {
             (
                 "process_resident_memory_bytes",
                 self.resident_bytes,
-                "Memory that this process has",
+                "Resident memory size in bytes",
             ),
             (
                 "process_virtual_memory_bytes",
                 self.virtual_bytes,
-                "Addresses that this process has",
+                "Virtual memory size in bytes",
             ),
             ("process_threads", self.threads, "Threads of this process"),
             ("process_open_fds", self.open_files, "Open files and connections"),
             (
                 "process_start_time_seconds",
                 self.began_seconds,
-                "When this process began, since the epoch",
+                "Process start time in seconds since the epoch",
             ),
         ];
         for (name, value, help) in families {

@@ -152,7 +152,7 @@ fn a_choice_that_is_not_known_counts_as_not_set_and_is_told_of() {
 fn an_address_that_cannot_be_used_is_an_error() {
     assert_eq!(
         read(&[(ENDPOINT, "collector:4317")]).unwrap_err().to_string(),
-        "the variable `OTEL_EXPORTER_OTLP_ENDPOINT` is no address that can be used: write `http://HOST:PORT` or \
+        "the variable `OTEL_EXPORTER_OTLP_ENDPOINT` is not a valid URL: write `http://HOST:PORT` or \
          `https://HOST:PORT`"
     );
 }

@@ -204,8 +204,8 @@ fn no_envelope(role: ConverterRole) -> ConnectorError {
     ConnectorError::data(format!(
         "JsonConverter with schemas.enable requires \"schema\" and \"payload\" fields and may not contain additional \
          fields. If you are trying to deserialize plain JSON data, set schemas.enable=false in your converter \
-         configuration. That is `{role}.converter.schemas.enable`, in the worker's file, or in the connector together \
-         with `{role}.converter`: without that key the connector's setting has no effect."
+         configuration. Set `{role}.converter.schemas.enable` in the worker configuration, or in the connector \
+         configuration together with `{role}.converter`; without that key, the connector's setting has no effect."
     ))
 }
 

@@ -28,14 +28,14 @@ pub(in crate::converters) fn config_def() -> ConfigDef {
                 .default("true")
                 .high()
                 .shown("Schemas", 0, Width::Medium, "Enable Schemas")
-                .doc("Whether each message is an object with its `schema` and its `payload`."),
+                .doc("Whether each message is wrapped in an envelope with `schema` and `payload` fields."),
         )
         .define(
             ConfigKey::int(SCHEMAS_CACHE_SIZE)
                 .default("1000")
                 .high()
                 .shown("Schemas", 1, Width::Medium, "Schema Cache Size")
-                .doc("How many schemas are remembered in each direction."),
+                .doc("The maximum number of cached schemas, for serializing and for deserializing."),
         )
         .define(
             ConfigKey::string(SCHEMA_CONTENT)
@@ -43,8 +43,8 @@ pub(in crate::converters) fn config_def() -> ConfigDef {
                 .high()
                 .shown("Schemas", 2, Width::Medium, "Schema Content")
                 .doc(
-                    "The schema, in JSON, of all messages that are read. They are then bare payloads. Used with \
-                     `schemas.enable` only.",
+                    "A JSON schema to use for all messages that are read, which then have no envelope. Applies only \
+                     if `schemas.enable` is true.",
                 ),
         )
         .define(
@@ -60,7 +60,7 @@ pub(in crate::converters) fn config_def() -> ConfigDef {
                 .default("true")
                 .low()
                 .shown("Serialization", 1, Width::Medium, "Replace null with default")
-                .doc("Whether a null becomes the default of its schema, if that has one."),
+                .doc("Whether null is replaced with the schema's default value, if there is one."),
         )
 }
 

@@ -207,7 +207,7 @@ impl Conversion {
 
     fn format(&self) -> Result<&DateFormat> {
         self.format.as_ref().ok_or_else(|| {
-            ConnectorError::data("a timestamp in text cannot be read without a pattern; set `format`")
+            ConnectorError::data("cannot parse a string timestamp without a pattern; set `format`")
         })
     }
 }

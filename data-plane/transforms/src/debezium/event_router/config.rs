@@ -109,15 +109,15 @@ fn column_keys() -> ConfigDef {
                 .valid(Validator::Custom(check_additional))
                 .high()
                 .doc(
-                    "Further columns, each as `column:place` or `column:place:new-name`. The place is `header`, `envelope` \
-                     (the value is then a struct of `payload` and these) or `partition`.",
+                    "Additional columns, each as `column:place` or `column:place:new-name`. The place is `header`, \
+                     `envelope` (the value is then a struct of `payload` and these) or `partition`.",
                 ),
         )
         .define(
             ConfigKey::string(ADDITIONAL_MISSING)
                 .default("error")
                 .valid(Validator::Custom(|key, value| choice::check(&MISSING, key, value)))
-                .doc("What happens if such a column is not there: `error` or `ignore`."),
+                .doc("How to handle a missing additional column: `error` or `ignore`."),
         )
         .define(
             ConfigKey::string(SCHEMA_VERSION)
@@ -140,13 +140,13 @@ fn payload_keys(def: ConfigDef) -> ConfigDef {
     .define(
         ConfigKey::boolean(EXPAND_JSON)
             .default("false")
-            .doc("Whether a payload that is JSON in text becomes a struct. Text that is no JSON stays text."),
+            .doc("Whether a JSON string payload is expanded to a struct. Invalid JSON stays a string."),
     )
     .define(
         ConfigKey::string(JSON_NULLS)
             .default("ignore")
             .valid(Validator::Custom(|key, value| choice::check(&NULLS, key, value)))
-            .doc("What becomes of nulls in such JSON: `ignore` leaves the fields out, `optional_bytes` keeps them."),
+            .doc("How to handle nulls in a JSON payload: `ignore` omits the fields, `optional_bytes` keeps them."),
     )
 }
 
@@ -155,26 +155,26 @@ fn routing_keys(def: ConfigDef) -> ConfigDef {
         ConfigKey::string(ROUTE_BY_FIELD)
             .default("aggregatetype")
             .high()
-            .doc("The column that the topic is made of."),
+            .doc("The column from which the topic name is derived."),
     )
     .define(
         ConfigKey::string(ROUTE_REGEX)
             .default("(?<routedByValue>.*)")
             .valid(Validator::Regex)
             .low()
-            .doc("The pattern that its whole text has to match."),
+            .doc("The regex that the whole value of the `route.by.field` column must match."),
     )
     .define(
         ConfigKey::string(ROUTE_REPLACEMENT)
             .default("outbox.event.${routedByValue}")
             .high()
-            .doc("The topic, with groups of `route.topic.regex`."),
+            .doc("The topic name, which may refer to groups of `route.topic.regex`."),
     )
     .define(
         ConfigKey::boolean(TOMBSTONES)
             .default("false")
             .high()
-            .doc("Whether an empty payload makes a record without a value."),
+            .doc("Whether an empty payload produces a tombstone."),
     )
     .define(without_effect(
         ConfigKey::string("tracing.span.context.field").default("tracingspancontext"),

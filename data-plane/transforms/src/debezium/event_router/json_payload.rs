@@ -17,7 +17,7 @@ pub(super) fn read(text: &str) -> Result<Json, ExpandError> {
         return Err("it is not a JSON object".to_owned());
     }
     // serde_json rejects documents nested more than 128 levels deep.
-    serde_json::from_str(text).map_err(|_| "it is no valid JSON".to_owned())
+    serde_json::from_str(text).map_err(|_| "it is not valid JSON".to_owned())
 }
 
 /// Infers the schema of a document. `name` is the name of the outermost struct and the prefix for the names of nested
@@ -93,7 +93,7 @@ fn schema_of(
             // Only object elements inherit the name of their enclosing field.
             let name = name.filter(|_| elements.iter().any(|element| element.is_object()));
             let element = schema_of(name, &elements, keeps_nulls)?
-                .ok_or_else(|| "an array has no element that says of which type it is".to_owned())?;
+                .ok_or_else(|| "the element type of an array cannot be inferred".to_owned())?;
             built(SchemaBuilder::array(element)).map(Some)
         }
         Type::Struct => {

@@ -58,10 +58,10 @@ fn current_keys() -> ConfigDef {
                 .default_null()
                 .valid(Validator::Custom(|key, value| choice::check(&MODES, key, value)))
                 .doc(
-                    "What becomes of deleted rows and of the tombstone behind each. `tombstone`, as when not set: one \
-                     record without a value. `drop`: nothing. `rewrite`: the row as it was; every record then has a field \
-                     `__deleted`. `rewrite-with-tombstone`: that and the tombstone. `delete-to-tombstone`: one record \
-                     without a value and without a schema.",
+                    "How to handle a delete event and the tombstone that follows it. `tombstone` (the default) emits \
+                     one record with a null value. `drop` emits nothing. `rewrite` emits the row's previous state and \
+                     adds a `__deleted` field to every record. `rewrite-with-tombstone` also keeps the tombstone. \
+                     `delete-to-tombstone` emits one record with a null value and no schema.",
                 ),
         )
         .define(
@@ -78,19 +78,19 @@ fn current_keys() -> ConfigDef {
             ConfigKey::string(DROP_FIELDS_HEADER)
                 .default_null()
                 .low()
-                .doc("A header that lists fields to be left out of its record."),
+                .doc("The name of a header that lists fields to drop from the record."),
         )
         .define(
             ConfigKey::boolean(DROP_FIELDS_FROM_KEY)
                 .default("false")
                 .low()
-                .doc("Whether these fields are left out of the key too."),
+                .doc("Whether the listed fields are also dropped from the key."),
         )
         .define(
             ConfigKey::boolean(DROP_FIELDS_KEEP_SCHEMA)
                 .default("true")
                 .low()
-                .doc("Whether of these fields only those are left out that are optional."),
+                .doc("Whether only the optional fields among those listed are dropped."),
         )
         .define(
             ConfigKey::boolean(REPLACE_NULL)
@@ -104,7 +104,7 @@ fn prefix(key: &str, what: &str) -> ConfigKey {
     ConfigKey::string(key)
         .default(PREFIX)
         .low()
-        .doc(format!("What the names of added {what} begin with."))
+        .doc(format!("The prefix for the names of added {what}."))
 }
 
 fn added(key: &str, what: &str) -> ConfigKey {
@@ -122,31 +122,31 @@ fn old_keys(def: ConfigDef) -> ConfigDef {
                 choice::check(&OLD_MODES, key, value)
             }))
             .low()
-            .doc("Of Debezium 2: `drop`, `rewrite` or `none`. `delete.tombstone.handling.mode` comes first."),
+            .doc("Debezium 2 key: `drop`, `rewrite` or `none`. Overridden by `delete.tombstone.handling.mode`."),
     )
     .define(
         ConfigKey::boolean(DROP_TOMBSTONES)
             .default_null()
             .low()
-            .doc("Of Debezium 2. `delete.tombstone.handling.mode` comes first."),
+            .doc("Debezium 2 key. Overridden by `delete.tombstone.handling.mode`."),
     )
     .define(
         ConfigKey::boolean(DROP_DELETES)
             .default_null()
             .low()
-            .doc("Of Debezium 0: `false` is `delete.handling.mode=none`."),
+            .doc("Debezium 0.x key: `false` means `delete.handling.mode=none`."),
     )
     .define(
         ConfigKey::list(ADD_SOURCE_FIELDS)
             .default("")
             .low()
-            .doc("Of Debezium 1: fields of `source` that are added to the row with `__` before their names."),
+            .doc("Debezium 1 key: fields of `source` to add to the row, prefixed with `__`."),
     )
     .define(
         ConfigKey::boolean(OPERATION_HEADER)
             .default("false")
             .low()
-            .doc("Of Debezium 1: whether `op` becomes the header `__op`."),
+            .doc("Debezium 1 key: whether `op` becomes the header `__op`."),
     )
 }
 

@@ -60,8 +60,8 @@ impl Deletes {
             return deletes(Delete::Null, false);
         }
         tracing::warn!(
-            "ExtractNewRecordState goes by `{DELETE_HANDLING}` and `{DROP_TOMBSTONES}`, as in Debezium 2; from Debezium 3 \
-             on, `{DELETE_TOMBSTONE_HANDLING}` stands for both"
+            "ExtractNewRecordState is using the Debezium 2 keys `{DELETE_HANDLING}` and `{DROP_TOMBSTONES}`; since \
+             Debezium 3, `{DELETE_TOMBSTONE_HANDLING}` replaces both"
         );
         let without_mode = if is_set(DROP_DELETES) && !config.boolean(DROP_DELETES) {
             Delete::Null

@@ -60,7 +60,7 @@ impl DroppedFields {
             .find(|header| header.key.as_ref() == self.header);
         let refused = || {
             ConnectorError::data(format!(
-                "the header `{}` lists no fields to drop: it has to be an array of texts",
+                "the header `{}` must be an array of strings that name the fields to drop",
                 self.header
             ))
         };

@@ -22,8 +22,8 @@ impl Reference {
             .map(|item| {
                 Self::parse(item, prefix).ok_or_else(|| {
                     ConnectorError::config(format!(
-                        "Invalid value {item} for configuration {key}: write a field of the change event, as in `op` or \
-                         `source.ts_ms`, and perhaps a new name behind a colon"
+                        "Invalid value {item} for configuration {key}: write a field of the change event, as in `op` \
+                         or `source.ts_ms`, optionally followed by a colon and a new name"
                     ))
                 })
             })

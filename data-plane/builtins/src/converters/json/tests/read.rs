@@ -137,7 +137,7 @@ fn a_number_too_great_for_its_schema_is_refused_by_name() {
         let refused = answer("schemas.enable=true", &text);
         let upper = kind.to_uppercase();
         assert!(
-            refused.starts_with(&format!("ERROR the number {number} is too great for {upper}")),
+            refused.starts_with(&format!("ERROR the number {number} is out of range for {upper}")),
             "{refused}"
         );
     }
@@ -176,8 +176,8 @@ fn an_error_of_syntax_has_its_place_as_the_cause_and_nothing_of_the_text() {
     let chain = towpath_connect::error::Chain(&error).to_string();
     assert_eq!(
         chain,
-        "Converting byte[] to Kafka Connect data failed due to serialization error: : the text is no JSON from byte 10 \
-         on: a word that is neither null, true nor false"
+        "Converting byte[] to Kafka Connect data failed due to serialization error: : invalid JSON at byte 10: \
+         expected null, true or false"
     );
 }
 
@@ -188,10 +188,7 @@ fn a_message_of_a_registrys_converter_is_called_that() {
             .to_connect("t", Some(&Bytes::from_static(bytes)))
             .unwrap_err();
         let chain = towpath_connect::error::Chain(&error).to_string();
-        assert!(
-            chain.contains("as those of a schema registry's converters do"),
-            "{chain}"
-        );
+        assert!(chain.contains("the Schema Registry wire format"), "{chain}");
     }
 }
 
