@@ -10,17 +10,17 @@ use towpath_connect::{ConverterRole, Result};
 use uuid::Uuid;
 
 use crate::cache::Cache;
-use crate::client::{Client, Request, Trouble};
+use crate::client::{Client, RegistryError, Request};
 use crate::rules::{Mode, RuleSet};
 use crate::schema::{Reference, SchemaText, SchemaType};
 use crate::subject::side;
 
 /// The maximum depth of a reference chain, which is far above any realistic schema.
-const DEEPEST_REFERENCE: usize = 32;
+const MAX_REFERENCE_DEPTH: usize = 32;
 /// The maximum number of schemas that one schema may reference, directly or transitively.
-const MOST_REFERENCES: usize = 1000;
+const MAX_REFERENCES: usize = 1000;
 /// The capacity of the cache of referenced schemas.
-const REMEMBERED_REFERENCES: usize = 1000;
+const REFERENCE_CACHE_SIZE: usize = 1000;
 
 #[derive(Debug)]
 pub(crate) struct Api {
@@ -35,7 +35,7 @@ pub(crate) struct Api {
 /// The registry's description of a schema. Which fields are present depends on the endpoint and on the registry.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Described {
+pub(crate) struct SchemaResponse {
     pub(crate) id: Option<i32>,
     pub(crate) subject: Option<String>,
     pub(crate) version: Option<i32>,
@@ -49,7 +49,7 @@ pub(crate) struct Described {
 /// The body of a registration or lookup.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Wanted<'a> {
+struct SchemaRequest<'a> {
     schema: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_type: Option<&'a str>,
@@ -69,8 +69,8 @@ impl Api {
     pub(crate) fn new(client: Client) -> Self {
         Self {
             client,
-            referenced: Mutex::new(Cache::new(REMEMBERED_REFERENCES)),
-            rules: Mutex::new(Cache::new(REMEMBERED_REFERENCES)),
+            referenced: Mutex::new(Cache::new(REFERENCE_CACHE_SIZE)),
+            rules: Mutex::new(Cache::new(REFERENCE_CACHE_SIZE)),
         }
     }
 
@@ -80,7 +80,7 @@ impl Api {
         subject: &str,
         schema: &SchemaText,
         normalize: bool,
-    ) -> Result<Described, Trouble> {
+    ) -> Result<SchemaResponse, RegistryError> {
         let query = [("normalize", text(normalize))];
         self.send(&["subjects", subject, "versions"], &query, schema)
             .await
@@ -93,7 +93,7 @@ impl Api {
         schema: &SchemaText,
         normalize: bool,
         deleted: bool,
-    ) -> Result<Described, Trouble> {
+    ) -> Result<SchemaResponse, RegistryError> {
         let query = [("normalize", text(normalize)), ("deleted", text(deleted))];
         self.send(&["subjects", subject], &query, schema).await
     }
@@ -103,8 +103,8 @@ impl Api {
         path: &[&str],
         query: &[(&str, &str)],
         schema: &SchemaText,
-    ) -> Result<Described, Trouble> {
-        let body = serde_json::to_string(&Wanted {
+    ) -> Result<SchemaResponse, RegistryError> {
+        let body = serde_json::to_string(&SchemaRequest {
             schema: &schema.text,
             // Omit the type for Avro, as Confluent's clients do, to support registries that predate other formats.
             schema_type: (schema.schema_type != SchemaType::Avro).then(|| schema.schema_type.name()),
@@ -120,7 +120,11 @@ impl Api {
         self.client.ask(request).await
     }
 
-    pub(crate) async fn by_id(&self, id: i32, subject: Option<&str>) -> Result<Described, Trouble> {
+    pub(crate) async fn by_id(
+        &self,
+        id: i32,
+        subject: Option<&str>,
+    ) -> Result<SchemaResponse, RegistryError> {
         let id = id.to_string();
         let mut query = vec![("fetchMaxId", "false")];
         query.extend(subject.map(|subject| ("subject", subject)));
@@ -135,23 +139,23 @@ impl Api {
         &self,
         id: i32,
         subject: Option<&str>,
-    ) -> Result<Described, Trouble> {
+    ) -> Result<SchemaResponse, RegistryError> {
         match self.by_id(id, subject).await {
-            Err(trouble) if trouble.is_missing() && self.client.waits_again().await => {
+            Err(error) if error.is_missing() && self.client.wait_before_retry().await => {
                 self.by_id(id, subject).await
             }
             outcome => outcome,
         }
     }
 
-    pub(crate) async fn by_guid(&self, guid: [u8; 16]) -> Result<Described, Trouble> {
+    pub(crate) async fn by_guid(&self, guid: [u8; 16]) -> Result<SchemaResponse, RegistryError> {
         let guid = Uuid::from_bytes(guid).to_string();
         self.client
             .ask(Request::get(&["schemas", "guids", &guid], &[]))
             .await
     }
 
-    pub(crate) async fn latest(&self, subject: &str) -> Result<Described, Trouble> {
+    pub(crate) async fn latest(&self, subject: &str) -> Result<SchemaResponse, RegistryError> {
         self.client
             .ask(Request::get(&["subjects", subject, "versions", "latest"], &[]))
             .await
@@ -161,7 +165,7 @@ impl Api {
         &self,
         subject: &str,
         metadata: &[(String, String)],
-    ) -> Result<Described, Trouble> {
+    ) -> Result<SchemaResponse, RegistryError> {
         let mut query = Vec::new();
         for (name, value) in metadata {
             query.extend([("key", name.as_str()), ("value", value.as_str())]);
@@ -173,7 +177,7 @@ impl Api {
     }
 
     /// Returns the rules of one subject version. A permanently deleted version has none.
-    pub(crate) async fn rules(&self, subject: &str, version: i32) -> Result<RuleSet, Trouble> {
+    pub(crate) async fn rules(&self, subject: &str, version: i32) -> Result<RuleSet, RegistryError> {
         let key = (subject.to_owned(), version);
         let cache = || self.rules.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(rules) = cache().get(&key) {
@@ -181,10 +185,10 @@ impl Api {
         }
         let path = ["subjects", subject, "versions", &version.to_string()];
         let request = Request::get(&path, &[("deleted", "true")]);
-        let rules = match self.client.ask::<Described>(request).await {
+        let rules = match self.client.ask::<SchemaResponse>(request).await {
             Ok(described) => described.rule_set.unwrap_or_default(),
-            Err(trouble) if trouble.is_missing() => RuleSet::default(),
-            Err(trouble) => return Err(trouble),
+            Err(error) if error.is_missing() => RuleSet::default(),
+            Err(error) => return Err(error),
         };
         cache().insert(key, rules.clone());
         Ok(rules)
@@ -196,7 +200,7 @@ impl Api {
         topic: &str,
         cluster: &str,
         role: ConverterRole,
-    ) -> Result<Vec<String>, Trouble> {
+    ) -> Result<Vec<String>, RegistryError> {
         // Apicurio has no associations, and it sometimes never sends its 404 for an unknown path (seen with 3.3.3). The
         // task would stall until the request times out.
         if self.client.is_apicurio() {
@@ -209,7 +213,7 @@ impl Api {
     }
 
     /// Fetches all transitively referenced schemas, with their reference names, dependencies first.
-    pub(crate) async fn resolve(&self, references: &[Reference]) -> Result<Vec<Named>, Trouble> {
+    pub(crate) async fn resolve(&self, references: &[Reference]) -> Result<Vec<Named>, RegistryError> {
         let mut known = HashSet::new();
         let mut levels: Vec<Vec<(Reference, Arc<SchemaText>)>> = Vec::new();
         let mut open = references.to_vec();
@@ -218,9 +222,9 @@ impl Api {
             if open.is_empty() {
                 break;
             }
-            if levels.len() == DEEPEST_REFERENCE || known.len() > MOST_REFERENCES {
-                return Err(Trouble::Unfit(format!(
-                    "the schema refers to more than {MOST_REFERENCES} others, or through more than {DEEPEST_REFERENCE}"
+            if levels.len() == MAX_REFERENCE_DEPTH || known.len() > MAX_REFERENCES {
+                return Err(RegistryError::Unfit(format!(
+                    "the schema refers to more than {MAX_REFERENCES} others, or through more than {MAX_REFERENCE_DEPTH}"
                 )));
             }
             let found = try_join_all(open.iter().map(|reference| self.version(reference))).await?;
@@ -232,31 +236,31 @@ impl Api {
         Ok(deepest_first(references, levels.into_iter().flatten().collect()))
     }
 
-    async fn version(&self, reference: &Reference) -> Result<Arc<SchemaText>, Trouble> {
+    async fn version(&self, reference: &Reference) -> Result<Arc<SchemaText>, RegistryError> {
         let key = (reference.subject.clone(), reference.version);
-        let remembered = || self.referenced.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(schema) = remembered().get(&key) {
+        let cache = || self.referenced.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(schema) = cache().get(&key) {
             return Ok(Arc::clone(schema));
         }
         let version = reference.version.to_string();
         let path = ["subjects", &reference.subject, "versions", &version];
-        let described: Described = self
+        let described: SchemaResponse = self
             .client
             .ask(Request::get(&path, &[("deleted", "true")]))
             .await
-            .map_err(|trouble| match trouble {
-                Trouble::Refused {
-                    words,
-                    is_of_schema: true,
+            .map_err(|error| match error {
+                RegistryError::Refused {
+                    detail,
+                    is_schema_error: true,
                     ..
-                } => Trouble::Unfit(format!(
-                    "it refers to \"{}\", version {version} of subject \"{}\": {words}",
+                } => RegistryError::Unfit(format!(
+                    "it refers to \"{}\", version {version} of subject \"{}\": {detail}",
                     reference.name, reference.subject
                 )),
                 other => other,
             })?;
         let schema = described.text()?;
-        remembered().insert(key, Arc::clone(&schema));
+        cache().insert(key, Arc::clone(&schema));
         Ok(schema)
     }
 }
@@ -289,15 +293,15 @@ fn deepest_first(references: &[Reference], mut found: Vec<(Reference, Arc<Schema
     ordered
 }
 
-impl Described {
+impl SchemaResponse {
     /// Returns the schema's type, text and references.
-    pub(crate) fn text(&self) -> Result<Arc<SchemaText>, Trouble> {
+    pub(crate) fn text(&self) -> Result<Arc<SchemaText>, RegistryError> {
         let schema_type = match self.schema_type.as_deref() {
             None | Some("AVRO") => SchemaType::Avro,
             Some("JSON") => SchemaType::Json,
             Some("PROTOBUF") => SchemaType::Protobuf,
             Some(other) => {
-                return Err(Trouble::Unfit(format!(
+                return Err(RegistryError::Unfit(format!(
                     "the schema is of type {other}, which is not known here"
                 )));
             }
@@ -305,7 +309,7 @@ impl Described {
         let text = self
             .schema
             .as_deref()
-            .ok_or_else(|| Trouble::Unfit("the registry gave no text of the schema".to_owned()))?;
+            .ok_or_else(|| RegistryError::Unfit("the registry gave no text of the schema".to_owned()))?;
         Ok(Arc::new(SchemaText {
             schema_type,
             text: text.into(),
@@ -320,7 +324,7 @@ impl Described {
 
     /// # Errors
     /// Fails if the schema has a rule for this mode.
-    pub(crate) fn refuse_rules(&self, mode: Mode) -> Result<(), Trouble> {
+    pub(crate) fn refuse_rules(&self, mode: Mode) -> Result<(), RegistryError> {
         self.rule_set.as_ref().map_or(Ok(()), |rules| rules.refuse(mode))
     }
 }

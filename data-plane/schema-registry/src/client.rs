@@ -2,10 +2,10 @@
 
 mod authorization;
 mod build;
+mod error;
 mod redirect;
-mod trouble;
 
-pub(crate) use trouble::Trouble;
+pub(crate) use error::RegistryError;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::settings::Connection;
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// The maximum response size. Registries accept schemas of about a megabyte, but responses with resolved references can
 /// be larger.
-const LONGEST_ANSWER: usize = 32 << 20;
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Request<'a> {
@@ -60,7 +60,7 @@ impl Client {
     /// # Errors
     /// `Config` if the TLS, proxy or header settings are invalid.
     pub(crate) fn new(connection: Connection) -> Result<Self> {
-        let first = if connection.begins_anywhere {
+        let first = if connection.randomize_urls {
             rand::rng().random_range(0..connection.urls.len().max(1))
         } else {
             0
@@ -78,22 +78,24 @@ impl Client {
     ///
     /// # Errors
     /// The error from the last attempt.
-    pub(crate) async fn ask<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, Trouble> {
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, RegistryError> {
         let mut longest_wait = self.connection.first_wait;
         let mut tries = self.connection.max_retries;
         let mut has_new_token = false;
         loop {
-            let trouble = match self.ask_each(&request).await {
-                Err(trouble) if trouble.is_away() => trouble,
+            let error = match self.ask_each(&request).await {
+                Err(error) if error.is_transient() => error,
                 // The token may have just expired, or the registry's clock may be ahead.
-                Err(trouble) if trouble.is_login() && self.authorization.is_renewed() && !has_new_token => {
+                Err(error)
+                    if error.is_unauthorized() && self.authorization.is_renewable() && !has_new_token =>
+                {
                     has_new_token = true;
                     continue;
                 }
                 outcome => return outcome,
             };
             if tries == 0 {
-                return Err(trouble);
+                return Err(error);
             }
             tries -= 1;
             let limit = longest_wait.min(self.connection.longest_wait);
@@ -112,7 +114,7 @@ impl Client {
 
     /// Waits before retrying a lookup that should have succeeded. Returns `false` without waiting if `max.retries` is
     /// 0.
-    pub(crate) async fn waits_again(&self) -> bool {
+    pub(crate) async fn wait_before_retry(&self) -> bool {
         let may = self.connection.max_retries > 0;
         if may {
             tokio::time::sleep(self.connection.first_wait / 2).await;
@@ -120,15 +122,15 @@ impl Client {
         may
     }
 
-    async fn ask_each<T: DeserializeOwned>(&self, request: &Request<'_>) -> Result<T, Trouble> {
+    async fn ask_each<T: DeserializeOwned>(&self, request: &Request<'_>) -> Result<T, RegistryError> {
         let count = self.connection.urls.len();
         let first = self.current.load(Ordering::Relaxed);
-        let mut outcome = Err(Trouble::Unusable("has no address".to_owned()));
+        let mut outcome = Err(RegistryError::Unusable("has no address".to_owned()));
         for turn in 0..count {
             let index = first.wrapping_add(turn) % count;
             outcome = self.ask_at(index, request).await;
             match &outcome {
-                Err(trouble) if trouble.is_away() => {}
+                Err(error) if error.is_transient() => {}
                 Ok(_) | Err(_) => {
                     self.current.store(index, Ordering::Relaxed);
                     break;
@@ -138,7 +140,11 @@ impl Client {
         outcome
     }
 
-    async fn ask_at<T: DeserializeOwned>(&self, index: usize, request: &Request<'_>) -> Result<T, Trouble> {
+    async fn ask_at<T: DeserializeOwned>(
+        &self,
+        index: usize,
+        request: &Request<'_>,
+    ) -> Result<T, RegistryError> {
         let base = &self.connection.urls[index];
         let response = self.send(index, request).await?;
         let status = response.status();
@@ -147,19 +153,19 @@ impl Client {
             self.authorization.forget().await;
         }
         if !status.is_success() || status == StatusCode::NO_CONTENT {
-            return Err(Trouble::answered(base, status, &body).of_registry(base));
+            return Err(RegistryError::from_response(base, status, &body).with_url_hint(base));
         }
         serde_json::from_slice(&body).map_err(|cause| {
-            Trouble::Unusable(format!(
+            RegistryError::Unusable(format!(
                 "gave an answer that is none of a schema registry ({cause}); check the path in `schema.registry.url`"
             ))
         })
     }
 
     /// Sends a request to the URL at `index` and follows redirects.
-    async fn send(&self, index: usize, request: &Request<'_>) -> Result<Response, Trouble> {
+    async fn send(&self, index: usize, request: &Request<'_>) -> Result<Response, RegistryError> {
         let base = &self.connection.urls[index];
-        let authorization = self.authorization.of(index, &self.http).await?;
+        let authorization = self.authorization.header(index, &self.http).await?;
         let has_secrets = authorization.is_some() || !self.connection.headers.is_empty();
         let mut url = address(base, request)?;
         for _ in 0..=redirect::MAX_REDIRECTS {
@@ -176,14 +182,17 @@ impl Client {
                     .header(CONTENT_TYPE, MEDIA_TYPE)
                     .body(request.body.to_owned());
             }
-            let response = builder.send().await.map_err(|error| Trouble::of(base, error))?;
+            let response = builder
+                .send()
+                .await
+                .map_err(|error| RegistryError::from_reqwest(base, error))?;
             let Some(target) = redirect::target(&response) else {
                 return Ok(response);
             };
             redirect::check(response.url(), &target, has_secrets)?;
             url = target;
         }
-        Err(Trouble::Unusable(format!(
+        Err(RegistryError::Unusable(format!(
             "at {base} redirects more than {} times; check `schema.registry.url`",
             redirect::MAX_REDIRECTS
         )))
@@ -198,10 +207,10 @@ impl Client {
     }
 }
 
-fn address(base: &Url, request: &Request<'_>) -> Result<Url, Trouble> {
+fn address(base: &Url, request: &Request<'_>) -> Result<Url, RegistryError> {
     let mut url = base.clone();
     url.path_segments_mut()
-        .map_err(|()| Trouble::Unusable("has no path".to_owned()))?
+        .map_err(|()| RegistryError::Unusable("has no path".to_owned()))?
         .pop_if_empty()
         .extend(request.path);
     if !request.query.is_empty() {
@@ -211,12 +220,16 @@ fn address(base: &Url, request: &Request<'_>) -> Result<Url, Trouble> {
 }
 
 /// Reads the response body, failing if it exceeds the size limit.
-async fn read(base: &Url, mut response: Response) -> Result<Vec<u8>, Trouble> {
+async fn read(base: &Url, mut response: Response) -> Result<Vec<u8>, RegistryError> {
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| Trouble::of(base, error))? {
-        if body.len() + chunk.len() > LONGEST_ANSWER {
-            return Err(Trouble::Unusable(format!(
-                "gave an answer of more than {LONGEST_ANSWER} bytes"
+    while let Some(chunk) = response
+        .chunk()
+        .await
+        .map_err(|error| RegistryError::from_reqwest(base, error))?
+    {
+        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+            return Err(RegistryError::Unusable(format!(
+                "gave an answer of more than {MAX_RESPONSE_BYTES} bytes"
             )));
         }
         body.extend_from_slice(&chunk);

@@ -106,7 +106,7 @@ impl<C: PayloadConverter> Converter for RegistryConverter<C> {
 
 /// Prefixes a `Data` error with `attempt`, which is Kafka Connect's whole message. The reason becomes part of the message,
 /// so that dead letters with different causes have different messages.
-pub fn refused(error: ConnectorError, attempt: impl Fn() -> String) -> ConnectorError {
+pub fn prefix_data_error(error: ConnectorError, attempt: impl Fn() -> String) -> ConnectorError {
     match error.kind() {
         ErrorKind::Data => ConnectorError::data(format!("{} {}", attempt().trim_end(), Chain(&error))),
         ErrorKind::Retriable | ErrorKind::Config | ErrorKind::External | ErrorKind::Bug => error,

@@ -19,7 +19,7 @@ pub mod testing;
 mod wire;
 
 pub use converter::{
-    Outgoing, PayloadConverter, RegistryConverter, refused, unreadable_schema, unwritable_schema,
+    Outgoing, PayloadConverter, RegistryConverter, prefix_data_error, unreadable_schema, unwritable_schema,
 };
 pub use keys::{config_keys, transport_keys};
 pub use registry_serde::{Format, Payload, RegistrySerde};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use crate::registry::Answer;
+use crate::registry::LookupResult;
 use crate::schema::SchemaText;
 use crate::wire::SchemaId;
 
@@ -20,8 +20,8 @@ pub(crate) enum Key {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Kept {
-    pub(crate) answer: Answer,
+pub(crate) struct CacheEntry {
+    pub(crate) answer: LookupResult,
     pub(crate) until: Option<Instant>,
     /// Keeps the schema alive, so its address cannot be reused.
     pub(crate) _schema: Option<Arc<SchemaText>>,
@@ -30,8 +30,8 @@ pub(crate) struct Kept {
 #[derive(Debug)]
 pub(crate) struct Recent {
     /// The previous record's entry, which usually matches the next record too.
-    last: Option<(Arc<str>, Key, Kept)>,
-    topics: HashMap<Arc<str>, HashMap<Key, Kept>>,
+    last: Option<(Arc<str>, Key, CacheEntry)>,
+    topics: HashMap<Arc<str>, HashMap<Key, CacheEntry>>,
     count: usize,
     limit: usize,
 }
@@ -46,8 +46,8 @@ impl Recent {
         }
     }
 
-    pub(crate) fn find(&mut self, topic: &str, key: Key) -> Option<&Answer> {
-        let is_last = |last: &(Arc<str>, Key, Kept)| last.1 == key && *last.0 == *topic;
+    pub(crate) fn find(&mut self, topic: &str, key: Key) -> Option<&LookupResult> {
+        let is_last = |last: &(Arc<str>, Key, CacheEntry)| last.1 == key && *last.0 == *topic;
         if !self.last.as_ref().is_some_and(is_last) {
             let (topic, kept) = self.topics.get_key_value(topic)?;
             self.last = Some((Arc::clone(topic), key, kept.get(&key)?.clone()));
@@ -60,7 +60,7 @@ impl Recent {
     }
 
     /// Inserts an entry. A full cache is cleared first, since restoring an entry costs only one lookup by schema text.
-    pub(crate) fn keep(&mut self, topic: Arc<str>, key: Key, kept: Kept) {
+    pub(crate) fn keep(&mut self, topic: Arc<str>, key: Key, kept: CacheEntry) {
         if self.count >= self.limit {
             self.topics.clear();
             self.count = 0;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use crate::api::{Api, Described};
+use crate::api::{Api, SchemaResponse};
 use crate::cache::Cache;
-use crate::client::Trouble;
+use crate::client::RegistryError;
 use crate::registry_serde::Format;
 use crate::rules::Mode;
 use crate::schema::{KnownSchema, SchemaText, SchemaType};
@@ -19,7 +19,7 @@ use crate::wire::SchemaId;
 
 /// A registry lookup that a conversion needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Question {
+pub(crate) enum LookupRequest {
     /// Finds the registered schema to write values of `schema` with.
     Write {
         topic: Arc<str>,
@@ -31,19 +31,19 @@ pub(crate) enum Question {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct LookupResult {
     pub(crate) schema: Arc<KnownSchema>,
     /// The schema to read the message as, if it differs from the writer schema.
     pub(crate) reader: Option<Arc<KnownSchema>>,
     /// How long the result may be cached. `None` means forever.
-    pub(crate) holds_for: Option<Duration>,
+    pub(crate) ttl: Option<Duration>,
 }
 
 /// A failed lookup, with a description of the attempt if the error does not include one.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub(crate) struct LookupError {
     pub(crate) attempt: Option<String>,
-    pub(crate) trouble: Trouble,
+    pub(crate) error: RegistryError,
 }
 
 #[derive(Debug)]
@@ -64,9 +64,9 @@ impl Registry {
         Self {
             api,
             format,
-            associated: Mutex::new(Cache::new(settings.remembered)),
+            associated: Mutex::new(Cache::new(settings.cache_size)),
             has_no_associations: AtomicBool::new(false),
-            known: Mutex::new(Cache::new(settings.remembered)),
+            known: Mutex::new(Cache::new(settings.cache_size)),
             settings,
         }
     }
@@ -84,14 +84,14 @@ impl Registry {
         self.format.schema_type
     }
 
-    pub(crate) async fn answer(&self, question: &Question) -> Result<Answer, Failure> {
-        match question {
-            Question::Write {
+    pub(crate) async fn answer(&self, request: &LookupRequest) -> Result<LookupResult, LookupError> {
+        match request {
+            LookupRequest::Write {
                 topic,
                 record_name,
                 schema,
             } => self.written_with(topic, record_name.as_deref(), schema).await,
-            Question::Read { topic, id } => self.read_with(topic, *id).await,
+            LookupRequest::Read { topic, id } => self.read_with(topic, *id).await,
         }
     }
 
@@ -100,14 +100,14 @@ impl Registry {
         topic: &Arc<str>,
         record_name: Option<&str>,
         schema: &Arc<SchemaText>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<LookupResult, LookupError> {
         let language = self.language();
         let subject = self
             .subject(topic, record_name)
             .await
-            .map_err(|trouble| Failure {
+            .map_err(|error| LookupError {
                 attempt: None,
-                trouble: trouble.into_blocking(),
+                error: error.into_blocking(),
             })?;
         let doing = match &self.settings.write_with {
             WriteWith::Registered => format!("Error registering {language} schema"),
@@ -119,26 +119,26 @@ impl Registry {
             WriteWith::Latest { .. } => format!("Error retrieving latest version of {language} schema"),
             WriteWith::LatestWith(_) => "Error retrieving latest with metadata".to_owned(),
         };
-        let schema = self.chosen(&subject, schema).await.map_err(|trouble| Failure {
+        let schema = self.chosen(&subject, schema).await.map_err(|error| LookupError {
             attempt: Some(format!("{doing} under subject \"{subject}\"")),
             // After an incompatible change, records with the earlier schemas can still be written.
-            trouble: match trouble.is_incompatible() {
-                true => trouble,
-                false => trouble.into_blocking(),
+            error: match error.is_incompatible() {
+                true => error,
+                false => error.into_blocking(),
             },
         })?;
-        Ok(Answer {
+        Ok(LookupResult {
             schema,
             reader: None,
-            holds_for: match self.settings.write_with {
-                WriteWith::Latest { .. } | WriteWith::LatestWith(_) => self.settings.latest_for,
+            ttl: match self.settings.write_with {
+                WriteWith::Latest { .. } | WriteWith::LatestWith(_) => self.settings.latest_ttl,
                 WriteWith::Registered | WriteWith::Known | WriteWith::Fixed { .. } => None,
             },
         })
     }
 
     /// Returns the registered schema that the settings select for values of `own`.
-    async fn chosen(&self, subject: &str, own: &Arc<SchemaText>) -> Result<Arc<KnownSchema>, Trouble> {
+    async fn chosen(&self, subject: &str, own: &Arc<SchemaText>) -> Result<Arc<KnownSchema>, RegistryError> {
         let normalize = self.settings.normalize;
         let (described, text, strict) = match &self.settings.write_with {
             WriteWith::Registered => {
@@ -180,7 +180,7 @@ impl Registry {
         described.refuse_rules(Mode::Write)?;
         let known = self.known(&described, text).await?;
         if self.settings.id_in_header && known.guid.is_none() {
-            return Err(Trouble::Unusable(format!(
+            return Err(RegistryError::Unusable(format!(
                 "gives schemas no GUIDs, which `{}.schema.id.serializer=…HeaderSchemaIdSerializer` needs: remove that key",
                 side(self.settings.role)
             )));
@@ -189,7 +189,7 @@ impl Registry {
             && known.schema.text != own.text
             && let Err(reason) = (self.format.can_read)(&known, own)
         {
-            return Err(Trouble::Unfit(format!(
+            return Err(RegistryError::Unfit(format!(
                 "Incompatible schema of type '{}'. Set {key}=false to disable this check. It cannot read what the \
                  record's own schema writes: {reason}",
                 known.schema.schema_type.name()
@@ -198,25 +198,25 @@ impl Registry {
         Ok(known)
     }
 
-    async fn read_with(&self, topic: &Arc<str>, id: SchemaId) -> Result<Answer, Failure> {
+    async fn read_with(&self, topic: &Arc<str>, id: SchemaId) -> Result<LookupResult, LookupError> {
         let answer = self.written_as(topic, id).await;
-        answer.map_err(|trouble| {
+        answer.map_err(|error| {
             let id = match id {
                 SchemaId::Id(id) => format!("id {id}"),
                 SchemaId::Guid(guid) => format!("GUID {}", uuid::Uuid::from_bytes(guid)),
             };
-            Failure {
+            LookupError {
                 attempt: Some(format!(
                     "Error retrieving {} {} schema for {id} of topic \"{topic}\"",
                     self.language(),
                     side(self.settings.role)
                 )),
-                trouble,
+                error,
             }
         })
     }
 
-    async fn written_as(&self, topic: &Arc<str>, id: SchemaId) -> Result<Answer, Trouble> {
+    async fn written_as(&self, topic: &Arc<str>, id: SchemaId) -> Result<LookupResult, RegistryError> {
         // A subject that is named after the record is known only once the schema is fetched.
         let mut subject = None;
         if !self.settings.subjects.uses_record() {
@@ -242,19 +242,19 @@ impl Registry {
         // If the schema belongs to the topic's subject, a failure affects its messages in general. Any other schema
         // indicates a stray message.
         let schema = match self.known(&described, text).await {
-            Err(trouble) if described.version.is_some() => Err(trouble.into_blocking()),
+            Err(error) if described.version.is_some() => Err(error.into_blocking()),
             outcome => outcome,
         }?;
         let mut reader = None;
         if let Some(subject) = &subject {
-            reader = self.reader(subject).await.map_err(Trouble::into_blocking)?;
+            reader = self.reader(subject).await.map_err(RegistryError::into_blocking)?;
             if let Some(wanted) = reader.as_ref().and_then(|reader| reader.version) {
                 let checked = self.refuse_migrations(subject, schema.version, wanted).await;
-                checked.map_err(Trouble::into_blocking)?;
+                checked.map_err(RegistryError::into_blocking)?;
             }
         }
-        Ok(Answer {
-            holds_for: reader.as_ref().and(self.settings.latest_for),
+        Ok(LookupResult {
+            ttl: reader.as_ref().and(self.settings.latest_ttl),
             reader: reader.filter(|reader| reader.schema != schema.schema),
             schema,
         })
@@ -267,7 +267,7 @@ impl Registry {
         subject: &str,
         written: Option<i32>,
         wanted: i32,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RegistryError> {
         let written = written.unwrap_or(1);
         let mode = if written < wanted {
             Mode::Upgrade
@@ -284,10 +284,10 @@ impl Registry {
     /// for example for a different topic.
     async fn find_version(
         &self,
-        described: &mut Described,
+        described: &mut SchemaResponse,
         subject: &str,
         text: &SchemaText,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RegistryError> {
         if described.version.is_some() && described.subject.as_deref() == Some(subject) {
             return Ok(());
         }
@@ -298,13 +298,13 @@ impl Registry {
                 described.id = described.id.or(found.id);
                 Ok(())
             }
-            Err(trouble) if trouble.is_away() => Err(trouble),
+            Err(error) if error.is_transient() => Err(error),
             Err(_) => Ok(()),
         }
     }
 
     /// Returns the configured reader schema, or `None` to read messages with their writer schema.
-    async fn reader(&self, subject: &str) -> Result<Option<Arc<KnownSchema>>, Trouble> {
+    async fn reader(&self, subject: &str) -> Result<Option<Arc<KnownSchema>>, RegistryError> {
         let described = match &self.settings.read_as {
             Some(WriteWith::Latest { .. }) => self.api.latest(subject).await?,
             Some(WriteWith::LatestWith(metadata)) => self.api.latest_with(subject, metadata).await?,
@@ -315,10 +315,14 @@ impl Registry {
         self.known(&described, text).await.map(Some)
     }
 
-    async fn known(&self, described: &Described, text: Arc<SchemaText>) -> Result<Arc<KnownSchema>, Trouble> {
+    async fn known(
+        &self,
+        described: &SchemaResponse,
+        text: Arc<SchemaText>,
+    ) -> Result<Arc<KnownSchema>, RegistryError> {
         let (found, wanted) = (text.schema_type, self.format.schema_type);
         if found != wanted {
-            return Err(Trouble::Unfit(format!(
+            return Err(RegistryError::Unfit(format!(
                 "the schema is of type {}, but this converter is for {}",
                 found.name(),
                 wanted.name()
@@ -350,57 +354,57 @@ impl Registry {
         &self,
         topic: &Arc<str>,
         record: Option<&str>,
-    ) -> Result<Option<String>, Trouble> {
+    ) -> Result<Option<String>, RegistryError> {
         match self.subject(topic, record).await {
             Ok(subject) => Ok(Some(subject)),
-            Err(trouble) if trouble.is_away() => Err(trouble),
+            Err(error) if error.is_transient() => Err(error),
             Err(_) => Ok(None),
         }
     }
 
-    async fn subject(&self, topic: &Arc<str>, record_name: Option<&str>) -> Result<String, Trouble> {
+    async fn subject(&self, topic: &Arc<str>, record_name: Option<&str>) -> Result<String, RegistryError> {
         let naming = match &self.settings.subjects {
             Strategy::Plain(naming) => *naming,
             Strategy::Associated { fallback, cluster } => match self.association(topic, cluster).await? {
                 Some(subject) => return Ok(subject),
                 None => fallback.ok_or_else(|| {
-                    Trouble::Unfit(format!("No associated subject found for topic {topic}"))
+                    RegistryError::Unfit(format!("No associated subject found for topic {topic}"))
                 })?,
             },
         };
         naming
             .subject(topic, self.settings.role, record_name)
-            .map_err(Trouble::Unfit)
+            .map_err(RegistryError::Unfit)
     }
 
-    async fn association(&self, topic: &Arc<str>, cluster: &str) -> Result<Option<String>, Trouble> {
+    async fn association(&self, topic: &Arc<str>, cluster: &str) -> Result<Option<String>, RegistryError> {
         if self.has_no_associations.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let remembered = || self.associated.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(subject) = remembered().get(topic) {
+        let cache = || self.associated.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(subject) = cache().get(topic) {
             return Ok(subject.clone());
         }
         let mut subjects = match self.api.associated(topic, cluster, self.settings.role).await {
             Ok(subjects) => subjects,
             // Do not fall back to another subject, where consumers would not look for the schema.
-            Err(trouble) if trouble.is_away() || trouble.is_login() => return Err(trouble),
-            Err(trouble) => {
+            Err(error) if error.is_transient() || error.is_unauthorized() => return Err(error),
+            Err(error) => {
                 // Only Confluent's newest registry supports associations, so a missing endpoint is not logged.
-                if !trouble.is_missing() {
-                    warn!(error = %trouble, "the schema registry does not say which subjects belong to topics");
+                if !error.is_missing() {
+                    warn!(error = %error, "the schema registry does not say which subjects belong to topics");
                 }
                 self.has_no_associations.store(true, Ordering::Relaxed);
                 return Ok(None);
             }
         };
         if subjects.len() > 1 {
-            return Err(Trouble::Unfit(format!(
+            return Err(RegistryError::Unfit(format!(
                 "Multiple associated subjects found for topic {topic}"
             )));
         }
         let subject = subjects.pop();
-        remembered().insert(Arc::clone(topic), subject.clone());
+        cache().insert(Arc::clone(topic), subject.clone());
         Ok(subject)
     }
 

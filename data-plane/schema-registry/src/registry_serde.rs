@@ -13,19 +13,19 @@ use towpath_connect::{ConfigMap, ConnectorError, ConverterRole, ErrorKind, Looku
 use crate::api::Api;
 use crate::cache::Cache;
 use crate::client::Client;
-use crate::recent::{Kept, Key, Recent};
-use crate::registry::{Answer, Failure, Question, Registry};
+use crate::recent::{CacheEntry, Key, Recent};
+use crate::registry::{LookupError, LookupRequest, LookupResult, Registry};
 use crate::schema::{KnownSchema, SchemaText, SchemaType};
 use crate::settings::{self, IdFrom, WriteWith};
 use crate::subject::side;
 use crate::wire::{self, Prefix};
 
 /// How long a rejection is cached. After that the registry is asked again, since the subject may have been fixed.
-const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
+const ERROR_CACHE_TTL: Duration = Duration::from_secs(5);
 /// The maximum number of pending lookups.
-const MOST_QUESTIONS: usize = 10_000;
+const MAX_PENDING_LOOKUPS: usize = 10_000;
 /// The maximum number of concurrent lookups.
-const QUESTIONS_AT_ONCE: usize = 32;
+const MAX_CONCURRENT_LOOKUPS: usize = 32;
 
 /// Format-specific callbacks that a converter supplies. Each is called once per registry lookup, never per record.
 #[derive(Clone, Copy, Debug)]
@@ -61,22 +61,22 @@ pub struct RegistrySerde {
     /// The name of the Kafka header that holds the schema ID.
     header: Arc<str>,
     recent: Recent,
-    settled: Cache<Question, Settled>,
+    cached: Cache<LookupRequest, CachedLookup>,
     /// Lookups that have not been sent yet or that got no response.
-    open: IndexSet<Question>,
+    pending: IndexSet<LookupRequest>,
 }
 
 /// The cached result of a lookup.
 #[derive(Debug)]
-struct Settled {
-    outcome: Result<Answer, Refusal>,
+struct CachedLookup {
+    outcome: Result<LookupResult, CachedError>,
     /// The cache lifetime starts at this time, so every result is used at least once.
     first_used: Option<Instant>,
 }
 
 /// A cached lookup failure.
 #[derive(Clone, Debug)]
-struct Refusal {
+struct CachedError {
     kind: ErrorKind,
     message: Arc<str>,
 }
@@ -89,9 +89,9 @@ impl RegistrySerde {
         let api = Api::new(Client::new(connection)?);
         Ok(Self {
             header: format!("__{}_schema_id", side(role)).into(),
-            recent: Recent::new(settings.remembered),
-            settled: Cache::new(settings.remembered),
-            open: IndexSet::new(),
+            recent: Recent::new(settings.cache_size),
+            cached: Cache::new(settings.cache_size),
+            pending: IndexSet::new(),
             registry: Registry::new(api, settings, format),
         })
     }
@@ -131,12 +131,12 @@ impl RegistrySerde {
         if let Some(answer) = self.recent.find(topic, key) {
             return Ok(Arc::clone(&answer.schema));
         }
-        let question = Question::Write {
+        let request = LookupRequest::Write {
             topic: topic.into(),
             record_name: record_name.map(Into::into),
             schema: Arc::clone(schema),
         };
-        self.settle(question, key).map(|answer| answer.schema)
+        self.cached_or_queue(request, key).map(|answer| answer.schema)
     }
 
     /// Writes the schema ID, either as a prefix in `out` or as a header in `headers`, as configured. `message_indexes`
@@ -174,11 +174,11 @@ impl RegistrySerde {
         let answer = match self.recent.find(topic, key) {
             Some(answer) => answer.clone(),
             None => {
-                let question = Question::Read {
+                let request = LookupRequest::Read {
                     topic: topic.into(),
                     id: prefix.id,
                 };
-                self.settle(question, key)?
+                self.cached_or_queue(request, key)?
             }
         };
         Ok(Payload {
@@ -191,78 +191,78 @@ impl RegistrySerde {
 
     /// Runs all pending lookups concurrently, for `Converter::lookup`. The future is cancel-safe.
     pub fn lookup(&mut self) -> Option<Lookup<'_>> {
-        if self.open.is_empty() {
+        if self.pending.is_empty() {
             return None;
         }
-        Some(Box::pin(self.ask()))
+        Some(Box::pin(self.run_lookups()))
     }
 
-    async fn ask(&mut self) -> Result<()> {
+    async fn run_lookups(&mut self) -> Result<()> {
         let registry = &self.registry;
-        let asked: Vec<Question> = self.open.iter().cloned().collect();
+        let asked: Vec<LookupRequest> = self.pending.iter().cloned().collect();
         let mut answers = stream::iter(asked)
-            .map(|question| async move {
-                let outcome = registry.answer(&question).await;
-                (question, outcome)
+            .map(|request| async move {
+                let outcome = registry.answer(&request).await;
+                (request, outcome)
             })
-            .buffer_unordered(QUESTIONS_AT_ONCE);
-        let mut away = None;
-        let mut is_wiser = false;
-        while let Some((question, outcome)) = answers.next().await {
+            .buffer_unordered(MAX_CONCURRENT_LOOKUPS);
+        let mut unavailable = None;
+        let mut any_resolved = false;
+        while let Some((request, outcome)) = answers.next().await {
             let outcome = match outcome {
                 Ok(answer) => Ok(answer),
-                Err(failure) if failure.trouble.is_away() => {
-                    away = Some(failure.trouble);
+                Err(failure) if failure.error.is_transient() => {
+                    unavailable = Some(failure.error);
                     continue;
                 }
-                Err(Failure { attempt, trouble }) => Err(Refusal {
-                    kind: trouble.kind(),
+                Err(LookupError { attempt, error }) => Err(CachedError {
+                    kind: error.kind(),
                     message: match attempt {
-                        Some(attempt) => format!("{attempt}: {trouble}").into(),
-                        None => trouble.to_string().into(),
+                        Some(attempt) => format!("{attempt}: {error}").into(),
+                        None => error.to_string().into(),
                     },
                 }),
             };
-            is_wiser = true;
-            self.open.swap_remove(&question);
-            let settled = Settled {
+            any_resolved = true;
+            self.pending.swap_remove(&request);
+            let cached = CachedLookup {
                 outcome,
                 first_used: None,
             };
-            self.settled.insert(question, settled);
+            self.cached.insert(request, cached);
         }
-        match away {
+        match unavailable {
             // Fail only if no lookup succeeded. Otherwise earlier records can proceed, and the unresolved lookup is
             // retried when its record is next.
-            Some(trouble) if !is_wiser => {
-                Err(ConnectorError::retriable("the schema registry does not answer").with_source(trouble))
+            Some(error) if !any_resolved => {
+                Err(ConnectorError::retriable("the schema registry does not answer").with_source(error))
             }
             _ => Ok(()),
         }
     }
 
     /// Returns the cached result, or queues the lookup and returns a `Retriable` error.
-    fn settle(&mut self, question: Question, key: Key) -> Result<Answer> {
+    fn cached_or_queue(&mut self, request: LookupRequest, key: Key) -> Result<LookupResult> {
         let now = Instant::now();
-        if let Some(settled) = self.settled.get(&question) {
-            let first_used = *settled.first_used.get_or_insert(now);
-            let holds_for = match &settled.outcome {
-                Ok(answer) => answer.holds_for,
-                Err(_) => Some(REFUSAL_HOLDS),
+        if let Some(cached) = self.cached.get(&request) {
+            let first_used = *cached.first_used.get_or_insert(now);
+            let ttl = match &cached.outcome {
+                Ok(answer) => answer.ttl,
+                Err(_) => Some(ERROR_CACHE_TTL),
             };
-            let until = holds_for.map(|holds_for| first_used + holds_for);
+            let until = ttl.map(|ttl| first_used + ttl);
             if first_used == now || until.is_none_or(|until| now < until) {
-                let answer = settled
+                let answer = cached
                     .outcome
                     .clone()
                     .map_err(|refusal| ConnectorError::new(refusal.kind, &*refusal.message))?;
-                let (Question::Write { topic, .. } | Question::Read { topic, .. }) = &question;
-                let kept = Kept {
+                let (LookupRequest::Write { topic, .. } | LookupRequest::Read { topic, .. }) = &request;
+                let kept = CacheEntry {
                     answer: answer.clone(),
                     until,
-                    _schema: match &question {
-                        Question::Write { schema, .. } => Some(Arc::clone(schema)),
-                        Question::Read { .. } => None,
+                    _schema: match &request {
+                        LookupRequest::Write { schema, .. } => Some(Arc::clone(schema)),
+                        LookupRequest::Read { .. } => None,
                     },
                 };
                 self.recent.keep(Arc::clone(topic), key, kept);
@@ -270,8 +270,8 @@ impl RegistrySerde {
             }
         }
         // Lookups beyond the limit are queued later, when their records are converted again.
-        if self.open.len() < MOST_QUESTIONS {
-            self.open.insert(question);
+        if self.pending.len() < MAX_PENDING_LOOKUPS {
+            self.pending.insert(request);
         }
         Err(ConnectorError::retriable("the schema registry has to be asked"))
     }

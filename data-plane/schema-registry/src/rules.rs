@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 
-use crate::client::Trouble;
+use crate::client::RegistryError;
 
 /// The rules of one schema version.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) enum Mode {
 impl RuleSet {
     /// # Errors
     /// Fails if an enabled rule applies in this mode.
-    pub(crate) fn refuse(&self, mode: Mode) -> Result<(), Trouble> {
+    pub(crate) fn refuse(&self, mode: Mode) -> Result<(), RegistryError> {
         let of_values = [&self.domain_rules, &self.encoding_rules];
         let of_versions = [&self.migration_rules, &None];
         let (lists, only, both) = match mode {
@@ -51,7 +51,7 @@ impl RuleSet {
             return Ok(());
         };
         let name = rule.name.as_deref().unwrap_or_default();
-        Err(Trouble::Blocking(match mode {
+        Err(RegistryError::Blocking(match mode {
             Mode::Write | Mode::Read => format!(
                 "the schema has the rule \"{name}\", and rules of data contracts are not supported; disable it, or use a \
                  schema without rules"

@@ -25,7 +25,7 @@ pub(crate) struct Connection {
     pub(crate) login: Login,
     /// Additional request headers, whose values may be secrets.
     pub(crate) headers: Vec<(String, Password)>,
-    pub(crate) begins_anywhere: bool,
+    pub(crate) randomize_urls: bool,
     pub(crate) proxy: Option<String>,
     pub(crate) tls: Tls,
     pub(crate) connect_timeout: Duration,
@@ -86,9 +86,9 @@ pub(crate) struct Settings {
     pub(crate) id_in_header: bool,
     pub(crate) id_from: IdFrom,
     /// The capacity of the lookup caches.
-    pub(crate) remembered: usize,
+    pub(crate) cache_size: usize,
     /// How long the latest schema is cached. `None` means forever.
-    pub(crate) latest_for: Option<Duration>,
+    pub(crate) latest_ttl: Option<Duration>,
 }
 
 /// # Errors
@@ -115,7 +115,7 @@ pub(crate) fn read(config: &ConfigMap, role: ConverterRole) -> Result<(Connectio
 fn settings(parsed: &ParsedConfig, role: ConverterRole) -> Result<Settings> {
     let own = |name: &str| format!("{}.{name}", side(role));
     let strategy_key = own("subject.name.strategy");
-    let subjects = Strategy::of(
+    let subjects = Strategy::from_class(
         parsed.string(&strategy_key),
         parsed.optional_string("subject.name.strategy.fallback.type"),
         parsed.optional_string("subject.name.strategy.kafka.cluster.id"),
@@ -142,11 +142,11 @@ fn settings(parsed: &ParsedConfig, role: ConverterRole) -> Result<Settings> {
         id_from: id_from(parsed, &own("schema.id.deserializer"))?,
         // Confluent's limit is per subject, but this cache is shared by all subjects, most of which have one or two
         // schemas.
-        remembered: parsed
+        cache_size: parsed
             .count("max.schemas.per.subject")
             .max(parsed.count("latest.cache.size"))
             .saturating_mul(16),
-        latest_for: u64::try_from(parsed.long("latest.cache.ttl.sec"))
+        latest_ttl: u64::try_from(parsed.long("latest.cache.ttl.sec"))
             .ok()
             .map(Duration::from_secs),
     })
@@ -262,7 +262,7 @@ fn connection(config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
             .map(|(name, value)| (name.to_owned(), Password::new(value)))
             .collect(),
         login,
-        begins_anywhere: parsed.boolean("schema.registry.url.randomize"),
+        randomize_urls: parsed.boolean("schema.registry.url.randomize"),
         proxy: (!host.is_empty() && port > 0).then(|| format!("http://{host}:{port}")),
         tls: tls(config)?,
         connect_timeout: parsed.duration_ms("http.connect.timeout.ms"),

@@ -38,7 +38,11 @@ impl Strategy {
     ///
     /// # Errors
     /// A description of the problem, to which the caller adds the configuration key.
-    pub(crate) fn of(class: &str, fallback: Option<&str>, cluster: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn from_class(
+        class: &str,
+        fallback: Option<&str>,
+        cluster: Option<&str>,
+    ) -> Result<Self, String> {
         Ok(match class.strip_prefix(PACKAGE).unwrap_or(class) {
             "TopicNameStrategy" => Self::Plain(Naming::Topic),
             "RecordNameStrategy" => Self::Plain(Naming::Record),
@@ -111,7 +115,7 @@ mod tests {
 
     #[test]
     fn subjects_are_named_as_confluents_strategies_do() {
-        let subject = |class: &str, role, record| match Strategy::of(class, None, None).unwrap() {
+        let subject = |class: &str, role, record| match Strategy::from_class(class, None, None).unwrap() {
             Strategy::Plain(naming) => naming.subject("orders", role, record),
             Strategy::Associated { fallback, .. } => fallback.unwrap().subject("orders", role, record),
         };
@@ -133,6 +137,6 @@ mod tests {
             "In configuration key.subject.name.strategy = io.confluent.kafka.serializers.subject.RecordNameStrategy, \
              the message key must only be a record schema"
         );
-        assert!(Strategy::of("com.acme.TopicNameStrategy", None, None).is_err());
+        assert!(Strategy::from_class("com.acme.TopicNameStrategy", None, None).is_err());
     }
 }

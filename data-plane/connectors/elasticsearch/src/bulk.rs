@@ -99,21 +99,21 @@ impl Operation {
         self.text.len() + original
     }
 
-    pub(crate) fn taken(&self) {
-        self.partition.taken(self.offset(), self.versioned());
+    pub(crate) fn mark_buffered(&self) {
+        self.partition.mark_buffered(self.offset(), self.versioned());
     }
 
-    pub(crate) fn written(&self) {
-        self.partition.written(self.offset(), self.versioned());
+    pub(crate) fn mark_written(&self) {
+        self.partition.mark_written(self.offset(), self.versioned());
     }
 
-    pub(crate) fn given_up(&self) {
-        self.partition.given_up(self.offset(), self.versioned());
+    pub(crate) fn mark_abandoned(&self) {
+        self.partition.mark_abandoned(self.offset(), self.versioned());
     }
 
     /// Whether the entry is obsolete and must not be sent.
-    pub(crate) fn is_void(&self) -> bool {
-        self.partition.is_void(self.offset(), self.versioned())
+    pub(crate) fn is_obsolete(&self) -> bool {
+        self.partition.is_obsolete(self.offset(), self.versioned())
     }
 }
 

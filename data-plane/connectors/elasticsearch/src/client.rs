@@ -1,9 +1,9 @@
 //! The HTTP client for the search engine: URL selection, authentication and error classification.
 
 mod build;
-mod failure;
+mod error;
 
-pub(crate) use failure::Failure;
+pub(crate) use error::TransportError;
 
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -42,7 +42,7 @@ pub(crate) enum Body<'a> {
 
 /// An HTTP response from the search engine, with any status.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) body: Vec<u8>,
 }
@@ -57,7 +57,7 @@ pub(crate) struct Client {
     /// The round-robin counter that selects the next URL.
     next_url: AtomicUsize,
     /// When the search engine became unreachable. This is a std mutex because it is never held across an await.
-    lost_since: Mutex<Option<Instant>>,
+    unreachable_since: Mutex<Option<Instant>>,
 }
 
 impl Client {
@@ -70,7 +70,7 @@ impl Client {
             credentials: connection.credentials.clone(),
             compression: connection.compression,
             next_url: AtomicUsize::new(0),
-            lost_since: Mutex::new(None),
+            unreachable_since: Mutex::new(None),
         })
     }
 
@@ -78,23 +78,27 @@ impl Client {
     ///
     /// # Errors
     /// The last URL's error if none is reachable.
-    pub(crate) async fn send(&self, request: Request<'_>) -> Result<Answer, Failure> {
+    pub(crate) async fn send(&self, request: Request<'_>) -> Result<HttpResponse, TransportError> {
         let first = self.next_url.fetch_add(1, Ordering::Relaxed);
-        let mut outcome = Err(Failure::no_address());
+        let mut outcome = Err(TransportError::no_address());
         for turn in 0..self.urls.len() {
             let url = &self.urls[(first.wrapping_add(turn)) % self.urls.len()];
             outcome = self.send_to(url, request).await;
             match &outcome {
-                Err(failure) if failure.is_lost() => {}
+                Err(failure) if failure.is_transient() => {}
                 Ok(_) | Err(_) => break,
             }
         }
-        self.note(&outcome);
+        self.log_reachability(&outcome);
         outcome
     }
 
     /// Sends the request to one specific URL.
-    pub(crate) async fn send_to(&self, url: &Url, request: Request<'_>) -> Result<Answer, Failure> {
+    pub(crate) async fn send_to(
+        &self,
+        url: &Url,
+        request: Request<'_>,
+    ) -> Result<HttpResponse, TransportError> {
         let address = format!("{}{}", url.as_str().trim_end_matches('/'), request.path);
         let mut builder = self
             .http
@@ -116,11 +120,11 @@ impl Client {
                 builder.body(body.to_vec())
             };
         }
-        let failure = |error| Failure::of(shown(url), error);
+        let failure = |error| TransportError::from_reqwest(shown(url), error);
         let response = builder.send().await.map_err(failure)?;
         let status = response.status().as_u16();
         let body = response.bytes().await.map_err(failure)?.to_vec();
-        Ok(Answer { status, body })
+        Ok(HttpResponse { status, body })
     }
 
     pub(crate) fn urls(&self) -> &[Url] {
@@ -128,15 +132,18 @@ impl Client {
     }
 
     /// Logs once when the search engine becomes unreachable and once when it recovers.
-    fn note(&self, outcome: &Result<Answer, Failure>) {
-        let mut lost_since = self.lost_since.lock().unwrap_or_else(PoisonError::into_inner);
+    fn log_reachability(&self, outcome: &Result<HttpResponse, TransportError>) {
+        let mut unreachable_since = self
+            .unreachable_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         match outcome {
-            Err(failure) if failure.is_lost() && lost_since.is_none() => {
-                *lost_since = Some(Instant::now());
+            Err(failure) if failure.is_transient() && unreachable_since.is_none() => {
+                *unreachable_since = Some(Instant::now());
                 warn!(error = %Chain(failure), "the search engine cannot be reached; waiting for it");
             }
             Ok(_) => {
-                if let Some(since) = lost_since.take() {
+                if let Some(since) = unreachable_since.take() {
                     let elapsed_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
                     info!(elapsed_ms, "the search engine can be reached again");
                 }
@@ -164,8 +171,8 @@ fn gzip(body: &[u8]) -> Vec<u8> {
 }
 
 /// Builds the error for a response that permanently rejects a request, including the search engine's reason.
-pub(crate) fn refusal(what: &str, answer: &Answer) -> ConnectorError {
-    let why = match EngineError::of(&answer.body).to_string() {
+pub(crate) fn rejection_error(what: &str, answer: &HttpResponse) -> ConnectorError {
+    let why = match EngineError::from_body(&answer.body).to_string() {
         why if why.is_empty() => why,
         why => format!(": {why}"),
     };

@@ -42,7 +42,7 @@ pub(crate) struct Connection {
     pub(crate) connect_timeout: Duration,
     pub(crate) read_timeout: Duration,
     /// The limit up to which a bulk's read timeout grows on retries.
-    pub(crate) longest_read_timeout: Duration,
+    pub(crate) max_read_timeout: Duration,
     /// `None` keeps idle connections open indefinitely.
     pub(crate) idle_timeout: Option<Duration>,
     pub(crate) max_retries: u32,
@@ -113,13 +113,13 @@ pub(crate) enum Routing {
 
 /// How to handle an individual record that cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum OnRejection {
     Ignore,
     Warn,
     Fail,
     /// The key is not set and its default is to fail. If there is a dead letter topic, the `errors.*` settings decide
     /// instead.
-    Unsaid,
+    Unset,
 }
 
 /// Settings for converting a record into a bulk entry.
@@ -149,10 +149,10 @@ pub(crate) struct Settings {
     pub(crate) naming: Naming,
     pub(crate) documents: Documents,
     /// The behavior for a record that cannot be converted to a document.
-    pub(crate) invalid: Refused,
-    pub(crate) malformed: Refused,
+    pub(crate) invalid: OnRejection,
+    pub(crate) malformed: OnRejection,
     /// The behavior when another record's document already has this record's ID.
-    pub(crate) conflict: Refused,
+    pub(crate) conflict: OnRejection,
     /// Whether topics are subscribed by `topics.regex` instead of by name.
     pub(crate) topics_by_pattern: bool,
     /// Whether ignored tombstones go to the dead letter queue, as in Confluent's connector.
@@ -181,9 +181,9 @@ impl Settings {
             reports_null_values: flavour == Flavour::Confluent && documents.null_values == NullValues::Ignore,
             documents,
             invalid: match config.get("drop.invalid.message") {
-                Some(_) if parsed.boolean("drop.invalid.message") => Refused::Warn,
-                Some(_) => Refused::Fail,
-                None => Refused::Unsaid,
+                Some(_) if parsed.boolean("drop.invalid.message") => OnRejection::Warn,
+                Some(_) => OnRejection::Fail,
+                None => OnRejection::Unset,
             },
             malformed: read::refused(config, &parsed, "behavior.on.malformed.documents"),
             conflict: read::refused(config, &parsed, "behavior.on.version.conflict"),

@@ -7,7 +7,7 @@ use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTa
 
 use crate::config::{self, Settings, check};
 use crate::flavour::Flavour;
-use crate::live::{self, Problem};
+use crate::live::{self, ValidationError};
 use crate::task::ElasticsearchSinkTask;
 
 /// A sink connector that accepts either Confluent's or Aiven's configuration keys.
@@ -44,7 +44,7 @@ impl SinkConnector for ElasticsearchSinkConnector {
         let Ok(settings) = Settings::read(self.flavour, config) else {
             return;
         };
-        if let Err(Problem { keys, message }) = live::check(&settings).await {
+        if let Err(ValidationError { keys, message }) = live::check(&settings).await {
             for result in results
                 .iter_mut()
                 .filter(|result| keys.contains(&result.name.as_str()))

@@ -11,13 +11,13 @@ use tracing::debug;
 
 use self::judgement::Judgement;
 use crate::bulk::{Bulk, Response, Sharing, Verdict};
-use crate::client::{self, Answer, Body, Client, Failure, Request};
+use crate::client::{self, Body, Client, HttpResponse, Request, TransportError};
 use crate::config::Settings;
-use crate::obstacles::Obstacle;
 use crate::reason::EngineError;
-use crate::refusals::Refusals;
+use crate::rejections::RejectionHandler;
 use crate::repeats::{self, Candidate};
-use crate::retry::{Retries, Trouble};
+use crate::retry::{Retries, RetryCause};
+use crate::stalls::StallHandle;
 
 /// `filter_path` keeps the response small by selecting only the fields that the connector reads.
 const BULK_PATH: &str = "/_bulk?filter_path=errors,items.*.status,items.*.error.type,items.*.error.reason,items.*.error.caused_by.reason";
@@ -33,22 +33,22 @@ const CONTENDED_WAIT: Duration = Duration::from_millis(200);
 /// Retry limits, timeouts and the handling of rejected records.
 #[derive(Clone, Debug)]
 pub(crate) struct Policy {
-    pub(crate) refusals: Refusals,
+    pub(crate) rejections: RejectionHandler,
     max_retries: u32,
     retry_backoff: Duration,
     read_timeout: Duration,
-    longest_read_timeout: Duration,
+    max_read_timeout: Duration,
 }
 
 impl Policy {
     pub(crate) fn new(settings: &Settings, context: SinkTaskContext) -> Self {
         let connection = &settings.connection;
         Self {
-            refusals: Refusals::new(context, settings),
+            rejections: RejectionHandler::new(context, settings),
             max_retries: connection.max_retries,
             retry_backoff: connection.retry_backoff,
             read_timeout: connection.read_timeout,
-            longest_read_timeout: connection.longest_read_timeout,
+            max_read_timeout: connection.max_read_timeout,
         }
     }
 }
@@ -58,7 +58,7 @@ impl Policy {
 pub(crate) struct Delivery<'a> {
     client: &'a Client,
     policy: &'a Policy,
-    obstacle: Obstacle,
+    stall: StallHandle,
     retries: Retries,
     timeout: Duration,
     contended: u32,
@@ -68,7 +68,7 @@ pub(crate) struct Delivery<'a> {
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     /// Retry the remaining entries. Holds the cause and its message.
-    Again(Trouble, String),
+    Again(RetryCause, String),
     /// Retry the remaining entries, which conflicted with concurrent updates.
     Contended,
     /// The request was rejected as a whole, so retry it in two halves.
@@ -77,11 +77,11 @@ enum Step {
 }
 
 impl<'a> Delivery<'a> {
-    pub(crate) fn new(client: &'a Client, policy: &'a Policy, obstacle: Obstacle) -> Self {
+    pub(crate) fn new(client: &'a Client, policy: &'a Policy, stall: StallHandle) -> Self {
         Self {
             client,
             policy,
-            obstacle,
+            stall,
             retries: Retries::new(policy.max_retries, policy.retry_backoff),
             timeout: policy.read_timeout,
             contended: 0,
@@ -95,28 +95,28 @@ impl<'a> Delivery<'a> {
     pub(crate) async fn run(mut self, bulk: Bulk) -> Result<()> {
         let mut todo = vec![bulk];
         while let Some(mut bulk) = todo.pop() {
-            leave_void(&mut bulk);
+            drop_obsolete(&mut bulk);
             if bulk.operations.is_empty() {
                 continue;
             }
             match self.send(&mut bulk).await? {
-                Step::Done => self.obstacle.is_over(),
+                Step::Done => self.stall.clear(),
                 Step::Split => {
                     let later = bulk.split_half();
                     todo.extend(later);
                     todo.push(bulk);
                 }
-                Step::Again(trouble, problem) => {
-                    let Some(wait) = self.retries.next_wait(trouble) else {
-                        return Err(self.gives_up(&bulk, problem));
+                Step::Again(retry_cause, problem) => {
+                    let Some(wait) = self.retries.next_wait(retry_cause) else {
+                        return Err(self.retries_exhausted(&bulk, problem));
                     };
                     debug!(
-                        ?trouble,
+                        trouble = ?retry_cause,
                         entries = bulk.operations.len(),
                         problem,
                         "sending a bulk again"
                     );
-                    self.obstacle.is(&problem);
+                    self.stall.set(&problem);
                     tokio::time::sleep(wait).await;
                     todo.push(bulk);
                 }
@@ -144,53 +144,54 @@ impl<'a> Delivery<'a> {
             timeout: self.timeout,
         };
         match self.client.send(request).await {
-            Ok(answer) => self.answered(bulk, &answer).await,
-            Err(failure) => self.lost(failure),
+            Ok(answer) => self.on_response(bulk, &answer).await,
+            Err(failure) => self.on_transport_error(failure),
         }
     }
 
     /// Handles a request that got no response. Each timeout doubles the read timeout, because a slow bulk would
     /// otherwise be retried forever.
-    fn lost(&mut self, failure: Failure) -> Result<Step> {
-        if !failure.is_lost() {
+    fn on_transport_error(&mut self, failure: TransportError) -> Result<Step> {
+        if !failure.is_transient() {
             return Err(failure.into_error());
         }
         if failure.is_timeout() {
-            self.timeout = self
-                .timeout
-                .saturating_mul(2)
-                .min(self.policy.longest_read_timeout);
+            self.timeout = self.timeout.saturating_mul(2).min(self.policy.max_read_timeout);
         }
-        Ok(Step::Again(Trouble::Lost, failure.to_string()))
+        Ok(Step::Again(RetryCause::Unreachable, failure.to_string()))
     }
 
-    async fn answered(&mut self, bulk: &mut Bulk, answer: &Answer) -> Result<Step> {
+    async fn on_response(&mut self, bulk: &mut Bulk, answer: &HttpResponse) -> Result<Step> {
         let status = answer.status;
         if (200..=299).contains(&status) {
             let verdicts = Response::parse(&answer.body, bulk.operations.len())?.verdicts(&bulk.operations);
-            return match self.looked_at(bulk, verdicts).await {
+            return match self.resolve_existing(bulk, verdicts).await {
                 Ok(verdicts) => self.judge(bulk, verdicts),
-                Err(failure) => self.lost(failure),
+                Err(failure) => self.on_transport_error(failure),
             };
         }
-        let error = EngineError::of(&answer.body);
+        let error = EngineError::from_body(&answer.body);
         let problem = || format!("the search engine answered with status {status}: {error}");
         match status {
-            429 | 502..=504 => Ok(Step::Again(Trouble::Busy, problem())),
-            _ if error.is_full_disk() => Ok(Step::Again(Trouble::Busy, problem())),
-            500..=599 => Ok(Step::Again(Trouble::Broken, problem())),
+            429 | 502..=504 => Ok(Step::Again(RetryCause::Busy, problem())),
+            _ if error.is_full_disk() => Ok(Step::Again(RetryCause::Busy, problem())),
+            500..=599 => Ok(Step::Again(RetryCause::ServerError, problem())),
             // The body is not a search engine error, so a proxy rejected the request regardless of its documents.
-            400 if error.kind.is_empty() => Err(client::refusal("a bulk request", answer)),
+            400 if error.kind.is_empty() => Err(client::rejection_error("a bulk request", answer)),
             // A single bad entry can fail the whole request. Split the bulk so that the other entries are still
             // written.
             400 | 413 if bulk.operations.len() > 1 => Ok(Step::Split),
             400 | 413 => self.judge(bulk, vec![Verdict::Malformed(problem())]),
-            _ => Err(client::refusal("a bulk request", answer)),
+            _ => Err(client::rejection_error("a bulk request", answer)),
         }
     }
 
     /// Resolves `Exists` verdicts by comparing each entry with the document that the data stream already has.
-    async fn looked_at(&self, bulk: &Bulk, mut verdicts: Vec<Verdict>) -> Result<Vec<Verdict>, Failure> {
+    async fn resolve_existing(
+        &self,
+        bulk: &Bulk,
+        mut verdicts: Vec<Verdict>,
+    ) -> Result<Vec<Verdict>, TransportError> {
         let mut candidates = Vec::new();
         for (number, verdict) in verdicts.iter_mut().enumerate() {
             let Verdict::Exists { index } = verdict else {
@@ -201,7 +202,7 @@ impl<'a> Delivery<'a> {
             *verdict = Verdict::Written;
             candidates.push(Candidate { number, index });
         }
-        for number in repeats::taken_by_others(self.client, self.timeout, bulk, &candidates).await? {
+        for number in repeats::owned_by_other_records(self.client, self.timeout, bulk, &candidates).await? {
             verdicts[number] = Verdict::Exists { index: None };
         }
         Ok(verdicts)
@@ -209,12 +210,12 @@ impl<'a> Delivery<'a> {
 
     /// Resolves the entries that have a final outcome and keeps the rest in the bulk for a retry.
     fn judge(&mut self, bulk: &mut Bulk, verdicts: Vec<Verdict>) -> Result<Step> {
-        let mut judgement = Judgement::new(&self.policy.refusals, self.contended >= CONTENDED_TRIES);
+        let mut judgement = Judgement::new(&self.policy.rejections, self.contended >= CONTENDED_TRIES);
         let mut verdicts = verdicts.into_iter();
         bulk.retain(|_, operation| {
             verdicts
                 .next()
-                .is_none_or(|verdict| judgement.is_open(operation, verdict))
+                .is_none_or(|verdict| judgement.apply_verdict(operation, verdict))
         });
         // Written entries are already marked as done, even if another entry now fails the task.
         if let Some(failure) = judgement.failure {
@@ -223,14 +224,14 @@ impl<'a> Delivery<'a> {
         if judgement.written > 0 {
             self.retries.progressed();
         }
-        Ok(match judgement.hindrance {
-            Some((trouble, problem)) => Step::Again(trouble, problem),
+        Ok(match judgement.retry {
+            Some((retry_cause, problem)) => Step::Again(retry_cause, problem),
             None if bulk.operations.is_empty() => Step::Done,
             None => Step::Contended,
         })
     }
 
-    fn gives_up(&self, bulk: &Bulk, problem: String) -> ConnectorError {
+    fn retries_exhausted(&self, bulk: &Bulk, problem: String) -> ConnectorError {
         ConnectorError::external(format!(
             "the search engine did not take {} documents in {} tries; see what it says, or raise `max.retries` or `retry.backoff.ms`",
             bulk.operations.len(),
@@ -242,13 +243,13 @@ impl<'a> Delivery<'a> {
 
 /// Drops obsolete entries. A revoked partition now belongs to another task, which may have written newer data. An entry
 /// that a later record superseded must not restore the old document.
-fn leave_void(bulk: &mut Bulk) {
+fn drop_obsolete(bulk: &mut Bulk) {
     bulk.retain(|_, operation| {
-        let is_void = operation.is_void();
-        if is_void {
-            operation.given_up();
+        let is_obsolete = operation.is_obsolete();
+        if is_obsolete {
+            operation.mark_abandoned();
         }
-        !is_void
+        !is_obsolete
     });
 }
 

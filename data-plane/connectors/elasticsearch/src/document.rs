@@ -25,14 +25,14 @@ pub(crate) struct Writer {
 
 /// The reason a record cannot become a bulk entry.
 #[derive(Debug)]
-pub(crate) enum Unwritable {
+pub(crate) enum EntryError {
     /// The record cannot be converted.
     Invalid(ConnectorError),
     /// The record can be converted, but any search engine would reject the document.
     Malformed(ConnectorError),
 }
 
-impl From<ConnectorError> for Unwritable {
+impl From<ConnectorError> for EntryError {
     fn from(error: ConnectorError) -> Self {
         Self::Invalid(error)
     }
@@ -85,7 +85,7 @@ impl Writer {
         out: &mut Vec<u8>,
         record: &SinkRecord,
         target: &Target,
-    ) -> Result<Option<Entry>, Unwritable> {
+    ) -> Result<Option<Entry>, EntryError> {
         if self.is_left_out(record)? {
             return Ok(None);
         }
@@ -129,16 +129,16 @@ impl Writer {
     }
 
     /// Rejects entries that would make the search engine fail the whole bulk request.
-    fn check_acceptable(&self, record: &SinkRecord, id: &Id) -> Result<(), Unwritable> {
+    fn check_acceptable(&self, record: &SinkRecord, id: &Id) -> Result<(), EntryError> {
         if matches!(id, Id::Key(key) if key.len() > MAX_ID_BYTES) {
-            return Err(Unwritable::Malformed(ConnectorError::data(format!(
+            return Err(EntryError::Malformed(ConnectorError::data(format!(
                 "the record's key is longer than {MAX_ID_BYTES} bytes, so it cannot be the document's id"
             ))));
         }
         let value = &record.record.value;
         let schema = record.record.value_schema.as_deref();
         if !value.is_null() && !payload::is_document(schema, value, self.style(record)) {
-            return Err(Unwritable::Malformed(ConnectorError::data(
+            return Err(EntryError::Malformed(ConnectorError::data(
                 "the value is no struct or map with text keys, so it makes no document; check the converter and the transforms",
             )));
         }

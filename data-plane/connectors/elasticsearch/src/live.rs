@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::Method;
 use towpath_connect::error::Chain;
 
-use crate::client::{Answer, Body, Client, Failure, Request, shown};
+use crate::client::{Body, Client, HttpResponse, Request, TransportError, shown};
 use crate::config::Settings;
 
 /// The time limit for the whole check, which runs while a user waits.
@@ -15,12 +15,12 @@ const DATA_STREAMS_SINCE: (u32, u32) = (7, 9);
 
 /// A validation error and the keys it applies to.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Problem {
+pub(crate) struct ValidationError {
     pub(crate) keys: Vec<&'static str>,
     pub(crate) message: String,
 }
 
-impl Problem {
+impl ValidationError {
     fn new(keys: &[&'static str], message: impl Into<String>) -> Self {
         Self {
             keys: keys.to_vec(),
@@ -31,12 +31,12 @@ impl Problem {
 
 /// Checks that the search engine is reachable, accepts the credentials, and supports data streams if they are
 /// configured.
-pub(crate) async fn check(settings: &Settings) -> Result<(), Problem> {
+pub(crate) async fn check(settings: &Settings) -> Result<(), ValidationError> {
     let client = Client::new(&settings.connection)
-        .map_err(|error| Problem::new(&["connection.url"], Chain(&error).to_string()))?;
+        .map_err(|error| ValidationError::new(&["connection.url"], Chain(&error).to_string()))?;
     match tokio::time::timeout(DEADLINE, ask_each(&client, settings)).await {
         Ok(outcome) => outcome,
-        Err(_elapsed) => Err(Problem::new(
+        Err(_elapsed) => Err(ValidationError::new(
             &["connection.url"],
             format!(
                 "the search engine did not answer within {} s; check the addresses",
@@ -47,7 +47,7 @@ pub(crate) async fn check(settings: &Settings) -> Result<(), Problem> {
 }
 
 /// Tries each URL in turn. One working URL is enough, since the others may be temporarily down.
-async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Problem> {
+async fn ask_each(client: &Client, settings: &Settings) -> Result<(), ValidationError> {
     let request = Request {
         method: &Method::GET,
         path: "/",
@@ -62,7 +62,7 @@ async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Problem> {
             Err(failure) => unreachable.push(Chain(&failure).to_string()),
         }
     }
-    Err(Problem::new(
+    Err(ValidationError::new(
         &["connection.url"],
         format!(
             "{}; check the addresses, and that the search engine runs",
@@ -71,8 +71,8 @@ async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Problem> {
     ))
 }
 
-fn untrusted(failure: &Failure) -> Problem {
-    Problem::new(
+fn untrusted(failure: &TransportError) -> ValidationError {
+    ValidationError::new(
         &["connection.url"],
         format!(
             "{}; name the authority that signed it in the trust store",
@@ -81,22 +81,22 @@ fn untrusted(failure: &Failure) -> Problem {
     )
 }
 
-fn judge(address: &str, answer: &Answer, settings: &Settings) -> Result<(), Problem> {
+fn judge(address: &str, answer: &HttpResponse, settings: &Settings) -> Result<(), ValidationError> {
     match (answer.status, &settings.connection.credentials) {
         // 403 means that the user is authenticated but may not read `/`, which the connector does not need.
         (200..=299 | 403, _) => version(answer, settings),
-        (401, Some(login)) => Err(Problem::new(
+        (401, Some(login)) => Err(ValidationError::new(
             &["connection.username", "connection.password"],
             format!(
                 "{address} does not let user `{}` in with this password; check `connection.username` and `connection.password`",
                 login.user
             ),
         )),
-        (401, None) => Err(Problem::new(
+        (401, None) => Err(ValidationError::new(
             &["connection.username", "connection.password"],
             format!("{address} wants a login; set `connection.username` and `connection.password`"),
         )),
-        (status, _) => Err(Problem::new(
+        (status, _) => Err(ValidationError::new(
             &["connection.url"],
             format!(
                 "{address} answered with status {status}; check that this is the address of a search engine that is ready"
@@ -105,7 +105,7 @@ fn judge(address: &str, answer: &Answer, settings: &Settings) -> Result<(), Prob
     }
 }
 
-fn version(answer: &Answer, settings: &Settings) -> Result<(), Problem> {
+fn version(answer: &HttpResponse, settings: &Settings) -> Result<(), ValidationError> {
     if !settings.naming.uses_data_streams() {
         return Ok(());
     }
@@ -118,7 +118,7 @@ fn version(answer: &Answer, settings: &Settings) -> Result<(), Problem> {
     let number = version["number"].as_str().unwrap_or_default();
     let mut parts = number.split('.').map(|part| part.parse::<u32>().ok());
     match (parts.next().flatten(), parts.next().flatten()) {
-        (Some(major), Some(minor)) if (major, minor) < DATA_STREAMS_SINCE => Err(Problem::new(
+        (Some(major), Some(minor)) if (major, minor) < DATA_STREAMS_SINCE => Err(ValidationError::new(
             &["connection.url", "data.stream.type", "data.stream.dataset"],
             format!(
                 "Elasticsearch {number} has no data streams; they are there since {}.{}",

@@ -13,7 +13,7 @@ const KEYWORD_LENGTH: u32 = 256;
 ///
 /// # Errors
 /// `Data` if such values cannot be documents.
-pub(crate) fn of_schema(schema: &Schema) -> Result<Json> {
+pub(crate) fn from_schema(schema: &Schema) -> Result<Json> {
     match schema.kind() {
         Type::Struct | Type::Map => field(schema),
         kind => Err(ConnectorError::data(format!(

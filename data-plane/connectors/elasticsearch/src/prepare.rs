@@ -11,11 +11,11 @@ use towpath_connect::data::Schema;
 use towpath_connect::{ConnectorError, Result};
 use tracing::info;
 
-use crate::client::{Answer, Body, Client, Request, refusal};
+use crate::client::{Body, Client, HttpResponse, Request, rejection_error};
 use crate::mapping;
 use crate::naming::{Creation, Target};
 use crate::reason::EngineError;
-use crate::retry::{Retries, Trouble};
+use crate::retry::{Retries, RetryCause};
 
 /// The maximum number of cached target names. It bounds memory use when a transform gives every record a different
 /// target. Evicted names are looked up again.
@@ -36,16 +36,16 @@ pub(crate) struct Preparation {
 
 /// The reason records cannot be written to a target.
 #[derive(Debug)]
-pub(crate) enum Unready {
+pub(crate) enum PrepareError {
     /// The search engine permanently rejects the name.
-    Nameless(String),
+    InvalidName(String),
     /// No mapping can be derived from this value, although another value may work.
     Unmappable(ConnectorError),
     /// `Retriable` if the search engine is unavailable or busy, `External` if it rejected the request.
     Failed(ConnectorError),
 }
 
-impl From<ConnectorError> for Unready {
+impl From<ConnectorError> for PrepareError {
     fn from(error: ConnectorError) -> Self {
         Self::Failed(error)
     }
@@ -64,7 +64,7 @@ impl Preparation {
 
     /// Clears the cache if it exceeds its limit. Call this only between batches, because a batch's targets must stay
     /// cached until the batch is buffered.
-    pub(crate) fn forget_if_many(&mut self) {
+    pub(crate) fn evict_if_full(&mut self) {
         if self.existing.len() + self.impossible.len() > MAX_KNOWN {
             self.existing.clear();
             self.mapped.clear();
@@ -92,20 +92,20 @@ impl Preparation {
         client: &Client,
         target: &Target,
         schema: Mapping<'_>,
-    ) -> Result<(), Unready> {
+    ) -> Result<(), PrepareError> {
         if let Some(reason) = self.impossible.get(&target.name) {
-            return Err(Unready::Nameless(reason.clone()));
+            return Err(PrepareError::InvalidName(reason.clone()));
         }
         if target.creation != Creation::Nothing && !self.existing.contains(&target.name) {
             let created = self.create(client, target).await;
-            if let Err(Unready::Nameless(reason)) = &created {
+            if let Err(PrepareError::InvalidName(reason)) = &created {
                 self.impossible.insert(Arc::clone(&target.name), reason.clone());
             }
             created?;
             self.existing.insert(Arc::clone(&target.name));
         }
         if target.creation == Creation::Index
-            && let Mapping::OfSchema(schema) = schema
+            && let Mapping::FromSchema(schema) = schema
             && !self.mapped.contains(&target.name)
         {
             self.map(client, target, schema).await?;
@@ -114,9 +114,11 @@ impl Preparation {
         Ok(())
     }
 
-    async fn create(&self, client: &Client, target: &Target) -> Result<(), Unready> {
+    async fn create(&self, client: &Client, target: &Target) -> Result<(), PrepareError> {
         if target.name.is_empty() {
-            return Err(Unready::Nameless("nothing is left of it for a name".to_owned()));
+            return Err(PrepareError::InvalidName(
+                "nothing is left of it for a name".to_owned(),
+            ));
         }
         let name = encoded(&target.name);
         let (what, look_up, path) = match &target.creation {
@@ -130,7 +132,9 @@ impl Preparation {
             // If the name is invalid, the create request below reports why.
             400 | 404 | 405 => {}
             _ => {
-                return Err(refusal(&format!("looking for {what} \"{}\"", target.name), &looked_up).into());
+                return Err(
+                    rejection_error(&format!("looking for {what} \"{}\"", target.name), &looked_up).into(),
+                );
             }
         }
         if let Creation::DataStream {
@@ -150,7 +154,12 @@ impl Preparation {
         Ok(())
     }
 
-    async fn map(&self, client: &Client, target: &Target, schema: Option<&Schema>) -> Result<(), Unready> {
+    async fn map(
+        &self,
+        client: &Client,
+        target: &Target,
+        schema: Option<&Schema>,
+    ) -> Result<(), PrepareError> {
         let path = format!("/{}/_mapping", encoded(&target.name));
         let present = self.ask(client, &Method::GET, &path, None).await?;
         accepted(&present, || {
@@ -160,12 +169,12 @@ impl Preparation {
             return Ok(());
         }
         let schema = schema.ok_or_else(|| {
-            Unready::Unmappable(ConnectorError::data(format!(
+            PrepareError::Unmappable(ConnectorError::data(format!(
                 "the value has no schema to make the mapping of index \"{}\" of; set `schema.ignore` to `true`, or use a converter with schemas",
                 target.name
             )))
         })?;
-        let wanted = mapping::of_schema(schema).map_err(Unready::Unmappable)?;
+        let wanted = mapping::from_schema(schema).map_err(PrepareError::Unmappable)?;
         let answer = self.ask(client, &Method::PUT, &path, Some(&wanted)).await?;
         accepted(&answer, || {
             format!("setting the mapping of index \"{}\"", target.name)
@@ -180,7 +189,7 @@ impl Preparation {
         method: &Method,
         path: &str,
         body: Option<&serde_json::Value>,
-    ) -> Result<Answer> {
+    ) -> Result<HttpResponse> {
         let body = body.map(ToString::to_string);
         let request = Request {
             method,
@@ -195,8 +204,8 @@ impl Preparation {
             let answer = client
                 .send(request)
                 .await
-                .map_err(crate::client::Failure::into_error)?;
-            let error = EngineError::of(&answer.body);
+                .map_err(crate::client::TransportError::into_error)?;
+            let error = EngineError::from_body(&answer.body);
             if matches!(answer.status, 429 | 502..=504) || error.is_full_disk() {
                 return Err(ConnectorError::retriable(format!(
                     "the search engine makes no index or mapping at the moment; it answered with status {}: {error}",
@@ -206,8 +215,8 @@ impl Preparation {
             if !(500..=599).contains(&answer.status) {
                 return Ok(answer);
             }
-            let Some(wait) = retries.next_wait(Trouble::Broken) else {
-                return Err(refusal("making an index or mapping", &answer));
+            let Some(wait) = retries.next_wait(RetryCause::ServerError) else {
+                return Err(rejection_error("making an index or mapping", &answer));
             };
             tokio::time::sleep(wait).await;
         }
@@ -220,24 +229,24 @@ pub(crate) enum Mapping<'a> {
     /// The search engine infers the mapping from the first documents.
     Dynamic,
     /// The mapping is derived from the value's schema.
-    OfSchema(Option<&'a Schema>),
+    FromSchema(Option<&'a Schema>),
 }
 
-fn accepted(answer: &Answer, what: impl FnOnce() -> String) -> Result<(), Unready> {
+fn accepted(answer: &HttpResponse, what: impl FnOnce() -> String) -> Result<(), PrepareError> {
     if (200..=299).contains(&answer.status) {
         return Ok(());
     }
-    let error = EngineError::of(&answer.body);
+    let error = EngineError::from_body(&answer.body);
     match (answer.status, error.kind.as_str()) {
         // Another task created it first.
         (400, "resource_already_exists_exception" | "index_already_exists_exception") => Ok(()),
-        (400, "invalid_index_name_exception") => Err(Unready::Nameless(error.to_string())),
-        _ => Err(refusal(&what(), answer).into()),
+        (400, "invalid_index_name_exception") => Err(PrepareError::InvalidName(error.to_string())),
+        _ => Err(rejection_error(&what(), answer).into()),
     }
 }
 
 /// Whether any index that the name resolves to has a non-empty mapping.
-fn has_mapping(answer: &Answer) -> bool {
+fn has_mapping(answer: &HttpResponse) -> bool {
     let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     let mut indexes = body.as_object().into_iter().flat_map(serde_json::Map::values);
     indexes.any(|index| {

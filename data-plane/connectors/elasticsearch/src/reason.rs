@@ -43,7 +43,7 @@ struct Body {
 
 impl EngineError {
     /// Parses the error in a response body. An HTML body gives an empty error.
-    pub(crate) fn of(body: &[u8]) -> Self {
+    pub(crate) fn from_body(body: &[u8]) -> Self {
         match serde_json::from_slice::<Body>(body) {
             Ok(Body {
                 error: Error::Full(error),
@@ -144,7 +144,7 @@ mod tests {
 
     #[track_caller]
     fn shows(body: &str, expected: &str) {
-        assert_eq!(EngineError::of(body.as_bytes()).to_string(), expected);
+        assert_eq!(EngineError::from_body(body.as_bytes()).to_string(), expected);
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
         shows(r#"{"error":"no such thing","status":400}"#, "no such thing");
         shows("<html><body>Bad gateway</body></html>", "");
         assert_eq!(
-            EngineError::of("ä".repeat(5000).as_bytes())
+            EngineError::from_body("ä".repeat(5000).as_bytes())
                 .to_string()
                 .chars()
                 .count(),

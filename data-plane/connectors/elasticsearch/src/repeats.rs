@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use towpath_connect::Result;
 
 use crate::bulk::{Bulk, Operation};
-use crate::client::{Answer, Body, Client, Failure, Request};
+use crate::client::{Body, Client, HttpResponse, Request, TransportError};
 
 const PATH: &str = "/_mget?filter_path=docs.found,docs._source";
 
@@ -36,12 +36,12 @@ struct Document {
 ///
 /// # Errors
 /// Fails if the search engine does not respond.
-pub(crate) async fn taken_by_others(
+pub(crate) async fn owned_by_other_records(
     client: &Client,
     timeout: Duration,
     bulk: &Bulk,
     candidates: &[Candidate],
-) -> Result<Vec<usize>, Failure> {
+) -> Result<Vec<usize>, TransportError> {
     let asked: Vec<(usize, Json, Json)> = candidates
         .iter()
         .filter_map(|candidate| {
@@ -65,7 +65,7 @@ pub(crate) async fn taken_by_others(
         body: Body::Json(body.as_bytes()),
         timeout,
     };
-    let Answer { status: 200, body } = client.send(request).await? else {
+    let HttpResponse { status: 200, body } = client.send(request).await? else {
         return Ok(Vec::new());
     };
     let Ok(found) = serde_json::from_slice::<Found>(&body) else {

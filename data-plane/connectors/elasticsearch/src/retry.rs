@@ -5,22 +5,22 @@ use std::time::Duration;
 use rand::Rng;
 
 /// The initial backoff while the search engine is unreachable or busy, unless a longer one is configured.
-const FIRST_WAIT: Duration = Duration::from_millis(100);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum backoff while the search engine is unreachable or busy, which bounds how late a recovery is noticed.
-const LONGEST_WAIT: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// The maximum backoff after an internal server error, unless the initial backoff is longer.
-const LONGEST_BROKEN_WAIT: Duration = Duration::from_secs(60);
+const MAX_SERVER_ERROR_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The reason a request is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum RetryCause {
     /// The search engine was unreachable or the connection broke. Retries are unlimited.
-    Lost,
+    Unreachable,
     /// The search engine is temporarily rejecting requests: it is starting, overloaded or out of disk space. Retries
     /// are unlimited, because an operator may need time to free space.
     Busy,
     /// The search engine reported an internal error. It may be permanent, so retries are limited.
-    Broken,
+    ServerError,
 }
 
 /// The retry state of one operation.
@@ -48,22 +48,22 @@ impl Retries {
     }
 
     /// Returns the backoff before the next attempt, or `None` if the retries are exhausted.
-    pub(crate) fn next_wait(&mut self, trouble: Trouble) -> Option<Duration> {
-        match trouble {
-            Trouble::Lost | Trouble::Busy => {
+    pub(crate) fn next_wait(&mut self, retry_cause: RetryCause) -> Option<Duration> {
+        match retry_cause {
+            RetryCause::Unreachable | RetryCause::Busy => {
                 // After an outage, internal errors get their full retry budget again.
                 self.broken = 0;
                 self.waited = self.waited.saturating_add(1);
-                let first = match trouble {
-                    Trouble::Busy => self.backoff.max(FIRST_WAIT),
-                    Trouble::Lost | Trouble::Broken => FIRST_WAIT,
+                let first = match retry_cause {
+                    RetryCause::Busy => self.backoff.max(INITIAL_BACKOFF),
+                    RetryCause::Unreachable | RetryCause::ServerError => INITIAL_BACKOFF,
                 };
-                Some(full_jitter(first, self.waited, LONGEST_WAIT.max(first)))
+                Some(full_jitter(first, self.waited, MAX_BACKOFF.max(first)))
             }
-            Trouble::Broken => {
+            RetryCause::ServerError => {
                 self.waited = 0;
                 self.broken = self.broken.saturating_add(1);
-                let longest = LONGEST_BROKEN_WAIT.max(self.backoff);
+                let longest = MAX_SERVER_ERROR_BACKOFF.max(self.backoff);
                 (self.broken <= self.max).then(|| full_jitter(self.backoff, self.broken, longest))
             }
         }
@@ -86,30 +86,30 @@ mod tests {
     fn what_is_broken_is_tried_as_often_as_allowed_with_growing_waits() {
         let mut retries = Retries::new(3, BACKOFF);
         for attempt in 0..3 {
-            let wait = retries.next_wait(Trouble::Broken).unwrap();
+            let wait = retries.next_wait(RetryCause::ServerError).unwrap();
             assert!(wait <= BACKOFF * (1 << attempt), "{wait:?}");
         }
-        assert_eq!(retries.next_wait(Trouble::Broken), None);
+        assert_eq!(retries.next_wait(RetryCause::ServerError), None);
     }
 
     #[test]
     fn a_search_engine_that_is_away_or_busy_is_waited_for_and_then_the_count_begins_anew() {
-        for trouble in [Trouble::Lost, Trouble::Busy] {
+        for retry_cause in [RetryCause::Unreachable, RetryCause::Busy] {
             let mut retries = Retries::new(1, BACKOFF);
-            assert!(retries.next_wait(Trouble::Broken).is_some());
+            assert!(retries.next_wait(RetryCause::ServerError).is_some());
             for _ in 0..1000 {
-                assert!(retries.next_wait(trouble).unwrap() <= LONGEST_WAIT);
+                assert!(retries.next_wait(retry_cause).unwrap() <= MAX_BACKOFF);
             }
-            assert!(retries.next_wait(Trouble::Broken).is_some());
-            assert_eq!(retries.next_wait(Trouble::Broken), None);
+            assert!(retries.next_wait(RetryCause::ServerError).is_some());
+            assert_eq!(retries.next_wait(RetryCause::ServerError), None);
         }
     }
 
     #[test]
     fn progress_gives_all_tries_back() {
         let mut retries = Retries::new(1, BACKOFF);
-        assert!(retries.next_wait(Trouble::Broken).is_some());
+        assert!(retries.next_wait(RetryCause::ServerError).is_some());
         retries.progressed();
-        assert!(retries.next_wait(Trouble::Broken).is_some());
+        assert!(retries.next_wait(RetryCause::ServerError).is_some());
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct Targets {
 
 impl Targets {
     /// Returns a record's target, or `None` if existing resources are used and none is mapped to its topic.
-    pub(crate) fn of(&mut self, naming: &Naming, record: &SinkRecord) -> Option<Arc<Target>> {
+    pub(crate) fn for_record(&mut self, naming: &Naming, record: &SinkRecord) -> Option<Arc<Target>> {
         let (topic, original) = (&record.record.topic, record.original_topic());
         if let Some((last_topic, last_original, target)) = &self.last
             && Arc::ptr_eq(last_topic, topic)

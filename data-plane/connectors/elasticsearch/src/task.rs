@@ -20,7 +20,7 @@ use crate::document;
 use crate::flavour::Flavour;
 use crate::naming::Naming;
 use crate::prepare::Preparation;
-use crate::refusals::Refusals;
+use crate::rejections::RejectionHandler;
 use crate::targets::Targets;
 use crate::tracker::Tracker;
 use crate::writer::Writer;
@@ -31,7 +31,7 @@ const ROOM_WAIT: Duration = Duration::from_secs(2);
 /// The delay before redelivering records that did not fit in the buffer.
 const ROOM_RETRY: Duration = Duration::from_millis(10);
 /// How often the task checks whether a stall has cleared.
-const OBSTACLE_RETRY: Duration = Duration::from_millis(500);
+const STALL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long an asynchronous commit waits for in-flight bulks. That is usually enough for all of them, which avoids
 /// redelivery after a stop, yet an unavailable search engine does not block the commit.
 const COMMIT_WAIT: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ struct Started {
     tracker: Tracker,
     targets: Targets,
     batching: Batching,
-    refusals: Refusals,
+    rejections: RejectionHandler,
     write_method_key: &'static str,
     /// When `put` last received records.
     last_records_at: Instant,
@@ -86,7 +86,7 @@ impl SinkTask for ElasticsearchSinkTask {
         let policy = Policy::new(&settings, context.clone());
         self.started = Some(Started {
             context,
-            refusals: policy.refusals.clone(),
+            rejections: policy.rejections.clone(),
             writer: Writer::start(Arc::clone(&client), policy, settings.batching.clone()),
             client,
             naming: settings.naming,
@@ -106,7 +106,7 @@ impl SinkTask for ElasticsearchSinkTask {
         task.writer.check()?;
         task.report_conflicts(records.is_empty())?;
         if records.is_empty() {
-            return task.tell_obstacle();
+            return task.report_stall();
         }
         task.last_records_at = Instant::now();
         task.wait_for_room(records.len()).await?;
@@ -151,30 +151,30 @@ impl Started {
         self.context.timeout(ROOM_RETRY);
         let error = ConnectorError::retriable(format!(
             "the search engine takes documents more slowly than they come: {}",
-            self.writer.fullness()
+            self.writer.describe_usage()
         ));
-        Err(match self.writer.obstacles().first() {
-            Some(obstacle) => error.with_source(ConnectorError::external(obstacle)),
+        Err(match self.writer.stalls().first() {
+            Some(stall) => error.with_source(ConnectorError::external(stall)),
             None => error,
         })
     }
 
     /// Reports a lasting stall. While no records arrive, only a `Retriable` error can show in the task status that
     /// documents are waiting.
-    fn tell_obstacle(&self) -> Result<()> {
-        let Some(obstacle) = self.writer.obstacles().lasting() else {
+    fn report_stall(&self) -> Result<()> {
+        let Some(stall) = self.writer.stalls().lasting() else {
             return Ok(());
         };
-        self.context.timeout(OBSTACLE_RETRY);
+        self.context.timeout(STALL_POLL_INTERVAL);
         let error = "the search engine takes no documents at the moment; waiting until it does";
-        Err(ConnectorError::retriable(error).with_source(ConnectorError::external(obstacle)))
+        Err(ConnectorError::retriable(error).with_source(ConnectorError::external(stall)))
     }
 
     /// Reports records that were dropped because a newer document from another source exists.
     fn report_conflicts(&mut self, is_idle: bool) -> Result<()> {
         let is_at_end = is_idle && self.last_records_at.elapsed() >= IDLE;
-        for (partition, doubt) in self.tracker.unexplained(is_at_end) {
-            let error = match doubt.current {
+        for (partition, pending) in self.tracker.take_unexplained(is_at_end) {
+            let error = match pending.current {
                 i64::MAX => "a newer version of the document is there".to_owned(),
                 current => {
                     format!("version {current} of the document is there, newer than this record's offset")
@@ -184,8 +184,8 @@ impl Started {
                 "{error}, and it is of no later record: the index has documents of an earlier topic of this name, or of another topic or partition; if partitions were added to the topic, set `{}` to `upsert`; otherwise delete the index, or write to a new one, and read the topic again, or set `behavior.on.version.conflict` to `ignore`",
                 self.write_method_key
             ));
-            self.refusals.conflict(&doubt.record, error)?;
-            partition.given_up(doubt.record.place().offset, Some(doubt.document));
+            self.rejections.conflict(&pending.record, error)?;
+            partition.mark_abandoned(pending.record.place().offset, Some(pending.document));
         }
         Ok(())
     }

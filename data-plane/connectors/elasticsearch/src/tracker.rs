@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_connect::{RecordReference, SinkRecord, Topic, TopicPartition, TopicPartitionOffsets};
 
-use crate::versions::{Doubt, Versions};
+use crate::versions::{PendingConflict, Versions};
 
 /// How often pending version conflicts are checked.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CONFLICT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state of one partition, shared by its in-flight records.
 #[derive(Debug, Default)]
@@ -32,20 +32,20 @@ impl Partition {
     }
 
     /// Marks a record as buffered. `document` is the document's hash if the record's offset is its version.
-    pub(crate) fn taken(&self, offset: i64, document: Option<u64>) {
+    pub(crate) fn mark_buffered(&self, offset: i64, document: Option<u64>) {
         let mut state = self.state();
-        for explained in state.versions.taken(document, offset) {
+        for explained in state.versions.mark_buffered(document, offset) {
             state.outstanding.remove(&explained.record.place().offset);
         }
         state.outstanding.insert(offset);
     }
 
-    pub(crate) fn written(&self, offset: i64, document: Option<u64>) {
+    pub(crate) fn mark_written(&self, offset: i64, document: Option<u64>) {
         self.done(offset, document, Some(offset));
     }
 
     /// Marks a record that will never be written as done.
-    pub(crate) fn given_up(&self, offset: i64, document: Option<u64>) {
+    pub(crate) fn mark_abandoned(&self, offset: i64, document: Option<u64>) {
         self.done(offset, document, None);
     }
 
@@ -58,7 +58,7 @@ impl Partition {
     }
 
     /// Records that a newer version of the record's document exists. If a later record of this partition explains it,
-    /// the record is done. Otherwise it stays pending for [`Tracker::unexplained`].
+    /// the record is done. Otherwise it stays pending for [`Tracker::take_unexplained`].
     pub(crate) fn conflict(&self, document: u64, record: &RecordReference, current: i64) {
         let mut state = self.state();
         if state.versions.conflict(document, record, current, Instant::now()) {
@@ -69,7 +69,7 @@ impl Partition {
 
     /// Whether a record must not be sent, because the partition was revoked or a later record has already written the
     /// same document.
-    pub(crate) fn is_void(&self, offset: i64, document: Option<u64>) -> bool {
+    pub(crate) fn is_obsolete(&self, offset: i64, document: Option<u64>) -> bool {
         let state = self.state();
         state.closed || document.is_some_and(|document| state.versions.is_overtaken(document, offset))
     }
@@ -119,18 +119,21 @@ impl Tracker {
 
     /// Removes and returns the version conflicts that no record of the same partition explains. `is_at_end` means that
     /// no more records are expected for now.
-    pub(crate) fn unexplained(&mut self, is_at_end: bool) -> Vec<(Arc<Partition>, Doubt)> {
+    pub(crate) fn take_unexplained(&mut self, is_at_end: bool) -> Vec<(Arc<Partition>, PendingConflict)> {
         let now = Instant::now();
-        if self.looked_at.is_some_and(|before| now < before + LOOK_EVERY) {
+        if self
+            .looked_at
+            .is_some_and(|before| now < before + CONFLICT_CHECK_INTERVAL)
+        {
             return Vec::new();
         }
         self.looked_at = Some(now);
         let of = |partition: &Arc<Partition>| {
-            let found = partition.state().versions.unexplained(now, is_at_end);
+            let found = partition.state().versions.take_unexplained(now, is_at_end);
             let partition = Arc::clone(partition);
             found
                 .into_iter()
-                .map(move |doubt| (Arc::clone(&partition), doubt))
+                .map(move |pending| (Arc::clone(&partition), pending))
         };
         self.partitions.values().flat_map(of).collect()
     }

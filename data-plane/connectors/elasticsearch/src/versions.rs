@@ -10,9 +10,9 @@ use towpath_connect::RecordReference;
 
 /// How long to wait for the record that explains a conflict. After a restart, that record may be among those still to
 /// be redelivered. Redelivery covers at most one commit interval, so it arrives within this time.
-const COMES_WITHIN: Duration = Duration::from_secs(60);
+const REDELIVERY_WINDOW: Duration = Duration::from_secs(60);
 /// The maximum number of pending conflicts. Above this, they are reported without waiting.
-const MAX_DOUBTS: usize = 100_000;
+const MAX_PENDING_CONFLICTS: usize = 100_000;
 
 /// The in-flight documents of one partition.
 #[derive(Debug, Default)]
@@ -21,10 +21,10 @@ pub(crate) struct Versions {
     documents: HashMap<u64, Document>,
     /// The offset of the most recently buffered record.
     last: i64,
-    doubts: usize,
+    pending_conflicts: usize,
     /// Whether a conflict with a document from another source was found. Later conflicts are then reported without
     /// waiting.
-    has_strangers: bool,
+    has_foreign_documents: bool,
 }
 
 #[derive(Debug, Default)]
@@ -33,12 +33,12 @@ struct Document {
     held: usize,
     newest: i64,
     written: Option<i64>,
-    doubts: Vec<Doubt>,
+    pending_conflicts: Vec<PendingConflict>,
 }
 
 /// A record that lost a version conflict to a newer document that no known record explains yet.
 #[derive(Debug)]
-pub(crate) struct Doubt {
+pub(crate) struct PendingConflict {
     pub(crate) document: u64,
     pub(crate) record: RecordReference,
     /// The version of the stored document.
@@ -49,7 +49,7 @@ pub(crate) struct Doubt {
 impl Versions {
     /// Registers a buffered record. Returns the pending conflicts of earlier records of the same document, which this
     /// record explains.
-    pub(crate) fn taken(&mut self, document: Option<u64>, offset: i64) -> Vec<Doubt> {
+    pub(crate) fn mark_buffered(&mut self, document: Option<u64>, offset: i64) -> Vec<PendingConflict> {
         self.last = offset;
         let Some(document) = document else {
             return Vec::new();
@@ -57,11 +57,11 @@ impl Versions {
         let state = self.documents.entry(document).or_default();
         state.newest = state.newest.max(offset);
         state.held += 1;
-        let (settled, left) = std::mem::take(&mut state.doubts)
+        let (settled, left) = std::mem::take(&mut state.pending_conflicts)
             .into_iter()
-            .partition(|doubt: &Doubt| doubt.record.place().offset < offset);
-        state.doubts = left;
-        self.doubts -= settled.len();
+            .partition(|pending: &PendingConflict| pending.record.place().offset < offset);
+        state.pending_conflicts = left;
+        self.pending_conflicts -= settled.len();
         state.held -= settled.len();
         settled
     }
@@ -98,42 +98,43 @@ impl Versions {
         if state.newest > record.place().offset {
             return true;
         }
-        state.doubts.push(Doubt {
+        state.pending_conflicts.push(PendingConflict {
             document,
             record: record.clone(),
             current,
             since: now,
         });
-        self.doubts += 1;
+        self.pending_conflicts += 1;
         false
     }
 
     /// Removes and returns the conflicts that no record of this partition explains. `is_at_end` means that no more
     /// records are expected.
-    pub(crate) fn unexplained(&mut self, now: Instant, is_at_end: bool) -> Vec<Doubt> {
-        if self.doubts == 0 {
+    pub(crate) fn take_unexplained(&mut self, now: Instant, is_at_end: bool) -> Vec<PendingConflict> {
+        if self.pending_conflicts == 0 {
             return Vec::new();
         }
-        let all = is_at_end || self.has_strangers || self.doubts > MAX_DOUBTS;
+        let all = is_at_end || self.has_foreign_documents || self.pending_conflicts > MAX_PENDING_CONFLICTS;
         let last = self.last;
         // If offset `current` has already been consumed, its record belonged to a different document.
-        let is_unexplained =
-            |doubt: &Doubt| all || doubt.current <= last || now >= doubt.since + COMES_WITHIN;
+        let is_unexplained = |pending: &PendingConflict| {
+            all || pending.current <= last || now >= pending.since + REDELIVERY_WINDOW
+        };
         let mut found = Vec::new();
         for state in self
             .documents
             .values_mut()
-            .filter(|state| !state.doubts.is_empty())
+            .filter(|state| !state.pending_conflicts.is_empty())
         {
-            let (unexplained, left) = std::mem::take(&mut state.doubts)
+            let (unexplained, left) = std::mem::take(&mut state.pending_conflicts)
                 .into_iter()
                 .partition(is_unexplained);
-            state.doubts = left;
-            found.extend::<Vec<Doubt>>(unexplained);
+            state.pending_conflicts = left;
+            found.extend::<Vec<PendingConflict>>(unexplained);
         }
-        self.doubts -= found.len();
-        self.has_strangers |= !found.is_empty();
-        found.sort_unstable_by_key(|doubt| doubt.record.place().offset);
+        self.pending_conflicts -= found.len();
+        self.has_foreign_documents |= !found.is_empty();
+        found.sort_unstable_by_key(|pending| pending.record.place().offset);
         found
     }
 }

@@ -14,7 +14,7 @@ use crate::bulk::Bulk;
 use crate::client::Client;
 use crate::config::Batching;
 use crate::deliver::{Delivery, Policy};
-use crate::obstacles::Obstacles;
+use crate::stalls::Stalls;
 
 /// State shared by the sink task and the sender task. It uses a std mutex, which is held briefly and never across an
 /// await.
@@ -37,16 +37,16 @@ struct State {
     /// The number of buffered entries and bytes, including those in flight.
     records: usize,
     bytes: usize,
-    failure: Failure,
+    failure: FailureState,
 }
 
 #[derive(Debug, Default)]
-enum Failure {
+enum FailureState {
     #[default]
     None,
     /// An error that has not been returned to the sink task yet.
     New(ConnectorError),
-    Told,
+    Reported,
 }
 
 impl Shared {
@@ -59,7 +59,7 @@ impl Shared {
 #[derive(Debug)]
 pub(crate) struct Writer {
     shared: Arc<Shared>,
-    obstacles: Arc<Obstacles>,
+    stalls: Arc<Stalls>,
     sending: JoinSet<()>,
 }
 
@@ -71,27 +71,27 @@ impl Writer {
             progress: Notify::new(),
             limits,
         });
-        let obstacles = Arc::<Obstacles>::default();
+        let stalls = Arc::<Stalls>::default();
         let mut sending = JoinSet::new();
         let sender = Sender {
             shared: Arc::clone(&shared),
             client,
             policy: Arc::new(policy),
-            obstacles: Arc::clone(&obstacles),
+            stalls: Arc::clone(&stalls),
             in_flight: JoinSet::new(),
             ids: HashSet::new(),
         };
         sending.spawn(sender.run());
         Self {
             shared,
-            obstacles,
+            stalls,
             sending,
         }
     }
 
     /// The errors that currently stall writes.
-    pub(crate) fn obstacles(&self) -> &Obstacles {
-        &self.obstacles
+    pub(crate) fn stalls(&self) -> &Stalls {
+        &self.stalls
     }
 
     /// Waits until the buffer has space for `count` more records, or until `deadline`. An empty buffer accepts any
@@ -105,7 +105,7 @@ impl Writer {
     }
 
     /// Describes the buffer's usage and the setting that limits it.
-    pub(crate) fn fullness(&self) -> String {
+    pub(crate) fn describe_usage(&self) -> String {
         let (state, limits) = (self.shared.state(), &self.shared.limits);
         if state.bytes >= limits.buffered_bytes {
             let (bytes, most) = (state.bytes, limits.buffered_bytes);
@@ -134,7 +134,7 @@ impl Writer {
                 if condition(&state) {
                     return true;
                 }
-                if !matches!(state.failure, Failure::None) {
+                if !matches!(state.failure, FailureState::None) {
                     return false;
                 }
             }
@@ -151,13 +151,13 @@ impl Writer {
     /// Returns the sender task's error on the first call after a failure, and a generic error on later calls.
     pub(crate) fn check(&self) -> Result<()> {
         let mut state = self.shared.state();
-        match std::mem::replace(&mut state.failure, Failure::Told) {
-            Failure::None => {
-                state.failure = Failure::None;
+        match std::mem::replace(&mut state.failure, FailureState::Reported) {
+            FailureState::None => {
+                state.failure = FailureState::None;
                 Ok(())
             }
-            Failure::New(error) => Err(error),
-            Failure::Told => Err(ConnectorError::external(
+            FailureState::New(error) => Err(error),
+            FailureState::Reported => Err(ConnectorError::external(
                 "an earlier write did not succeed; restart the task",
             )),
         }
@@ -240,14 +240,14 @@ struct Sender {
     shared: Arc<Shared>,
     client: Arc<Client>,
     policy: Arc<Policy>,
-    obstacles: Arc<Obstacles>,
-    in_flight: JoinSet<Sent>,
+    stalls: Arc<Stalls>,
+    in_flight: JoinSet<BulkResult>,
     /// The hashes of in-flight documents that must be written in order.
     ids: HashSet<u64>,
 }
 
 /// The result of a completed bulk.
-struct Sent {
+struct BulkResult {
     records: usize,
     bytes: usize,
     ids: Vec<u64>,
@@ -260,7 +260,7 @@ impl Sender {
             let linger_until = self.start_bulks();
             let wake_at = linger_until.unwrap_or_else(|| Instant::now() + Duration::from_secs(3600));
             tokio::select! {
-                Some(sent) = self.in_flight.join_next() => self.take_up(sent),
+                Some(sent) = self.in_flight.join_next() => self.handle_result(sent),
                 () = self.shared.work.notified() => {}
                 () = tokio::time::sleep_until(wake_at), if linger_until.is_some() => {}
             }
@@ -271,7 +271,7 @@ impl Sender {
     fn start_bulks(&mut self) -> Option<Instant> {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.state();
-        if !matches!(state.failure, Failure::None) {
+        if !matches!(state.failure, FailureState::None) {
             return None;
         }
         while self.in_flight.len() < shared.limits.in_flight {
@@ -306,10 +306,10 @@ impl Sender {
         self.ids.extend(&ids);
         let (records, bytes) = (bulk.operations.len(), bulk.bytes());
         let (client, policy) = (Arc::clone(&self.client), Arc::clone(&self.policy));
-        let obstacle = self.obstacles.of_bulk();
+        let stall = self.stalls.for_bulk();
         self.in_flight.spawn(async move {
-            let outcome = Delivery::new(&client, &policy, obstacle).run(bulk).await;
-            Sent {
+            let outcome = Delivery::new(&client, &policy, stall).run(bulk).await;
+            BulkResult {
                 records,
                 bytes,
                 ids,
@@ -318,7 +318,7 @@ impl Sender {
         });
     }
 
-    fn take_up(&mut self, sent: Result<Sent, tokio::task::JoinError>) {
+    fn handle_result(&mut self, sent: Result<BulkResult, tokio::task::JoinError>) {
         let mut state = self.shared.state();
         let outcome = match sent {
             Ok(sent) => {
@@ -332,9 +332,9 @@ impl Sender {
             Err(cause) => Err(ConnectorError::bug("sending a bulk ended unexpectedly").with_source(cause)),
         };
         if let Err(error) = outcome
-            && matches!(state.failure, Failure::None)
+            && matches!(state.failure, FailureState::None)
         {
-            state.failure = Failure::New(error);
+            state.failure = FailureState::New(error);
         }
         drop(state);
         self.shared.progress.notify_one();

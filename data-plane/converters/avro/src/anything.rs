@@ -4,10 +4,10 @@ use std::sync::LazyLock;
 
 use towpath_connect::{Map, Value};
 
-use crate::fault::Fault;
 use crate::input::Input;
 use crate::output;
 use crate::schema::{self, AvroSchema};
+use crate::value_error::ValueError;
 
 /// The maximum nesting depth of a value.
 const MAX_DEPTH: usize = 200;
@@ -17,24 +17,24 @@ pub(crate) const NAME: &str = "io.confluent.connect.avro.Anything";
 /// The schema text, exactly as Confluent's converter has always registered it.
 pub(crate) const TEXT: &str = r#"{"type":"record","name":"Anything","namespace":"io.confluent.connect.avro","fields":[{"name":"boolean","type":["null","boolean"],"default":null},{"name":"bytes","type":["null","bytes"],"default":null},{"name":"double","type":["null","double"],"default":null},{"name":"float","type":["null","float"],"default":null},{"name":"int","type":["null","int"],"default":null},{"name":"long","type":["null","long"],"default":null},{"name":"string","type":["null","string"],"default":null},{"name":"array","type":["null",{"type":"array","items":"Anything"}],"default":null},{"name":"map","type":["null",{"type":"array","items":{"type":"record","name":"MapEntry","fields":[{"name":"key","type":"Anything"},{"name":"value","type":"Anything"}]}}],"default":null}]}"#;
 /// The maximum number of elements to preallocate.
-const ROOM: usize = 1024;
+const MAX_PREALLOCATED: usize = 1024;
 /// The number of fields in the `Anything` record.
 const FIELDS: usize = 9;
 /// The minimum size of a map entry, which holds two `Anything` values.
 const ENTRY_BYTES: usize = 2 * FIELDS;
 
 /// Whether this is the `Anything` schema.
-pub(crate) fn is(schema: &AvroSchema) -> bool {
+pub(crate) fn is_anything(schema: &AvroSchema) -> bool {
     static ANYTHING: LazyLock<Option<AvroSchema>> =
         LazyLock::new(|| schema::parse(TEXT, std::iter::empty()).ok());
     ANYTHING.as_ref() == Some(schema)
 }
 
-pub(crate) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), Fault> {
+pub(crate) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
     write_nested(value, out, 0)
 }
 
-fn write_nested(value: &Value, out: &mut Vec<u8>, depth: usize) -> Result<(), Fault> {
+fn write_nested(value: &Value, out: &mut Vec<u8>, depth: usize) -> Result<(), ValueError> {
     if depth > MAX_DEPTH {
         return Err(too_deep());
     }
@@ -52,7 +52,7 @@ fn write_nested(value: &Value, out: &mut Vec<u8>, depth: usize) -> Result<(), Fa
         Value::Array(_) => 7,
         Value::Map(_) => 8,
         Value::Bytes(_) | Value::Struct(_) | Value::Decimal(_) | Value::Instant(_) => {
-            return Err(Fault::conversion(format!(
+            return Err(ValueError::conversion(format!(
                 "Unknown Java type for schemaless data: class {}",
                 value.java_class()
             )));
@@ -78,12 +78,12 @@ fn write_nested(value: &Value, out: &mut Vec<u8>, depth: usize) -> Result<(), Fa
     Ok(())
 }
 
-pub(crate) fn read(input: &mut Input<'_>) -> Result<Value, Fault> {
+pub(crate) fn read(input: &mut Input<'_>) -> Result<Value, ValueError> {
     read_nested(input, 0)
 }
 
 /// Reads one `Anything` record. If several fields are set, the first one wins.
-fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, Fault> {
+fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, ValueError> {
     if depth > MAX_DEPTH {
         return Err(too_deep());
     }
@@ -92,7 +92,11 @@ fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, Fault> {
         match input.long()? {
             0 => continue,
             1 => {}
-            other => return Err(Fault::encoding(format!("a union of 2 types has no type {other}"))),
+            other => {
+                return Err(ValueError::encoding(format!(
+                    "a union of 2 types has no type {other}"
+                )));
+            }
         }
         let value = match field {
             0 => Value::Boolean(input.boolean()?),
@@ -118,28 +122,28 @@ fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, Fault> {
     Ok(found)
 }
 
-/// Reads the elements of an array or map. Each element takes at least `least` bytes.
+/// Reads the elements of an array or map. Each element takes at least `min_bytes` bytes.
 pub(crate) fn blocks<T>(
     input: &mut Input<'_>,
-    least: usize,
-    mut read: impl FnMut(&mut Input<'_>) -> Result<T, Fault>,
-) -> Result<Vec<T>, Fault> {
+    min_bytes: usize,
+    mut read: impl FnMut(&mut Input<'_>) -> Result<T, ValueError>,
+) -> Result<Vec<T>, ValueError> {
     let mut elements = Vec::new();
     loop {
-        let count = input.block(least)?;
+        let count = input.block(min_bytes)?;
         if count == 0 {
             return Ok(elements);
         }
         // The count is untrusted, so cap the preallocation and let the vector grow.
-        elements.reserve(count.min(ROOM));
+        elements.reserve(count.min(MAX_PREALLOCATED));
         for _ in 0..count {
             elements.push(read(input)?);
         }
     }
 }
 
-fn too_deep() -> Fault {
-    Fault::conversion(format!(
+fn too_deep() -> ValueError {
+    ValueError::conversion(format!(
         "a value without a schema is nested deeper than {MAX_DEPTH} levels"
     ))
 }

@@ -2,8 +2,8 @@
 
 use towpath_connect::{ConfigDef, ConfigMap, Result, SchemaRef, Value};
 
-use crate::fault::Fault;
 use crate::settings::{self, Dialect, Settings};
+use crate::value_error::ValueError;
 use crate::write::{self, Fit, Writer};
 use crate::{anything, from_connect, output, schema};
 
@@ -55,7 +55,7 @@ impl Container {
     /// # Errors
     /// `Data` if the value does not match the schema. Part of it may already have been appended.
     pub fn value(&self, value: &Value, out: &mut Vec<u8>) -> Result<()> {
-        self.writer.write(value, out).map_err(Fault::into_error)
+        self.writer.write(value, out).map_err(ValueError::into_error)
     }
 
     /// Appends a block of `count` values, which are already compressed.

@@ -8,14 +8,14 @@ use towpath_connect::{
     ConfigDef, ConfigMap, ConnectorError, ConverterRole, RawHeader, Result, SchemaAndValue, SchemaRef, Value,
 };
 use towpath_schema_registry::{
-    Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaText, SchemaType, refused,
-    unreadable_schema, unwritable_schema,
+    Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaText, SchemaType,
+    prefix_data_error, unreadable_schema, unwritable_schema,
 };
 
-use crate::fault::{Fault, FaultKind};
 use crate::read::{self, Reader};
 use crate::schema;
 use crate::settings::{self, Dialect, Settings};
+use crate::value_error::{ValueError, ValueErrorKind};
 use crate::written::{Written, WrittenSchemas};
 
 pub(crate) fn config_def() -> ConfigDef {
@@ -80,16 +80,16 @@ impl PayloadConverter for AvroConverter {
         let known = self
             .registry
             .writer_schema(to.topic, written.record_name.as_deref(), &written.text)
-            .map_err(|error| refused(error, failed))?;
+            .map_err(|error| prefix_data_error(error, failed))?;
         let writer = written.writer(&known, &self.settings).map_err(unwritable)?;
         self.registry.begin(&known, None, to.headers, to.bytes);
         writer
             .write(value, to.bytes)
-            .map_err(|fault| match fault.kind() {
-                FaultKind::Conversion => fault.into_error(),
-                FaultKind::Encoding => {
+            .map_err(|error| match error.kind() {
+                ValueErrorKind::Conversion => error.into_error(),
+                ValueErrorKind::Encoding => {
                     ConnectorError::data(format!("{} Error serializing Avro message", failed()))
-                        .with_source(fault.into_error())
+                        .with_source(error.into_error())
                 }
             })?;
         Ok(true)
@@ -100,7 +100,7 @@ impl PayloadConverter for AvroConverter {
         let payload = self
             .registry
             .reader_schema(topic, headers, bytes)
-            .map_err(|error| refused(error, failed))?;
+            .map_err(|error| prefix_data_error(error, failed))?;
         let wanted = payload.reader.as_ref().unwrap_or(&payload.schema);
         let reader = self
             .readers
@@ -108,7 +108,7 @@ impl PayloadConverter for AvroConverter {
             .map_err(|error| unreadable_schema(topic, &payload, error))?;
         let value = reader
             .read(&payload.bytes)
-            .map_err(|fault| unreadable(fault, &payload.schema, failed))?;
+            .map_err(|error| unreadable(error, &payload.schema, failed))?;
         Ok(SchemaAndValue {
             schema: reader.schema.clone(),
             value,
@@ -132,35 +132,35 @@ pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndVa
     let settings = Settings::new(&keys, Dialect::Confluent);
     let reader = Readers::new(1).get(&payload.schema, wanted, &settings)?;
     Ok(SchemaAndValue {
-        value: reader.read(&payload.bytes).map_err(Fault::into_error)?,
+        value: reader.read(&payload.bytes).map_err(ValueError::into_error)?,
         schema: reader.schema.clone(),
     })
 }
 
 #[cold]
-fn unreadable(fault: Fault, written: &KnownSchema, attempt: impl Fn() -> String) -> ConnectorError {
-    match fault.kind() {
-        FaultKind::Conversion => fault.into_error(),
-        FaultKind::Encoding => {
+fn unreadable(error: ValueError, written: &KnownSchema, attempt: impl Fn() -> String) -> ConnectorError {
+    match error.kind() {
+        ValueErrorKind::Conversion => error.into_error(),
+        ValueErrorKind::Encoding => {
             let message = format!(
                 "{} Error deserializing Avro message for id {}",
                 attempt(),
                 written.id
             );
-            ConnectorError::data(message).with_source(fault.into_error())
+            ConnectorError::data(message).with_source(error.into_error())
         }
     }
 }
 
 /// Returns the record name, for subject name strategies that use it.
 fn record_name(known: &KnownSchema) -> Option<String> {
-    schema::of_known(known).ok()?.record_name().map(str::to_owned)
+    schema::from_known(known).ok()?.record_name().map(str::to_owned)
 }
 
 fn can_read(reader: &KnownSchema, writer: &SchemaText) -> std::result::Result<(), String> {
     let schemas = || {
         let writer = schema::parse(&writer.text, std::iter::empty())?;
-        read::can_read(&Arc::new(schema::of_known(reader)?), &Arc::new(writer))
+        read::can_read(&Arc::new(schema::from_known(reader)?), &Arc::new(writer))
     };
     schemas().map_err(|error| towpath_connect::error::Chain(&error).to_string())
 }
@@ -170,13 +170,13 @@ fn can_read(reader: &KnownSchema, writer: &SchemaText) -> std::result::Result<()
 struct Readers {
     limit: usize,
     /// Keyed by the addresses of the writer and reader schemas. Each entry keeps both schemas alive.
-    by_address: HashMap<[usize; 2], ReaderOf>,
+    by_address: HashMap<[usize; 2], CachedReader>,
     /// The most recently used reader. Consecutive records almost always share a schema.
     last: Option<([usize; 2], Arc<Reader>)>,
 }
 
 #[derive(Debug)]
-struct ReaderOf {
+struct CachedReader {
     _schemas: [Arc<KnownSchema>; 2],
     reader: Arc<Reader>,
 }
@@ -216,16 +216,16 @@ impl Readers {
         [written, wanted]: [&Arc<KnownSchema>; 2],
         settings: &Settings,
     ) -> Result<Arc<Reader>> {
-        let writer = Arc::new(schema::of_known(written)?);
+        let writer = Arc::new(schema::from_known(written)?);
         let reader = match Arc::ptr_eq(written, wanted) {
             true => Arc::clone(&writer),
-            false => Arc::new(schema::of_known(wanted)?),
+            false => Arc::new(schema::from_known(wanted)?),
         };
         let reader = Arc::new(read::compile(&writer, &reader, wanted.version, settings)?);
         if self.by_address.len() >= self.limit {
             self.by_address.clear();
         }
-        let entry = ReaderOf {
+        let entry = CachedReader {
             _schemas: [Arc::clone(written), Arc::clone(wanted)],
             reader: Arc::clone(&reader),
         };

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use bytestring::ByteString;
 
-use crate::fault::Fault;
+use crate::value_error::ValueError;
 
-type Read<T> = Result<T, Fault>;
+type Read<T> = Result<T, ValueError>;
 
 /// A message may contain this many zero-length elements, plus one per byte of its size.
 const FREE_ELEMENTS: usize = 1000;
@@ -42,11 +42,11 @@ impl<'a> Input<'a> {
 
     /// Charges `values` against the budget. Call this before creating values that may consume no input.
     #[inline]
-    pub(crate) fn make_room(&mut self, values: usize) -> Read<()> {
+    pub(crate) fn charge_values(&mut self, values: usize) -> Read<()> {
         match self.room.checked_sub(values) {
             Some(room) => self.room = room,
             None => {
-                return Err(Fault::encoding(format!(
+                return Err(ValueError::encoding(format!(
                     "a message of {} bytes has more than {FREE_VALUES} values that were not written",
                     self.whole.len()
                 )));
@@ -68,8 +68,8 @@ impl<'a> Input<'a> {
     }
 
     #[cold]
-    fn ended(&self, length: usize) -> Fault {
-        Fault::encoding(format!(
+    fn ended(&self, length: usize) -> ValueError {
+        ValueError::encoding(format!(
             "the message ends too early: {length} bytes are missing of a value, and {} are left",
             self.left()
         ))
@@ -92,7 +92,7 @@ impl<'a> Input<'a> {
         match self.array::<1>()? {
             [0] => Ok(false),
             [1] => Ok(true),
-            [other] => Err(Fault::encoding(format!(
+            [other] => Err(ValueError::encoding(format!(
                 "a boolean is {other}, which is neither 0 nor 1"
             ))),
         }
@@ -137,13 +137,13 @@ impl<'a> Input<'a> {
         Err(if rest.len() < 10 {
             self.ended(1)
         } else {
-            Fault::encoding("Invalid long encoding")
+            ValueError::encoding("Invalid long encoding")
         })
     }
 
     #[inline]
     pub(crate) fn int(&mut self) -> Read<i32> {
-        i32::try_from(self.long()?).map_err(|_| Fault::encoding("Invalid int encoding"))
+        i32::try_from(self.long()?).map_err(|_| ValueError::encoding("Invalid int encoding"))
     }
 
     /// Reads a length prefix and checks that enough bytes follow.
@@ -152,7 +152,7 @@ impl<'a> Input<'a> {
         match usize::try_from(length) {
             Ok(length) if length <= self.left() => Ok(length),
             Ok(length) => Err(self.ended(length)),
-            Err(_) => Err(Fault::encoding(format!(
+            Err(_) => Err(ValueError::encoding(format!(
                 "Malformed data. Length is negative: {length}"
             ))),
         }
@@ -195,9 +195,9 @@ impl<'a> Input<'a> {
         Ok(String::from_utf8_lossy(bytes).into_owned().into())
     }
 
-    /// Reads the element count of the next array or map block, which is 0 at the end. `least` is the minimum element
+    /// Reads the element count of the next array or map block, which is 0 at the end. `min_bytes` is the minimum element
     /// size in bytes, used to reject counts that the remaining input cannot hold.
-    pub(crate) fn block(&mut self, least: usize) -> Read<usize> {
+    pub(crate) fn block(&mut self, min_bytes: usize) -> Read<usize> {
         let mut count = self.long()?;
         if count < 0 {
             // A negative count is followed by the block's size in bytes, which lets readers skip the block.
@@ -205,16 +205,16 @@ impl<'a> Input<'a> {
             count = count.checked_neg().unwrap_or(i64::MAX);
         }
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        let room = match least {
+        let room = match min_bytes {
             0 => self.free_elements,
-            least => self.left() / least,
+            min_bytes => self.left() / min_bytes,
         };
         if count > room {
-            return Err(Fault::encoding(format!(
+            return Err(ValueError::encoding(format!(
                 "an array or map says that it has {count} more elements, but at most {room} can follow"
             )));
         }
-        if least == 0 {
+        if min_bytes == 0 {
             self.free_elements -= count;
         }
         Ok(count)

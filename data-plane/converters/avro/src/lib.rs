@@ -6,7 +6,6 @@ mod connect_names;
 mod container;
 mod converter;
 mod default_value;
-mod fault;
 mod from_connect;
 mod input;
 mod names;
@@ -15,6 +14,7 @@ mod read;
 mod schema;
 mod settings;
 mod to_connect;
+mod value_error;
 mod write;
 mod written;
 

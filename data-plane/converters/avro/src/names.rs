@@ -71,7 +71,7 @@ fn scrub(name: &str) -> Cow<'_, str> {
 /// # Errors
 /// `Data` with the message of Avro's Java library.
 pub(crate) fn check_full(full: &str) -> Result<()> {
-    if Primitive::of(full).is_some() {
+    if Primitive::from_name(full).is_some() {
         return Err(ConnectorError::data(format!(
             "Schemas may not be named after primitives: {full}"
         )));

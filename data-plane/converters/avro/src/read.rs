@@ -13,12 +13,12 @@ use towpath_connect::{Map, SchemaRef, Struct, Value};
 pub(crate) use compile::{can_read, compile};
 
 use crate::anything::{self, blocks};
-use crate::fault::Fault;
 use crate::input::Input;
 use crate::settings::Settings;
+use crate::value_error::ValueError;
 use skip::Skip;
 
-type Read<T> = Result<T, Fault>;
+type Read<T> = Result<T, ValueError>;
 
 /// Reads values written with one writer schema.
 #[derive(Debug)]
@@ -78,7 +78,7 @@ enum Step {
 struct Elements {
     step: Step,
     /// The minimum encoded size of an element, in bytes.
-    least: usize,
+    min_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -121,7 +121,7 @@ impl Reader {
                 let mut input = Input::new(bytes);
                 let value = step.read(&mut input);
                 if self.refuses_trailing_data && value.is_ok() && input.left() > 0 {
-                    return Err(Fault::encoding(format!(
+                    return Err(ValueError::encoding(format!(
                         "{} bytes follow the value, and `avro.fail.on.trailing.data` is true",
                         input.left()
                     )));
@@ -130,7 +130,7 @@ impl Reader {
             }
             Step::Bytes => Ok(Value::Bytes(bytes.clone())),
             Step::Decimal { scale, .. } => decimal(bytes, *scale),
-            _ => Err(Fault::encoding("bytes alone can only be read as bytes")),
+            _ => Err(ValueError::encoding("bytes alone can only be read as bytes")),
         }
     }
 }
@@ -146,7 +146,7 @@ impl Step {
                 let step = usize::try_from(place).ok().and_then(|place| types.get(place));
                 return match step {
                     Some(step) => step.read(input),
-                    None => Err(Fault::encoding(format!(
+                    None => Err(ValueError::encoding(format!(
                         "a union of {} types has no type {place}",
                         types.len()
                     ))),
@@ -162,13 +162,15 @@ impl Step {
             Self::Date => Value::Instant(logical::days_to_date(input.int()?)),
             Self::Time => Value::Instant(logical::millis_to_time(input.int()?)?),
             Self::Decimal { scale, size } => return decimal(input.borrowed(*size)?, *scale),
-            Self::Array(elements) => {
-                Value::Array(blocks(input, elements.least, |input| elements.step.read(input))?)
+            Self::Array(elements) => Value::Array(blocks(input, elements.min_bytes, |input| {
+                elements.step.read(input)
+            })?),
+            Self::Map(elements) => {
+                Value::Map(Map::from_entries(blocks(input, elements.min_bytes, |input| {
+                    let key = Value::String(input.text()?);
+                    Ok((key, elements.step.read(input)?))
+                })?))
             }
-            Self::Map(elements) => Value::Map(Map::from_entries(blocks(input, elements.least, |input| {
-                let key = Value::String(input.text()?);
-                Ok((key, elements.step.read(input)?))
-            })?)),
             Self::Entries(entry) => Value::Map(Map::from_entries(blocks(input, 0, |input| {
                 let key = entry.0.read(input)?;
                 Ok((key, entry.1.read(input)?))
@@ -194,12 +196,12 @@ impl Step {
                 match symbol {
                     Some(Some(symbol)) => Value::String(symbol.clone()),
                     Some(None) => {
-                        return Err(Fault::encoding(
+                        return Err(ValueError::encoding(
                             "No match for an enum symbol in the reader's schema",
                         ));
                     }
                     None => {
-                        return Err(Fault::encoding(format!(
+                        return Err(ValueError::encoding(format!(
                             "an enum of {} symbols has no symbol {place}",
                             symbols.len()
                         )));
@@ -211,7 +213,7 @@ impl Step {
             #[expect(clippy::cast_precision_loss, reason = "Avro's rules for schemas that differ")]
             Self::WholeAsFloat64 => Value::Float64(input.long()? as f64),
             Self::Float32AsFloat64 => Value::Float64(f64::from(input.float()?)),
-            Self::Impossible(reason) => return Err(Fault::encoding(reason.as_ref())),
+            Self::Impossible(reason) => return Err(ValueError::encoding(reason.as_ref())),
             common => return common.read(input),
         })
     }
@@ -219,7 +221,7 @@ impl Step {
 
 fn decimal(bytes: &[u8], scale: i32) -> Read<Value> {
     if bytes.is_empty() {
-        return Err(Fault::conversion(
+        return Err(ValueError::conversion(
             "a decimal has no bytes: Zero length BigInteger",
         ));
     }
@@ -228,12 +230,12 @@ fn decimal(bytes: &[u8], scale: i32) -> Read<Value> {
 
 impl Record {
     fn read(&self, input: &mut Input<'_>) -> Read<Value> {
-        input.make_room(self.weight)?;
+        input.charge_values(self.weight)?;
         let values = if self.in_order {
             let mut values = Vec::with_capacity(self.parts.len());
             for part in &self.parts {
                 if let Part::Field { index, step } = part {
-                    values.push(step.read(input).map_err(|fault| self.within(fault, *index))?);
+                    values.push(step.read(input).map_err(|error| self.within(error, *index))?);
                 }
             }
             values
@@ -251,7 +253,7 @@ impl Record {
         for part in &self.parts {
             match part {
                 Part::Field { index, step } => {
-                    values[*index] = step.read(input).map_err(|fault| self.within(fault, *index))?;
+                    values[*index] = step.read(input).map_err(|error| self.within(error, *index))?;
                 }
                 Part::Skip(skip) => skip.skip(input)?,
             }
@@ -260,19 +262,19 @@ impl Record {
     }
 
     #[cold]
-    fn within(&self, fault: Fault, index: usize) -> Fault {
-        fault.within(&self.schema.fields()[index].name)
+    fn within(&self, error: ValueError, index: usize) -> ValueError {
+        error.within(&self.schema.fields()[index].name)
     }
 }
 
 impl Member {
     fn read(&self, input: &mut Input<'_>) -> Read<Value> {
-        input.make_room(self.schema.fields().len())?;
+        input.charge_values(self.schema.fields().len())?;
         let mut values = vec![Value::Null; self.schema.fields().len()];
         values[self.index] = self
             .step
             .read(input)
-            .map_err(|fault| fault.within(&self.schema.fields()[self.index].name))?;
+            .map_err(|error| error.within(&self.schema.fields()[self.index].name))?;
         Ok(Value::Struct(Struct::of(SchemaRef::clone(&self.schema), values)?))
     }
 }

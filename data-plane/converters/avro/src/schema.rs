@@ -116,7 +116,7 @@ impl Primitive {
         }
     }
 
-    pub(crate) fn of(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|primitive| primitive.name() == name)
     }
 }
@@ -180,7 +180,7 @@ impl AvroSchema {
 ///
 /// # Errors
 /// `Data` if the text is not a valid Avro schema.
-pub(crate) fn of_known(known: &KnownSchema) -> Result<AvroSchema> {
+pub(crate) fn from_known(known: &KnownSchema) -> Result<AvroSchema> {
     parse(
         &known.schema.text,
         known.referenced.iter().map(|(_, schema)| schema.text.as_ref()),

@@ -15,7 +15,7 @@ const CACHE_SIZE: &str = "schemas.cache.config";
 const TRAILING_DATA: &str = "avro.fail.on.trailing.data";
 
 /// Keys of Confluent's serializers that apply only to Java classes, which converters do not use.
-const OF_JAVA_CLASSES: [&str; 4] = [
+const JAVA_CLASS_KEYS: [&str; 4] = [
     "avro.reflection.allow.null",
     "avro.use.logical.type.converters",
     "avro.remove.java.properties",
@@ -119,7 +119,7 @@ pub(crate) fn define(def: ConfigDef) -> ConfigDef {
 /// Adds the keys of Confluent's serializer and deserializer.
 pub(crate) fn define_serde(def: ConfigDef) -> ConfigDef {
     let ignored = |key| UnsupportedKey::ignored(key, "it applies to Java classes only").unless(&["false"]);
-    let def = OF_JAVA_CLASSES
+    let def = JAVA_CLASS_KEYS
         .map(ignored)
         .into_iter()
         .fold(def, ConfigDef::unsupported);

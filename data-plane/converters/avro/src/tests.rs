@@ -12,11 +12,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use towpath_connect::{ConfigMap, ConnectorError, Result, SchemaAndValue, SchemaRef, Value};
 
-use crate::fault::Fault;
 use crate::from_connect;
 use crate::read;
 use crate::schema::{self, AvroSchema};
 use crate::settings::{self, Dialect, Settings};
+use crate::value_error::ValueError;
 use crate::write::{self, Fit, Writer};
 
 /// Parses settings from `key=value,…`.
@@ -43,7 +43,7 @@ fn written(schema: Option<&SchemaRef>, value: &Value, settings: &Settings) -> Re
         None => Writer::schemaless(),
     };
     let mut out = Vec::new();
-    writer.write(value, &mut out).map_err(Fault::into_error)?;
+    writer.write(value, &mut out).map_err(ValueError::into_error)?;
     Ok(out.into())
 }
 
@@ -51,7 +51,7 @@ fn written(schema: Option<&SchemaRef>, value: &Value, settings: &Settings) -> Re
 fn read_by(schema: &Arc<AvroSchema>, bytes: &Bytes, settings: &Settings) -> Result<SchemaAndValue> {
     let reader = read::compile(schema, schema, Some(1), settings)?;
     Ok(SchemaAndValue {
-        value: reader.read(bytes).map_err(Fault::into_error)?,
+        value: reader.read(bytes).map_err(ValueError::into_error)?,
         schema: reader.schema,
     })
 }

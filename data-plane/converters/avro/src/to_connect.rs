@@ -112,12 +112,12 @@ struct Place<'a> {
 }
 
 /// A partially built schema. Logical types already have their name and version 1.
-struct Begun {
+struct PartialSchema {
     builder: SchemaBuilder,
     logical: Option<&'static str>,
 }
 
-impl From<SchemaBuilder> for Begun {
+impl From<SchemaBuilder> for PartialSchema {
     fn from(builder: SchemaBuilder) -> Self {
         Self {
             builder,
@@ -126,7 +126,7 @@ impl From<SchemaBuilder> for Begun {
     }
 }
 
-impl Begun {
+impl PartialSchema {
     fn logical(name: &'static str, builder: SchemaBuilder) -> Self {
         Self {
             builder,
@@ -184,12 +184,12 @@ impl<'a> Builder<'a> {
             }
         }
         self.open.push(within);
-        let begun = self.begin(node)?;
+        let partial = self.begin(node)?;
         self.open.pop();
-        self.complete(begun, node, place)
+        self.complete(partial, node, place)
     }
 
-    fn begin(&mut self, node: &'a Node) -> Result<Begun> {
+    fn begin(&mut self, node: &'a Node) -> Result<PartialSchema> {
         let logical_type = node.text_property(property::LOGICAL_TYPE);
         let is = |name: &str| logical_type.is_some_and(|found| found.eq_ignore_ascii_case(name));
         let primitive = match &node.kind {
@@ -216,12 +216,12 @@ impl<'a> Builder<'a> {
                 ));
             }
             Primitive::Boolean => SchemaBuilder::new(Type::Boolean).into(),
-            Primitive::Int if is("date") => Begun::logical(logical::DATE, logical::date()),
-            Primitive::Int if is("time-millis") => Begun::logical(logical::TIME, logical::time()),
+            Primitive::Int if is("date") => PartialSchema::logical(logical::DATE, logical::date()),
+            Primitive::Int if is("time-millis") => PartialSchema::logical(logical::TIME, logical::time()),
             Primitive::Int if logical_type.is_some() => SchemaBuilder::new(Type::Int32).into(),
             Primitive::Int => SchemaBuilder::new(int_type(node)?).into(),
             Primitive::Long if is("timestamp-millis") => {
-                Begun::logical(logical::TIMESTAMP, logical::timestamp())
+                PartialSchema::logical(logical::TIMESTAMP, logical::timestamp())
             }
             Primitive::Long => SchemaBuilder::new(Type::Int64).into(),
             Primitive::Float => SchemaBuilder::new(Type::Float32).into(),
@@ -235,9 +235,9 @@ impl<'a> Builder<'a> {
         self.schema(node, &Place::default())
     }
 
-    fn named(&mut self, named: &'a Named) -> Result<Begun> {
+    fn named(&mut self, named: &'a Named) -> Result<PartialSchema> {
         match &named.shape {
-            Shape::Record(fields) => self.record(named, fields).map(Begun::from),
+            Shape::Record(fields) => self.record(named, fields).map(PartialSchema::from),
             Shape::Enum { symbols, default } => {
                 let (_, name) = names::parts(&named.name);
                 let mut builder = SchemaBuilder::new(Type::String);
@@ -272,9 +272,9 @@ impl<'a> Builder<'a> {
                 Ok(builder.into())
             }
             Shape::Fixed(size) => {
-                let mut begun = bytes(&named.properties)?;
-                begun.builder = begun.builder.parameter(parameter::FIXED_SIZE, size.to_string());
-                Ok(begun)
+                let mut partial = bytes(&named.properties)?;
+                partial.builder = partial.builder.parameter(parameter::FIXED_SIZE, size.to_string());
+                Ok(partial)
             }
         }
     }
@@ -350,13 +350,13 @@ impl<'a> Builder<'a> {
         builder.with_optional(place.optional || with_null).build()
     }
 
-    fn complete(&self, begun: Begun, node: &Node, place: &Place<'_>) -> Result<SchemaRef> {
+    fn complete(&self, partial: PartialSchema, node: &Node, place: &Place<'_>) -> Result<SchemaRef> {
         let properties = self.avro.properties(node);
         let named = match node.kind {
             Kind::Named(index) => Some(&self.avro.types[index]),
             _ => None,
         };
-        let Begun { mut builder, logical } = begun;
+        let PartialSchema { mut builder, logical } = partial;
         builder = self.doc(builder, properties, named, place);
         let version = version(properties)?;
         match (logical, version) {
@@ -476,7 +476,7 @@ fn int_type(node: &Node) -> Result<Type> {
     }
 }
 
-fn bytes(properties: &Properties) -> Result<Begun> {
+fn bytes(properties: &Properties) -> Result<PartialSchema> {
     let logical_type = properties.get(property::LOGICAL_TYPE).and_then(Json::as_str);
     if !logical_type.is_some_and(|name| name.eq_ignore_ascii_case("decimal")) {
         return Ok(SchemaBuilder::new(Type::Bytes).into());
@@ -498,7 +498,7 @@ fn bytes(properties: &Properties) -> Result<Begun> {
             ));
         }
     }
-    Ok(Begun::logical(logical::DECIMAL, builder))
+    Ok(PartialSchema::logical(logical::DECIMAL, builder))
 }
 
 fn version(properties: &Properties) -> Result<Option<i32>> {

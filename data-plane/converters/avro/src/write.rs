@@ -14,10 +14,10 @@ use towpath_schema_registry::recursion;
 pub(crate) use compile::{Fit, compile};
 
 use crate::anything;
-use crate::fault::Fault;
 use crate::output;
+use crate::value_error::ValueError;
 
-type Written = Result<(), Fault>;
+type Written = Result<(), ValueError>;
 
 /// Writes the values of one Connect schema with one Avro schema.
 #[derive(Debug)]
@@ -201,10 +201,10 @@ impl Step {
             {
                 return self.write_promoted(number, out);
             }
-            (Self::Placeholder, _) => return Err(Fault::conversion(recursion::TOO_DEEP)),
+            (Self::Placeholder, _) => return Err(ValueError::conversion(recursion::TOO_DEEP)),
             (Self::Fixed(size), Value::Bytes(bytes)) if bytes.len() == *size => out.extend_from_slice(bytes),
             (Self::Fixed(size), Value::Bytes(bytes)) => {
-                return Err(Fault::encoding(format!(
+                return Err(ValueError::encoding(format!(
                     "{} bytes are no value of a fixed type of {size}",
                     bytes.len()
                 )));
@@ -212,7 +212,7 @@ impl Step {
             (Self::Enum(symbols), Value::String(text)) => match symbols.places.get(text) {
                 Some(place) => output::long(out, *place),
                 None => {
-                    return Err(Fault::encoding(format!(
+                    return Err(ValueError::encoding(format!(
                         "enum value '{text}' is not in the enum symbol set: {}",
                         symbols.list
                     )));
@@ -236,7 +236,7 @@ impl Step {
         };
         let magnitude = number.unsigned_abs();
         if magnitude.leading_zeros() + magnitude.trailing_zeros() + digits < u64::BITS {
-            return Err(Fault::encoding(
+            return Err(ValueError::encoding(
                 "the integer has more digits than the floating-point type of the registered schema can hold",
             ));
         }
@@ -249,7 +249,7 @@ impl Step {
 
     /// Builds the error for a value of the wrong type.
     #[cold]
-    fn refuse(&self, value: &Value) -> Fault {
+    fn refuse(&self, value: &Value) -> ValueError {
         let class = value.java_class();
         let (logical, wanted) = match self {
             Self::Decimal(_) | Self::FixedDecimal { .. } => ("Decimal", "BigDecimal"),
@@ -257,10 +257,13 @@ impl Step {
             Self::Time => ("Time", "Date"),
             Self::Timestamp => ("Timestamp", "Date"),
             _ => {
-                return Fault::conversion(format!("Invalid type for {}: class {class}", self.type_name()));
+                return ValueError::conversion(format!(
+                    "Invalid type for {}: class {class}",
+                    self.type_name()
+                ));
             }
         };
-        Fault::conversion(format!(
+        ValueError::conversion(format!(
             "Invalid type for {logical}, expected {wanted} but was class {class}"
         ))
     }
@@ -298,7 +301,7 @@ impl Record {
                         (value, _) => value,
                     };
                     step.write(value, out)
-                        .map_err(|fault| fault.within(&self.schema.fields()[*index].name))?;
+                        .map_err(|error| error.within(&self.schema.fields()[*index].name))?;
                 }
                 Field::Constant(bytes) => out.extend_from_slice(bytes),
             }
@@ -327,7 +330,7 @@ impl Union {
                 output::long(out, self.null.ok_or_else(null)?);
                 return Ok(());
             }
-            return Err(Fault::conversion(format!(
+            return Err(ValueError::conversion(format!(
                 "Invalid type for STRUCT: class {}",
                 value.java_class()
             )));
@@ -342,7 +345,7 @@ impl Union {
                 output::long(out, *place);
                 return step
                     .write(value, out)
-                    .map_err(|fault| fault.within(&self.schema.fields()[index].name));
+                    .map_err(|error| error.within(&self.schema.fields()[index].name));
             }
         }
         output::long(out, self.null.ok_or_else(null)?);
@@ -355,14 +358,14 @@ fn check_struct(schema: &SchemaRef, value: &Struct) -> Written {
     if Arc::ptr_eq(schema, value.schema()) || Schema::same(schema, value.schema()) {
         return Ok(());
     }
-    Err(Fault::conversion("Mismatching struct schema"))
+    Err(ValueError::conversion("Mismatching struct schema"))
 }
 
 fn check_scale(number: &Decimal, scale: i32) -> Written {
     if number.scale() == scale {
         return Ok(());
     }
-    Err(Fault::conversion(format!(
+    Err(ValueError::conversion(format!(
         "Decimal value has mismatching scale for given Decimal schema. Schema has scale {scale}, value has scale {}.",
         number.scale()
     )))
@@ -372,7 +375,7 @@ fn check_scale(number: &Decimal, scale: i32) -> Written {
 fn fixed_decimal(number: &Decimal, size: usize, out: &mut Vec<u8>) -> Written {
     let bytes = number.unscaled_bytes();
     let Some(missing) = size.checked_sub(bytes.len()) else {
-        return Err(Fault::conversion(format!(
+        return Err(ValueError::conversion(format!(
             "Unscaled value byte array length {} is greater than fixed size {size}",
             bytes.len()
         )));
@@ -384,6 +387,6 @@ fn fixed_decimal(number: &Decimal, size: usize, out: &mut Vec<u8>) -> Written {
 }
 
 #[cold]
-fn null() -> Fault {
-    Fault::conversion("Found null value for non-optional schema")
+fn null() -> ValueError {
+    ValueError::conversion("Found null value for non-optional schema")
 }

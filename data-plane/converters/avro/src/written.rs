@@ -13,10 +13,10 @@ use crate::settings::Settings;
 use crate::write::{self, Fit, Writer};
 
 /// The maximum number of registered schemas cached per Connect schema. Each topic can have a different one.
-const MOST_KNOWN: usize = 64;
+const MAX_REGISTERED_SCHEMAS: usize = 64;
 
 /// How many cached schemas are compared by value when a schema's address is not in the cache.
-const MOST_COMPARED: usize = 64;
+const MAX_COMPARED_SCHEMAS: usize = 64;
 
 /// The cache entry for one Connect schema, or for schemaless values.
 #[derive(Debug)]
@@ -66,13 +66,13 @@ impl Written {
         let writer = match &self.connect {
             Some(connect) if known.schema.text != self.text.text => Some(write::compile(
                 connect,
-                &schema::of_known(known)?,
+                &schema::from_known(known)?,
                 Fit::Other,
                 settings,
             )?),
             _ => None,
         };
-        if self.known.len() >= MOST_KNOWN {
+        if self.known.len() >= MAX_REGISTERED_SCHEMAS {
             self.known.clear();
         }
         self.known.push((Arc::clone(known), writer));
@@ -121,7 +121,7 @@ impl WrittenSchemas {
             self.last = None;
         }
         // Some sources rebuild their schema for every record, so also compare by value.
-        let latest = self.schemas.iter().enumerate().rev().take(MOST_COMPARED);
+        let latest = self.schemas.iter().enumerate().rev().take(MAX_COMPARED_SCHEMAS);
         let equal = latest
             .filter(|(_, written)| written.connect.as_ref() == Some(schema))
             .map(|(place, _)| place)

@@ -10,13 +10,13 @@ use towpath_connect::{
 };
 use towpath_json::Text;
 use towpath_schema_registry::{
-    Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaText, SchemaType, refused,
-    unreadable_schema, unwritable_schema,
+    Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaText, SchemaType,
+    prefix_data_error, unreadable_schema, unwritable_schema,
 };
 
 use crate::cache::ByAddress;
 use crate::compatible::{self, Fit};
-use crate::failure::Failure;
+use crate::convert_error::ConvertError;
 use crate::schema::document::Documents;
 use crate::schema::{self, title};
 use crate::settings::{self, Settings};
@@ -104,7 +104,7 @@ impl JsonSchemaConverter {
     fn target(&mut self, topic: &str, schema: Option<&SchemaRef>) -> Result<Target> {
         let settings = &self.settings;
         let unwritable = |error| unwritable_schema(topic, error);
-        let rejected = |error| not_written(topic, Failure::Text(error));
+        let rejected = |error| not_written(topic, ConvertError::Text(error));
         let is_strict = self.registry.checks_compatibility();
         let (known, fit) = match schema {
             Some(schema) => {
@@ -141,7 +141,7 @@ impl JsonSchemaConverter {
         schema: Option<&SchemaRef>,
         value: &Value,
         out: &mut Vec<u8>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ConvertError> {
         let start = out.len();
         let mut text = Text::from(std::mem::take(out));
         let mut writer = Writer::new(&mut text, &self.settings);
@@ -151,7 +151,7 @@ impl JsonSchemaConverter {
         }
         *out = text.take();
         if let Some(validator) = validator {
-            validate::check(validator, out.get(start..).unwrap_or_default()).map_err(Failure::Text)?;
+            validate::check(validator, out.get(start..).unwrap_or_default()).map_err(ConvertError::Text)?;
         }
         if self.settings.indent {
             let indented = indent(out.get(start..).unwrap_or_default());
@@ -182,14 +182,14 @@ impl PayloadConverter for JsonSchemaConverter {
         let payload = self
             .registry
             .reader_schema(topic, headers, bytes)
-            .map_err(|error| refused(error, || unreadable(topic)))?;
+            .map_err(|error| prefix_data_error(error, || unreadable(topic)))?;
         let reader = self
             .read
             .get(wanted(&payload), |known| Reader::new(known, &self.settings));
         let reader = reader.map_err(|error| unreadable_schema(topic, &payload, error))?;
         reader.read(&payload.bytes).map_err(|failure| match failure {
-            Failure::Conversion(error) => error,
-            Failure::Text(cause) => {
+            ConvertError::Conversion(error) => error,
+            ConvertError::Text(cause) => {
                 let (attempt, id) = (unreadable(topic), payload.schema.id);
                 ConnectorError::data(format!("{attempt}Error deserializing JSON message for id {id}"))
                     .with_source(cause)
@@ -211,7 +211,7 @@ impl PayloadConverter for JsonSchemaConverter {
 pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndValue> {
     let settings = Settings::without_registry(config)?;
     let read = Reader::new(wanted(payload), &settings)?.read(&payload.bytes);
-    read.map_err(|(Failure::Text(error) | Failure::Conversion(error))| error)
+    read.map_err(|(ConvertError::Text(error) | ConvertError::Conversion(error))| error)
 }
 
 /// Returns the schema to read a message as: the configured reader schema, or else the writer schema.
@@ -234,12 +234,12 @@ impl Reader {
         })
     }
 
-    fn read(&self, bytes: &Bytes) -> Result<SchemaAndValue, Failure> {
+    fn read(&self, bytes: &Bytes) -> Result<SchemaAndValue, ConvertError> {
         if let Some(validator) = &self.validator {
-            validate::check(validator, bytes).map_err(Failure::Text)?;
+            validate::check(validator, bytes).map_err(ConvertError::Text)?;
         }
         let text = ByteString::try_from(bytes.clone())
-            .map_err(|_| Failure::Text(ConnectorError::data("the text is no UTF-8")))?;
+            .map_err(|_| ConvertError::Text(ConnectorError::data("the text is no UTF-8")))?;
         Ok(SchemaAndValue {
             value: read_value(&text, &self.schema)?,
             schema: Some(SchemaRef::clone(&self.schema)),
@@ -268,10 +268,10 @@ fn no_schema() -> ConnectorError {
     )
 }
 
-fn not_written(topic: &str, failure: Failure) -> ConnectorError {
+fn not_written(topic: &str, failure: ConvertError) -> ConnectorError {
     match failure {
-        Failure::Conversion(error) => error,
-        Failure::Text(error) => refused(error, || {
+        ConvertError::Conversion(error) => error,
+        ConvertError::Text(error) => prefix_data_error(error, || {
             format!(
                 "Converting Kafka Connect data to byte[] failed due to serialization error of topic {topic}: "
             )

@@ -2,8 +2,8 @@
 
 mod cache;
 mod compatible;
+mod convert_error;
 mod converter;
-mod failure;
 mod names;
 mod schema;
 mod settings;

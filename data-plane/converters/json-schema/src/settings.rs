@@ -18,7 +18,7 @@ const INDENT: &str = "json.indent.output";
 
 /// Keys of Confluent's serializers that apply only to Java classes, which converters do not use. Each is listed with
 /// its default.
-const OF_JAVA_CLASSES: [(&str, Option<&str>); 11] = [
+const JAVA_CLASS_KEYS: [(&str, Option<&str>); 11] = [
     ("json.fail.unknown.properties", Some("true")),
     ("json.oneof.for.nullables", Some("true")),
     ("json.schema.spec.version", Some("draft_7")),
@@ -94,7 +94,7 @@ impl Settings {
 /// Defines all of the converter's keys.
 pub(crate) fn config_def() -> ConfigDef {
     let def = own_keys(towpath_schema_registry::config_keys(ConfigDef::new()));
-    OF_JAVA_CLASSES
+    JAVA_CLASS_KEYS
         .into_iter()
         .fold(def, |def, (key, default)| {
             def.unsupported(
@@ -108,7 +108,7 @@ pub(crate) fn config_def() -> ConfigDef {
 }
 
 fn own_keys(def: ConfigDef) -> ConfigDef {
-    let parts = [of_schemas(), of_values(), without_effect()];
+    let parts = [schema_keys(), value_keys(), without_effect()];
     parts.into_iter().flatten().fold(def, ConfigDef::define)
 }
 
@@ -116,7 +116,7 @@ fn boolean(key: &str, default: bool, doc: &str) -> ConfigKey {
     ConfigKey::boolean(key).default(default.to_string()).doc(doc)
 }
 
-fn of_schemas() -> Vec<ConfigKey> {
+fn schema_keys() -> Vec<ConfigKey> {
     vec![
         boolean(
             ADDITIONAL_PROPERTIES,
@@ -160,7 +160,7 @@ fn of_schemas() -> Vec<ConfigKey> {
     ]
 }
 
-fn of_values() -> Vec<ConfigKey> {
+fn value_keys() -> Vec<ConfigKey> {
     vec![
         ConfigKey::string(DECIMAL_FORMAT)
             .default("BASE64")

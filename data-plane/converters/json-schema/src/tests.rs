@@ -16,7 +16,7 @@ use towpath_connect::{
 };
 use towpath_json::Text;
 
-use crate::failure::Failure;
+use crate::convert_error::ConvertError;
 use crate::schema::document::Documents;
 use crate::settings::Settings;
 use crate::value::write::Writer;
@@ -43,16 +43,16 @@ fn written(schema: &SchemaRef, value: &Value, settings: &Settings) -> String {
 }
 
 fn read_schema(text: &str, settings: &Settings) -> Result<SchemaRef, String> {
-    let documents = Documents::parse(text, std::iter::empty()).map_err(|error| told(&error))?;
-    crate::schema::read::read(&documents, None, settings).map_err(|error| told(&error))
+    let documents = Documents::parse(text, std::iter::empty()).map_err(|error| error_text(&error))?;
+    crate::schema::read::read(&documents, None, settings).map_err(|error| error_text(&error))
 }
 
 fn read_value(text: &str, schema: &SchemaRef) -> Result<Value, String> {
     let read = crate::value::read::read(&ByteString::from(text), schema);
-    read.map_err(|(Failure::Text(error) | Failure::Conversion(error))| told(&error))
+    read.map_err(|(ConvertError::Text(error) | ConvertError::Conversion(error))| error_text(&error))
 }
 
-fn told(error: &towpath_connect::ConnectorError) -> String {
+fn error_text(error: &towpath_connect::ConnectorError) -> String {
     Chain(error).to_string()
 }
 

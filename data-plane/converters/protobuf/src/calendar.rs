@@ -4,7 +4,7 @@
 
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
-use crate::fault::{Fault, Result};
+use crate::value_error::{Result, ValueError};
 
 const NANOS_PER_MILLI: i64 = 1_000_000;
 /// The epoch seconds of the years 1 to 9999, which is the range of a Timestamp.
@@ -28,13 +28,13 @@ pub(crate) struct Date {
 /// Converts an instant at midnight to its date.
 pub(crate) fn date(millis: i64) -> Result<Date> {
     if millis.rem_euclid(MILLIS_PER_DAY) != 0 {
-        return Err(Fault::new(
+        return Err(ValueError::new(
             "Kafka Connect Date type should not have any time fields set to non-zero values.",
         ));
     }
     let date = date_of_day_number(millis.div_euclid(MILLIS_PER_DAY) + EPOCH);
     if date.year < 1 {
-        return Err(Fault::new(
+        return Err(ValueError::new(
             "the date is before the year 1, which google.type.Date cannot hold",
         ));
     }
@@ -56,7 +56,7 @@ pub(crate) fn instant_of_date(date: Date) -> Result<i64> {
         }
     }
     let Date { year, month, day } = date;
-    Err(Fault::new(format!(
+    Err(ValueError::new(format!(
         "google.type.Date has year {year}, month {month} and day {day}, which is no date"
     )))
 }
@@ -95,7 +95,7 @@ fn date_of_day_number(number: i64) -> Date {
 /// Hours, minutes, seconds and nanoseconds of an instant on 1 January 1970.
 pub(crate) fn time_of_day(millis: i64) -> Result<[i64; 4]> {
     if !(0..=MILLIS_PER_DAY).contains(&millis) {
-        return Err(Fault::new(
+        return Err(ValueError::new(
             "Time values must use number of millis greater than 0 and less than 86400000",
         ));
     }
@@ -116,7 +116,7 @@ pub(crate) fn instant_of_time(parts: [i64; 4]) -> Result<i64> {
         && (0..60).contains(&seconds)
         && (0..1000 * NANOS_PER_MILLI).contains(&nanos);
     if !is_time {
-        return Err(Fault::new(format!(
+        return Err(ValueError::new(format!(
             "google.type.TimeOfDay has {hours} hours, {minutes} minutes, {seconds} seconds and {nanos} nanoseconds, \
              which is no time of a day"
         )));
@@ -142,7 +142,7 @@ fn check_timestamp(seconds: i64, nanos: i64) -> Result<()> {
     if SECONDS.contains(&seconds) && (0..1000 * NANOS_PER_MILLI).contains(&nanos) {
         return Ok(());
     }
-    Err(Fault::new(format!(
+    Err(ValueError::new(format!(
         "google.protobuf.Timestamp holds the years 1 to 9999, and cannot have {seconds} seconds and {nanos} nanoseconds"
     )))
 }

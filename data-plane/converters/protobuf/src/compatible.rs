@@ -13,8 +13,8 @@ use crate::scalar::Scalar;
 
 /// Checks that `reader` can read messages written with `writer`. The error is the first incompatibility found.
 pub(crate) fn can_read(reader: &KnownSchema, writer: &SchemaText) -> Result<(), String> {
-    let old = Files::of_text(writer).map_err(|error| error.to_string())?;
-    let new = Files::of(reader).map_err(|error| error.to_string())?;
+    let old = Files::from_text(writer).map_err(|error| error.to_string())?;
+    let new = Files::from_known(reader).map_err(|error| error.to_string())?;
     let (Some(old_file), Some(new_file)) = (old.own(), new.own()) else {
         return Ok(());
     };
@@ -75,7 +75,7 @@ impl Comparison<'_> {
         for field in &old.field {
             match with_number(new, field.number()) {
                 Some(other) => self.field(name, field, other)?,
-                None if is_loss(field, old, new) => {
+                None if is_incompatible_removal(field, old, new) => {
                     return Err(format!("field {name}.{} was removed", field.name()));
                 }
                 None => {}
@@ -131,7 +131,11 @@ fn with_number(message: &DescriptorProto, number: i32) -> Option<&FieldDescripto
 
 /// Whether removing a field is incompatible: it is required, or it belongs to a `oneof` that still exists or has
 /// remaining members.
-fn is_loss(field: &FieldDescriptorProto, old: &DescriptorProto, new: &DescriptorProto) -> bool {
+fn is_incompatible_removal(
+    field: &FieldDescriptorProto,
+    old: &DescriptorProto,
+    new: &DescriptorProto,
+) -> bool {
     let Some(oneof) = real_oneof(field) else {
         return field.label() == Label::Required;
     };

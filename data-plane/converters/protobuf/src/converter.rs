@@ -5,7 +5,7 @@ use towpath_connect::{
     ConfigMap, ConnectorError, ConverterRole, RawHeader, Result, SchemaAndValue, SchemaRef, Value,
 };
 use towpath_schema_registry::{
-    Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaType, refused,
+    Format, KnownSchema, Outgoing, Payload, PayloadConverter, RegistrySerde, SchemaType, prefix_data_error,
     unreadable_schema, unwritable_schema,
 };
 
@@ -65,7 +65,7 @@ impl PayloadConverter for ProtobufConverter {
             .registry
             .writer_schema(to.topic, Some(&written.message), &written.text)
             .map_err(|error| {
-                refused(error, || {
+                prefix_data_error(error, || {
                     format!("Failed to serialize Protobuf data from topic {}:", to.topic)
                 })
             })?;
@@ -73,7 +73,7 @@ impl PayloadConverter for ProtobufConverter {
         self.registry.begin(&known, Some(path), to.headers, to.bytes);
         written
             .write(value, to.bytes, &self.settings)
-            .map_err(|fault| fault.into_error(&written.message))?;
+            .map_err(|error| error.into_error(&written.message))?;
         Ok(true)
     }
 
@@ -82,7 +82,7 @@ impl PayloadConverter for ProtobufConverter {
         let payload = self
             .registry
             .reader_schema(topic, headers, bytes)
-            .map_err(|error| refused(error, failed))?;
+            .map_err(|error| prefix_data_error(error, failed))?;
         let unreadable = |error: ConnectorError| {
             let id = payload.schema.id;
             ConnectorError::data(format!(
@@ -100,7 +100,7 @@ impl PayloadConverter for ProtobufConverter {
             })?;
         let value = plan
             .read(&payload.bytes)
-            .map_err(|fault| unreadable(fault.into_error(&plan.name)))?;
+            .map_err(|error| unreadable(error.into_error(&plan.name)))?;
         Ok(SchemaAndValue {
             schema: Some(SchemaRef::clone(&plan.schema)),
             value,
@@ -135,7 +135,7 @@ pub fn payload_reader(config: &ConfigMap) -> Result<impl FnMut(&Payload) -> Resu
         Ok(SchemaAndValue {
             value: plan
                 .read(&payload.bytes)
-                .map_err(|fault| fault.into_error(&plan.name))?,
+                .map_err(|error| error.into_error(&plan.name))?,
             schema: Some(SchemaRef::clone(&plan.schema)),
         })
     })
@@ -143,5 +143,5 @@ pub fn payload_reader(config: &ConfigMap) -> Result<impl FnMut(&Payload) -> Resu
 
 /// Returns the first message's name, for subject name strategies that use it.
 fn record_name(known: &KnownSchema) -> Option<String> {
-    Files::of(known).ok()?.message_at(&[0])
+    Files::from_known(known).ok()?.message_at(&[0])
 }

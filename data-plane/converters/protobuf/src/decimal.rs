@@ -4,8 +4,8 @@ use num_bigint::{BigInt, Sign};
 use num_traits::ToPrimitive;
 use towpath_connect::Decimal;
 
-use crate::fault::{Fault, Result};
 use crate::limits::MAX_DECIMAL;
+use crate::value_error::{Result, ValueError};
 
 /// Returns the number of decimal digits. Zero has one digit.
 pub(crate) fn digits(number: &BigInt) -> u32 {
@@ -21,16 +21,16 @@ pub(crate) fn digits(number: &BigInt) -> u32 {
 /// Fails if `unscaled` is empty, as in Java, or too long.
 pub(crate) fn from_parts(unscaled: &[u8], precision: i64, scale: i32) -> Result<Decimal> {
     if unscaled.is_empty() {
-        return Err(Fault::new("confluent.type.Decimal has no value"));
+        return Err(ValueError::new("confluent.type.Decimal has no value"));
     }
     if unscaled.len() > MAX_DECIMAL {
-        return Err(Fault::new(format!(
+        return Err(ValueError::new(format!(
             "confluent.type.Decimal has a value of {} bytes, but numbers end at {MAX_DECIMAL}",
             unscaled.len()
         )));
     }
     let precision = u32::try_from(precision)
-        .map_err(|_| Fault::new(format!("confluent.type.Decimal has the precision {precision}")))?;
+        .map_err(|_| ValueError::new(format!("confluent.type.Decimal has the precision {precision}")))?;
     let number = BigInt::from_signed_bytes_be(unscaled);
     if precision == 0 || digits(&number) <= precision {
         return Ok(Decimal::new(number, scale));
@@ -57,7 +57,7 @@ fn rounded(mut number: BigInt, precision: u32, mut scale: i32) -> Result<Decimal
             .ok()
             .and_then(|spare| scale.checked_sub(spare))
             .ok_or_else(|| {
-                Fault::new("confluent.type.Decimal has a scale that is too low to round the number")
+                ValueError::new("confluent.type.Decimal has a scale that is too low to round the number")
             })?;
     }
 }

@@ -24,7 +24,7 @@ static META: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
 pub(crate) struct FieldMeta(Option<DynamicMessage>);
 
 impl FieldMeta {
-    pub(crate) fn of(field: &FieldDescriptorProto) -> Self {
+    pub(crate) fn from_field(field: &FieldDescriptorProto) -> Self {
         let options = field
             .options
             .iter()

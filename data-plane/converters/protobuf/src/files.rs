@@ -38,7 +38,7 @@ pub(crate) type Symbols<'f> = HashMap<String, Symbol<'f>>;
 impl Files {
     /// # Errors
     /// `Data` if a file cannot be parsed.
-    pub(crate) fn of(schema: &KnownSchema) -> Result<Self> {
+    pub(crate) fn from_known(schema: &KnownSchema) -> Result<Self> {
         Self::read(&schema.schema, |name| {
             let mut referenced = schema.referenced.iter();
             referenced
@@ -51,7 +51,7 @@ impl Files {
     ///
     /// # Errors
     /// `Data` if the file cannot be parsed.
-    pub(crate) fn of_text(schema: &SchemaText) -> Result<Self> {
+    pub(crate) fn from_text(schema: &SchemaText) -> Result<Self> {
         Self::read(schema, |_| None)
     }
 

@@ -8,7 +8,7 @@ use crate::names::{self, entry_of_map, unqualified};
 use crate::parameters::{
     CONNECT_ENUM, CONNECT_PRECISION, CONNECT_TYPE, CONNECT_UNION, ENUM, PRECISION, TAG, TYPE, UNION, WRAPPER,
 };
-use crate::proto_file::{EnumDef, FieldDef, FieldKind, Known, Label, MessageDef, ProtoFile};
+use crate::proto_file::{EnumDef, FieldDef, FieldKind, Label, MessageDef, ProtoFile, WellKnown};
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 
@@ -245,13 +245,13 @@ impl Builder<'_> {
         in_oneof: bool,
         params: &mut Vec<(&'static str, String)>,
     ) -> Result<FieldKind> {
-        if let Some(known) = Known::from_schema(schema) {
-            if known == Known::Decimal {
+        if let Some(known) = WellKnown::from_schema(schema) {
+            if known == WellKnown::Decimal {
                 for (key, param) in [(CONNECT_PRECISION, PRECISION), (logical::SCALE, logical::SCALE)] {
                     params.extend(schema.parameter(key).map(|text| (param, text.to_owned())));
                 }
             }
-            return Ok(FieldKind::Known(known));
+            return Ok(FieldKind::WellKnown(known));
         }
         let scalar = match schema.kind() {
             Type::Struct => {
@@ -347,7 +347,7 @@ fn integer(schema: &Schema) -> Result<Scalar> {
             Scalar::Int64
         });
     };
-    Scalar::of_name(text)
+    Scalar::from_name(text)
         .filter(|scalar| scalar.connect_type() == kind)
         .ok_or_else(|| {
             ConnectorError::data(format!(

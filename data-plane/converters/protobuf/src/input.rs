@@ -5,9 +5,9 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use smallvec::SmallVec;
 
-use crate::fault::{Fault, Result};
 use crate::limits::MAX_NESTING;
 use crate::scalar::Wire;
+use crate::value_error::{Result, ValueError};
 
 /// A cursor over the unread part of a message.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl<'b> Input<'b> {
         Err(if rest.len() < 10 {
             truncated()
         } else {
-            Fault::new("a number takes more than ten bytes")
+            ValueError::new("a number takes more than ten bytes")
         })
     }
 
@@ -69,10 +69,10 @@ impl<'b> Input<'b> {
         let key = self.varint32()?;
         let number = key >> 3;
         if number == 0 {
-            return Err(Fault::new("a field has the number 0"));
+            return Err(ValueError::new("a field has the number 0"));
         }
-        let wire = Wire::of_bits(key & 7).ok_or_else(|| {
-            Fault::new(format!(
+        let wire = Wire::from_bits(key & 7).ok_or_else(|| {
+            ValueError::new(format!(
                 "field number {number} has the unknown wire type {}",
                 key & 7
             ))
@@ -118,7 +118,7 @@ impl<'b> Input<'b> {
         let bytes = self.bytes()?;
         match ByteString::try_from(bytes.clone()) {
             Ok(text) => Ok(text),
-            Err(_) if strict => Err(Fault::new("the text is no UTF-8")),
+            Err(_) if strict => Err(ValueError::new("the text is no UTF-8")),
             Err(_) => Ok(String::from_utf8_lossy(&bytes).into_owned().into()),
         }
     }
@@ -144,13 +144,15 @@ impl<'b> Input<'b> {
                 }
                 Wire::StartGroup if groups.len() < MAX_NESTING => groups.push(number),
                 Wire::StartGroup => {
-                    return Err(Fault::new(format!(
+                    return Err(ValueError::new(format!(
                         "groups are nested more than {MAX_NESTING} deep"
                     )));
                 }
                 Wire::EndGroup => {
                     if groups.pop() != Some(number) {
-                        return Err(Fault::new(format!("a group {number} ends that has not begun")));
+                        return Err(ValueError::new(format!(
+                            "a group {number} ends that has not begun"
+                        )));
                     }
                 }
             }
@@ -162,8 +164,8 @@ impl<'b> Input<'b> {
     }
 }
 
-fn truncated() -> Box<Fault> {
-    Fault::new(
+fn truncated() -> Box<ValueError> {
+    ValueError::new(
         "the bytes end in the middle of a value; the message was cut off or is no Protobuf of this schema",
     )
 }

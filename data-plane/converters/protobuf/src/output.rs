@@ -1,7 +1,7 @@
 //! Writes the wire format of Protobuf.
 
-use crate::fault::{Fault, Result};
 use crate::scalar::Wire;
+use crate::value_error::{Result, ValueError};
 
 /// Writes a varint: seven bits per byte, least significant first.
 pub(crate) fn varint(out: &mut Vec<u8>, mut value: u64) {
@@ -54,7 +54,9 @@ pub(crate) fn delimited(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> R
         return Ok(());
     }
     if i32::try_from(length).is_err() {
-        return Err(Fault::new("it takes more than 2 GiB, which Protobuf cannot hold"));
+        return Err(ValueError::new(
+            "it takes more than 2 GiB, which Protobuf cannot hold",
+        ));
     }
     let mut prefix = Vec::with_capacity(5);
     varint(&mut prefix, u64::try_from(length).unwrap_or(u64::MAX));

@@ -53,14 +53,14 @@ pub(crate) enum FieldKind {
     Scalar(Scalar),
     /// A wrapper message around one scalar.
     Wrapper(Scalar),
-    Known(Known),
+    WellKnown(WellKnown),
     /// A message or enum defined in this file.
     Named(String),
 }
 
 /// The well-known messages that represent Connect's logical types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum WellKnown {
     Decimal,
     Date,
     TimeOfDay,
@@ -73,7 +73,7 @@ pub(crate) struct EnumDef {
     pub(crate) values: Vec<(String, i32)>,
 }
 
-impl Known {
+impl WellKnown {
     /// The full name of the message.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -84,7 +84,7 @@ impl Known {
         }
     }
 
-    pub(crate) fn of_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         [Self::Decimal, Self::Date, Self::TimeOfDay, Self::Timestamp]
             .into_iter()
             .find(|known| known.name() == name)
@@ -137,7 +137,7 @@ impl FieldKind {
         match self {
             Self::Scalar(_) | Self::Named(_) => None,
             Self::Wrapper(_) => Some("google/protobuf/wrappers.proto"),
-            Self::Known(known) => Some(known.file()),
+            Self::WellKnown(known) => Some(known.file()),
         }
     }
 
@@ -145,7 +145,7 @@ impl FieldKind {
         match self {
             Self::Scalar(scalar) => scalar.name(),
             Self::Wrapper(scalar) => scalar.wrapper(),
-            Self::Known(known) => known.name(),
+            Self::WellKnown(known) => known.name(),
             Self::Named(name) => name,
         }
     }

@@ -8,11 +8,11 @@ use towpath_connect::{Map, SchemaRef, Struct, Type, Value};
 
 use crate::calendar::{self, Date};
 use crate::decimal;
-use crate::fault::{Fault, Result};
 use crate::input::Input;
 use crate::limits::MAX_VALUES;
-use crate::proto_file::Known;
+use crate::proto_file::WellKnown;
 use crate::scalar::{Scalar, Wire};
+use crate::value_error::{Result, ValueError};
 
 /// The plan for reading the fields of one message type.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +64,7 @@ pub(crate) enum ValueReader {
     Scalar(ScalarReader),
     /// A wrapper message around one scalar.
     Wrapper(ScalarReader),
-    Known(Known),
+    WellKnown(WellKnown),
     Enum(Arc<EnumReader>),
     Message(SchemaRef, Arc<MessageReader>),
     /// A map entry, whose two values are the key and the value.
@@ -118,7 +118,7 @@ pub(crate) fn empty_message(schema: &SchemaRef, reader: &MessageReader) -> Optio
 fn structure(schema: &SchemaRef, values: Vec<Value>) -> Result<Value> {
     let value = Struct::of(SchemaRef::clone(schema), values);
     Ok(Value::Struct(
-        value.map_err(|error| Fault::new(error.to_string()))?,
+        value.map_err(|error| ValueError::new(error.to_string()))?,
     ))
 }
 
@@ -132,14 +132,14 @@ impl MessageReader {
                     let field = &self.fields[index];
                     field
                         .read(input, wire, values, budget)
-                        .map_err(|fault| fault.within(&field.name))?;
+                        .map_err(|error| error.within(&field.name))?;
                     last = index;
                 }
                 _ => input.skip(number, wire)?,
             }
         }
         if let Some((name, _)) = self.required.iter().find(|(_, place)| values[*place].is_null()) {
-            return Err(Fault::new("it is missing, but has to be there").within(name));
+            return Err(ValueError::new("it is missing, but has to be there").within(name));
         }
         for &place in &self.maps {
             values[place] = close_map(std::mem::take(&mut values[place]));
@@ -275,7 +275,7 @@ impl ValueReader {
         match self {
             Self::Scalar(reader) => reader.scalar.wire(),
             Self::Enum(_) => Wire::Varint,
-            Self::Wrapper(_) | Self::Known(_) | Self::Message(..) | Self::Entry(_) | Self::TooDeep(_) => {
+            Self::Wrapper(_) | Self::WellKnown(_) | Self::Message(..) | Self::Entry(_) | Self::TooDeep(_) => {
                 Wire::Length
             }
         }
@@ -289,7 +289,7 @@ impl ValueReader {
             Self::Wrapper(reader) => reader.wrapped(input.part()?)?,
             // A repeated occurrence replaces the first, because an instant cannot be merged. Real producers write only
             // one.
-            Self::Known(known) => read_known(*known, input.part()?)?,
+            Self::WellKnown(known) => read_known(*known, input.part()?)?,
             Self::Enum(symbols) => match symbols.value(input.varint32()?.cast_signed()) {
                 Some(value) => value,
                 // If the field occurs several times, the last known number wins.
@@ -307,9 +307,9 @@ impl ValueReader {
                 reader.fill(&mut input.part()?, &mut values, budget)?;
                 structure(schema, values)?
             }
-            Self::Entry(_) => return Err(Fault::new("it is an entry of a map outside of a map")),
+            Self::Entry(_) => return Err(ValueError::new("it is an entry of a map outside of a map")),
             Self::TooDeep(times) => {
-                return Err(Fault::new(format!(
+                return Err(ValueError::new(format!(
                     "the message is nested in itself more than {times} times, which its Connect schema has no room for"
                 )));
             }
@@ -320,7 +320,7 @@ impl ValueReader {
 impl Budget {
     fn spend(&mut self, values: usize) -> Result<()> {
         self.0 = self.0.checked_sub(values).ok_or_else(|| {
-            Fault::new(format!(
+            ValueError::new(format!(
                 "the messages within the record have more than {MAX_VALUES} fields together"
             ))
         })?;
@@ -405,7 +405,7 @@ impl ScalarReader {
 }
 
 /// Reads a well-known message as an instant or a decimal.
-fn read_known(known: Known, mut input: Input<'_>) -> Result<Value> {
+fn read_known(known: WellKnown, mut input: Input<'_>) -> Result<Value> {
     let mut numbers = [0_u64; 4];
     let mut bytes = Bytes::new();
     while !input.is_empty() {
@@ -415,7 +415,7 @@ fn read_known(known: Known, mut input: Input<'_>) -> Result<Value> {
             .and_then(|index| numbers.get_mut(index));
         match (target, wire) {
             (Some(target), Wire::Varint) => *target = input.varint()?,
-            (Some(_), Wire::Length) if known == Known::Decimal && number == 1 => bytes = input.bytes()?,
+            (Some(_), Wire::Length) if known == WellKnown::Decimal && number == 1 => bytes = input.bytes()?,
             _ => input.skip(number, wire)?,
         }
     }
@@ -424,16 +424,16 @@ fn read_known(known: Known, mut input: Input<'_>) -> Result<Value> {
         i64::from(i32::from_le_bytes([a, b, c, d]))
     });
     Ok(match known {
-        Known::Decimal => {
+        WellKnown::Decimal => {
             let scale = i32::try_from(small[2]).unwrap_or_default();
             Value::Decimal(decimal::from_parts(&bytes, small[1], scale)?)
         }
-        Known::Date => {
+        WellKnown::Date => {
             let [year, month, day, _] = small;
             Value::Instant(calendar::instant_of_date(Date { year, month, day })?)
         }
-        Known::TimeOfDay => Value::Instant(calendar::instant_of_time(small)?),
-        Known::Timestamp => Value::Instant(calendar::instant_of_timestamp(
+        WellKnown::TimeOfDay => Value::Instant(calendar::instant_of_time(small)?),
+        WellKnown::Timestamp => Value::Instant(calendar::instant_of_timestamp(
             numbers[0].cast_signed(),
             small[1],
         )?),

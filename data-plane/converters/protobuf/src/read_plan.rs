@@ -137,12 +137,12 @@ impl Draft {
 
 /// The file and message that define a field.
 #[derive(Clone, Copy)]
-struct Home<'f> {
+struct FieldOwner<'f> {
     file: &'f FileDescriptorProto,
     message: &'f DescriptorProto,
 }
 
-impl Home<'_> {
+impl FieldOwner<'_> {
     fn is_proto3(self) -> bool {
         self.file.syntax() == "proto3"
     }
@@ -174,12 +174,12 @@ impl<'f> Builder<'_, 'f> {
             schema: SchemaBuilder::new_struct().name(shown),
             reader: MessageReader::default(),
         };
-        let home = Home { file, message: def };
+        let owner = FieldOwner { file, message: def };
         for index in 0..def.oneof_decl.len() {
-            self.oneof(&mut draft, name, home, index)?;
+            self.oneof(&mut draft, name, owner, index)?;
         }
         for field in def.field.iter().filter(|field| real_oneof(field).is_none()) {
-            self.plain_field(&mut draft, name, home, field)?;
+            self.plain_field(&mut draft, name, owner, field)?;
         }
         self.path.pop();
         let mut reader = draft.reader;
@@ -200,15 +200,15 @@ impl<'f> Builder<'_, 'f> {
         &mut self,
         draft: &mut Draft,
         name: &str,
-        home: Home<'f>,
+        owner: FieldOwner<'f>,
         field: &'f FieldDescriptorProto,
     ) -> Result<()> {
-        let Some(typed) = self.field(name, home, field, false)? else {
+        let Some(typed) = self.field(name, owner, field, false)? else {
             return Ok(());
         };
         let place = match typed.schema {
             Some(schema) => {
-                let initial = self.initial(home, field, &typed.value);
+                let initial = self.initial(owner, field, &typed.value);
                 let place = draft.add(field.name(), schema, initial);
                 if field.label() == Label::Required {
                     draft.reader.required.push((field.name().to_owned(), place));
@@ -221,8 +221,8 @@ impl<'f> Builder<'_, 'f> {
         Ok(())
     }
 
-    fn oneof(&mut self, draft: &mut Draft, name: &str, home: Home<'f>, index: usize) -> Result<()> {
-        let members: Vec<&FieldDescriptorProto> = home
+    fn oneof(&mut self, draft: &mut Draft, name: &str, owner: FieldOwner<'f>, index: usize) -> Result<()> {
+        let members: Vec<&FieldDescriptorProto> = owner
             .message
             .field
             .iter()
@@ -231,7 +231,7 @@ impl<'f> Builder<'_, 'f> {
         if members.is_empty() {
             return Ok(());
         }
-        let oneof = home.message.oneof_decl[index].name();
+        let oneof = owner.message.oneof_decl[index].name();
         let mut union = SchemaBuilder::new_struct().optional();
         union = if self.settings.generalized_sum_types {
             union.name(oneof).parameter(CONNECT_UNION, oneof)
@@ -243,7 +243,7 @@ impl<'f> Builder<'_, 'f> {
         let mut typed_members = Vec::new();
         let mut flat = Vec::new();
         for field in members {
-            let Some(typed) = self.field(name, home, field, true)? else {
+            let Some(typed) = self.field(name, owner, field, true)? else {
                 continue;
             };
             let mut member = None;

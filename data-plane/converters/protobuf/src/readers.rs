@@ -7,11 +7,11 @@ use bytes::Bytes;
 use towpath_connect::{ConnectorError, Result, Value};
 use towpath_schema_registry::{KnownSchema, Payload};
 
-use crate::fault;
 use crate::files::Files;
 use crate::read;
 use crate::read_plan::{Plan, Root, plan};
 use crate::settings::Settings;
+use crate::value_error;
 
 /// Read plans, keyed by the writer schema's address and the message indexes.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ impl Entry {
 }
 
 fn make(payload: &Payload, settings: &Settings) -> Result<Plan, PlanError> {
-    let written = Files::of(&payload.schema)?;
+    let written = Files::from_known(&payload.schema)?;
     let name = written.message_at(&payload.message_indexes).ok_or_else(|| {
         PlanError::Indexes(ConnectorError::data(format!(
             "Invalid message indexes: {:?}: schema {} has no such message",
@@ -115,7 +115,7 @@ fn make(payload: &Payload, settings: &Settings) -> Result<Plan, PlanError> {
     let Some(wanted) = &payload.reader else {
         return Ok(plan(&written, &name, payload.schema.version, settings)?);
     };
-    let files = Files::of(wanted)?;
+    let files = Files::from_known(wanted)?;
     let name = if files.symbols().contains_key(&name) {
         name
     } else {
@@ -126,7 +126,7 @@ fn make(payload: &Payload, settings: &Settings) -> Result<Plan, PlanError> {
 
 impl Plan {
     /// Reads a message. Strings and bytes are zero-copy slices of `bytes`.
-    pub(crate) fn read(&self, bytes: &Bytes) -> fault::Result<Value> {
+    pub(crate) fn read(&self, bytes: &Bytes) -> value_error::Result<Value> {
         match &self.root {
             Root::Struct(reader) => read::message(&self.schema, reader, bytes),
             Root::Wrapper(reader) => read::wrapper(*reader, bytes),

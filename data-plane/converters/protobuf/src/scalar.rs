@@ -66,7 +66,7 @@ pub(crate) const WRAPPERS: [(&str, Scalar); 9] = [
 ];
 
 impl Scalar {
-    pub(crate) fn of_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         NAMES.iter().find(|(n, _)| *n == name).map(|(_, scalar)| *scalar)
     }
 
@@ -153,7 +153,7 @@ impl Wire {
         }
     }
 
-    pub(crate) fn of_bits(bits: u32) -> Option<Self> {
+    pub(crate) fn from_bits(bits: u32) -> Option<Self> {
         Some(match bits {
             0 => Self::Varint,
             1 => Self::Fixed64,

@@ -44,10 +44,10 @@ impl Settings {
     pub(crate) fn parse(config: &ConfigMap, role: ConverterRole) -> Result<Self> {
         let mut config = config.clone();
         config.insert(CONVERTER_TYPE, role.name());
-        Ok(Self::of(&own_keys(ConfigDef::new()).parse(&config)?))
+        Ok(Self::from_parsed(&own_keys(ConfigDef::new()).parse(&config)?))
     }
 
-    fn of(config: &ParsedConfig) -> Self {
+    fn from_parsed(config: &ParsedConfig) -> Self {
         Self {
             generalized_sum_types: config.boolean(GENERALIZED_SUM_TYPES),
             ignore_defaults: config.boolean(IGNORE_DEFAULTS),
@@ -79,7 +79,7 @@ impl Settings {
 pub(crate) fn config_def() -> ConfigDef {
     const NO_REFERENCES: &str =
         "imported files are all well-known ones, and are never registered as subjects";
-    const OF_JAVA_CLASSES: &str = "it applies to Java classes only";
+    const JAVA_CLASSES_ONLY: &str = "it applies to Java classes only";
     own_keys(towpath_schema_registry::config_keys(ConfigDef::new()))
         .unsupported(UnsupportedKey::ignored("skip.known.types", NO_REFERENCES).unless(&["true"]))
         .unsupported(UnsupportedKey::ignored(
@@ -87,8 +87,8 @@ pub(crate) fn config_def() -> ConfigDef {
             NO_REFERENCES,
         ))
         .unsupported(UnsupportedKey::ignored("reference.lookup.only", NO_REFERENCES).unless(&["false"]))
-        .unsupported(UnsupportedKey::ignored("specific.protobuf.*", OF_JAVA_CLASSES))
-        .unsupported(UnsupportedKey::ignored("derive.type", OF_JAVA_CLASSES).unless(&["false"]))
+        .unsupported(UnsupportedKey::ignored("specific.protobuf.*", JAVA_CLASSES_ONLY))
+        .unsupported(UnsupportedKey::ignored("derive.type", JAVA_CLASSES_ONLY).unless(&["false"]))
 }
 
 fn own_keys(def: ConfigDef) -> ConfigDef {

@@ -86,13 +86,13 @@ fn write(case: &Case) -> Result<(Written, Vec<u8>), String> {
     let mut out = Vec::new();
     written
         .write(&value, &mut out, &settings)
-        .map_err(|fault| fault.into_error(&written.message).to_string())?;
+        .map_err(|error| error.into_error(&written.message).to_string())?;
     Ok((written, out))
 }
 
 fn read(case: &Case) -> Result<SchemaAndValue, String> {
     let schema = Arc::new(case.registered());
-    let files = Files::of(&schema).map_err(|error| error.to_string())?;
+    let files = Files::from_known(&schema).map_err(|error| error.to_string())?;
     let payload = Payload {
         message_indexes: files.path_of(case.text("message")).expect("a message"),
         schema,

@@ -5,10 +5,10 @@ use towpath_connect::{Schema, Struct, Value};
 
 use crate::calendar;
 use crate::decimal;
-use crate::fault::{Fault, Result};
 use crate::output;
-use crate::proto_file::Known;
+use crate::proto_file::WellKnown;
 use crate::scalar::{Scalar, Wire};
+use crate::value_error::{Result, ValueError};
 use crate::write_plan::{EnumWriter, FieldWriter, MessageWriter, Source, ValueWriter};
 
 /// Appends a value to `out`.
@@ -26,7 +26,7 @@ impl Writer<'_> {
             return Err(wrong_type("STRUCT", value));
         };
         if !Schema::same(value.schema(), &plan.schema) {
-            return Err(Fault::new("Mismatching struct schema"));
+            return Err(ValueError::new("Mismatching struct schema"));
         }
         let ignore_defaults = self.ignore_defaults;
         let mut unions: SmallVec<[Option<(usize, &Value)>; 2]> = SmallVec::new();
@@ -35,7 +35,7 @@ impl Writer<'_> {
         }
         for field in &plan.fields {
             let value = match field.source {
-                Source::Field(index) if field.rivals.is_empty() => get(value, index, ignore_defaults),
+                Source::Field(index) if field.oneof_siblings.is_empty() => get(value, index, ignore_defaults),
                 Source::Field(index) => match in_oneof(field, value, index, ignore_defaults)? {
                     Some(value) => value,
                     None => continue,
@@ -46,7 +46,7 @@ impl Writer<'_> {
                 },
             };
             self.field(field, value)
-                .map_err(|fault| fault.within(&field.name))?;
+                .map_err(|error| error.within(&field.name))?;
         }
         Ok(())
     }
@@ -83,7 +83,9 @@ impl Writer<'_> {
 
     fn list(&mut self, field: &FieldWriter, elements: &[Value]) -> Result<()> {
         if elements.iter().any(Value::is_null) {
-            return Err(Fault::new("it has a null, which lists in Protobuf cannot hold"));
+            return Err(ValueError::new(
+                "it has a null, which lists in Protobuf cannot hold",
+            ));
         }
         if elements.is_empty() {
             return Ok(());
@@ -111,7 +113,7 @@ impl Writer<'_> {
         match kind {
             ValueWriter::Scalar(scalar) => self.scalar(*scalar, value),
             ValueWriter::Wrapper(scalar) => self.delimited(|writer| writer.wrapper(*scalar, value)),
-            ValueWriter::Known(known) => self.delimited(|writer| writer.known(*known, value)),
+            ValueWriter::WellKnown(known) => self.delimited(|writer| writer.known(*known, value)),
             ValueWriter::Enum(symbols) => {
                 let number = symbols.number(value)?;
                 output::integer(self.out, i64::from(number));
@@ -149,33 +151,33 @@ impl Writer<'_> {
     }
 
     /// Writes the fields of the well-known message for a logical type.
-    pub(crate) fn known(&mut self, known: Known, value: &Value) -> Result<()> {
+    pub(crate) fn known(&mut self, known: WellKnown, value: &Value) -> Result<()> {
         let out = &mut *self.out;
         match (known, value) {
-            (Known::Decimal, Value::Decimal(number)) => {
+            (WellKnown::Decimal, Value::Decimal(number)) => {
                 output::key(out, 1, Wire::Length);
                 output::bytes(out, &number.unscaled_bytes());
                 output::integer_field(out, 2, i64::from(decimal::digits(number.unscaled())));
                 output::integer_field(out, 3, i64::from(number.scale()));
             }
-            (Known::Date, Value::Instant(millis)) => {
+            (WellKnown::Date, Value::Instant(millis)) => {
                 let date = calendar::date(*millis)?;
                 output::integer_field(out, 1, date.year);
                 output::integer_field(out, 2, date.month);
                 output::integer_field(out, 3, date.day);
             }
-            (Known::TimeOfDay, Value::Instant(millis)) => {
+            (WellKnown::TimeOfDay, Value::Instant(millis)) => {
                 for (part, number) in calendar::time_of_day(*millis)?.into_iter().zip(1..) {
                     output::integer_field(out, number, part);
                 }
             }
-            (Known::Timestamp, Value::Instant(millis)) => {
+            (WellKnown::Timestamp, Value::Instant(millis)) => {
                 let (seconds, nanos) = calendar::timestamp(*millis)?;
                 output::integer_field(out, 1, seconds);
                 output::integer_field(out, 2, nanos);
             }
             (_, other) => {
-                return Err(Fault::new(format!(
+                return Err(ValueError::new(format!(
                     "Invalid type for {}: class {}",
                     known.name(),
                     other.java_class()
@@ -191,7 +193,7 @@ impl ValueWriter {
         match self {
             Self::Scalar(scalar) => scalar.wire(),
             Self::Enum(_) => Wire::Varint,
-            Self::Wrapper(_) | Self::Known(_) | Self::Message(_) | Self::Entry(_) => Wire::Length,
+            Self::Wrapper(_) | Self::WellKnown(_) | Self::Message(_) | Self::Entry(_) => Wire::Length,
         }
     }
 
@@ -205,7 +207,7 @@ impl ValueWriter {
         match self {
             Self::Scalar(_) => is_zero(value),
             Self::Enum(symbols) => symbols.number(value).is_ok_and(|number| number == symbols.first),
-            Self::Wrapper(_) | Self::Known(_) | Self::Message(_) | Self::Entry(_) => false,
+            Self::Wrapper(_) | Self::WellKnown(_) | Self::Message(_) | Self::Entry(_) => false,
         }
     }
 }
@@ -217,7 +219,7 @@ impl EnumWriter {
                 .numbers
                 .get(&**symbol)
                 .copied()
-                .ok_or_else(|| Fault::new(format!("the text is no value of enum {}", self.name))),
+                .ok_or_else(|| ValueError::new(format!("the text is no value of enum {}", self.name))),
             // Unknown numbers are valid, because a newer schema may define them.
             Value::Int32(number) => Ok(*number),
             other => Err(wrong_type("STRING", other)),
@@ -246,9 +248,9 @@ fn in_oneof<'v>(
         let value = get(value, index, ignore_defaults);
         !value.is_null() && !is_zero(value)
     };
-    match (is_set(index), field.rivals.iter().copied().any(is_set)) {
+    match (is_set(index), field.oneof_siblings.iter().copied().any(is_set)) {
         (true, true) => {
-            Err(Fault::new("another field of its registered oneof has a value too").within(&field.name))
+            Err(ValueError::new("another field of its registered oneof has a value too").within(&field.name))
         }
         (false, true) => Ok(None),
         (_, false) => Ok(Some(get(value, index, ignore_defaults))),
@@ -263,7 +265,7 @@ fn chosen(union: &Value, ignore_defaults: bool) -> Result<Option<(usize, &Value)
             .map(|index| (index, get(union, index, ignore_defaults)))
             .find(|(_, value)| !value.is_null())
             .map(Some)
-            .ok_or_else(|| Fault::new("Cannot find non-null field")),
+            .ok_or_else(|| ValueError::new("Cannot find non-null field")),
         other => Err(wrong_type("STRUCT", other)),
     }
 }
@@ -272,7 +274,10 @@ fn integer(out: &mut Vec<u8>, scalar: Scalar, number: i64) -> Result<()> {
     let bytes = number.to_le_bytes();
     let [a, b, c, d, ..] = bytes;
     if matches!(scalar, Scalar::Fixed32 | Scalar::Uint32) && u32::try_from(number).is_err() {
-        return Err(Fault::new(format!("the number does not fit {}", scalar.name())));
+        return Err(ValueError::new(format!(
+            "the number does not fit {}",
+            scalar.name()
+        )));
     }
     match scalar {
         Scalar::Fixed32 | Scalar::Sfixed32 => out.extend_from_slice(&[a, b, c, d]),
@@ -299,8 +304,8 @@ fn is_zero(value: &Value) -> bool {
     }
 }
 
-fn wrong_type(expected: &str, value: &Value) -> Box<Fault> {
-    Fault::new(format!(
+fn wrong_type(expected: &str, value: &Value) -> Box<ValueError> {
+    ValueError::new(format!(
         "Invalid type for {expected}: class {}",
         value.java_class()
     ))

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use towpath_connect::{ConnectorError, Result, Schema, SchemaRef, Type};
 
 use crate::from_schema::{is_union, symbols};
-use crate::proto_file::{FieldDef, FieldKind, Known, Label, MessageDef, ProtoFile};
+use crate::proto_file::{FieldDef, FieldKind, Label, MessageDef, ProtoFile, WellKnown};
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 
@@ -31,7 +31,7 @@ pub(crate) struct FieldWriter {
     /// Whether zero and empty values are omitted.
     pub(crate) omits_zero: bool,
     /// The other struct fields that belong to the same `oneof` in a registered message.
-    pub(crate) rivals: Vec<usize>,
+    pub(crate) oneof_siblings: Vec<usize>,
     pub(crate) kind: ValueWriter,
 }
 
@@ -49,7 +49,7 @@ pub(crate) enum ValueWriter {
     Scalar(Scalar),
     /// A wrapper message around the scalar.
     Wrapper(Scalar),
-    Known(Known),
+    WellKnown(WellKnown),
     Enum(EnumWriter),
     Message(MessageWriter),
     /// A map entry's key and value fields.
@@ -129,7 +129,7 @@ impl<'f> Scope<'f> {
             source,
             repeated: is_list,
             omits_zero: def.label == Label::Plain,
-            rivals: Vec::new(),
+            oneof_siblings: Vec::new(),
             kind: self.value(def, element)?,
             name,
         })
@@ -139,7 +139,7 @@ impl<'f> Scope<'f> {
         Ok(match &def.kind {
             FieldKind::Scalar(scalar) if fits(*scalar, schema) => ValueWriter::Scalar(*scalar),
             FieldKind::Wrapper(scalar) if fits(*scalar, schema) => ValueWriter::Wrapper(scalar.wrapped()),
-            FieldKind::Known(known) => ValueWriter::Known(*known),
+            FieldKind::WellKnown(known) => ValueWriter::WellKnown(*known),
             FieldKind::Named(name) => match (schema.kind(), self.enter(name)) {
                 (Type::Struct, Some(scope)) => ValueWriter::Message(scope.message(schema)?),
                 (Type::Map, Some(scope)) => ValueWriter::Entry(Box::new(scope.entry(def, schema)?)),

@@ -6,12 +6,12 @@ use std::sync::{Arc, LazyLock};
 use towpath_connect::{ConnectorError, Result, SchemaRef, Type, Value};
 use towpath_schema_registry::{KnownSchema, SchemaText, SchemaType};
 
-use crate::fault;
 use crate::files::Files;
 use crate::from_schema::proto_file;
-use crate::proto_file::Known;
+use crate::proto_file::WellKnown;
 use crate::scalar::{Scalar, WRAPPERS};
 use crate::settings::Settings;
+use crate::value_error;
 use crate::write::Writer;
 use crate::write_plan::{MessageWriter, message_writer};
 
@@ -50,7 +50,7 @@ struct Fitted {
 enum Root {
     Struct(MessageWriter),
     Wrapper(Scalar),
-    Known(Known),
+    WellKnown(WellKnown),
 }
 
 impl Written {
@@ -72,12 +72,12 @@ impl Written {
             });
         }
         // Confluent's converter writes the same payload, but under the id of `DoubleValue`, which no reader can decode.
-        if let Some(known) = Known::from_schema(schema) {
+        if let Some(known) = WellKnown::from_schema(schema) {
             return Ok(Self {
                 text: Arc::new(SchemaText::new(SchemaType::Protobuf, known.definition())),
                 message: known.name().to_owned(),
                 path: vec![0],
-                root: Root::Known(known),
+                root: Root::WellKnown(known),
                 fitted: None,
             });
         }
@@ -112,12 +112,12 @@ impl Written {
             writer: None,
         };
         if known.schema.text != self.text.text {
-            let files = Files::of(known)?;
+            let files = Files::from_known(known)?;
             // If the file lacks the message, use its first message, as the Java converter does.
             fitted.path = match (files.path_of(&self.message), &self.root) {
                 (Some(path), _) => path,
                 (None, Root::Struct(_) | Root::Wrapper(_)) => vec![0],
-                (None, Root::Known(_)) => {
+                (None, Root::WellKnown(_)) => {
                     return Err(ConnectorError::data(format!(
                         "the registered schema has no message {}; wrap the value in a struct with the HoistField transform",
                         self.message
@@ -132,7 +132,12 @@ impl Written {
     }
 
     /// Appends a value as a Protobuf message.
-    pub(crate) fn write(&self, value: &Value, out: &mut Vec<u8>, settings: &Settings) -> fault::Result<()> {
+    pub(crate) fn write(
+        &self,
+        value: &Value,
+        out: &mut Vec<u8>,
+        settings: &Settings,
+    ) -> value_error::Result<()> {
         let mut writer = Writer {
             out,
             ignore_defaults: settings.ignore_defaults,
@@ -141,7 +146,7 @@ impl Written {
         match &self.root {
             Root::Struct(own) => writer.message(fitted.unwrap_or(own), value),
             Root::Wrapper(scalar) => writer.wrapper(*scalar, value),
-            Root::Known(known) => writer.known(*known, value),
+            Root::WellKnown(known) => writer.known(*known, value),
         }
     }
 }

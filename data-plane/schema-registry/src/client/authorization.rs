@@ -8,7 +8,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use towpath_connect::Password;
 
-use super::{Trouble, read};
+use super::{RegistryError, read};
 use crate::settings::{Login, OAuth};
 
 #[derive(Debug)]
@@ -21,18 +21,18 @@ pub(super) struct Authorization {
 #[derive(Debug)]
 struct Token {
     header: Password,
-    replaced_at: Instant,
+    refresh_at: Instant,
 }
 
 /// The response of a token endpoint (RFC 6749, section 5.1).
 #[derive(Deserialize)]
-struct Granted {
+struct TokenResponse {
     access_token: String,
     /// The lifetime in seconds. It should be a number, but some servers send a string.
     expires_in: Option<serde_json::Value>,
 }
 
-impl Granted {
+impl TokenResponse {
     /// Returns how long to use the token: until `buffer` before it expires, or for 80% of a lifetime that does not
     /// exceed `buffer`.
     fn used_for(&self, buffer: Duration) -> Duration {
@@ -57,11 +57,11 @@ impl Authorization {
     }
 
     /// Returns the header for a request to the URL at index `url`.
-    pub(super) async fn of(
+    pub(super) async fn header(
         &self,
         url: usize,
         http: &reqwest::Client,
-    ) -> Result<Option<HeaderValue>, Trouble> {
+    ) -> Result<Option<HeaderValue>, RegistryError> {
         let header = match &self.login {
             Login::Urls(users) => users.get(url).cloned().flatten(),
             Login::Fixed(header) => Some(header.clone()),
@@ -71,7 +71,7 @@ impl Authorization {
     }
 
     /// Whether a rejected token can be replaced with a new one.
-    pub(super) fn is_renewed(&self) -> bool {
+    pub(super) fn is_renewable(&self) -> bool {
         matches!(self.login, Login::OAuth(_))
     }
 
@@ -80,24 +80,25 @@ impl Authorization {
         *self.token.lock().await = None;
     }
 
-    async fn token(&self, oauth: &OAuth, http: &reqwest::Client) -> Result<Password, Trouble> {
+    async fn token(&self, oauth: &OAuth, http: &reqwest::Client) -> Result<Password, RegistryError> {
         let mut kept = self.token.lock().await;
-        if let Some(token) = kept.as_ref().filter(|token| Instant::now() < token.replaced_at) {
+        if let Some(token) = kept.as_ref().filter(|token| Instant::now() < token.refresh_at) {
             return Ok(token.header.clone());
         }
         let granted = fetch(oauth, http).await?;
         let header = Password::new(format!("Bearer {}", granted.access_token));
         *kept = Some(Token {
             header: header.clone(),
-            replaced_at: Instant::now() + granted.used_for(oauth.replaced_before),
+            refresh_at: Instant::now() + granted.used_for(oauth.expiry_buffer),
         });
         Ok(header)
     }
 }
 
-fn sensitive(header: &Password) -> Result<HeaderValue, Trouble> {
-    let mut value = HeaderValue::from_str(header.expose())
-        .map_err(|_| Trouble::Unusable("cannot be logged in to: the token has odd characters".to_owned()))?;
+fn sensitive(header: &Password) -> Result<HeaderValue, RegistryError> {
+    let mut value = HeaderValue::from_str(header.expose()).map_err(|_| {
+        RegistryError::Unusable("cannot be logged in to: the token has odd characters".to_owned())
+    })?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -111,7 +112,7 @@ fn form(oauth: &OAuth) -> String {
     form.finish()
 }
 
-async fn fetch(oauth: &OAuth, http: &reqwest::Client) -> Result<Granted, Trouble> {
+async fn fetch(oauth: &OAuth, http: &reqwest::Client) -> Result<TokenResponse, RegistryError> {
     let response = http
         .post(oauth.endpoint.clone())
         .header(ACCEPT, "application/json")
@@ -121,19 +122,22 @@ async fn fetch(oauth: &OAuth, http: &reqwest::Client) -> Result<Granted, Trouble
         .body(form(oauth))
         .send()
         .await
-        .map_err(|error| Trouble::of(&oauth.endpoint, error))?;
+        .map_err(|error| RegistryError::from_reqwest(&oauth.endpoint, error))?;
     let status = response.status();
     let body = read(&oauth.endpoint, response).await?;
     if !status.is_success() {
-        return Err(match Trouble::answered(&oauth.endpoint, status, &body) {
-            Trouble::Refused { words, .. } => {
-                Trouble::Unusable(format!("cannot be logged in to: {} said {words}", oauth.endpoint))
-            }
-            away => away,
-        });
+        return Err(
+            match RegistryError::from_response(&oauth.endpoint, status, &body) {
+                RegistryError::Refused { detail, .. } => RegistryError::Unusable(format!(
+                    "cannot be logged in to: {} said {detail}",
+                    oauth.endpoint
+                )),
+                unavailable => unavailable,
+            },
+        );
     }
     serde_json::from_slice(&body).map_err(|_| {
-        Trouble::Unusable(format!(
+        RegistryError::Unusable(format!(
             "cannot be logged in to: {} gave no token",
             oauth.endpoint
         ))

@@ -5,7 +5,7 @@ use reqwest::header::LOCATION;
 use towpath_connect::hosts;
 use url::Url;
 
-use super::Trouble;
+use super::RegistryError;
 
 /// Enough for a proxy in front of a relocated registry. More redirects indicate a loop.
 pub(super) const MAX_REDIRECTS: usize = 5;
@@ -25,9 +25,9 @@ pub(super) fn target(response: &Response) -> Option<Url> {
 /// # Errors
 /// Fails if the redirect drops TLS, would send secrets to another server, or leads to a host that connectors may not
 /// reach.
-pub(super) fn check(from: &Url, to: &Url, has_secrets: bool) -> Result<(), Trouble> {
+pub(super) fn check(from: &Url, to: &Url, has_secrets: bool) -> Result<(), RegistryError> {
     let refuse = |problem: &str| {
-        Trouble::Unusable(format!(
+        RegistryError::Unusable(format!(
             "redirects to {}, {problem}; put the registry's current address into `schema.registry.url`",
             to.origin().ascii_serialization()
         ))
@@ -40,7 +40,7 @@ pub(super) fn check(from: &Url, to: &Url, has_secrets: bool) -> Result<(), Troub
         return Err(refuse("and credentials are not sent to another server"));
     }
     hosts::check(to.host_str(), to.port_or_known_default())
-        .map_err(|forbidden| Trouble::Unusable(format!("redirects to an address that {forbidden}")))
+        .map_err(|forbidden| RegistryError::Unusable(format!("redirects to an address that {forbidden}")))
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ pub(crate) struct OAuth {
     pub(crate) client: Password,
     pub(crate) scope: Option<String>,
     /// A token is refreshed this long before it expires.
-    pub(crate) replaced_before: Duration,
+    pub(crate) expiry_buffer: Duration,
     /// The identity pool of an inherited Kafka login.
     identity_pool: Option<String>,
 }
@@ -151,7 +151,7 @@ impl OAuth {
             })?,
             client: basic(&format!("{client}:{secret}")),
             scope: scope.map(str::to_owned),
-            replaced_before: Duration::from_secs(
+            expiry_buffer: Duration::from_secs(
                 u64::try_from(parsed.long("bearer.auth.cache.expiry.buffer.seconds")).unwrap_or_default(),
             ),
             identity_pool: option("extension_identityPoolId").map(str::to_owned),

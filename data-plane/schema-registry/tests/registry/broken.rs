@@ -8,9 +8,9 @@ use towpath_schema_registry::testing::{new_topic, register};
 use towpath_schema_registry::{SchemaText, SchemaType};
 use towpath_testkit::{Service, Services};
 
-use crate::harness::{reader, record, serde, told, writer};
-use crate::lacking::STRATEGY;
+use crate::harness::{kind_and_message, reader, record, serde, writer};
 use crate::mock::Mock;
+use crate::mocked::STRATEGY;
 
 const LATEST: (&str, &str) = ("use.latest.version", "true");
 const NO_REGISTERING: (&str, &str) = ("auto.register.schemas", "false");
@@ -31,7 +31,7 @@ async fn a_source_that_cannot_get_its_schema_fails() {
         &[by_record],
     ] {
         let mut serde = serde(services.schema_registry_url(), config);
-        let (kind, message) = told(writer(&mut serde, &new_topic("missing"), &schema).await);
+        let (kind, message) = kind_and_message(writer(&mut serde, &new_topic("missing"), &schema).await);
         assert_eq!(kind, ErrorKind::Config, "{config:?}: {message}");
     }
 }
@@ -45,7 +45,8 @@ async fn a_registry_that_is_read_only_fails_the_source() {
         )
     })
     .await;
-    let (kind, _) = told(writer(&mut serde(&mock.url, &[STRATEGY]), "t", &record("A", &[])).await);
+    let (kind, _) =
+        kind_and_message(writer(&mut serde(&mock.url, &[STRATEGY]), "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Config);
 }
 
@@ -60,7 +61,7 @@ async fn the_wrong_converter_for_a_topic_fails_and_a_stray_message_is_a_bad_reco
     );
     let bytes = message(register(url, &topic, schema).await.unwrap());
     for (topic, expected) in [(topic, ErrorKind::Config), (new_topic("avro"), ErrorKind::Data)] {
-        let (kind, message) = told(reader(&mut serde(url, &[]), &topic, &[], &bytes).await);
+        let (kind, message) = kind_and_message(reader(&mut serde(url, &[]), &topic, &[], &bytes).await);
         assert_eq!(kind, expected, "{message}");
         assert!(message.contains("the schema is of type JSON"), "{message}");
     }
@@ -72,7 +73,8 @@ async fn a_sink_without_a_latest_version_to_read_as_fails() {
     let url = services.schema_registry_url();
     let id = register(url, &new_topic("original"), (*record("A", &[])).clone()).await;
     let mut serde = serde(url, &[LATEST]);
-    let (kind, _) = told(reader(&mut serde, &new_topic("copy"), &[], &message(id.unwrap())).await);
+    let (kind, _) =
+        kind_and_message(reader(&mut serde, &new_topic("copy"), &[], &message(id.unwrap())).await);
     assert_eq!(kind, ErrorKind::Config);
 }
 
@@ -95,7 +97,7 @@ async fn a_message_is_not_read_across_a_migration_rule() {
     })
     .await;
     let mut latest = serde(&mock.url, &[STRATEGY, LATEST]);
-    let (kind, text) = told(reader(&mut latest, "t", &[], &message(1)).await);
+    let (kind, text) = kind_and_message(reader(&mut latest, "t", &[], &message(1)).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(text.contains("migration rule \"to-cents\""), "{text}");
 

@@ -88,7 +88,7 @@ pub(crate) fn record(name: &str, fields: &[(&str, &str)]) -> Arc<SchemaText> {
     Arc::new(SchemaText::new(SchemaType::Avro, text))
 }
 
-pub(crate) fn told<T: std::fmt::Debug>(outcome: Result<T>) -> (ErrorKind, String) {
+pub(crate) fn kind_and_message<T: std::fmt::Debug>(outcome: Result<T>) -> (ErrorKind, String) {
     let error = outcome.unwrap_err();
     (error.kind(), Chain(&error).to_string())
 }

@@ -5,9 +5,9 @@ mod broken;
 #[cfg(test)]
 mod harness;
 #[cfg(test)]
-mod lacking;
-#[cfg(test)]
 mod mock;
+#[cfg(test)]
+mod mocked;
 #[cfg(test)]
 mod real;
 #[cfg(test)]

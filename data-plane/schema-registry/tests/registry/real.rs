@@ -7,7 +7,7 @@ use towpath_schema_registry::{Reference, SchemaText};
 use towpath_testkit::link::Link;
 use towpath_testkit::{Service, Services};
 
-use crate::harness::{message, reader, record, serde, told, writer};
+use crate::harness::{kind_and_message, message, reader, record, serde, writer};
 
 const INT: &str = r#""int""#;
 const TEXT: &str = r#""string""#;
@@ -108,11 +108,11 @@ async fn a_change_that_does_not_fit_is_refused_by_name_and_others_go_on() {
 
     let changed = record("Order", &[("a", TEXT)]);
     for (topic, schema) in [(&topic, &changed), (&other, &first)] {
-        let (kind, _) = told(serde.writer_schema(topic, None, schema));
+        let (kind, _) = kind_and_message(serde.writer_schema(topic, None, schema));
         assert_eq!(kind, ErrorKind::Retriable);
     }
     serde.lookup().unwrap().await.unwrap();
-    let (kind, message) = told(serde.writer_schema(&topic, None, &changed));
+    let (kind, message) = kind_and_message(serde.writer_schema(&topic, None, &changed));
     assert_eq!(kind, ErrorKind::Data);
     let begin = format!("Error registering Avro schema under subject \"{topic}-value\": ");
     assert!(
@@ -142,7 +142,7 @@ async fn the_latest_schema_is_written_with_if_it_can_read_the_records_own() {
     let off = ("auto.register.schemas", "false");
     let latest = ("use.latest.version", "true");
     let mut strict = serde(url, &[off, latest]);
-    let (kind, message) = told(writer(&mut strict, &topic, &short).await);
+    let (kind, message) = kind_and_message(writer(&mut strict, &topic, &short).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(
         message.contains("latest.compatibility.strict=false") && message.ends_with("it has a field more"),
@@ -159,7 +159,7 @@ async fn the_latest_schema_is_written_with_if_it_can_read_the_records_own() {
 
     let mut unknown = serde(url, &[off]);
     let never = record("Never", &[]);
-    let (kind, message) = told(writer(&mut unknown, &topic, &never).await);
+    let (kind, message) = kind_and_message(writer(&mut unknown, &topic, &never).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(message.ends_with("error code: 40403"), "{message}");
 }
@@ -181,7 +181,7 @@ async fn a_registry_that_is_cut_off_is_waited_for_and_known_schemas_go_on() {
     link.cut().await.unwrap();
     serde.writer_schema(&topic, None, &before).unwrap();
     let other = new_name("cut");
-    let (kind, message) = told(writer(&mut serde, &other, &during).await);
+    let (kind, message) = kind_and_message(writer(&mut serde, &other, &during).await);
     assert_eq!(kind, ErrorKind::Retriable);
     assert!(message.contains(&link.address), "{message}");
 

@@ -4,9 +4,9 @@ use std::sync::OnceLock;
 
 use towpath_connect::ErrorKind;
 
-use crate::harness::{record, serde, told, writer};
-use crate::lacking::STRATEGY;
+use crate::harness::{kind_and_message, record, serde, writer};
 use crate::mock::Mock;
+use crate::mocked::STRATEGY;
 
 const LOGIN: [(&str, &str); 3] = [
     STRATEGY,
@@ -39,7 +39,7 @@ async fn another_server_is_followed_to_only_without_a_login() {
     let mock = Mock::start(|_| (301, TARGET.get().unwrap())).await;
     let schema = record("A", &[]);
 
-    let (kind, message) = told(writer(&mut serde(&mock.url, &LOGIN), "t", &schema).await);
+    let (kind, message) = kind_and_message(writer(&mut serde(&mock.url, &LOGIN), "t", &schema).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(message.contains(&target.url), "{message}");
     assert!(target.asked().is_empty());
@@ -51,7 +51,8 @@ async fn another_server_is_followed_to_only_without_a_login() {
 #[tokio::test]
 async fn a_redirect_loop_fails_the_task() {
     let mock = Mock::start(|_| (302, "/again")).await;
-    let (kind, message) = told(writer(&mut serde(&mock.url, &[STRATEGY]), "t", &record("A", &[])).await);
+    let (kind, message) =
+        kind_and_message(writer(&mut serde(&mock.url, &[STRATEGY]), "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(message.contains("redirects more than"), "{message}");
 }

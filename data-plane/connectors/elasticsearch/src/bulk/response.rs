@@ -5,7 +5,7 @@ use towpath_connect::{ConnectorError, Result};
 
 use super::{Action, Operation, Sharing};
 use crate::reason::EngineError;
-use crate::retry::Trouble;
+use crate::retry::RetryCause;
 
 /// Error types that indicate a malformed document. Retrying the same document would fail again.
 const MALFORMED: &[&str] = &[
@@ -39,7 +39,7 @@ pub(crate) enum Verdict {
     /// Another writer changed the document concurrently.
     Contended,
     /// A transient failure that the document did not cause, with its message.
-    Hindered(Trouble, String),
+    Retriable(RetryCause, String),
     /// The document itself is invalid.
     Malformed(String),
     /// The index is misconfigured, but the Java connectors classify the error as a malformed document.
@@ -110,11 +110,11 @@ fn verdict(outcome: Outcome, operation: &Operation) -> Verdict {
                 text => text,
             };
             match status {
-                429 | 502..=504 => Verdict::Hindered(Trouble::Busy, text),
-                _ if error.is_full_disk() => Verdict::Hindered(Trouble::Busy, text),
+                429 | 502..=504 => Verdict::Retriable(RetryCause::Busy, text),
+                _ if error.is_full_disk() => Verdict::Retriable(RetryCause::Busy, text),
                 _ if is_index_fault(&error) => Verdict::UnusableIndex(text),
                 _ if MALFORMED.contains(&error.kind.as_str()) => Verdict::Malformed(text),
-                500..=599 => Verdict::Hindered(Trouble::Broken, text),
+                500..=599 => Verdict::Retriable(RetryCause::ServerError, text),
                 _ => Verdict::Refused(text),
             }
         }

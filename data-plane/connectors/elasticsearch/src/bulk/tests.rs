@@ -3,7 +3,7 @@
 use towpath_connect::{ConnectRecord, SinkRecord, TimestampType, Value};
 
 use super::*;
-use crate::retry::Trouble;
+use crate::retry::RetryCause;
 use crate::tracker::Tracker;
 
 const ENTRY: Entry = Entry {
@@ -96,7 +96,7 @@ fn an_error_of_the_server_is_no_fault_of_the_entry() {
         ),
         (r#"{"delete":{"status":599}}"#, Action::Delete, "status 599"),
     ] {
-        let expected = Verdict::Hindered(Trouble::Broken, problem.to_owned());
+        let expected = Verdict::Retriable(RetryCause::ServerError, problem.to_owned());
         assert_eq!(verdict_of(item, entry(action, Sharing::Alone)), expected);
     }
 }
@@ -161,7 +161,7 @@ fn a_conflict_means_what_other_records_may_do_to_the_document() {
 
 #[test]
 fn each_answer_for_an_entry_is_understood() {
-    let busy = |text: &str| Verdict::Hindered(Trouble::Busy, text.to_owned());
+    let busy = |text: &str| Verdict::Retriable(RetryCause::Busy, text.to_owned());
     let full = "index [i] blocked by: [FORBIDDEN/12/index read-only / allow delete (api)];";
     let closed = "index [i] blocked by: [FORBIDDEN/8/index write (api)];";
     let cases = [

@@ -6,7 +6,7 @@ use super::tls;
 use crate::flavour::Flavour;
 
 /// A configuration key and its error message.
-type Problem = (String, String);
+type KeyError = (String, String);
 
 /// Adds cross-key validation errors to the results of the keys involved.
 pub(crate) fn add_problems(flavour: Flavour, topics: &[String], results: &mut [KeyResult]) {
@@ -61,7 +61,7 @@ impl<'a> Values<'a> {
     }
 }
 
-fn problems(flavour: Flavour, topics: &[String], values: Values<'_>) -> Vec<Problem> {
+fn problems(flavour: Flavour, topics: &[String], values: Values<'_>) -> Vec<KeyError> {
     let mut found = Vec::new();
     credentials(values, &mut found);
     map_of_topics("topic.index.map", values, &mut found);
@@ -92,11 +92,11 @@ fn problems(flavour: Flavour, topics: &[String], values: Values<'_>) -> Vec<Prob
     found
 }
 
-fn on_each(keys: &[&str], message: &str, found: &mut Vec<Problem>) {
+fn on_each(keys: &[&str], message: &str, found: &mut Vec<KeyError>) {
     found.extend(keys.iter().map(|&key| (key.to_owned(), message.to_owned())));
 }
 
-fn credentials(values: Values<'_>, found: &mut Vec<Problem>) {
+fn credentials(values: Values<'_>, found: &mut Vec<KeyError>) {
     for (user, password) in [
         ("connection.username", "connection.password"),
         ("proxy.username", "proxy.password"),
@@ -115,7 +115,7 @@ fn credentials(values: Values<'_>, found: &mut Vec<Problem>) {
     }
 }
 
-fn sizes(values: Values<'_>, found: &mut Vec<Problem>) {
+fn sizes(values: Values<'_>, found: &mut Vec<KeyError>) {
     let numbers =
         ["batch.size", "max.in.flight.requests", "max.buffered.records"].map(|key| values.number(key));
     if let [Some(batch), Some(in_flight), Some(buffered)] = numbers
@@ -138,7 +138,7 @@ fn sizes(values: Values<'_>, found: &mut Vec<Problem>) {
     }
 }
 
-fn ids(values: Values<'_>, found: &mut Vec<Problem>) {
+fn ids(values: Values<'_>, found: &mut Vec<KeyError>) {
     for (all, listed) in [
         ("key.ignore", "topic.key.ignore"),
         ("schema.ignore", "topic.schema.ignore"),
@@ -160,7 +160,7 @@ fn ids(values: Values<'_>, found: &mut Vec<Problem>) {
 }
 
 /// Checks that every entry of the list has the form `topic:name`.
-fn map_of_topics(key: &str, values: Values<'_>, found: &mut Vec<Problem>) {
+fn map_of_topics(key: &str, values: Values<'_>, found: &mut Vec<KeyError>) {
     let is_entry = |entry: &String| matches!(entry.split_once(':'), Some((topic, name)) if !topic.trim().is_empty() && !name.trim().is_empty());
     for entry in values.list(key).iter().filter(|entry| !is_entry(entry)) {
         found.push((
@@ -170,7 +170,7 @@ fn map_of_topics(key: &str, values: Values<'_>, found: &mut Vec<Problem>) {
     }
 }
 
-fn confluent_security(values: Values<'_>, found: &mut Vec<Problem>) {
+fn confluent_security(values: Values<'_>, found: &mut Vec<KeyError>) {
     let kerberos = ["kerberos.user.principal", "kerberos.keytab.path"];
     for key in kerberos.into_iter().filter(|key| values.text(key).is_some()) {
         found.push((key.to_owned(), format!("Kerberos is not supported; remove `{key}` and use `connection.username` and `connection.password`")));
@@ -193,7 +193,7 @@ fn confluent_security(values: Values<'_>, found: &mut Vec<Problem>) {
     }
 }
 
-fn confluent_data_streams(values: Values<'_>, found: &mut Vec<Problem>) {
+fn confluent_data_streams(values: Values<'_>, found: &mut Vec<KeyError>) {
     let has_type = !values.is("data.stream.type", "NONE") && values.text("data.stream.type").is_some();
     let has_dataset = values.text("data.stream.dataset").is_some();
     let external = ["DATASTREAM", "ALIAS_DATASTREAM"]
@@ -248,7 +248,7 @@ struct Existing {
     mapping: &'static str,
 }
 
-fn existing_resources(keys: &Existing, topics: &[String], values: Values<'_>, found: &mut Vec<Problem>) {
+fn existing_resources(keys: &Existing, topics: &[String], values: Values<'_>, found: &mut Vec<KeyError>) {
     let Existing { usage, off, mapping } = *keys;
     let entries = values.list(mapping);
     if values.is(usage, off) {
@@ -283,7 +283,7 @@ fn existing_resources(keys: &Existing, topics: &[String], values: Values<'_>, fo
     }
 }
 
-fn too_many_mappings(values: Values<'_>, found: &mut Vec<Problem>) {
+fn too_many_mappings(values: Values<'_>, found: &mut Vec<KeyError>) {
     let key = "topic.to.external.resource.mapping";
     let count = i64::try_from(values.list(key).len()).unwrap_or(i64::MAX);
     if let Some(most) = values.number("max.external.resource.mappings")
@@ -297,7 +297,7 @@ fn too_many_mappings(values: Values<'_>, found: &mut Vec<Problem>) {
     }
 }
 
-fn opensearch_only(values: Values<'_>, found: &mut Vec<Problem>) {
+fn opensearch_only(values: Values<'_>, found: &mut Vec<KeyError>) {
     for key in [
         "aws.access_key_id",
         "aws.secret_access_key",

@@ -7,8 +7,8 @@ use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Result};
 use url::Url;
 
 use super::{
-    Batching, Connection, Credentials, Documents, IdWithoutKey, Ignored, NullValues, Proxy, Refused, Routing,
-    WriteMethod, tls,
+    Batching, Connection, Credentials, Documents, IdWithoutKey, Ignored, NullValues, OnRejection, Proxy,
+    Routing, WriteMethod, tls,
 };
 use crate::flavour::Flavour;
 use crate::naming::{DataStreams, Existing, Naming};
@@ -42,7 +42,7 @@ pub(super) fn connection(flavour: Flavour, config: &ConfigMap, parsed: &ParsedCo
         compression: parsed.boolean("connection.compression"),
         connect_timeout: or_flush_timeout("connection.timeout.ms"),
         read_timeout: or_flush_timeout("read.timeout.ms"),
-        longest_read_timeout: milliseconds("flush.timeout.ms").max(or_flush_timeout("read.timeout.ms")),
+        max_read_timeout: milliseconds("flush.timeout.ms").max(or_flush_timeout("read.timeout.ms")),
         idle_timeout: u64::try_from(parsed.long("max.connection.idle.time.ms"))
             .ok()
             .map(Duration::from_millis),
@@ -142,13 +142,13 @@ fn routing(parsed: &ParsedConfig) -> Routing {
     }
 }
 
-pub(super) fn refused(config: &ConfigMap, parsed: &ParsedConfig, key: &str) -> Refused {
+pub(super) fn refused(config: &ConfigMap, parsed: &ParsedConfig, key: &str) -> OnRejection {
     match parsed.string(key).to_ascii_lowercase().as_str() {
-        "ignore" => Refused::Ignore,
+        "ignore" => OnRejection::Ignore,
         // Both values report the skipped record, so it appears in the log and in the dead letter queue.
-        "warn" | "report" => Refused::Warn,
-        _ if config.get(key).is_none() => Refused::Unsaid,
-        _ => Refused::Fail,
+        "warn" | "report" => OnRejection::Warn,
+        _ if config.get(key).is_none() => OnRejection::Unset,
+        _ => OnRejection::Fail,
     }
 }
 

@@ -65,7 +65,7 @@ fn the_defaults_are_those_of_the_contract() {
     assert_eq!(settings.documents.null_values, NullValues::Fail);
     assert_eq!(
         (settings.malformed, settings.invalid),
-        (Refused::Unsaid, Refused::Unsaid)
+        (OnRejection::Unset, OnRejection::Unset)
     );
     assert_eq!(settings.documents.write_method, WriteMethod::Insert);
     assert!(settings.documents.compact_maps && !settings.batching.synchronous);
@@ -73,9 +73,9 @@ fn the_defaults_are_those_of_the_contract() {
     assert_eq!(aiven.batching.flush_timeout, Duration::from_secs(10));
     assert_eq!(
         (aiven.documents.null_values, aiven.conflict),
-        (NullValues::Ignore, Refused::Unsaid)
+        (NullValues::Ignore, OnRejection::Unset)
     );
-    assert_eq!(settings.conflict, Refused::Warn);
+    assert_eq!(settings.conflict, OnRejection::Warn);
     assert_eq!(settings.batching.buffered_bytes, 32 * 1024 * 1024);
 }
 

@@ -3,39 +3,39 @@
 use towpath_connect::{ConnectorError, Result};
 
 use crate::bulk::{Operation, Verdict};
-use crate::refusals::{Refusals, task_failure};
-use crate::retry::Trouble;
+use crate::rejections::{RejectionHandler, task_failure};
+use crate::retry::RetryCause;
 
 /// The accumulated result of the entries processed so far.
 #[derive(Debug)]
 pub(super) struct Judgement<'a> {
-    refusals: &'a Refusals,
+    rejections: &'a RejectionHandler,
     /// Whether conflicting updates have exhausted their retries.
     gives_up_contended: bool,
     pub(super) written: usize,
     /// Why entries need a retry. Causes with unlimited retries take precedence.
-    pub(super) hindrance: Option<(Trouble, String)>,
+    pub(super) retry: Option<(RetryCause, String)>,
     /// The first error that fails the task.
     pub(super) failure: Option<ConnectorError>,
 }
 
 impl<'a> Judgement<'a> {
-    pub(super) fn new(refusals: &'a Refusals, gives_up_contended: bool) -> Self {
+    pub(super) fn new(rejections: &'a RejectionHandler, gives_up_contended: bool) -> Self {
         Self {
-            refusals,
+            rejections,
             gives_up_contended,
             written: 0,
-            hindrance: None,
+            retry: None,
             failure: None,
         }
     }
 
     /// Applies the verdict to an entry. Returns `true` if the entry must be sent again.
-    pub(super) fn is_open(&mut self, operation: &Operation, verdict: Verdict) -> bool {
+    pub(super) fn apply_verdict(&mut self, operation: &Operation, verdict: Verdict) -> bool {
         let outcome = match verdict {
             Verdict::Written => {
                 self.written += 1;
-                operation.written();
+                operation.mark_written();
                 return false;
             }
             Verdict::Newer { current } => {
@@ -45,25 +45,25 @@ impl<'a> Judgement<'a> {
                 return false;
             }
             Verdict::Contended if !self.gives_up_contended => return true,
-            Verdict::Hindered(trouble, problem) => {
-                self.is_hindered(trouble, problem);
+            Verdict::Retriable(retry_cause, problem) => {
+                self.record_retry(retry_cause, problem);
                 return true;
             }
             Verdict::Exists { .. } => self.exists(operation),
             Verdict::Contended => {
                 let error = "others change the document all the time, so this update never went through";
-                self.refusals
+                self.rejections
                     .leave_out(&operation.record, ConnectorError::external(error));
                 Ok(())
             }
             Verdict::Malformed(problem) => {
                 let error = format!("the search engine cannot index the document: {problem}");
-                self.refusals
+                self.rejections
                     .malformed(&operation.record, ConnectorError::external(error))
             }
             Verdict::UnusableIndex(problem) => {
                 let error = format!("the index accepts no documents from this connector: {problem}");
-                self.refusals
+                self.rejections
                     .unusable_index(&operation.record, ConnectorError::external(error))
             }
             // The index is closed, blocked or missing, or a permission is missing. The record is not at fault, so it
@@ -75,7 +75,7 @@ impl<'a> Judgement<'a> {
             }
         };
         match outcome {
-            Ok(()) => operation.given_up(),
+            Ok(()) => operation.mark_abandoned(),
             Err(failure) => {
                 self.failure.get_or_insert(failure);
             }
@@ -86,15 +86,15 @@ impl<'a> Judgement<'a> {
     /// Handles an entry whose ID already belongs to another record's document in the data stream.
     fn exists(&self, operation: &Operation) -> Result<()> {
         let error = "a data stream keeps the first document of an id, and the record's key was there before; set `key.ignore` to `true` to keep every record, or `behavior.on.version.conflict` to `ignore` if the first of each key is enough";
-        self.refusals
+        self.rejections
             .conflict(&operation.record, ConnectorError::external(error))
     }
 
-    fn is_hindered(&mut self, trouble: Trouble, problem: String) {
-        let counts = |trouble: Trouble| trouble == Trouble::Broken;
-        match &self.hindrance {
-            Some((known, _)) if !counts(*known) || counts(trouble) => {}
-            Some(_) | None => self.hindrance = Some((trouble, problem)),
+    fn record_retry(&mut self, retry_cause: RetryCause, problem: String) {
+        let counts = |retry_cause: RetryCause| retry_cause == RetryCause::ServerError;
+        match &self.retry {
+            Some((known, _)) if !counts(*known) || counts(retry_cause) => {}
+            Some(_) | None => self.retry = Some((retry_cause, problem)),
         }
     }
 }

@@ -10,14 +10,14 @@ use towpath_connect::{ConfigMap, ConnectRecord, SinkRecord, TimestampType, Topic
 use super::*;
 use crate::bulk::{Action, Entry, Operation};
 use crate::flavour::Flavour;
-use crate::obstacles::Obstacles;
+use crate::stalls::Stalls;
 use crate::tracker::Tracker;
 
 struct Fixture {
     client: Client,
     policy: Policy,
     tracker: Tracker,
-    obstacles: Arc<Obstacles>,
+    stalls: Arc<Stalls>,
     context: SinkTaskContext,
 }
 
@@ -33,13 +33,13 @@ impl Fixture {
             client: Client::new(&settings.connection).unwrap(),
             policy: Policy::new(&settings, context.clone()),
             tracker: Tracker::default(),
-            obstacles: Arc::default(),
+            stalls: Arc::default(),
             context,
         }
     }
 
     fn delivery(&self) -> Delivery<'_> {
-        Delivery::new(&self.client, &self.policy, self.obstacles.of_bulk())
+        Delivery::new(&self.client, &self.policy, self.stalls.for_bulk())
     }
 
     /// Builds a bulk of updates at offsets 0, 1, 2 and so on.
@@ -63,7 +63,7 @@ impl Fixture {
                 record: record.reference(),
                 text: start..bulk.body.len(),
             };
-            operation.taken();
+            operation.mark_buffered();
             bulk.operations.push(operation);
         }
         bulk
@@ -80,15 +80,15 @@ impl Fixture {
     }
 }
 
-fn answer(status: u16, body: &str) -> Answer {
-    Answer {
+fn answer(status: u16, body: &str) -> HttpResponse {
+    HttpResponse {
         status,
         body: body.as_bytes().to_vec(),
     }
 }
 
 /// Builds a bulk response with one item per status.
-fn items(statuses: &[u16]) -> Answer {
+fn items(statuses: &[u16]) -> HttpResponse {
     let item =
         |status: &u16| format!(r#"{{"update":{{"status":{status},"error":{{"type":"some_exception"}}}}}}"#);
     let items: Vec<String> = statuses.iter().map(item).collect();
@@ -98,8 +98,8 @@ fn items(statuses: &[u16]) -> Answer {
     )
 }
 
-fn is_again(step: &Step, wanted: Trouble) -> bool {
-    matches!(step, Step::Again(trouble, _) if *trouble == wanted)
+fn is_again(step: &Step, wanted: RetryCause) -> bool {
+    matches!(step, Step::Again(retry_cause, _) if *retry_cause == wanted)
 }
 
 #[tokio::test]
@@ -107,29 +107,32 @@ async fn an_answer_to_the_whole_request_is_waited_out_split_or_fatal() {
     let mut fixture = Fixture::new(&[]);
     let mut bulk = fixture.bulk(2);
     let mut delivery = fixture.delivery();
-    for (status, trouble) in [
-        (429, Trouble::Busy),
-        (502, Trouble::Busy),
-        (503, Trouble::Busy),
-        (504, Trouble::Busy),
-        (500, Trouble::Broken),
-        (599, Trouble::Broken),
+    for (status, retry_cause) in [
+        (429, RetryCause::Busy),
+        (502, RetryCause::Busy),
+        (503, RetryCause::Busy),
+        (504, RetryCause::Busy),
+        (500, RetryCause::ServerError),
+        (599, RetryCause::ServerError),
     ] {
         let step = delivery
-            .answered(&mut bulk, &answer(status, "<html>"))
+            .on_response(&mut bulk, &answer(status, "<html>"))
             .await
             .unwrap();
-        assert!(is_again(&step, trouble), "{status}: {step:?}");
+        assert!(is_again(&step, retry_cause), "{status}: {step:?}");
     }
     for (status, body) in [(400, r#"{"error":{"type":"parse_exception"}}"#), (413, "<html>")] {
-        let step = delivery.answered(&mut bulk, &answer(status, body)).await.unwrap();
+        let step = delivery
+            .on_response(&mut bulk, &answer(status, body))
+            .await
+            .unwrap();
         assert_eq!(step, Step::Split);
     }
     let body =
         r#"{"error":{"type":"security_exception","reason":"no permissions for [indices:data/write/bulk]"}}"#;
     for status in [401, 403, 404, 302] {
         let error = delivery
-            .answered(&mut bulk, &answer(status, body))
+            .on_response(&mut bulk, &answer(status, body))
             .await
             .unwrap_err();
         let text = error.to_string();
@@ -150,7 +153,7 @@ async fn the_one_entry_that_spoils_a_request_is_malformed() {
     let mut bulk = fixture.bulk(1);
     let error = fixture
         .delivery()
-        .answered(&mut bulk, &refusal)
+        .on_response(&mut bulk, &refusal)
         .await
         .unwrap_err();
     let text = Chain(&error).to_string();
@@ -163,7 +166,7 @@ async fn the_one_entry_that_spoils_a_request_is_malformed() {
 
     let mut fixture = Fixture::new(&[("behavior.on.malformed.documents", "warn")]);
     let mut bulk = fixture.bulk(1);
-    let step = fixture.delivery().answered(&mut bulk, &refusal).await.unwrap();
+    let step = fixture.delivery().on_response(&mut bulk, &refusal).await.unwrap();
     assert_eq!((step, fixture.decided()), (Step::Done, 100));
     let reported = fixture.context.take_outgoing().reported;
     assert!(reported.len() == 1 && reported[0].left_out, "{reported:?}");
@@ -175,20 +178,23 @@ async fn only_entries_that_are_not_decided_are_sent_again() {
     let mut bulk = fixture.bulk(4);
     let step = fixture
         .delivery()
-        .answered(&mut bulk, &items(&[200, 500, 201, 503]))
+        .on_response(&mut bulk, &items(&[200, 500, 201, 503]))
         .await
         .unwrap();
     assert!(
-        is_again(&step, Trouble::Busy),
+        is_again(&step, RetryCause::Busy),
         "what is waited for comes first: {step:?}"
     );
     let left: Vec<i64> = bulk.operations.iter().map(Operation::offset).collect();
     assert_eq!((left, fixture.decided()), (vec![1, 3], 1));
     let mut delivery = fixture.delivery();
-    let step = delivery.answered(&mut bulk, &items(&[200, 429])).await.unwrap();
-    assert!(is_again(&step, Trouble::Busy), "{step:?}");
+    let step = delivery
+        .on_response(&mut bulk, &items(&[200, 429]))
+        .await
+        .unwrap();
+    assert!(is_again(&step, RetryCause::Busy), "{step:?}");
     assert_eq!(
-        delivery.answered(&mut bulk, &items(&[200])).await.unwrap(),
+        delivery.on_response(&mut bulk, &items(&[200])).await.unwrap(),
         Step::Done
     );
     assert_eq!(fixture.decided(), 100);
@@ -201,16 +207,16 @@ async fn an_entry_that_met_something_broken_is_sent_again() {
         let mut bulk = fixture.bulk(3);
         let step = fixture
             .delivery()
-            .answered(&mut bulk, &items(&[200, status, 200]))
+            .on_response(&mut bulk, &items(&[200, status, 200]))
             .await
             .unwrap();
-        assert!(is_again(&step, Trouble::Broken), "{status}");
+        assert!(is_again(&step, RetryCause::ServerError), "{status}");
         assert_eq!((bulk.operations.len(), fixture.decided()), (1, 1), "{status}");
     }
 }
 
 /// Builds a bulk response whose only item is a version conflict.
-fn newer(current: i64, ours: i64) -> Answer {
+fn newer(current: i64, ours: i64) -> HttpResponse {
     let reason = format!(
         "[k]: version conflict, current version [{current}] is higher than the one provided [{ours}]"
     );
@@ -230,14 +236,14 @@ async fn a_bulk_that_was_overtaken_by_a_later_one_of_the_same_document_is_done()
     assert_eq!(
         fixture
             .delivery()
-            .answered(&mut later, &items(&[200]))
+            .on_response(&mut later, &items(&[200]))
             .await
             .unwrap(),
         Step::Done
     );
     let step = fixture
         .delivery()
-        .answered(&mut earlier, &newer(1, 0))
+        .on_response(&mut earlier, &newer(1, 0))
         .await
         .unwrap();
     assert_eq!((step, fixture.decided()), (Step::Done, 100));
@@ -251,7 +257,7 @@ async fn what_a_later_record_has_replaced_is_not_sent_again() {
     let mut later = earlier.split_last().unwrap();
     fixture
         .delivery()
-        .answered(&mut later, &items(&[200]))
+        .on_response(&mut later, &items(&[200]))
         .await
         .unwrap();
     // No server listens at the URL, so this would retry forever if it sent a request.
@@ -260,7 +266,7 @@ async fn what_a_later_record_has_replaced_is_not_sent_again() {
 }
 
 /// Serves these responses in order, one per connection.
-async fn serve(listener: &tokio::net::TcpListener, answers: &[Answer]) {
+async fn serve(listener: &tokio::net::TcpListener, answers: &[HttpResponse]) {
     for answer in answers {
         let (mut connection, _) = listener.accept().await.unwrap();
         let mut request = Vec::new();
@@ -311,11 +317,11 @@ async fn an_update_that_meets_others_is_tried_again_and_then_left_out() {
     let mut fixture = Fixture::new(&[]);
     let mut bulk = fixture.bulk(1);
     let mut delivery = fixture.delivery();
-    let step = delivery.answered(&mut bulk, &items(&[409])).await.unwrap();
+    let step = delivery.on_response(&mut bulk, &items(&[409])).await.unwrap();
     assert_eq!(step, Step::Contended);
     delivery.contended = CONTENDED_TRIES;
     assert_eq!(
-        delivery.answered(&mut bulk, &items(&[409])).await.unwrap(),
+        delivery.on_response(&mut bulk, &items(&[409])).await.unwrap(),
         Step::Done
     );
     assert_eq!(fixture.decided(), 100);
@@ -328,7 +334,7 @@ async fn a_refusal_fails_the_task_but_what_is_written_counts() {
     let mut bulk = fixture.bulk(3);
     let error = fixture
         .delivery()
-        .answered(&mut bulk, &items(&[200, 403, 200]))
+        .on_response(&mut bulk, &items(&[200, 403, 200]))
         .await
         .unwrap_err();
     let text = Chain(&error).to_string();

@@ -39,7 +39,7 @@ fn try_bulk(
     flavour: Flavour,
     keys: &[(&str, &str)],
     record: &SinkRecord,
-) -> Result<Option<(String, Entry)>, Unwritable> {
+) -> Result<Option<(String, Entry)>, EntryError> {
     let settings = settings(flavour, keys);
     let target = settings
         .naming
@@ -56,7 +56,7 @@ fn bulk(keys: &[(&str, &str)], record: &SinkRecord) -> String {
 
 fn problem(keys: &[(&str, &str)], record: &SinkRecord) -> String {
     match try_bulk(Flavour::Confluent, keys, record).unwrap_err() {
-        Unwritable::Invalid(error) | Unwritable::Malformed(error) => error.to_string(),
+        EntryError::Invalid(error) | EntryError::Malformed(error) => error.to_string(),
     }
 }
 
@@ -93,7 +93,7 @@ fn other_keys_make_no_id() {
         assert!(text.starts_with(message), "{text}");
     }
     let long = try_bulk(Flavour::Confluent, &[], &record(Value::string("k".repeat(513)))).unwrap_err();
-    assert!(matches!(long, Unwritable::Malformed(_)), "{long:?}");
+    assert!(matches!(long, EntryError::Malformed(_)), "{long:?}");
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn a_value_that_is_no_object_is_malformed() {
     let mut text = record("k".into());
     text.record.value = "plain".into();
     let outcome = try_bulk(Flavour::Confluent, &[], &text).unwrap_err();
-    assert!(matches!(outcome, Unwritable::Malformed(_)), "{outcome:?}");
+    assert!(matches!(outcome, EntryError::Malformed(_)), "{outcome:?}");
 }
 
 #[test]

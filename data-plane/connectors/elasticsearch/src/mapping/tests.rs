@@ -44,7 +44,7 @@ fn every_type_has_its_mapping() {
             .build()
             .unwrap();
         assert_eq!(
-            of_schema(&whole).unwrap(),
+            from_schema(&whole).unwrap(),
             json!({ "properties": { "f": expected } }),
             "{schema}"
         );
@@ -73,7 +73,7 @@ fn defaults_stand_for_null_but_not_in_texts_and_bytes() {
         .field("t", text)
         .build()
         .unwrap();
-    let mapping = of_schema(&schema).unwrap();
+    let mapping = from_schema(&schema).unwrap();
     assert_eq!(
         mapping["properties"]["n"],
         json!({ "type": "integer", "null_value": 7 })
@@ -88,6 +88,6 @@ fn defaults_stand_for_null_but_not_in_texts_and_bytes() {
 
 #[test]
 fn a_value_that_is_no_document_has_no_mapping() {
-    let error = of_schema(&Schema::required(Type::String)).unwrap_err();
+    let error = from_schema(&Schema::required(Type::String)).unwrap_err();
     assert!(error.to_string().contains("the value is a STRING"), "{error}");
 }

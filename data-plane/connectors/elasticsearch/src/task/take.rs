@@ -9,24 +9,24 @@ use towpath_connect::{ConnectorError, RecordReference, Result, SinkRecord};
 
 use super::Started;
 use crate::bulk::Operation;
-use crate::document::Unwritable;
-use crate::prepare::{Mapping, Unready};
-use crate::refusals::{Refusals, task_failure};
+use crate::document::EntryError;
+use crate::prepare::{Mapping, PrepareError};
+use crate::rejections::{RejectionHandler, task_failure};
 
 /// The reasons that records in a batch cannot be written, by target name.
-pub(super) type Problems = HashMap<Arc<str>, Problem>;
+pub(super) type TargetErrors = HashMap<Arc<str>, TargetError>;
 
 #[derive(Debug)]
-pub(super) enum Problem {
-    Nameless(String),
+pub(super) enum TargetError {
+    InvalidName(String),
     Unmappable(String),
 }
 
-impl Problem {
+impl TargetError {
     /// Skips the record or fails the task.
-    fn refuse(&self, refusals: &Refusals, record: &SinkRecord) -> Result<()> {
+    fn refuse(&self, rejections: &RejectionHandler, record: &SinkRecord) -> Result<()> {
         match self {
-            Self::Nameless(reason) => refusals.nameless(
+            Self::InvalidName(reason) => rejections.invalid_name(
                 &record.reference(),
                 ConnectorError::config(format!(
                     "the search engine takes no index for topic \"{}\": {reason}; name one in `topic.index.map`",
@@ -42,11 +42,11 @@ impl Problem {
 
 impl Started {
     /// Creates missing indexes, data streams and mappings before any record of the batch is buffered.
-    pub(super) async fn prepare(&mut self, records: &[SinkRecord]) -> Result<Problems> {
-        self.preparation.forget_if_many();
-        let mut problems = Problems::new();
+    pub(super) async fn prepare(&mut self, records: &[SinkRecord]) -> Result<TargetErrors> {
+        self.preparation.evict_if_full();
+        let mut problems = TargetErrors::new();
         for record in records {
-            let Some(target) = self.targets.of(&self.naming, record) else {
+            let Some(target) = self.targets.for_record(&self.naming, record) else {
                 continue;
             };
             let needs_mapping = self.needs_mapping(record);
@@ -59,15 +59,15 @@ impl Started {
                 continue;
             }
             let mapping = if needs_mapping {
-                Mapping::OfSchema(schema)
+                Mapping::FromSchema(schema)
             } else {
                 Mapping::Dynamic
             };
             let problem = match self.preparation.ensure(&self.client, &target, mapping).await {
                 Ok(()) => continue,
-                Err(Unready::Failed(error)) => return Err(error),
-                Err(Unready::Nameless(reason)) => Problem::Nameless(reason),
-                Err(Unready::Unmappable(error)) => Problem::Unmappable(Chain(&error).to_string()),
+                Err(PrepareError::Failed(error)) => return Err(error),
+                Err(PrepareError::InvalidName(reason)) => TargetError::InvalidName(reason),
+                Err(PrepareError::Unmappable(error)) => TargetError::Unmappable(Chain(&error).to_string()),
             };
             problems.insert(Arc::clone(&target.name), problem);
         }
@@ -78,23 +78,23 @@ impl Started {
         !record.record.value.is_null() && self.documents.uses_schema(record)
     }
 
-    pub(super) fn take(&mut self, records: &[SinkRecord], problems: &Problems) -> Result<()> {
+    pub(super) fn take(&mut self, records: &[SinkRecord], problems: &TargetErrors) -> Result<()> {
         let mut filling = self.writer.fill();
         for record in records {
-            let Some(target) = self.targets.of(&self.naming, record) else {
+            let Some(target) = self.targets.for_record(&self.naming, record) else {
                 let error = format!(
                     "topic \"{}\" is not in the mapping of topics to resources; add it there",
                     record.record.topic
                 );
-                self.refusals
-                    .nameless(&record.reference(), ConnectorError::config(error))?;
+                self.rejections
+                    .invalid_name(&record.reference(), ConnectorError::config(error))?;
                 continue;
             };
             if !self.preparation.is_done(&target, self.needs_mapping(record)) {
                 let problem = problems
                     .get(&target.name)
                     .ok_or_else(|| ConnectorError::bug("a record came to an index that was not looked at"))?;
-                problem.refuse(&self.refusals, record)?;
+                problem.refuse(&self.rejections, record)?;
                 continue;
             }
             let bulk = filling.bulk();
@@ -103,12 +103,12 @@ impl Started {
             let entry = match self.documents.append(&mut bulk.body, record, &target) {
                 Ok(Some(entry)) => entry,
                 Ok(None) => {
-                    self.refusals.empty(&reference);
+                    self.rejections.empty(&reference);
                     continue;
                 }
                 Err(problem) => {
                     bulk.body.truncate(start);
-                    refuse(&self.refusals, &reference, problem)?;
+                    refuse(&self.rejections, &reference, problem)?;
                     continue;
                 }
             };
@@ -118,7 +118,7 @@ impl Started {
                 record: reference,
                 text: start..bulk.body.len(),
             };
-            operation.taken();
+            operation.mark_buffered();
             bulk.operations.push(operation);
             filling.appended();
         }
@@ -126,9 +126,9 @@ impl Started {
     }
 }
 
-fn refuse(refusals: &Refusals, record: &RecordReference, problem: Unwritable) -> Result<()> {
+fn refuse(rejections: &RejectionHandler, record: &RecordReference, problem: EntryError) -> Result<()> {
     match problem {
-        Unwritable::Invalid(error) => refusals.invalid(record, error),
-        Unwritable::Malformed(error) => refusals.malformed(record, error),
+        EntryError::Invalid(error) => rejections.invalid(record, error),
+        EntryError::Malformed(error) => rejections.malformed(record, error),
     }
 }

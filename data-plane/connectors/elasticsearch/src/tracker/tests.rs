@@ -29,15 +29,15 @@ fn only_what_lies_before_the_first_unwritten_record_is_committable() {
     let mut tracker = Tracker::default();
     let partition = tracker.partition(&record("t", 0, 10));
     for offset in [10, 11, 15] {
-        partition.taken(offset, None);
+        partition.mark_buffered(offset, None);
     }
     let all = delivered(&[(0, 16), (1, 4)]);
     assert_eq!(tracker.committable(&all), delivered(&[(0, 10), (1, 4)]));
-    partition.written(11, None);
+    partition.mark_written(11, None);
     assert_eq!(tracker.committable(&all), delivered(&[(0, 10), (1, 4)]));
-    partition.written(10, None);
+    partition.mark_written(10, None);
     assert_eq!(tracker.committable(&all), delivered(&[(0, 15), (1, 4)]));
-    partition.written(15, None);
+    partition.mark_written(15, None);
     assert_eq!(tracker.committable(&all), all);
 }
 
@@ -45,11 +45,11 @@ fn only_what_lies_before_the_first_unwritten_record_is_committable() {
 fn a_closed_partition_starts_over_when_it_comes_back() {
     let mut tracker = Tracker::default();
     let before = tracker.partition(&record("t", 0, 1));
-    before.taken(1, None);
+    before.mark_buffered(1, None);
     tracker.close(&[place(0)]);
-    assert!(before.is_void(1, None));
+    assert!(before.is_obsolete(1, None));
     let after = tracker.partition(&record("t", 0, 1));
-    assert!(!after.is_void(1, None) && !Arc::ptr_eq(&before, &after));
+    assert!(!after.is_obsolete(1, None) && !Arc::ptr_eq(&before, &after));
     assert_eq!(tracker.committable(&delivered(&[(0, 2)])), delivered(&[(0, 2)]));
 }
 
@@ -61,12 +61,12 @@ proptest! {
     ) {
         let mut tracker = Tracker::default();
         let partition = tracker.partition(&record("t", 0, 0));
-        taken.iter().for_each(|&offset| partition.taken(offset, None));
+        taken.iter().for_each(|&offset| partition.mark_buffered(offset, None));
         let offsets: Vec<i64> = taken.iter().copied().collect();
         let mut open = taken.clone();
         for index in done {
             let offset = offsets[index.index(offsets.len())];
-            partition.written(offset, None);
+            partition.mark_written(offset, None);
             open.remove(&offset);
         }
         let committable = tracker.committable(&delivered(&[(0, 200)]))[&place(0)];

@@ -12,15 +12,18 @@ fn record(offset: i64) -> RecordReference {
     SinkRecord::new(record, 0, offset, TimestampType::CreateTime).reference()
 }
 
-fn offsets(doubts: &[Doubt]) -> Vec<i64> {
-    doubts.iter().map(|doubt| doubt.record.place().offset).collect()
+fn offsets(pending_conflicts: &[PendingConflict]) -> Vec<i64> {
+    pending_conflicts
+        .iter()
+        .map(|pending| pending.record.place().offset)
+        .collect()
 }
 
 #[test]
 fn a_conflict_with_a_later_record_that_overtook_is_harmless() {
     let mut versions = Versions::default();
-    versions.taken(Some(A), 1);
-    versions.taken(Some(A), 5);
+    versions.mark_buffered(Some(A), 1);
+    versions.mark_buffered(Some(A), 5);
     versions.done(A, Some(5));
     assert!(versions.conflict(A, &record(1), 5, Instant::now()));
     versions.done(A, Some(1));
@@ -34,12 +37,19 @@ fn a_conflict_with_a_later_record_that_overtook_is_harmless() {
 fn a_record_that_comes_again_after_a_restart_is_explained_by_the_next_ones() {
     let mut versions = Versions::default();
     let now = Instant::now();
-    versions.taken(Some(A), 1);
+    versions.mark_buffered(Some(A), 1);
     assert!(!versions.conflict(A, &record(1), 5, now));
-    versions.taken(Some(B), 2);
-    assert!(versions.unexplained(now, false).is_empty(), "5 may still come");
-    assert_eq!(offsets(&versions.taken(Some(A), 5)), [1]);
-    assert!(versions.unexplained(now + COMES_WITHIN, true).is_empty());
+    versions.mark_buffered(Some(B), 2);
+    assert!(
+        versions.take_unexplained(now, false).is_empty(),
+        "5 may still come"
+    );
+    assert_eq!(offsets(&versions.mark_buffered(Some(A), 5)), [1]);
+    assert!(
+        versions
+            .take_unexplained(now + REDELIVERY_WINDOW, true)
+            .is_empty()
+    );
 }
 
 #[test]
@@ -47,27 +57,30 @@ fn a_newer_document_that_no_record_explains_is_found() {
     let now = Instant::now();
     let in_doubt = || {
         let mut versions = Versions::default();
-        versions.taken(Some(A), 1);
+        versions.mark_buffered(Some(A), 1);
         assert!(!versions.conflict(A, &record(1), 5, now));
         versions
     };
     assert_eq!(
-        offsets(&in_doubt().unexplained(now, true)),
+        offsets(&in_doubt().take_unexplained(now, true)),
         [1],
         "there are no more records"
     );
-    assert_eq!(offsets(&in_doubt().unexplained(now + COMES_WITHIN, false)), [1]);
-    let mut versions = in_doubt();
-    versions.taken(Some(B), 5);
     assert_eq!(
-        offsets(&versions.unexplained(now, false)),
+        offsets(&in_doubt().take_unexplained(now + REDELIVERY_WINDOW, false)),
+        [1]
+    );
+    let mut versions = in_doubt();
+    versions.mark_buffered(Some(B), 5);
+    assert_eq!(
+        offsets(&versions.take_unexplained(now, false)),
         [1],
         "5 is of another document"
     );
-    versions.taken(Some(B), 6);
+    versions.mark_buffered(Some(B), 6);
     versions.conflict(B, &record(6), 900, now);
     assert_eq!(
-        offsets(&versions.unexplained(now, false)),
+        offsets(&versions.take_unexplained(now, false)),
         [6],
         "the index is known to have others' documents"
     );
@@ -76,8 +89,8 @@ fn a_newer_document_that_no_record_explains_is_found() {
 #[test]
 fn a_record_is_not_sent_again_after_a_later_one_was_written() {
     let mut versions = Versions::default();
-    versions.taken(Some(A), 1);
-    versions.taken(Some(A), 5);
+    versions.mark_buffered(Some(A), 1);
+    versions.mark_buffered(Some(A), 5);
     assert!(!versions.is_overtaken(A, 1));
     versions.done(A, Some(5));
     assert!(versions.is_overtaken(A, 1) && !versions.is_overtaken(B, 1));

@@ -35,7 +35,7 @@ pub(crate) fn compile(
     version: Option<i32>,
     settings: &Settings,
 ) -> Result<Reader> {
-    if anything::is(reader) {
+    if anything::is_anything(reader) {
         return Ok(schemaless(settings));
     }
     let version = version.filter(|_| settings.dialect == Dialect::Confluent);
@@ -174,8 +174,8 @@ impl Compiler<'_> {
                     )))),
                     (None, _) => {
                         let step = part(schema.value_schema(), writer, reader)?;
-                        let least = least_bytes(&step);
-                        Ok(Step::Array(Box::new(Elements { step, least })))
+                        let min_bytes = min_encoded_size(&step);
+                        Ok(Step::Array(Box::new(Elements { step, min_bytes })))
                     }
                     (Some(_), None) => Err(mismatch()),
                 }
@@ -183,8 +183,8 @@ impl Compiler<'_> {
             (Kind::Map(writer), Kind::Map(reader)) => {
                 let step = part(schema.value_schema(), writer, reader)?;
                 // The key's length prefix takes at least one byte.
-                let least = 1 + least_bytes(&step);
-                Ok(Step::Map(Box::new(Elements { step, least })))
+                let min_bytes = 1 + min_encoded_size(&step);
+                Ok(Step::Map(Box::new(Elements { step, min_bytes })))
             }
             (Kind::Named(writer), Kind::Named(reader)) => {
                 let (writer, reader) = (&self.writer.types[*writer], &self.reader.types[*reader]);
@@ -341,7 +341,7 @@ fn fixed(size: usize, schema: &Schema) -> Result<Step> {
 }
 
 /// Returns the minimum encoded size of a value, in bytes.
-fn least_bytes(step: &Step) -> usize {
+fn min_encoded_size(step: &Step) -> usize {
     match step {
         Step::Null => 0,
         Step::Float32 | Step::Float32AsFloat64 => 4,
@@ -351,11 +351,11 @@ fn least_bytes(step: &Step) -> usize {
             .parts
             .iter()
             .map(|part| match part {
-                Part::Field { step, .. } => least_bytes(step),
+                Part::Field { step, .. } => min_encoded_size(step),
                 Part::Skip(_) => 0,
             })
             .fold(0, usize::saturating_add),
-        Step::Member(member) => least_bytes(&member.step),
+        Step::Member(member) => min_encoded_size(&member.step),
         _ => 1,
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::fault::Fault;
 use crate::input::Input;
 use crate::schema::{AvroSchema, Kind, Node, Primitive, Shape};
+use crate::value_error::ValueError;
 
 /// The maximum nesting depth of a value. The limit is needed because schemas can be recursive.
 const MAX_DEPTH: usize = 200;
@@ -24,18 +24,18 @@ impl Skip {
         }
     }
 
-    pub(super) fn skip(&self, input: &mut Input<'_>) -> Result<(), Fault> {
+    pub(super) fn skip(&self, input: &mut Input<'_>) -> Result<(), ValueError> {
         self.node(&self.node, input, 0)
     }
 
-    fn node(&self, node: &Node, input: &mut Input<'_>, depth: usize) -> Result<(), Fault> {
+    fn node(&self, node: &Node, input: &mut Input<'_>, depth: usize) -> Result<(), ValueError> {
         if depth > MAX_DEPTH {
-            return Err(Fault::encoding(format!(
+            return Err(ValueError::encoding(format!(
                 "a value is nested deeper than {MAX_DEPTH} levels"
             )));
         }
         // Nested empty records consume no input, so charge each value against the budget.
-        input.make_room(1)?;
+        input.charge_values(1)?;
         match &node.kind {
             Kind::Primitive(primitive) => primitive_value(*primitive, input),
             Kind::Array(items) => elements(input, |input| self.node(items, input, depth + 1)),
@@ -47,7 +47,7 @@ impl Skip {
                 let place = input.long()?;
                 match usize::try_from(place).ok().and_then(|place| types.get(place)) {
                     Some(node) => self.node(node, input, depth + 1),
-                    None => Err(Fault::encoding(format!(
+                    None => Err(ValueError::encoding(format!(
                         "a union of {} types has no type {place}",
                         types.len()
                     ))),
@@ -64,7 +64,7 @@ impl Skip {
     }
 }
 
-fn primitive_value(primitive: Primitive, input: &mut Input<'_>) -> Result<(), Fault> {
+fn primitive_value(primitive: Primitive, input: &mut Input<'_>) -> Result<(), ValueError> {
     match primitive {
         Primitive::Null => Ok(()),
         Primitive::Boolean => input.boolean().map(|_| ()),
@@ -77,8 +77,8 @@ fn primitive_value(primitive: Primitive, input: &mut Input<'_>) -> Result<(), Fa
 
 fn elements(
     input: &mut Input<'_>,
-    mut skip: impl FnMut(&mut Input<'_>) -> Result<(), Fault>,
-) -> Result<(), Fault> {
+    mut skip: impl FnMut(&mut Input<'_>) -> Result<(), ValueError>,
+) -> Result<(), ValueError> {
     loop {
         let count = input.block(0)?;
         if count == 0 {

@@ -10,7 +10,7 @@ use super::{AvroSchema, Field, Json, Kind, Named, Node, Primitive, Properties, S
 use crate::names;
 
 /// The attributes that Avro defines for a type object.
-const OF_TYPE: [&str; 10] = [
+const TYPE_ATTRIBUTES: [&str; 10] = [
     "type",
     "name",
     "namespace",
@@ -22,7 +22,7 @@ const OF_TYPE: [&str; 10] = [
     "values",
     "aliases",
 ];
-const OF_FIELD: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
+const FIELD_ATTRIBUTES: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
 
 /// Parses a schema. `referenced` holds the texts of the schemas it references, dependencies first.
 ///
@@ -67,19 +67,21 @@ impl Parser {
                 Ok(Kind::Union(types.collect::<Result<_>>()?).plain())
             }
             Json::Object(object) => self.object(object, space),
-            other @ (Json::Null | Json::Bool(_) | Json::Number(_)) => Err(wrong(format!("No type: {other}"))),
+            other @ (Json::Null | Json::Bool(_) | Json::Number(_)) => {
+                Err(invalid_schema(format!("No type: {other}")))
+            }
         }
     }
 
     fn type_of_name(&self, name: &str, space: &str) -> Result<Node> {
-        if let Some(primitive) = Primitive::of(name) {
+        if let Some(primitive) = Primitive::from_name(name) {
             return Ok(primitive.into());
         }
         let index = self
             .types
             .get_index_of(&*names::full(name, space))
             .or_else(|| self.types.get_index_of(name))
-            .ok_or_else(|| wrong(format!("Undefined name: \"{name}\"")))?;
+            .ok_or_else(|| invalid_schema(format!("Undefined name: \"{name}\"")))?;
         Ok(Kind::Named(index).plain())
     }
 
@@ -87,7 +89,7 @@ impl Parser {
         let kind = match object.remove("type") {
             Some(Json::String(kind)) => kind,
             Some(nested @ (Json::Object(_) | Json::Array(_))) => return self.node(nested, space),
-            _ => return Err(wrong(format!("No type: {}", Json::Object(object)))),
+            _ => return Err(invalid_schema(format!("No type: {}", Json::Object(object)))),
         };
         let kind = match kind.as_str() {
             "array" => Kind::Array(Box::new(self.part(&mut object, "items", space)?)),
@@ -100,19 +102,20 @@ impl Parser {
         };
         Ok(Node {
             kind,
-            properties: rest(object, &OF_TYPE),
+            properties: rest(object, &TYPE_ATTRIBUTES),
         })
     }
 
     fn part(&mut self, object: &mut Object, name: &str, space: &str) -> Result<Node> {
         match object.remove(name) {
             Some(json) => self.node(json, space),
-            None => Err(wrong(format!("a type has no `{name}`"))),
+            None => Err(invalid_schema(format!("a type has no `{name}`"))),
         }
     }
 
     fn named(&mut self, kind: &str, mut object: Object, space: &str) -> Result<Node> {
-        let name = take_text(&mut object, "name").ok_or_else(|| wrong("No name in schema".to_owned()))?;
+        let name =
+            take_text(&mut object, "name").ok_or_else(|| invalid_schema("No name in schema".to_owned()))?;
         let own_space = take_text(&mut object, "namespace");
         let name: Arc<str> = names::full(&name, own_space.as_deref().unwrap_or(space)).into();
         let doc = take_text(&mut object, "doc");
@@ -127,7 +130,7 @@ impl Parser {
             },
         );
         if before.is_some() {
-            return Err(wrong(format!("Can't redefine: {name}")));
+            return Err(invalid_schema(format!("Can't redefine: {name}")));
         }
         let shape = match kind {
             "enum" => enum_shape(&mut object, &name)?,
@@ -135,27 +138,28 @@ impl Parser {
             _ => self.record_shape(&mut object, &name)?,
         };
         self.types[index].shape = shape;
-        self.types[index].properties = rest(object, &OF_TYPE);
+        self.types[index].properties = rest(object, &TYPE_ATTRIBUTES);
         Ok(Kind::Named(index).plain())
     }
 
     fn record_shape(&mut self, object: &mut Object, name: &str) -> Result<Shape> {
         let Some(Json::Array(fields)) = object.remove("fields") else {
-            return Err(wrong(format!("the record {name} has no fields")));
+            return Err(invalid_schema(format!("the record {name} has no fields")));
         };
         let (space, _) = names::parts(name);
         let fields = fields.into_iter().map(|field| match field {
             Json::Object(field) => self.field(field, space),
-            other => Err(wrong(format!("a field of {name} is no object: {other}"))),
+            other => Err(invalid_schema(format!("a field of {name} is no object: {other}"))),
         });
         Ok(Shape::Record(fields.collect::<Result<_>>()?))
     }
 
     fn field(&mut self, mut object: Object, space: &str) -> Result<Field> {
-        let name = take_text(&mut object, "name").ok_or_else(|| wrong("No field name".to_owned()))?;
+        let name =
+            take_text(&mut object, "name").ok_or_else(|| invalid_schema("No field name".to_owned()))?;
         let node = match object.remove("type") {
             Some(json) => self.node(json, space)?,
-            None => return Err(wrong(format!("No field type: {name}"))),
+            None => return Err(invalid_schema(format!("No field type: {name}"))),
         };
         Ok(Field {
             name: name.into(),
@@ -163,14 +167,14 @@ impl Parser {
             doc: take_text(&mut object, "doc"),
             default: object.remove("default"),
             aliases: texts(object.remove("aliases")),
-            properties: rest(object, &OF_FIELD),
+            properties: rest(object, &FIELD_ATTRIBUTES),
         })
     }
 }
 
 fn enum_shape(object: &mut Object, name: &str) -> Result<Shape> {
     let Some(Json::Array(symbols)) = object.remove("symbols") else {
-        return Err(wrong(format!("the enum {name} has no symbols")));
+        return Err(invalid_schema(format!("the enum {name} has no symbols")));
     };
     Ok(Shape::Enum {
         symbols: texts(Some(Json::Array(symbols)))
@@ -185,7 +189,7 @@ fn fixed_shape(object: &Object, name: &str) -> Result<Shape> {
     let size = object.get("size").and_then(Json::as_u64);
     size.and_then(|size| usize::try_from(size).ok())
         .map(Shape::Fixed)
-        .ok_or_else(|| wrong(format!("the fixed type {name} has no size")))
+        .ok_or_else(|| invalid_schema(format!("the fixed type {name} has no size")))
 }
 
 fn take_text(object: &mut Object, name: &str) -> Option<String> {
@@ -211,6 +215,6 @@ fn rest(object: Object, taken: &[&str]) -> Properties {
     object.into_iter().filter(is_left).collect()
 }
 
-fn wrong(message: String) -> ConnectorError {
+fn invalid_schema(message: String) -> ConnectorError {
     ConnectorError::data(message)
 }

@@ -7,9 +7,9 @@ use towpath_connect::{Map, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value
 
 use super::{avro, from_hex, hex, message, read_by, settings, written};
 use crate::anything;
-use crate::fault::Fault;
 use crate::read;
 use crate::settings::{Dialect, Settings};
+use crate::value_error::ValueError;
 use crate::write::{self, Fit};
 
 pub(super) fn record(name: &str, fields: &[(&str, SchemaRef)]) -> SchemaRef {
@@ -109,7 +109,10 @@ fn a_few_bytes_cannot_mean_any_number_of_values() {
     );
     let new = avro(r#"{"type":"record","name":"R","fields":[]}"#);
     let reader = read::compile(&avro(&old), &new, None, &Settings::default()).unwrap();
-    let error = reader.read(&from_hex("")).map_err(Fault::into_error).unwrap_err();
+    let error = reader
+        .read(&from_hex(""))
+        .map_err(ValueError::into_error)
+        .unwrap_err();
     assert!(message(&error).contains("values that were not written"));
 }
 
@@ -165,7 +168,7 @@ fn another_schema_may_be_written_if_it_has_defaults_for_what_is_missing() {
     let mut out = Vec::new();
     writer
         .write(&value(&schema, vec![Value::Int32(5)]), &mut out)
-        .map_err(Fault::into_error)
+        .map_err(ValueError::into_error)
         .unwrap();
     assert_eq!(hex(&out), "02780a0002");
 
@@ -208,7 +211,7 @@ fn values_are_read_by_a_schema_that_has_changed() {
     // The encoded fields are `["a"]`, 1, `"x"`, and 3 in the `int` branch.
     let read = reader
         .read(&from_hex("020261000202780006"))
-        .map_err(Fault::into_error)
+        .map_err(ValueError::into_error)
         .unwrap();
     let Value::Struct(found) = read else { panic!() };
     assert_eq!(found.get("n").unwrap(), &Value::Float64(1.0));

@@ -12,7 +12,7 @@ fn write(schema: &SchemaRef, value: &Value, registered: &str) -> Result<String, 
     let writer = write::compile(schema, &avro(registered), Fit::Other, &Settings::default());
     let mut out = Vec::new();
     let written = writer.map_err(|error| message(&error))?.write(value, &mut out);
-    written.map_err(|fault| message(&fault.into_error()))?;
+    written.map_err(|error| message(&error.into_error()))?;
     Ok(hex(&out))
 }
 

@@ -10,12 +10,12 @@ use towpath_schema_registry::recursion;
 use super::{Choice, Field, Record, Step, Symbols, Union, Writer, matching};
 use crate::connect_names::{self, DEFAULT_RECORD, property};
 use crate::default_value;
-use crate::fault::Fault;
 use crate::names;
 use crate::output;
 use crate::schema::{self, AvroSchema, Json, Kind, Node, Primitive, Shape};
 use crate::settings::{Dialect, Settings};
 use crate::to_connect;
+use crate::value_error::ValueError;
 
 /// How much the two schemas may differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -315,7 +315,7 @@ impl Compiler<'_> {
         let value = default_value::from_json(&schema, default, self.settings).ok_or_else(missing)?;
         let compiler = Compiler { avro: &avro, ..*self };
         let step = compiler.step(&schema, &avro.root)?;
-        step.write(&value, &mut out).map_err(Fault::into_error)?;
+        step.write(&value, &mut out).map_err(ValueError::into_error)?;
         Ok(out)
     }
 

@@ -8,7 +8,7 @@ use towpath_connect::{ConnectorError, Result};
 use url::Url;
 
 /// The base URI for a schema that declares none.
-const NOWHERE: &str = "mem://input/";
+const DEFAULT_BASE_URI: &str = "mem://input/";
 
 /// A schema and the schemas it references.
 #[derive(Clone, Debug)]
@@ -66,8 +66,8 @@ impl Documents {
                 .map_err(|cause| ConnectorError::data(format!("{what} is no JSON")).with_source(cause))
         };
         let root = parse("the JSON Schema", text)?;
-        let nowhere =
-            Url::parse(NOWHERE).map_err(|cause| ConnectorError::bug("no base address").with_source(cause))?;
+        let nowhere = Url::parse(DEFAULT_BASE_URI)
+            .map_err(|cause| ConnectorError::bug("no base address").with_source(cause))?;
         let base = base_within(&nowhere, &root);
         let mut documents = vec![(base.clone(), root)];
         for (name, text) in references {

@@ -12,16 +12,16 @@ pub(crate) fn made_for(count: usize) -> usize {
     grow(count.max(1).next_power_of_two(), count)
 }
 
-fn grow(mut room: usize, count: usize) -> usize {
-    while count > room * 3 / 4 {
-        room *= 2;
+fn grow(mut capacity: usize, count: usize) -> usize {
+    while count > capacity * 3 / 4 {
+        capacity *= 2;
     }
-    room
+    capacity
 }
 
 /// Sorts entries into the iteration order of a `HashMap` with this capacity.
-pub(crate) fn sort<T>(entries: &mut [T], room: usize, key: impl Fn(&T) -> &str) {
-    let mask = u32::try_from(room - 1).unwrap_or(u32::MAX);
+pub(crate) fn sort<T>(entries: &mut [T], capacity: usize, key: impl Fn(&T) -> &str) {
+    let mask = u32::try_from(capacity - 1).unwrap_or(u32::MAX);
     // The sort is stable, so entries in one bucket keep their insertion order.
     entries.sort_by_key(|entry| hash(key(entry)) & mask);
 }

@@ -19,7 +19,7 @@ pub(super) enum Dialect {
 
 impl Dialect {
     /// Detects a document's dialect, defaulting to draft 7.
-    pub(super) fn of(root: &Json, ignore_modern: bool) -> Self {
+    pub(super) fn detect(root: &Json, ignore_modern: bool) -> Self {
         let schema = root.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let is = |version: &str| schema.contains(&format!("json-schema.org/{version}"));
         if (is("draft/2019-09") || is("draft/2020-12")) && !ignore_modern {

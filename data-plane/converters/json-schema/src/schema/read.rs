@@ -8,7 +8,7 @@ use towpath_schema_registry::recursion::{self, MAX_RECURSION};
 
 use super::document::{Documents, Place};
 use super::keywords::{self, Criterion, Dialect, Loaded, Node, Object};
-use crate::failure::{Failure, FieldPath};
+use crate::convert_error::{ConvertError, FieldPath};
 use crate::names;
 use crate::settings::Settings;
 use crate::value::read::read_default;
@@ -33,7 +33,7 @@ pub(crate) fn read(documents: &Documents, version: Option<i32>, settings: &Setti
         let mut reader = SchemaReader {
             documents,
             settings,
-            dialect: Dialect::of(root.json, settings.ignore_modern_dialects),
+            dialect: Dialect::detect(root.json, settings.ignore_modern_dialects),
             open: Vec::new(),
             schemas: 0,
             unions: 0,
@@ -313,8 +313,8 @@ fn finish(mut builder: SchemaBuilder, loaded: &Loaded<'_>, used: Use) -> Result<
     if let Some(default) = default {
         let text = ByteString::from(default.to_string());
         let value = read_default(&text, &schema).map_err(|failure| match failure {
-            Failure::Text(cause) => ConnectorError::data("Invalid default value").with_source(cause),
-            Failure::Conversion(error) => error,
+            ConvertError::Text(cause) => ConnectorError::data("Invalid default value").with_source(cause),
+            ConvertError::Conversion(error) => error,
         })?;
         builder = builder.default_value(with_scale(value, &schema));
     }

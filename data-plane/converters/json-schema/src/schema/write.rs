@@ -172,8 +172,8 @@ impl SchemaWriter<'_> {
         if fields.is_empty() {
             return Ok(());
         }
-        let room = java_order::grown(fields.len());
-        java_order::sort(&mut fields, room, |field| &field.name);
+        let capacity = java_order::grown(fields.len());
+        java_order::sort(&mut fields, capacity, |field| &field.name);
         let mut properties = Object::default();
         for field in fields {
             let text = self.schema(&field.schema, place.part(Some(field.index)))?;
@@ -275,8 +275,8 @@ fn parameters(schema: &Schema) -> Option<String> {
         return None;
     }
     let count = parameters.len();
-    for room in [java_order::grown(count), java_order::made_for(count)] {
-        java_order::sort(&mut parameters, room, |(name, _)| name);
+    for capacity in [java_order::grown(count), java_order::made_for(count)] {
+        java_order::sort(&mut parameters, capacity, |(name, _)| name);
     }
     let mut object = Object::default();
     for (name, value) in parameters {
@@ -310,9 +310,9 @@ fn in_java_order(json: Json) -> Json {
     match json {
         Json::Array(elements) => elements.into_iter().map(in_java_order).collect(),
         Json::Object(members) => {
-            let room = java_order::grown(members.len());
+            let capacity = java_order::grown(members.len());
             let mut members: Vec<_> = members.into_iter().collect();
-            java_order::sort(&mut members, room, |(name, _)| name);
+            java_order::sort(&mut members, capacity, |(name, _)| name);
             Json::Object(
                 members
                     .into_iter()

@@ -11,7 +11,7 @@ fn compare(registered: &str) -> Result<Fit, String> {
         .field("note", Schema::optional(Type::String))
         .field("tags", tags.build().unwrap());
     let documents = Documents::parse(registered, std::iter::empty()).unwrap();
-    fit(&own.build().unwrap(), &documents, &settings(&[])).map_err(|error| told(&error))
+    fit(&own.build().unwrap(), &documents, &settings(&[])).map_err(|error| error_text(&error))
 }
 
 #[test]

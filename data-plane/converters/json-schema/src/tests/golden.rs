@@ -176,7 +176,7 @@ fn read_case(case: &Json) -> (Option<Json>, Option<Json>, Option<String>) {
         .and_then(|documents| crate::schema::read::read(&documents, version, &settings));
     let schema = match schema {
         Ok(schema) => schema,
-        Err(error) => return (None, None, Some(told(&error))),
+        Err(error) => return (None, None, Some(error_text(&error))),
     };
     let shape = Some(without_order(described(&schema)));
     let Some(payload) = text(case, "payload") else {
@@ -191,6 +191,6 @@ fn read_case(case: &Json) -> (Option<Json>, Option<Json>, Option<String>) {
             let envelope: Json = serde_json::from_slice(&bytes.unwrap()).unwrap();
             (shape, Some(envelope["payload"].clone()), None)
         }
-        Err(error) => (shape, None, Some(told(&error))),
+        Err(error) => (shape, None, Some(error_text(&error))),
     }
 }

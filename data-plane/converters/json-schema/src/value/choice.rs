@@ -12,7 +12,7 @@ pub(super) fn field<'s>(schema: &'s Schema, cursor: &Cursor<'_>, kind: Kind) -> 
     let mut best = None;
     let mut most = 0;
     for field in schema.fields() {
-        if is_of(&field.schema, cursor, kind)? {
+        if can_match(&field.schema, cursor, kind)? {
             return Ok(Some(field));
         }
         let matching = matching_members(&field.schema, &mut cursor.clone(), kind)?;
@@ -25,7 +25,7 @@ pub(super) fn field<'s>(schema: &'s Schema, cursor: &Cursor<'_>, kind: Kind) -> 
 }
 
 /// Whether the value can match a non-struct schema.
-fn is_of(schema: &Schema, cursor: &Cursor<'_>, kind: Kind) -> Found<bool> {
+fn can_match(schema: &Schema, cursor: &Cursor<'_>, kind: Kind) -> Found<bool> {
     let is_integral = || Ok(cursor.clone().number()?.is_integral());
     Ok(match schema.kind() {
         Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => kind == Kind::Number && is_integral()?,

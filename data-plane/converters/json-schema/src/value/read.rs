@@ -10,7 +10,7 @@ use towpath_json::{Cursor, Kind, ReadError, read_scalar};
 use towpath_schema_registry::recursion;
 
 use super::choice;
-use crate::failure::{Failure, FieldPath};
+use crate::convert_error::{ConvertError, FieldPath};
 use crate::names;
 use crate::variant;
 
@@ -20,7 +20,7 @@ type Read<T> = Result<T, ReadError>;
 ///
 /// # Errors
 /// Fails if the text is not valid JSON or does not match the schema.
-pub(crate) fn read(text: &ByteString, schema: &SchemaRef) -> Result<Value, Failure> {
+pub(crate) fn read(text: &ByteString, schema: &SchemaRef) -> Result<Value, ConvertError> {
     read_as(text, schema, WrongType::Refused)
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn read(text: &ByteString, schema: &SchemaRef) -> Result<Value, Failu
 ///
 /// # Errors
 /// See [`read`].
-pub(crate) fn read_default(text: &ByteString, schema: &SchemaRef) -> Result<Value, Failure> {
+pub(crate) fn read_default(text: &ByteString, schema: &SchemaRef) -> Result<Value, ConvertError> {
     read_as(text, schema, WrongType::Replaced)
 }
 
@@ -41,7 +41,7 @@ enum WrongType {
     Replaced,
 }
 
-fn read_as(text: &ByteString, schema: &SchemaRef, wrong_type: WrongType) -> Result<Value, Failure> {
+fn read_as(text: &ByteString, schema: &SchemaRef, wrong_type: WrongType) -> Result<Value, ConvertError> {
     let mut cursor = Cursor::with_non_finite_numbers(text);
     let mut reader = ValueReader {
         cursor: &mut cursor,
@@ -52,8 +52,8 @@ fn read_as(text: &ByteString, schema: &SchemaRef, wrong_type: WrongType) -> Resu
     let value = reader.root(schema);
     let path = reader.path;
     value.map_err(|error| match error {
-        ReadError::Syntax(error) => Failure::Text(ConnectorError::data(error.to_string())),
-        ReadError::Data(error) => Failure::Conversion(path.locate(error)),
+        ReadError::Syntax(error) => ConvertError::Text(ConnectorError::data(error.to_string())),
+        ReadError::Data(error) => ConvertError::Conversion(path.locate(error)),
     })
 }
 
@@ -283,7 +283,7 @@ impl ValueReader<'_, '_> {
         let fields = schema.fields();
         self.cursor.make_room(fields.len())?;
         let mut values = vec![Value::Null; fields.len()];
-        let mut others = Others::of(schema);
+        let mut others = AdditionalProperties::new(schema);
         // Fields that are null because the JSON had a non-string value. Their defaults must not be applied.
         let mut wrong = Vec::new();
         // Properties usually arrive in field order, so try the next field first.
@@ -352,14 +352,14 @@ impl ValueReader<'_, '_> {
 }
 
 /// Collects an object's properties that match no field.
-struct Others<'s> {
+struct AdditionalProperties<'s> {
     /// The field that preserves them, if the schema has one.
     field: Option<&'s Field>,
     members: Vec<(Value, Value)>,
 }
 
-impl<'s> Others<'s> {
-    fn of(schema: &'s Schema) -> Self {
+impl<'s> AdditionalProperties<'s> {
+    fn new(schema: &'s Schema) -> Self {
         Self {
             field: schema
                 .fields()

@@ -4,7 +4,7 @@
 use towpath_connect::{ConnectorError, Map, Result, Schema, SchemaRef, Struct, Type, Value};
 use towpath_json::Text;
 
-use crate::failure::FieldPath;
+use crate::convert_error::FieldPath;
 use crate::names;
 use crate::settings::Settings;
 use crate::variant;

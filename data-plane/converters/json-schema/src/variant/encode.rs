@@ -192,10 +192,10 @@ fn number(number: Number<'_>, out: &mut Vec<u8>) -> Read<()> {
 }
 
 fn decimal(number: &Decimal, out: &mut Vec<u8>) -> Read<()> {
-    const MOST_DIGITS: usize = 38;
+    const MAX_DIGITS: usize = 38;
     let too_long = || {
         ConnectorError::data(format!(
-            "a number has more than {MOST_DIGITS} digits, which a value without a type cannot hold"
+            "a number has more than {MAX_DIGITS} digits, which a value without a type cannot hold"
         ))
     };
     let in_reach = number.scale() >= -38;
@@ -207,7 +207,7 @@ fn decimal(number: &Decimal, out: &mut Vec<u8>) -> Read<()> {
     let (kind, width) = match digits {
         0..=9 => (primitive::DECIMAL4, 4),
         10..=18 => (primitive::DECIMAL8, 8),
-        19..=MOST_DIGITS => (primitive::DECIMAL16, 16),
+        19..=MAX_DIGITS => (primitive::DECIMAL16, 16),
         _ => return Err(too_long().into()),
     };
     out.push(header(kind));

@@ -51,7 +51,7 @@ fn order() -> (SchemaRef, Value) {
     (schema, Value::Struct(value))
 }
 
-fn told(outcome: Result<impl std::fmt::Debug>) -> String {
+fn error_text(outcome: Result<impl std::fmt::Debug>) -> String {
     failure(ErrorKind::Data, outcome)
 }
 
@@ -111,7 +111,7 @@ async fn messages_of_the_python_serializer_are_read() {
     assert_eq!(found.schema.unwrap().name(), Some("Order"));
 
     let wrong = message(id, br#"{"id":5,"name":"a","address":{"city":"secret"}}"#);
-    let error = told(read(&mut *converter, &topic, &wrong).await);
+    let error = error_text(read(&mut *converter, &topic, &wrong).await);
     assert!(
         error.contains("`/address` does not fit") && !error.contains("secret"),
         "{error}"
@@ -156,7 +156,7 @@ async fn values_without_a_schema_need_one_in_the_registry() {
         .unwrap();
     assert_eq!(bytes, message(id, b"{\n  \"id\" : 5\n}"));
     let wrong = Value::Map(Map::from_entries(vec![("id".into(), "x".into())]));
-    let error = told(write(&mut *converter, &topic, None, &wrong).await);
+    let error = error_text(write(&mut *converter, &topic, None, &wrong).await);
     assert!(error.contains("`/id` does not fit the JSON Schema"), "{error}");
 }
 
@@ -191,7 +191,7 @@ async fn what_is_no_json_is_refused_in_kafka_connects_words() {
     let schema = r#"{"type":"object","properties":{"a":{"type":"object","properties":{"b":{"type":"integer"}},"required":["b"]}}}"#;
     let id = register(url, &topic, json(schema)).await.unwrap();
     let mut converter = converter(&[("schema.registry.url", url)]);
-    let error = told(read(&mut *converter, "t", &message(id, b"{\"a\":")).await);
+    let error = error_text(read(&mut *converter, "t", &message(id, b"{\"a\":")).await);
     assert_eq!(
         error,
         format!(
@@ -199,12 +199,12 @@ async fn what_is_no_json_is_refused_in_kafka_connects_words() {
              deserializing JSON message for id {id}: the text is no JSON from byte 5 on: a value is missing"
         )
     );
-    let error = told(read(&mut *converter, "t", &message(id, br#"{"a":{"b":null}}"#)).await);
+    let error = error_text(read(&mut *converter, "t", &message(id, br#"{"a":{"b":null}}"#)).await);
     assert_eq!(
         error,
         "Invalid null value for required INT64 field: at field `a.b`"
     );
-    let error = told(read(&mut *converter, "t", &Bytes::from_static(b"{}")).await);
+    let error = error_text(read(&mut *converter, "t", &Bytes::from_static(b"{}")).await);
     assert!(error.contains("Unknown magic byte!"), "{error}");
 }
 
@@ -230,7 +230,7 @@ async fn only_the_records_that_break_the_latest_schema_are_refused() {
         .await
         .unwrap();
     for value in [Value::Null, "abcd".into()].map(with_note) {
-        let error = told(write(&mut *strict, &topic, Some(&schema), &value).await);
+        let error = error_text(write(&mut *strict, &topic, Some(&schema), &value).await);
         assert!(error.contains("`/note` does not fit"), "{error}");
         write(&mut *lenient, &topic, Some(&schema), &value).await.unwrap();
     }

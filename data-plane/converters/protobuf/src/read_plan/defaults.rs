@@ -6,13 +6,18 @@ use prost_types::field_descriptor_proto::Label;
 use towpath_connect::{Map, Type, Value};
 
 use super::fields::has_optional_label;
-use super::{Builder, Home, weight};
-use crate::proto_file::Known;
+use super::{Builder, FieldOwner, weight};
+use crate::proto_file::WellKnown;
 use crate::read::{self, MessageReader, ScalarReader, ValueReader};
 
 impl Builder<'_, '_> {
     /// Returns the value that a field has in an empty message.
-    pub(super) fn initial(&self, home: Home<'_>, field: &FieldDescriptorProto, value: &ValueReader) -> Value {
+    pub(super) fn initial(
+        &self,
+        owner: FieldOwner<'_>,
+        field: &FieldDescriptorProto,
+        value: &ValueReader,
+    ) -> Value {
         if matches!(value, ValueReader::Entry(_)) {
             return Value::Map(Map::new());
         }
@@ -22,7 +27,7 @@ impl Builder<'_, '_> {
         let can_be_absent = match value {
             ValueReader::Scalar(_) | ValueReader::Enum(_) => {
                 field.proto3_optional()
-                    || (self.settings.optional_for_proto2 && has_optional_label(home, field))
+                    || (self.settings.optional_for_proto2 && has_optional_label(owner, field))
             }
             _ => true,
         };
@@ -33,7 +38,7 @@ impl Builder<'_, '_> {
         let declared = field.default_value.as_deref();
         declared
             .and_then(|text| parse(value, text))
-            .or_else(|| of(value))
+            .or_else(|| absent_value(value))
             .unwrap_or_default()
     }
 }
@@ -45,7 +50,7 @@ pub(super) fn entry_reader(message: &MessageReader) -> MessageReader {
         if let read::Place::Field(place) = field.place
             && entry.initial[place].is_null()
         {
-            entry.initial[place] = of(&field.value).unwrap_or_default();
+            entry.initial[place] = absent_value(&field.value).unwrap_or_default();
         }
     }
     entry.weight = entry.initial.iter().map(weight).sum();
@@ -53,13 +58,13 @@ pub(super) fn entry_reader(message: &MessageReader) -> MessageReader {
 }
 
 /// Returns the default for an absent value. Dates and decimals have none.
-fn of(value: &ValueReader) -> Option<Value> {
+fn absent_value(value: &ValueReader) -> Option<Value> {
     match value {
         ValueReader::Scalar(reader) | ValueReader::Wrapper(reader) => Some(reader.zero()),
-        ValueReader::Known(Known::TimeOfDay | Known::Timestamp) => Some(Value::Instant(0)),
+        ValueReader::WellKnown(WellKnown::TimeOfDay | WellKnown::Timestamp) => Some(Value::Instant(0)),
         ValueReader::Enum(symbols) => symbols.value(symbols.first),
         ValueReader::Message(schema, reader) => read::empty_message(schema, reader),
-        ValueReader::Known(Known::Date | Known::Decimal)
+        ValueReader::WellKnown(WellKnown::Date | WellKnown::Decimal)
         | ValueReader::Entry(_)
         | ValueReader::TooDeep(_) => None,
     }

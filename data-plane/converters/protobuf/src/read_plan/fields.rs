@@ -8,12 +8,12 @@ use towpath_connect::data::logical;
 use towpath_connect::{Result, SchemaBuilder, SchemaRef, Type};
 
 use super::defaults::entry_reader;
-use super::{Builder, Home, undefined};
+use super::{Builder, FieldOwner, undefined};
 use crate::field_meta::FieldMeta;
 use crate::files::{Symbol, is_generated_entry, resolve};
 use crate::names::{ENTRY, entry_of_map, map_of_entry, unqualified};
 use crate::parameters::{CONNECT_PRECISION, CONNECT_TYPE, PRECISION, TAG, TYPE, WRAPPER};
-use crate::proto_file::Known;
+use crate::proto_file::WellKnown;
 use crate::read::{EnumReader, ScalarReader, ValueReader};
 use crate::scalar::Scalar;
 
@@ -29,7 +29,7 @@ impl<'f> Builder<'_, 'f> {
     pub(super) fn field(
         &mut self,
         message: &str,
-        home: Home<'f>,
+        owner: FieldOwner<'f>,
         field: &'f FieldDescriptorProto,
         in_oneof: bool,
     ) -> Result<Option<Typed>> {
@@ -37,7 +37,7 @@ impl<'f> Builder<'_, 'f> {
         if field.r#type == Some(ProtoType::Group.into()) {
             return Ok(None);
         }
-        let (builder, mut value) = self.value(message, home, field)?;
+        let (builder, mut value) = self.value(message, owner, field)?;
         let Some(mut builder) = builder else {
             return Ok(Some(Typed { schema: None, value }));
         };
@@ -50,7 +50,7 @@ impl<'f> Builder<'_, 'f> {
                 builder = builder.parameter(WRAPPER, "true");
             }
         } else if self.settings.optional_for_nullables {
-            if has_optional_label(home, field) {
+            if has_optional_label(owner, field) {
                 builder = builder.optional();
             }
         } else if !self.settings.wrapper_for_nullables {
@@ -71,11 +71,11 @@ impl<'f> Builder<'_, 'f> {
     fn value(
         &mut self,
         message: &str,
-        home: Home<'f>,
+        owner: FieldOwner<'f>,
         field: &'f FieldDescriptorProto,
     ) -> Result<(Option<SchemaBuilder>, ValueReader)> {
         if let Some(scalar) = scalar_of(field) {
-            let (builder, reader) = scalar_value(scalar, home, field);
+            let (builder, reader) = scalar_value(scalar, owner, field);
             return Ok((Some(builder), ValueReader::Scalar(reader)));
         }
         match resolve(self.symbols, message, field.type_name()) {
@@ -95,14 +95,14 @@ impl<'f> Builder<'_, 'f> {
         def: &DescriptorProto,
         field: &FieldDescriptorProto,
     ) -> Result<(Option<SchemaBuilder>, ValueReader)> {
-        if let Some(known) = Known::of_name(name) {
+        if let Some(known) = WellKnown::from_name(name) {
             let builder = match known {
-                Known::Decimal => decimal(field),
-                Known::Date => logical::date(),
-                Known::TimeOfDay => logical::time(),
-                Known::Timestamp => logical::timestamp(),
+                WellKnown::Decimal => decimal(field),
+                WellKnown::Date => logical::date(),
+                WellKnown::TimeOfDay => logical::time(),
+                WellKnown::Timestamp => logical::timestamp(),
             };
-            return Ok((Some(builder.optional()), ValueReader::Known(known)));
+            return Ok((Some(builder.optional()), ValueReader::WellKnown(known)));
         }
         let unwraps = self.settings.wrapper_for_nullables || self.settings.wrapper_for_raw_primitives;
         if let Some(scalar) = Scalar::in_wrapper(name).filter(|_| unwraps) {
@@ -199,11 +199,11 @@ impl<'f> Builder<'_, 'f> {
 
 fn scalar_value(
     scalar: Scalar,
-    home: Home<'_>,
+    owner: FieldOwner<'_>,
     field: &FieldDescriptorProto,
 ) -> (SchemaBuilder, ScalarReader) {
     let kind = match scalar.connect_type() {
-        Type::Int32 => match FieldMeta::of(field).get(CONNECT_TYPE).as_deref() {
+        Type::Int32 => match FieldMeta::from_field(field).get(CONNECT_TYPE).as_deref() {
             Some("int8") => Type::Int8,
             Some("int16") => Type::Int16,
             _ => Type::Int32,
@@ -218,13 +218,13 @@ fn scalar_value(
     let reader = ScalarReader {
         scalar,
         kind,
-        strict: home.is_proto3(),
+        strict: owner.is_proto3(),
     };
     (builder, reader)
 }
 
 fn decimal(field: &FieldDescriptorProto) -> SchemaBuilder {
-    let meta = FieldMeta::of(field);
+    let meta = FieldMeta::from_field(field);
     let number = |key: &str| meta.get(key).and_then(|text| text.parse::<i32>().ok());
     let builder = logical::decimal(number(logical::SCALE).unwrap_or_default());
     match number(PRECISION) {
@@ -245,9 +245,9 @@ pub(crate) fn is_entry(message: &DescriptorProto) -> bool {
 }
 
 /// Whether the field is explicitly declared `optional`.
-pub(super) fn has_optional_label(home: Home<'_>, field: &FieldDescriptorProto) -> bool {
+pub(super) fn has_optional_label(owner: FieldOwner<'_>, field: &FieldDescriptorProto) -> bool {
     field.proto3_optional()
-        || (!home.is_proto3() && field.label() == Label::Optional && field.oneof_index.is_none())
+        || (!owner.is_proto3() && field.label() == Label::Optional && field.oneof_index.is_none())
 }
 
 pub(crate) fn scalar_of(field: &FieldDescriptorProto) -> Option<Scalar> {

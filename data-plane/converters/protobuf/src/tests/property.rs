@@ -62,7 +62,7 @@ fn read(
         .map_err(|error| error.into_cause().to_string())?;
     let value = plan
         .read(bytes)
-        .map_err(|fault| fault.into_error(&plan.name).to_string())?;
+        .map_err(|error| error.into_error(&plan.name).to_string())?;
     Ok((SchemaRef::clone(&plan.schema), value))
 }
 
@@ -71,7 +71,7 @@ fn write(schema: &SchemaRef, value: &Value) -> Result<(Written, Bytes), String> 
     let mut out = Vec::new();
     written
         .write(value, &mut out, &settings())
-        .map_err(|fault| fault.into_error(&written.message).to_string())?;
+        .map_err(|error| error.into_error(&written.message).to_string())?;
     Ok((written, out.into()))
 }
 

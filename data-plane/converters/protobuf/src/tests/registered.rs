@@ -26,7 +26,7 @@ fn round_trip(fields: &[(&str, Value)], registered: &str) -> Result<String, Stri
         .to_vec();
     let mut out = Vec::new();
     let outcome = written.write(&value, &mut out, &settings);
-    outcome.map_err(|fault| fault.into_error("A").to_string())?;
+    outcome.map_err(|error| error.into_error("A").to_string())?;
 
     let payload = Payload {
         message_indexes: path,

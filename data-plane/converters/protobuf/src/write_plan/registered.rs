@@ -37,10 +37,10 @@ impl MessageWriter {
             field.omits_zero &=
                 known.oneof_index.is_none() && !known.proto3_optional() && file.syntax() == "proto3";
             if let Source::Field(own) = field.source {
-                let rivals = oneofs
+                let oneof_siblings = oneofs
                     .iter()
                     .filter(|(index, oneof)| *index != own && real_oneof(known) == Some(*oneof));
-                field.rivals = rivals.map(|(index, _)| *index).collect();
+                field.oneof_siblings = oneof_siblings.map(|(index, _)| *index).collect();
             }
             field.kind.adapt(symbols, name, known)?;
         }
@@ -104,7 +104,10 @@ impl ValueWriter {
                     }
                 }
             }
-            (Self::Message(_) | Self::Entry(_) | Self::Wrapper(_) | Self::Known(_) | Self::Enum(_), _) => {}
+            (
+                Self::Message(_) | Self::Entry(_) | Self::Wrapper(_) | Self::WellKnown(_) | Self::Enum(_),
+                _,
+            ) => {}
         }
         Ok(())
     }

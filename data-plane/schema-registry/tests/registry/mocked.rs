@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use towpath_connect::ErrorKind;
 
-use crate::harness::{reader, record, serde, told, writer};
+use crate::harness::{kind_and_message, reader, record, serde, writer};
 use crate::mock::Mock;
 
 pub(crate) const STRATEGY: (&str, &str) = (
@@ -90,14 +90,14 @@ async fn a_topic_has_the_subject_that_the_registry_associates_with_it() {
             "POST /subjects/plain-value/versions",
         ]
     );
-    let (kind, message) = told(writer(&mut serde, "two", &schema).await);
+    let (kind, message) = kind_and_message(writer(&mut serde, "two", &schema).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(
         message.ends_with("Multiple associated subjects found for topic two"),
         "{message}"
     );
     let mut strict = self::serde(&mock.url, &[("subject.name.strategy.fallback.type", "NONE")]);
-    let (_, message) = told(writer(&mut strict, "plain", &schema).await);
+    let (_, message) = kind_and_message(writer(&mut strict, "plain", &schema).await);
     assert!(
         message.ends_with("No associated subject found for topic plain"),
         "{message}"
@@ -164,7 +164,7 @@ async fn the_next_registry_is_asked_when_one_is_busy() {
 
     let retries = [STRATEGY, ("max.retries", "2"), ("retries.wait.ms", "1")];
     let mut alone = self::serde(&busy.url, &retries);
-    let (kind, message) = told(writer(&mut alone, "t", &record("A", &[])).await);
+    let (kind, message) = kind_and_message(writer(&mut alone, "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Retriable);
     assert!(message.contains("503") && message.contains("later"), "{message}");
     assert_eq!(busy.asked().len(), 3);
@@ -176,7 +176,7 @@ async fn a_refusal_is_repeated_for_a_while_and_then_asked_for_again() {
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let bytes = Bytes::from_static(&[0, 0, 0, 0, 9, 1]);
     for _ in 0..3 {
-        let (kind, message) = told(reader(&mut serde, "t", &[], &bytes).await);
+        let (kind, message) = kind_and_message(reader(&mut serde, "t", &[], &bytes).await);
         assert_eq!(kind, ErrorKind::Data);
         assert_eq!(
             message,
@@ -187,7 +187,7 @@ async fn a_refusal_is_repeated_for_a_while_and_then_asked_for_again() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(6)).await;
     tokio::time::resume();
-    told(reader(&mut serde, "t", &[], &bytes).await);
+    kind_and_message(reader(&mut serde, "t", &[], &bytes).await);
     assert_eq!(mock.asked().len(), 1);
 }
 
@@ -195,7 +195,7 @@ async fn a_refusal_is_repeated_for_a_while_and_then_asked_for_again() {
 async fn a_login_that_is_refused_is_a_matter_of_the_configuration() {
     let mock = Mock::start(|_| (401, "")).await;
     let mut serde = serde(&mock.url, &[STRATEGY]);
-    let (kind, message) = told(writer(&mut serde, "t", &record("A", &[])).await);
+    let (kind, message) = kind_and_message(writer(&mut serde, "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(
         message.contains("401") && message.contains("basic.auth"),
@@ -208,7 +208,7 @@ async fn questions_outlive_a_lookup_that_is_dropped() {
     let mock = Mock::start(|_| (200, r#"{"id":1}"#)).await;
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let schema = record("A", &[]);
-    told(serde.writer_schema("t", None, &schema));
+    kind_and_message(serde.writer_schema("t", None, &schema));
     drop(serde.lookup().unwrap());
     let lookup = serde.lookup().unwrap();
     tokio::time::timeout(Duration::ZERO, lookup).await.ok();
@@ -231,8 +231,8 @@ async fn values_do_not_go_past_the_rules_of_their_schema() {
     let mut serde = serde(&mock.url, &[STRATEGY, off, ("use.latest.version", "true")]);
     let schema = record("A", &[]);
     let bytes = Bytes::from_static(&[0, 0, 0, 0, 1, 1]);
-    let written = told(writer(&mut serde, "t", &schema).await);
-    let read = told(
+    let written = kind_and_message(writer(&mut serde, "t", &schema).await);
+    let read = kind_and_message(
         reader(&mut serde, "t", &[], &bytes)
             .await
             .map(|payload| payload.bytes),
@@ -247,7 +247,7 @@ async fn values_do_not_go_past_the_rules_of_their_schema() {
 async fn an_answer_of_something_else_is_not_taken_for_a_registrys() {
     let mock = Mock::start(|_| (200, "<html>")).await;
     let mut serde = serde(&mock.url, &[STRATEGY]);
-    let (kind, message) = told(writer(&mut serde, "t", &record("A", &[])).await);
+    let (kind, message) = kind_and_message(writer(&mut serde, "t", &record("A", &[])).await);
     assert_eq!(kind, ErrorKind::Config);
     assert!(message.contains("schema.registry.url"), "{message}");
 }
@@ -263,7 +263,7 @@ async fn a_wrong_path_is_never_taken_for_a_missing_schema() {
         let mock = Mock::start(answer).await;
         let mut serde = serde(&mock.url, &[STRATEGY]);
         let bytes = Bytes::from_static(&[0, 0, 0, 0, 9, 1]);
-        let (kind, message) = told(reader(&mut serde, "t", &[], &bytes).await);
+        let (kind, message) = kind_and_message(reader(&mut serde, "t", &[], &bytes).await);
         assert_eq!(kind, ErrorKind::Config);
         assert!(message.contains("schema.registry.url"), "{message}");
     }
@@ -323,11 +323,11 @@ async fn one_schema_without_an_answer_does_not_hold_up_the_others() {
     let mut serde = serde(&mock.url, &[STRATEGY]);
     let [good, bad] = [1, 2].map(|id| Bytes::copy_from_slice(&[0, 0, 0, 0, id, 1]));
     for bytes in [&good, &bad] {
-        told(serde.reader_schema("t", &[], bytes).map(|payload| payload.bytes));
+        kind_and_message(serde.reader_schema("t", &[], bytes).map(|payload| payload.bytes));
     }
     serde.lookup().unwrap().await.unwrap();
     serde.reader_schema("t", &[], &good).unwrap();
-    let (kind, _) = told(
+    let (kind, _) = kind_and_message(
         reader(&mut serde, "t", &[], &bad)
             .await
             .map(|payload| payload.bytes),

@@ -8,29 +8,29 @@ use towpath_connect::ErrorKind;
 use url::Url;
 
 /// The maximum number of characters of a response body to quote in an error.
-const LONGEST_WORDS: usize = 2000;
+const MAX_QUOTED_CHARS: usize = 2000;
 
 /// Statuses that concern the client's credentials instead of the requested resource.
 const LOGIN: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
 
 /// The reason a registry request failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Trouble {
+pub(crate) enum RegistryError {
     /// The registry is unreachable or busy, and may recover.
     #[error("schema registry {address} {problem}")]
-    Away {
+    Unavailable {
         address: String,
         problem: String,
         #[source]
         source: Option<reqwest::Error>,
     },
     /// The registry rejected the request. Retrying gives the same result until something changes in the registry.
-    #[error("{words}")]
+    #[error("{detail}")]
     Refused {
         status: StatusCode,
-        words: String,
+        detail: String,
         /// Whether the rejection concerns the schema or its subject. Any other rejection would affect every record.
-        is_of_schema: bool,
+        is_schema_error: bool,
     },
     /// The request cannot succeed with the current settings, which an operator has to fix.
     #[error("the schema registry {0}")]
@@ -45,14 +45,14 @@ pub(crate) enum Trouble {
 
 /// The error response body of Confluent's registry.
 #[derive(Deserialize)]
-struct Refusal {
+struct ErrorBody {
     error_code: i64,
     message: String,
 }
 
-impl Trouble {
+impl RegistryError {
     /// Classifies a request that got no response.
-    pub(super) fn of(base: &Url, error: reqwest::Error) -> Self {
+    pub(super) fn from_reqwest(base: &Url, error: reqwest::Error) -> Self {
         let problem = if is_untrusted(&error) {
             return Self::Unusable(format!(
                 "at {base} shows a certificate that is not trusted; check it and `schema.registry.ssl.truststore.*`"
@@ -66,7 +66,7 @@ impl Trouble {
         } else {
             "broke the connection"
         };
-        Self::Away {
+        Self::Unavailable {
             address: base.to_string(),
             problem: problem.to_owned(),
             source: Some(error.without_url()),
@@ -74,59 +74,59 @@ impl Trouble {
     }
 
     /// Classifies an unsuccessful response.
-    pub(super) fn answered(base: &Url, status: StatusCode, body: &[u8]) -> Self {
-        let refusal = serde_json::from_slice::<Refusal>(body).ok();
+    pub(super) fn from_response(base: &Url, status: StatusCode, body: &[u8]) -> Self {
+        let refusal = serde_json::from_slice::<ErrorBody>(body).ok();
         let code = refusal.as_ref().map(|refusal| refusal.error_code);
-        let words = match refusal {
+        let detail = match refusal {
             Some(refusal) => format!("{}; error code: {}", refusal.message, refusal.error_code),
             None => {
                 let text = String::from_utf8_lossy(body);
-                let text: String = text.trim().chars().take(LONGEST_WORDS).collect();
+                let text: String = text.trim().chars().take(MAX_QUOTED_CHARS).collect();
                 let gap = if text.is_empty() { "" } else { ": " };
                 format!("status {status}{gap}{text}")
             }
         };
         // Confluent's client retries the same statuses.
         if matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504) {
-            return Self::Away {
+            return Self::Unavailable {
                 address: base.to_string(),
-                problem: format!("cannot answer now: {words}"),
+                problem: format!("cannot answer now: {detail}"),
                 source: None,
             };
         }
-        let words = if LOGIN.contains(&status) {
-            format!("{words}; check `basic.auth.*` or `bearer.auth.*` and what this user may do")
+        let detail = if LOGIN.contains(&status) {
+            format!("{detail}; check `basic.auth.*` or `bearer.auth.*` and what this user may do")
         } else {
-            words
+            detail
         };
         Self::Refused {
             status,
-            words,
-            is_of_schema: is_of_schema(status, code),
+            detail,
+            is_schema_error: is_schema_error(status, code),
         }
     }
 
     /// Adds a hint to check the registry URL if the response does not look like a registry's.
-    pub(super) fn of_registry(self, base: &Url) -> Self {
+    pub(super) fn with_url_hint(self, base: &Url) -> Self {
         match self {
             Self::Refused {
                 status,
-                words,
-                is_of_schema: false,
+                detail,
+                is_schema_error: false,
             } if !LOGIN.contains(&status) => Self::Refused {
                 status,
-                words: format!(
-                    "{words}; {base} does not answer as a schema registry: check the path in `schema.registry.url`"
+                detail: format!(
+                    "{detail}; {base} does not answer as a schema registry: check the path in `schema.registry.url`"
                 ),
-                is_of_schema: false,
+                is_schema_error: false,
             },
             other => other,
         }
     }
 
     /// Whether the error is transient, so the request should be retried.
-    pub(crate) fn is_away(&self) -> bool {
-        matches!(self, Self::Away { .. })
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Unavailable { .. })
     }
 
     /// Whether the requested resource does not exist.
@@ -136,7 +136,7 @@ impl Trouble {
     }
 
     /// Whether the credentials were rejected, which also happens when a token has just expired.
-    pub(crate) fn is_login(&self) -> bool {
+    pub(crate) fn is_unauthorized(&self) -> bool {
         matches!(self, Self::Refused { status, .. } if *status == StatusCode::UNAUTHORIZED)
     }
 
@@ -156,8 +156,8 @@ impl Trouble {
     /// Returns the kind of error to report for the affected record.
     pub(crate) fn kind(&self) -> ErrorKind {
         match self {
-            Self::Away { .. } => ErrorKind::Retriable,
-            Self::Refused { is_of_schema, .. } if *is_of_schema => ErrorKind::Data,
+            Self::Unavailable { .. } => ErrorKind::Retriable,
+            Self::Refused { is_schema_error, .. } if *is_schema_error => ErrorKind::Data,
             Self::Refused { .. } | Self::Unusable(_) | Self::Blocking(_) => ErrorKind::Config,
             Self::Unfit(_) => ErrorKind::Data,
         }
@@ -166,7 +166,7 @@ impl Trouble {
 
 /// Whether a rejection concerns the schema or its subject. Registries identify a missing resource with a five-digit
 /// code. A 404 without one comes from a wrong path or a proxy.
-fn is_of_schema(status: StatusCode, code: Option<i64>) -> bool {
+fn is_schema_error(status: StatusCode, code: Option<i64>) -> bool {
     match status.as_u16() {
         400 | 409 | 413 | 422 => true,
         _ => !LOGIN.contains(&status) && code.is_some_and(|code| code >= 10_000),

@@ -7,14 +7,14 @@ use towpath_connect::ConnectorError;
 
 /// The reason a record cannot be converted. The variant determines the message prefix.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum ConvertError {
     /// An error converting between Connect values and JSON. The message has no prefix.
     Conversion(ConnectorError),
     /// An error in the JSON text.
     Text(ConnectorError),
 }
 
-impl From<ConnectorError> for Failure {
+impl From<ConnectorError> for ConvertError {
     fn from(error: ConnectorError) -> Self {
         Self::Conversion(error)
     }

@@ -7,7 +7,7 @@ use towpath_connect::ConnectorError;
 /// The reason a request got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("search engine {address} {problem}")]
-pub(crate) struct Failure {
+pub(crate) struct TransportError {
     address: String,
     problem: &'static str,
     kind: Kind,
@@ -18,7 +18,7 @@ pub(crate) struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// The search engine is unreachable but may recover.
-    Lost,
+    Unreachable,
     TimedOut,
     /// The server certificate is not trusted. An operator has to fix this.
     Untrusted,
@@ -26,8 +26,8 @@ enum Kind {
     Unusable,
 }
 
-impl Failure {
-    pub(super) fn of(address: String, error: reqwest::Error) -> Self {
+impl TransportError {
+    pub(super) fn from_reqwest(address: String, error: reqwest::Error) -> Self {
         let (kind, problem) = if is_untrusted(&error) {
             (Kind::Untrusted, "shows a certificate that is not trusted")
         } else if error.is_builder() {
@@ -35,9 +35,9 @@ impl Failure {
         } else if error.is_timeout() && !error.is_connect() {
             (Kind::TimedOut, "did not answer in time")
         } else if error.is_connect() {
-            (Kind::Lost, "cannot be connected to")
+            (Kind::Unreachable, "cannot be connected to")
         } else {
-            (Kind::Lost, "broke the connection")
+            (Kind::Unreachable, "broke the connection")
         };
         Self {
             address,
@@ -58,8 +58,8 @@ impl Failure {
     }
 
     /// Whether the error is transient, so the request should be retried.
-    pub(crate) fn is_lost(&self) -> bool {
-        matches!(self.kind, Kind::Lost | Kind::TimedOut)
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self.kind, Kind::Unreachable | Kind::TimedOut)
     }
 
     /// Whether the request was sent but timed out, so a retry needs a longer timeout.
@@ -74,7 +74,7 @@ impl Failure {
 
     /// Converts the error for callers that do not retry on their own.
     pub(crate) fn into_error(self) -> ConnectorError {
-        let message = if self.is_lost() {
+        let message = if self.is_transient() {
             return ConnectorError::retriable("the search engine cannot be reached").with_source(self);
         } else if self.is_untrusted() {
             "the search engine is not who it should be; check its certificate and the TLS settings"

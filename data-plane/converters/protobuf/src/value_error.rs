@@ -6,15 +6,15 @@ use towpath_connect::ConnectorError;
 
 /// An error message and the path to the failing field, innermost field first.
 #[derive(Debug)]
-pub(crate) struct Fault {
+pub(crate) struct ValueError {
     problem: Cow<'static, str>,
     fields: Vec<String>,
 }
 
 /// The error is boxed to keep the `Result` of every value small.
-pub(crate) type Result<T> = std::result::Result<T, Box<Fault>>;
+pub(crate) type Result<T> = std::result::Result<T, Box<ValueError>>;
 
-impl Fault {
+impl ValueError {
     pub(crate) fn new(problem: impl Into<Cow<'static, str>>) -> Box<Self> {
         Box::new(Self {
             problem: problem.into(),

@@ -4,7 +4,7 @@ use towpath_connect::ConnectorError;
 
 /// An error from reading or writing a value. It is boxed to keep the `Result` of every step small.
 #[derive(Debug)]
-pub(crate) struct Fault(Box<Details>);
+pub(crate) struct ValueError(Box<Details>);
 
 #[derive(Debug)]
 struct Details {
@@ -12,28 +12,28 @@ struct Details {
     source: Option<ConnectorError>,
     /// The path to the failing field, innermost field first.
     path: Vec<String>,
-    kind: FaultKind,
+    kind: ValueErrorKind,
 }
 
 /// The stage at which Kafka Connect would detect the error, which determines the message prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FaultKind {
+pub(crate) enum ValueErrorKind {
     /// Converting between Connect and Avro values. The message has no prefix.
     Conversion,
     /// Encoding or decoding Avro's binary format.
     Encoding,
 }
 
-impl Fault {
+impl ValueError {
     pub(crate) fn conversion(message: impl Into<String>) -> Self {
-        Self::new(FaultKind::Conversion, message.into(), None)
+        Self::new(ValueErrorKind::Conversion, message.into(), None)
     }
 
     pub(crate) fn encoding(message: impl Into<String>) -> Self {
-        Self::new(FaultKind::Encoding, message.into(), None)
+        Self::new(ValueErrorKind::Encoding, message.into(), None)
     }
 
-    fn new(kind: FaultKind, message: String, source: Option<ConnectorError>) -> Self {
+    fn new(kind: ValueErrorKind, message: String, source: Option<ConnectorError>) -> Self {
         Self(Box::new(Details {
             message,
             source,
@@ -48,7 +48,7 @@ impl Fault {
         self
     }
 
-    pub(crate) fn kind(&self) -> FaultKind {
+    pub(crate) fn kind(&self) -> ValueErrorKind {
         self.0.kind
     }
 
@@ -77,8 +77,8 @@ impl Fault {
 }
 
 /// Errors from the logical type checks already use Kafka Connect's wording.
-impl From<ConnectorError> for Fault {
+impl From<ConnectorError> for ValueError {
     fn from(error: ConnectorError) -> Self {
-        Self::new(FaultKind::Conversion, error.message().to_owned(), None)
+        Self::new(ValueErrorKind::Conversion, error.message().to_owned(), None)
     }
 }

@@ -5,23 +5,23 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, RecordReference, Result, SinkTaskContext};
 use tracing::debug;
 
-use crate::config::{Refused, Settings};
+use crate::config::{OnRejection, Settings};
 
 const MALFORMED_ADVICE: &str = "change the document or the index's mapping, or set `behavior.on.malformed.documents` to `warn` to leave such records out";
 
 /// Applies the configured behavior to records that cannot be written.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusals {
+pub(crate) struct RejectionHandler {
     context: SinkTaskContext,
-    malformed: Refused,
-    conflict: Refused,
-    invalid: Refused,
+    malformed: OnRejection,
+    conflict: OnRejection,
+    invalid: OnRejection,
     /// Whether topics are subscribed by pattern, which may match topics that the user did not intend.
     topics_by_pattern: bool,
     reports_null_values: bool,
 }
 
-impl Refusals {
+impl RejectionHandler {
     pub(crate) fn new(context: SinkTaskContext, settings: &Settings) -> Self {
         Self {
             context,
@@ -46,8 +46,10 @@ impl Refusals {
     /// # Errors
     /// Returns an error if the task must fail.
     pub(crate) fn malformed(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
-        if self.invalid == Refused::Warn || matches!(self.malformed, Refused::Ignore | Refused::Warn) {
-            return self.decide(Refused::Warn, record, error);
+        if self.invalid == OnRejection::Warn
+            || matches!(self.malformed, OnRejection::Ignore | OnRejection::Warn)
+        {
+            return self.decide(OnRejection::Warn, record, error);
         }
         let error = ConnectorError::new(error.kind(), format!("{}; {MALFORMED_ADVICE}", Chain(&error)));
         self.decide(self.malformed, record, error)
@@ -60,8 +62,8 @@ impl Refusals {
     /// Returns an error if the task must fail.
     pub(crate) fn unusable_index(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         match self.malformed {
-            Refused::Ignore | Refused::Warn => self.decide(self.malformed, record, error),
-            Refused::Unsaid | Refused::Fail => Err(task_failure(record, &error)),
+            OnRejection::Ignore | OnRejection::Warn => self.decide(self.malformed, record, error),
+            OnRejection::Unset | OnRejection::Fail => Err(task_failure(record, &error)),
         }
     }
 
@@ -69,11 +71,11 @@ impl Refusals {
     ///
     /// # Errors
     /// Returns an error if the task must fail.
-    pub(crate) fn nameless(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
+    pub(crate) fn invalid_name(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         let behavior = if self.topics_by_pattern {
-            Refused::Warn
+            OnRejection::Warn
         } else {
-            Refused::Fail
+            OnRejection::Fail
         };
         self.decide(behavior, record, error)
     }
@@ -83,7 +85,7 @@ impl Refusals {
     /// # Errors
     /// Returns an error if the task must fail.
     pub(crate) fn conflict(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
-        if self.conflict == Refused::Ignore {
+        if self.conflict == OnRejection::Ignore {
             let place = record.place();
             debug!(topic = %place.topic, partition = place.partition, offset = place.offset, error = %Chain(&error), "record left out");
             return Ok(());
@@ -112,16 +114,16 @@ impl Refusals {
         self.context.report(record, error).err().unwrap_or(failure)
     }
 
-    fn decide(&self, behavior: Refused, record: &RecordReference, error: ConnectorError) -> Result<()> {
+    fn decide(&self, behavior: OnRejection, record: &RecordReference, error: ConnectorError) -> Result<()> {
         match behavior {
-            Refused::Ignore | Refused::Warn => {
+            OnRejection::Ignore | OnRejection::Warn => {
                 self.context.leave_out(record, error);
                 Ok(())
             }
             // A dead letter topic preserves the record, so `errors.tolerance` decides. Without one, skipping would lose
             // the record.
-            Refused::Unsaid if record.original().is_some() => self.context.report_or_fail(record, error),
-            Refused::Unsaid | Refused::Fail => Err(self.fatal(record, error)),
+            OnRejection::Unset if record.original().is_some() => self.context.report_or_fail(record, error),
+            OnRejection::Unset | OnRejection::Fail => Err(self.fatal(record, error)),
         }
     }
 }
@@ -148,13 +150,13 @@ mod tests {
     use super::*;
     use crate::flavour::Flavour;
 
-    fn refusals(tolerates: bool, keys: &[(&str, &str)]) -> Refusals {
+    fn rejections(tolerates: bool, keys: &[(&str, &str)]) -> RejectionHandler {
         let mut config: ConfigMap = [("connection.url", "http://h:1")].into_iter().collect();
         for &(key, value) in keys {
             config.insert(key, value);
         }
         let settings = Settings::read(Flavour::Confluent, &config).unwrap();
-        Refusals::new(
+        RejectionHandler::new(
             SinkTaskContext::new("c", 0)
                 .tolerating_errors(tolerates)
                 .keeping_reports(true),
@@ -173,32 +175,32 @@ mod tests {
         record.reference()
     }
 
-    fn goes_on(refusals: &Refusals, has_dead_letters: bool) -> bool {
-        let outcome = refusals.malformed(&record(has_dead_letters), ConnectorError::external("no number"));
-        let reported = refusals.context.take_outgoing().reported;
+    fn goes_on(rejections: &RejectionHandler, has_dead_letters: bool) -> bool {
+        let outcome = rejections.malformed(&record(has_dead_letters), ConnectorError::external("no number"));
+        let reported = rejections.context.take_outgoing().reported;
         assert_eq!(reported.len(), 1, "it is reported whatever becomes of it");
         outcome.is_ok()
     }
 
     #[test]
     fn a_refused_document_goes_to_the_dead_letters_of_a_user_who_tolerates_errors() {
-        assert!(goes_on(&refusals(true, &[]), true));
-        assert!(!goes_on(&refusals(false, &[]), true));
-        assert!(!goes_on(&refusals(true, &[]), false), "it would be lost");
+        assert!(goes_on(&rejections(true, &[]), true));
+        assert!(!goes_on(&rejections(false, &[]), true));
+        assert!(!goes_on(&rejections(true, &[]), false), "it would be lost");
         let fails = [("behavior.on.malformed.documents", "fail")];
-        assert!(!goes_on(&refusals(true, &fails), true), "the user has said so");
+        assert!(!goes_on(&rejections(true, &fails), true), "the user has said so");
         let warns = [("behavior.on.malformed.documents", "warn")];
-        assert!(goes_on(&refusals(false, &warns), false));
+        assert!(goes_on(&rejections(false, &warns), false));
     }
 
     #[test]
     fn what_to_do_is_said_only_if_it_is_not_done_already() {
         let advice = |keys: &[(&str, &str)]| {
-            let refusals = refusals(false, keys);
-            refusals
+            let rejections = rejections(false, keys);
+            rejections
                 .malformed(&record(false), ConnectorError::external("no number"))
                 .ok();
-            refusals.context.take_outgoing().reported[0].error.to_string()
+            rejections.context.take_outgoing().reported[0].error.to_string()
         };
         assert!(advice(&[]).ends_with("to leave such records out"));
         assert_eq!(
