@@ -224,7 +224,7 @@ impl Api {
             }
             if levels.len() == MAX_REFERENCE_DEPTH || known.len() > MAX_REFERENCES {
                 return Err(RegistryError::Unfit(format!(
-                    "the schema refers to more than {MAX_REFERENCES} others, or through more than {MAX_REFERENCE_DEPTH}"
+                    "the schema has more than {MAX_REFERENCES} references, or they are nested more than {MAX_REFERENCE_DEPTH} deep"
                 )));
             }
             let found = try_join_all(open.iter().map(|reference| self.version(reference))).await?;
@@ -302,14 +302,14 @@ impl SchemaResponse {
             Some("PROTOBUF") => SchemaType::Protobuf,
             Some(other) => {
                 return Err(RegistryError::Unfit(format!(
-                    "the schema is of type {other}, which is not known here"
+                    "the schema is of type {other}, which is not supported"
                 )));
             }
         };
         let text = self
             .schema
             .as_deref()
-            .ok_or_else(|| RegistryError::Unfit("the registry gave no text of the schema".to_owned()))?;
+            .ok_or_else(|| RegistryError::Unfit("the registry's response has no schema text".to_owned()))?;
         Ok(Arc::new(SchemaText {
             schema_type,
             text: text.into(),

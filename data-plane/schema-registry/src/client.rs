@@ -157,7 +157,7 @@ impl Client {
         }
         serde_json::from_slice(&body).map_err(|cause| {
             RegistryError::Unusable(format!(
-                "gave an answer that is none of a schema registry ({cause}); check the path in `schema.registry.url`"
+                "returned an invalid response ({cause}); check the path in `schema.registry.url`"
             ))
         })
     }
@@ -229,7 +229,7 @@ async fn read(base: &Url, mut response: Response) -> Result<Vec<u8>, RegistryErr
     {
         if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
             return Err(RegistryError::Unusable(format!(
-                "gave an answer of more than {MAX_RESPONSE_BYTES} bytes"
+                "returned a response of more than {MAX_RESPONSE_BYTES} bytes"
             )));
         }
         body.extend_from_slice(&chunk);

@@ -90,11 +90,11 @@ fn connection() -> Vec<ConfigKey> {
         ConfigKey::list("schema.registry.url")
             .valid(Validator::Custom(urls))
             .high()
-            .doc("The addresses of the schema registry. Each is tried when another cannot be reached."),
+            .doc("The addresses of the schema registry. If one is unreachable, the next one is tried."),
         boolean(
             "schema.registry.url.randomize",
             false,
-            "Begin with any of the addresses instead of the first.",
+            "Start with a random address instead of the first one.",
         ),
     ]
 }
@@ -104,15 +104,25 @@ fn proxy() -> Vec<ConfigKey> {
         ConfigKey::string("proxy.host")
             .default("")
             .low()
-            .doc("The HTTP proxy to go through."),
+            .doc("The host name of the HTTP proxy."),
         int("proxy.port", -1, "The port of the proxy."),
     ]
 }
 
 fn timeouts() -> Vec<ConfigKey> {
     vec![
-        int("http.connect.timeout.ms", 60_000, "How long connecting may take.").valid(Validator::AtLeast(0)),
-        int("http.read.timeout.ms", 60_000, "How long an answer may take.").valid(Validator::AtLeast(0)),
+        int(
+            "http.connect.timeout.ms",
+            60_000,
+            "The connection timeout, in milliseconds.",
+        )
+        .valid(Validator::AtLeast(0)),
+        int(
+            "http.read.timeout.ms",
+            60_000,
+            "The response timeout, in milliseconds.",
+        )
+        .valid(Validator::AtLeast(0)),
     ]
 }
 
@@ -121,17 +131,17 @@ fn retries() -> Vec<ConfigKey> {
         int(
             "max.retries",
             3,
-            "How often a question is asked again at once when the registry is away or busy. After that the record is \
-             tried again as `errors.retry.timeout` says.",
+            "How many times a request is retried when the registry is unavailable or busy. After that, the record \
+             is retried according to `errors.retry.timeout`.",
         )
         .valid(Validator::AtLeast(0)),
         int(
             "retries.wait.ms",
             1000,
-            "The longest first wait before that; it doubles each time.",
+            "The maximum backoff before the first retry, in milliseconds. It doubles with each retry.",
         )
         .valid(Validator::AtLeast(0)),
-        int("retries.max.wait.ms", 20_000, "The longest wait.").valid(Validator::AtLeast(0)),
+        int("retries.max.wait.ms", 20_000, "The maximum backoff between retries, in milliseconds.").valid(Validator::AtLeast(0)),
     ]
 }
 
@@ -167,10 +177,10 @@ fn bearer_login() -> Vec<ConfigKey> {
             "Where SASL_OAUTHBEARER_INHERIT gets its tokens.",
         )
         .low(),
-        optional("bearer.auth.client.id", "The client's name there."),
+        optional("bearer.auth.client.id", "The OAuth client id."),
         ConfigKey::password("bearer.auth.client.secret")
             .default_null()
-            .doc("The client's secret."),
+            .doc("The OAuth client secret."),
         optional("bearer.auth.scope", "The scope of the tokens."),
         optional(
             "bearer.auth.logical.cluster",
@@ -182,7 +192,7 @@ fn bearer_login() -> Vec<ConfigKey> {
             .default("300")
             .valid(Validator::Between(0, 3600))
             .low()
-            .doc("How long before its end a token is replaced."),
+            .doc("How many seconds before its expiry a token is refreshed."),
     ]
 }
 
@@ -191,13 +201,13 @@ fn writing() -> Vec<ConfigKey> {
         int(
             "max.schemas.per.subject",
             1000,
-            "How many schemas of a subject are remembered.",
+            "How many schemas are cached per subject.",
         )
         .valid(Validator::AtLeast(1)),
         boolean(
             "normalize.schemas",
             false,
-            "Have the registry ignore an order that means nothing.",
+            "Have the registry normalize schemas, so that insignificant differences in order are ignored.",
         )
         .importance(towpath_connect::Importance::Medium),
         boolean(
@@ -219,33 +229,33 @@ fn writing() -> Vec<ConfigKey> {
         boolean(
             "id.compatibility.strict",
             true,
-            "Refuse `use.schema.id` and `use.schema.guid` if that schema could not read what the record's own writes.",
+            "Fail if the schema from `use.schema.id` or `use.schema.guid` cannot read data written with the record's schema.",
         ),
         boolean(
             "use.latest.version",
             false,
-            "Write with the latest schema of the subject, which needs `auto.register.schemas=false`, and read as that.",
+            "Write and read with the subject's latest schema. Writing also needs `auto.register.schemas=false`.",
         ),
         boolean(
             "latest.compatibility.strict",
             true,
-            "Refuse `use.latest.version` if that schema could not read what the record's own writes.",
+            "Fail if the schema from `use.latest.version` cannot read data written with the record's schema.",
         ),
         optional(
             "use.latest.with.metadata",
-            "As `use.latest.version`, among the schemas that have this `name=value` in their metadata.",
+            "Like `use.latest.version`, but only among the schemas that have this `name=value` in their metadata.",
         )
         .low(),
         int(
             "latest.cache.size",
             1000,
-            "How many latest schemas are remembered.",
+            "How many latest schemas are cached.",
         )
         .valid(Validator::AtLeast(1)),
         int(
             "latest.cache.ttl.sec",
             -1,
-            "For how long the latest schema of a subject is taken for that; -1: until the task is restarted.",
+            "How many seconds a subject's latest schema is cached. -1 caches it until the task restarts.",
         ),
     ]
 }
@@ -266,7 +276,7 @@ fn naming() -> Vec<ConfigKey> {
         keys.push(class(
             &format!("{side}.schema.id.deserializer"),
             ID_READER,
-            "Where the schema's id is looked for.",
+            "Where the schema id is read from.",
         ));
     }
     keys.extend([
@@ -278,10 +288,10 @@ fn naming() -> Vec<ConfigKey> {
         .low(),
         optional(
             "subject.name.strategy.kafka.cluster.id",
-            "The cluster whose associations count.",
+            "The id of the Kafka cluster whose associations are used.",
         )
         .low(),
-        optional("use.message.indexes", "The message of `ConfigSchemaIdDeserializer`, for Protobuf.").low(),
+        optional("use.message.indexes", "The Protobuf message indexes that `ConfigSchemaIdDeserializer` uses.").low(),
     ]);
     keys
 }
@@ -325,19 +335,22 @@ fn tls() -> Vec<ConfigKey> {
     let kind = |name: &str| {
         ConfigKey::string(key(name))
             .default("JKS")
-            .doc("Has no effect: what a store is shows in its content.")
+            .doc("Has no effect: the store type is detected from the file's content.")
     };
     let mut keys = vec![
         path(
             "ssl.truststore.location",
-            "The store of the authorities to trust: JKS, PKCS#12 or PEM.",
+            "The path of the trust store with the CA certificates: JKS, PKCS#12 or PEM.",
         ),
         secret("ssl.truststore.password", "The password of the store."),
         kind("ssl.truststore.type"),
-        secret("ssl.truststore.certificates", "The authorities to trust, in PEM."),
+        secret(
+            "ssl.truststore.certificates",
+            "The trusted CA certificates, in PEM.",
+        ),
         path(
             "ssl.keystore.location",
-            "The store of this client's private key and certificates: JKS, PKCS#12 or PEM.",
+            "The path of the key store with the client's private key and certificates: JKS, PKCS#12 or PEM.",
         ),
         secret("ssl.keystore.password", "The password of the store."),
         kind("ssl.keystore.type"),
@@ -348,12 +361,12 @@ fn tls() -> Vec<ConfigKey> {
         ),
         secret(
             "ssl.key.password",
-            "The password of the private key, if it has one of its own.",
+            "The password of the private key, if it has a separate one.",
         ),
         ConfigKey::string(key("ssl.endpoint.identification.algorithm"))
             .default("https")
             .low()
-            .doc("Empty: the name in the server's certificate is not checked."),
+            .doc("Set to an empty string to disable verification of the server's host name."),
     ];
     keys.extend(TLS_WITHOUT_EFFECT.map(|(name, default)| {
         let key = ConfigKey::string(key(name)).low().doc("Has no effect.");

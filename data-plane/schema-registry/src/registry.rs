@@ -181,7 +181,7 @@ impl Registry {
         let known = self.known(&described, text).await?;
         if self.settings.id_in_header && known.guid.is_none() {
             return Err(RegistryError::Unusable(format!(
-                "gives schemas no GUIDs, which `{}.schema.id.serializer=…HeaderSchemaIdSerializer` needs: remove that key",
+                "does not assign schema GUIDs, which `{}.schema.id.serializer=…HeaderSchemaIdSerializer` needs: remove that key",
                 side(self.settings.role)
             )));
         }
@@ -190,8 +190,8 @@ impl Registry {
             && let Err(reason) = (self.format.can_read)(&known, own)
         {
             return Err(RegistryError::Unfit(format!(
-                "Incompatible schema of type '{}'. Set {key}=false to disable this check. It cannot read what the \
-                 record's own schema writes: {reason}",
+                "Incompatible schema of type '{}'. Set {key}=false to disable this check. It cannot read data \
+                 written with the record's schema: {reason}",
                 known.schema.schema_type.name()
             )));
         }
@@ -392,7 +392,7 @@ impl Registry {
             Err(error) => {
                 // Only Confluent's newest registry supports associations, so a missing endpoint is not logged.
                 if !error.is_missing() {
-                    warn!(error = %error, "the schema registry does not say which subjects belong to topics");
+                    warn!(error = %error, "cannot fetch topic associations from the schema registry");
                 }
                 self.has_no_associations.store(true, Ordering::Relaxed);
                 return Ok(None);

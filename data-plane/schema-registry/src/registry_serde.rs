@@ -273,7 +273,7 @@ impl RegistrySerde {
         if self.pending.len() < MAX_PENDING_LOOKUPS {
             self.pending.insert(request);
         }
-        Err(ConnectorError::retriable("the schema registry has to be asked"))
+        Err(ConnectorError::retriable("waiting for a schema registry lookup"))
     }
 
     fn prefix(&self, headers: &[RawHeader], bytes: &Bytes) -> Result<Prefix, &'static str> {

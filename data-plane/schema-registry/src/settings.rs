@@ -231,7 +231,7 @@ fn class<'a>(parsed: &'a ParsedConfig, key: &str) -> &'a str {
 
 fn unknown_class(key: &str, known: &str) -> ConnectorError {
     ConnectorError::config(format!(
-        "`{key}` names a class that is not here; it must be {SCHEMA_ID}{known}"
+        "`{key}` names an unsupported class; it must be {SCHEMA_ID}{known}"
     ))
 }
 

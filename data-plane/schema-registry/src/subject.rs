@@ -64,8 +64,9 @@ impl Strategy {
             },
             _ => {
                 return Err(format!(
-                    "there is no strategy `{class}` here; there are {PACKAGE}TopicNameStrategy, RecordNameStrategy, \
-                     TopicRecordNameStrategy and AssociatedNameStrategy"
+                    "the strategy `{class}` is not supported; the supported strategies are \
+                     {PACKAGE}TopicNameStrategy, RecordNameStrategy, TopicRecordNameStrategy and \
+                     AssociatedNameStrategy"
                 ));
             }
         })

@@ -85,7 +85,8 @@ fn write_indexes(indexes: Option<&[i32]>, out: &mut Vec<u8>) {
 }
 
 fn read_indexes(bytes: &mut &[u8]) -> Result<Vec<i32>, &'static str> {
-    let count = usize::try_from(read_number(bytes)?).map_err(|_| "it has fewer than no message indexes")?;
+    let count =
+        usize::try_from(read_number(bytes)?).map_err(|_| "the number of message indexes is negative")?;
     if count == 0 {
         return Ok(vec![0]);
     }

@@ -179,7 +179,7 @@ pub(crate) fn rejection_error(what: &str, answer: &HttpResponse) -> ConnectorErr
     let message = format!("{what} was refused with status {}{why}", answer.status);
     match answer.status {
         401 | 403 => ConnectorError::external(format!(
-            "{message}; check `connection.username`, `connection.password` and what this user may do"
+            "{message}; check `connection.username`, `connection.password` and the user's permissions"
         )),
         _ => ConnectorError::external(message),
     }

@@ -171,7 +171,7 @@ impl<'a> Delivery<'a> {
             };
         }
         let error = EngineError::from_body(&answer.body);
-        let problem = || format!("the search engine answered with status {status}: {error}");
+        let problem = || format!("the search engine responded with status {status}: {error}");
         match status {
             429 | 502..=504 => Ok(Step::Again(RetryCause::Busy, problem())),
             _ if error.is_full_disk() => Ok(Step::Again(RetryCause::Busy, problem())),
@@ -233,7 +233,7 @@ impl<'a> Delivery<'a> {
 
     fn retries_exhausted(&self, bulk: &Bulk, problem: String) -> ConnectorError {
         ConnectorError::external(format!(
-            "the search engine did not take {} documents in {} tries; see what it says, or raise `max.retries` or `retry.backoff.ms`",
+            "the search engine did not accept {} documents in {} tries; check its error, or increase `max.retries` or `retry.backoff.ms`",
             bulk.operations.len(),
             u64::from(self.policy.max_retries) + 1
         ))

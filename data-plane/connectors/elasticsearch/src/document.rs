@@ -139,7 +139,7 @@ impl Writer {
         let schema = record.record.value_schema.as_deref();
         if !value.is_null() && !payload::is_document(schema, value, self.style(record)) {
             return Err(EntryError::Malformed(ConnectorError::data(
-                "the value is no struct or map with text keys, so it makes no document; check the converter and the transforms",
+                "the value is not a struct or a map with string keys, so it cannot be a document; check the converter and the transforms",
             )));
         }
         Ok(())
@@ -198,7 +198,7 @@ impl Writer {
         match number {
             Some(version) if version >= 0 => Ok(Some(version)),
             Some(_) | None => Err(ConnectorError::data(format!(
-                "header \"{name}\" holds no number that can be the document's version; every record needs it, since `external.version.header` names it"
+                "header \"{name}\" holds no number that is valid as a document version; every record needs one because `external.version.header` is set"
             ))),
         }
     }
@@ -275,7 +275,7 @@ impl Writer {
                         Ok(value.as_integer().map(|n| n.to_string()))
                     }
                     Some(_) | None => Err(ConnectorError::data(
-                        "the value has no text or number where `routing.type.record.value.path` points",
+                        "the value has no string, integer or boolean at `routing.type.record.value.path`",
                     )),
                 }
             }
@@ -367,13 +367,13 @@ fn key_text(key: &Value) -> Result<String> {
         Value::Int32(n) => Ok(n.to_string()),
         Value::Int64(n) => Ok(n.to_string()),
         Value::Null => Err(ConnectorError::data(
-            "the record has no key to be the document's id; set `key.ignore` to `true` to make ids of topic, partition and offset",
+            "the record has no key to be the document's id; set `key.ignore` to `true` to build ids from the topic, partition and offset",
         )),
         Value::String(_) => Err(ConnectorError::data(
-            "the record's key is empty, so it cannot be the document's id; set `key.ignore` to `true` to make ids of topic, partition and offset",
+            "the record's key is empty, so it cannot be the document's id; set `key.ignore` to `true` to build ids from the topic, partition and offset",
         )),
         other => Err(ConnectorError::data(format!(
-            "the record's key is a {}, and only texts and integers can be the document's id; take a field of it with the transform ExtractField$Key, or set `key.ignore` to `true`",
+            "the record's key is a {}, but only strings and integers can be document ids; extract a field with the ExtractField$Key transform, or set `key.ignore` to `true`",
             other.natural_type().map_or("logical type", |kind| kind.name())
         ))),
     }

@@ -65,7 +65,7 @@ async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Validation
     Err(ValidationError::new(
         &["connection.url"],
         format!(
-            "{}; check the addresses, and that the search engine runs",
+            "{}; check the addresses and that the search engine is running",
             unreachable.join("; ")
         ),
     ))
@@ -74,10 +74,7 @@ async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Validation
 fn untrusted(failure: &TransportError) -> ValidationError {
     ValidationError::new(
         &["connection.url"],
-        format!(
-            "{}; name the authority that signed it in the trust store",
-            Chain(failure)
-        ),
+        format!("{}; add the CA that signed it to the trust store", Chain(failure)),
     )
 }
 
@@ -88,13 +85,13 @@ fn judge(address: &str, answer: &HttpResponse, settings: &Settings) -> Result<()
         (401, Some(login)) => Err(ValidationError::new(
             &["connection.username", "connection.password"],
             format!(
-                "{address} does not let user `{}` in with this password; check `connection.username` and `connection.password`",
+                "{address} rejected the login of user `{}` with this password; check `connection.username` and `connection.password`",
                 login.user
             ),
         )),
         (401, None) => Err(ValidationError::new(
             &["connection.username", "connection.password"],
-            format!("{address} wants a login; set `connection.username` and `connection.password`"),
+            format!("{address} requires authentication; set `connection.username` and `connection.password`"),
         )),
         (status, _) => Err(ValidationError::new(
             &["connection.url"],
@@ -121,7 +118,7 @@ fn version(answer: &HttpResponse, settings: &Settings) -> Result<(), ValidationE
         (Some(major), Some(minor)) if (major, minor) < DATA_STREAMS_SINCE => Err(ValidationError::new(
             &["connection.url", "data.stream.type", "data.stream.dataset"],
             format!(
-                "Elasticsearch {number} has no data streams; they are there since {}.{}",
+                "Elasticsearch {number} does not support data streams; they require version {}.{} or later",
                 DATA_STREAMS_SINCE.0, DATA_STREAMS_SINCE.1
             ),
         )),

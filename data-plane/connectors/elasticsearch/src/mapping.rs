@@ -17,7 +17,7 @@ pub(crate) fn from_schema(schema: &Schema) -> Result<Json> {
     match schema.kind() {
         Type::Struct | Type::Map => field(schema),
         kind => Err(ConnectorError::data(format!(
-            "the value is a {kind}, so it makes no document; check the converter and the transforms"
+            "the value is a {kind}, so it cannot be a document; check the converter and the transforms"
         ))),
     }
 }

@@ -117,7 +117,7 @@ impl Preparation {
     async fn create(&self, client: &Client, target: &Target) -> Result<(), PrepareError> {
         if target.name.is_empty() {
             return Err(PrepareError::InvalidName(
-                "nothing is left of it for a name".to_owned(),
+                "the derived index name is empty".to_owned(),
             ));
         }
         let name = encoded(&target.name);
@@ -133,7 +133,7 @@ impl Preparation {
             400 | 404 | 405 => {}
             _ => {
                 return Err(
-                    rejection_error(&format!("looking for {what} \"{}\"", target.name), &looked_up).into(),
+                    rejection_error(&format!("looking up {what} \"{}\"", target.name), &looked_up).into(),
                 );
             }
         }
@@ -145,12 +145,12 @@ impl Preparation {
             let path = format!("/_index_template/{name}-template");
             let answer = self.ask(client, &Method::PUT, &path, Some(&template)).await?;
             accepted(&answer, || {
-                format!("making an index template for data stream \"{}\"", target.name)
+                format!("creating an index template for data stream \"{}\"", target.name)
             })?;
         }
         let answer = self.ask(client, &Method::PUT, &path, None).await?;
-        accepted(&answer, || format!("making {what} \"{}\"", target.name))?;
-        info!(name = %target.name, "{what} made");
+        accepted(&answer, || format!("creating {what} \"{}\"", target.name))?;
+        info!(name = %target.name, "{what} created");
         Ok(())
     }
 
@@ -170,7 +170,7 @@ impl Preparation {
         }
         let schema = schema.ok_or_else(|| {
             PrepareError::Unmappable(ConnectorError::data(format!(
-                "the value has no schema to make the mapping of index \"{}\" of; set `schema.ignore` to `true`, or use a converter with schemas",
+                "cannot derive the mapping of index \"{}\" because the value has no schema; set `schema.ignore` to `true`, or use a converter with schemas",
                 target.name
             )))
         })?;
@@ -208,7 +208,7 @@ impl Preparation {
             let error = EngineError::from_body(&answer.body);
             if matches!(answer.status, 429 | 502..=504) || error.is_full_disk() {
                 return Err(ConnectorError::retriable(format!(
-                    "the search engine makes no index or mapping at the moment; it answered with status {}: {error}",
+                    "the search engine cannot create indexes or mappings at the moment; it responded with status {}: {error}",
                     answer.status
                 )));
             }
@@ -216,7 +216,7 @@ impl Preparation {
                 return Ok(answer);
             }
             let Some(wait) = retries.next_wait(RetryCause::ServerError) else {
-                return Err(rejection_error("making an index or mapping", &answer));
+                return Err(rejection_error("creating an index or mapping", &answer));
             };
             tokio::time::sleep(wait).await;
         }

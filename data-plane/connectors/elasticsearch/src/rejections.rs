@@ -7,7 +7,7 @@ use tracing::debug;
 
 use crate::config::{OnRejection, Settings};
 
-const MALFORMED_ADVICE: &str = "change the document or the index's mapping, or set `behavior.on.malformed.documents` to `warn` to leave such records out";
+const MALFORMED_ADVICE: &str = "change the document or the index's mapping, or set `behavior.on.malformed.documents` to `warn` to skip such records";
 
 /// Applies the configured behavior to records that cannot be written.
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ impl RejectionHandler {
     pub(crate) fn conflict(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         if self.conflict == OnRejection::Ignore {
             let place = record.place();
-            debug!(topic = %place.topic, partition = place.partition, offset = place.offset, error = %Chain(&error), "record left out");
+            debug!(topic = %place.topic, partition = place.partition, offset = place.offset, error = %Chain(&error), "record skipped");
             return Ok(());
         }
         self.decide(self.conflict, record, error)
@@ -202,7 +202,7 @@ mod tests {
                 .ok();
             rejections.context.take_outgoing().reported[0].error.to_string()
         };
-        assert!(advice(&[]).ends_with("to leave such records out"));
+        assert!(advice(&[]).ends_with("to skip such records"));
         assert_eq!(
             advice(&[("behavior.on.malformed.documents", "warn")]),
             "no number"

@@ -123,7 +123,7 @@ impl SinkTask for ElasticsearchSinkTask {
         };
         let written = task.writer.flush(Instant::now() + wait).await;
         if !written && task.batching.synchronous {
-            warn!("not everything was written within `flush.timeout.ms`; committing what is");
+            warn!("the flush did not finish within `flush.timeout.ms`; committing only the written offsets");
         }
         // The next `put` reports any failure. Offsets written before that failure can be committed now.
         Ok(task.tracker.committable(delivered))
@@ -150,7 +150,7 @@ impl Started {
         self.writer.check()?;
         self.context.timeout(ROOM_RETRY);
         let error = ConnectorError::retriable(format!(
-            "the search engine takes documents more slowly than they come: {}",
+            "the search engine is indexing documents more slowly than they arrive: {}",
             self.writer.describe_usage()
         ));
         Err(match self.writer.stalls().first() {
@@ -166,7 +166,7 @@ impl Started {
             return Ok(());
         };
         self.context.timeout(STALL_POLL_INTERVAL);
-        let error = "the search engine takes no documents at the moment; waiting until it does";
+        let error = "the search engine is not accepting documents at the moment; retrying";
         Err(ConnectorError::retriable(error).with_source(ConnectorError::external(stall)))
     }
 
@@ -175,13 +175,13 @@ impl Started {
         let is_at_end = is_idle && self.last_records_at.elapsed() >= IDLE;
         for (partition, pending) in self.tracker.take_unexplained(is_at_end) {
             let error = match pending.current {
-                i64::MAX => "a newer version of the document is there".to_owned(),
+                i64::MAX => "a newer version of the document exists".to_owned(),
                 current => {
-                    format!("version {current} of the document is there, newer than this record's offset")
+                    format!("version {current} of the document exists and is newer than this record's offset")
                 }
             };
             let error = ConnectorError::external(format!(
-                "{error}, and it is of no later record: the index has documents of an earlier topic of this name, or of another topic or partition; if partitions were added to the topic, set `{}` to `upsert`; otherwise delete the index, or write to a new one, and read the topic again, or set `behavior.on.version.conflict` to `ignore`",
+                "{error}, but no later record wrote it: the index has documents from an earlier topic of this name, or from another topic or partition; if partitions were added to the topic, set `{}` to `upsert`; otherwise delete the index, or write to a new one, and read the topic again, or set `behavior.on.version.conflict` to `ignore`",
                 self.write_method_key
             ));
             self.rejections.conflict(&pending.record, error)?;

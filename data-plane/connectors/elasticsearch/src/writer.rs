@@ -109,10 +109,10 @@ impl Writer {
         let (state, limits) = (self.shared.state(), &self.shared.limits);
         if state.bytes >= limits.buffered_bytes {
             let (bytes, most) = (state.bytes, limits.buffered_bytes);
-            return format!("{bytes} bytes are held, and `max.buffered.bytes` is {most}");
+            return format!("{bytes} bytes are buffered, and `max.buffered.bytes` is {most}");
         }
         let (records, most) = (state.records, limits.buffered);
-        format!("{records} records are held, and `max.buffered.records` is {most}")
+        format!("{records} records are buffered, and `max.buffered.records` is {most}")
     }
 
     /// Sends all buffered entries and waits until they are written, or until `deadline`.

@@ -94,7 +94,7 @@ fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, ValueError>
             1 => {}
             other => {
                 return Err(ValueError::encoding(format!(
-                    "a union of 2 types has no type {other}"
+                    "branch index {other} is out of range for a union of 2 types"
                 )));
             }
         }

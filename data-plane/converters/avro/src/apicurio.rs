@@ -57,27 +57,27 @@ pub(crate) fn config_def() -> ConfigDef {
                 .default("false")
                 .doc("Whether values are written with the latest schema of their topic. Needs `apicurio.registry.auto-register=false`."),
         )
-        .define(ConfigKey::string(USERNAME).default_null().doc("The user of a login with a password."))
+        .define(ConfigKey::string(USERNAME).default_null().doc("The user name for basic authentication."))
         .define(ConfigKey::password(PASSWORD).default_null().doc("The user's password."))
         .define(
             ConfigKey::string(TOKEN_ENDPOINT)
                 .default_null()
-                .doc("Where tokens are fetched, for a login with OAuth."),
+                .doc("The OAuth token endpoint."),
         )
-        .define(ConfigKey::string(CLIENT_ID).default_null().doc("The client's name for OAuth."))
+        .define(ConfigKey::string(CLIENT_ID).default_null().doc("The OAuth client id."))
         .define(ConfigKey::password(CLIENT_SECRET).default_null().doc("The client's secret for OAuth."))
         .define(ConfigKey::string(CLIENT_SCOPE).default_null().doc("The scope of tokens."))
         .define(
             ConfigKey::long(RETRY_COUNT)
                 .default("3")
                 .low()
-                .doc("How often a request is tried again."),
+                .doc("How many times a request is retried."),
         )
         .define(
             ConfigKey::long(RETRY_BACKOFF)
                 .default("300")
                 .low()
-                .doc("How long to wait before the first time, in milliseconds."),
+                .doc("The backoff before the first retry, in milliseconds."),
         );
     let def = SAME_MESSAGES.into_iter().fold(def, |def, (key, default, known)| {
         def.define(
@@ -85,7 +85,7 @@ pub(crate) fn config_def() -> ConfigDef {
                 .default(default)
                 .valid(Validator::OneOf(known))
                 .low()
-                .doc("Here for configurations that set it to this value; others are not supported."),
+                .doc("Accepted for compatibility. Only the default value is supported."),
         )
     });
     crate::settings::define(towpath_schema_registry::transport_keys(def)).warn_with(latest_while_registering)

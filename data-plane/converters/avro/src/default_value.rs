@@ -88,7 +88,7 @@ pub(crate) fn of_field(schema: &Schema, value: &Value, settings: &Settings) -> R
     {
         return to_json(schema, value, settings).map(Some);
     }
-    tracing::warn!(schema = %schema, "a default is left out of the Avro schema, which cannot have it");
+    tracing::warn!(schema = %schema, "omitting a default value that Avro cannot express");
     Ok(None)
 }
 

@@ -265,7 +265,7 @@ impl<'s> Builder<'s> {
         }
         let size = size.parse().map_err(|cause| {
             ConnectorError::data(format!(
-                "`{}` of {name} is `{size}`, which is no size",
+                "`{}` of {name} is `{size}`, which is not a valid size",
                 parameter::FIXED_SIZE
             ))
             .with_source(cause)
@@ -388,7 +388,7 @@ fn precision(schema: &Schema) -> Result<i64> {
         None => Ok(DEFAULT_PRECISION),
         Some(text) => text.parse().map_err(|cause| {
             ConnectorError::data(format!(
-                "`{}` is `{text}`, which is no number",
+                "`{}` is `{text}`, which is not a number",
                 parameter::PRECISION
             ))
             .with_source(cause)
@@ -405,7 +405,7 @@ fn check_precision(precision: i64, size: usize) -> Result<()> {
     #[expect(clippy::cast_precision_loss, reason = "precisions are small")]
     if precision as f64 > most {
         return Err(ConnectorError::data(format!(
-            "fixed({size}) cannot store {precision} digits (max {most}); `{}` says how many there are",
+            "fixed({size}) cannot store {precision} digits (max {most}); `{}` sets the precision",
             parameter::PRECISION
         )));
     }

@@ -70,7 +70,7 @@ impl<'a> Input<'a> {
     #[cold]
     fn ended(&self, length: usize) -> ValueError {
         ValueError::encoding(format!(
-            "the message ends too early: {length} bytes are missing of a value, and {} are left",
+            "the message ends too early: a value needs {length} bytes, but only {} are left",
             self.left()
         ))
     }

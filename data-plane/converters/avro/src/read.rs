@@ -130,7 +130,9 @@ impl Reader {
             }
             Step::Bytes => Ok(Value::Bytes(bytes.clone())),
             Step::Decimal { scale, .. } => decimal(bytes, *scale),
-            _ => Err(ValueError::encoding("bytes alone can only be read as bytes")),
+            _ => Err(ValueError::encoding(
+                "a top-level bytes value can only be read as bytes",
+            )),
         }
     }
 }
@@ -147,7 +149,7 @@ impl Step {
                 return match step {
                     Some(step) => step.read(input),
                     None => Err(ValueError::encoding(format!(
-                        "a union of {} types has no type {place}",
+                        "branch index {place} is out of range for a union of {} types",
                         types.len()
                     ))),
                 };
@@ -202,7 +204,7 @@ impl Step {
                     }
                     None => {
                         return Err(ValueError::encoding(format!(
-                            "an enum of {} symbols has no symbol {place}",
+                            "symbol index {place} is out of range for an enum of {} symbols",
                             symbols.len()
                         )));
                     }

@@ -57,7 +57,7 @@ pub(crate) fn define(def: ConfigDef) -> ConfigDef {
     def.define(boolean(
         GENERALIZED,
         "false",
-        "Whether enums and unions have the form that the Protobuf and JSON Schema converters give them too.",
+        "Whether enums and unions use the representation shared with the Protobuf and JSON Schema converters.",
     ))
     .define(boolean(
         IGNORE_DEFAULT,
@@ -68,7 +68,7 @@ pub(crate) fn define(def: ConfigDef) -> ConfigDef {
         ConfigKey::int(CACHE_SIZE)
             .default("1000")
             .low()
-            .doc("How many schemas are remembered in each direction."),
+            .doc("How many schemas are cached in each direction."),
     )
     .define(boolean(
         ENHANCED,
@@ -85,7 +85,7 @@ pub(crate) fn define(def: ConfigDef) -> ConfigDef {
         boolean(
             META_DATA,
             "true",
-            "Whether the Avro schema also says what only Kafka Connect knows, such as versions and parameters.",
+            "Whether the Avro schema includes Kafka Connect metadata, such as versions and parameters.",
         )
         .low(),
     )
@@ -93,7 +93,7 @@ pub(crate) fn define(def: ConfigDef) -> ConfigDef {
         boolean(
             DISCARD_DOCS,
             "false",
-            "Deprecated. Whether, of documentation and defaults, only those of Avro fields are kept.",
+            "Deprecated. Whether to keep documentation and defaults only for Avro fields, discarding those of types.",
         )
         .low(),
     )

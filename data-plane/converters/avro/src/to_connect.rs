@@ -458,7 +458,7 @@ impl<'a> Builder<'a> {
         match built {
             Some(Ok(schema)) => schema,
             Some(Err(_)) | None => {
-                tracing::warn!(schema = %schema, "a default in an Avro schema is ignored: it is no value of its type");
+                tracing::warn!(schema = %schema, "ignoring a default in an Avro schema because it does not match its type");
                 schema
             }
         }

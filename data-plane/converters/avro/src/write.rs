@@ -205,7 +205,7 @@ impl Step {
             (Self::Fixed(size), Value::Bytes(bytes)) if bytes.len() == *size => out.extend_from_slice(bytes),
             (Self::Fixed(size), Value::Bytes(bytes)) => {
                 return Err(ValueError::encoding(format!(
-                    "{} bytes are no value of a fixed type of {size}",
+                    "{} bytes do not match a fixed type of size {size}",
                     bytes.len()
                 )));
             }

@@ -239,7 +239,7 @@ impl Reader {
             validate::check(validator, bytes).map_err(ConvertError::Text)?;
         }
         let text = ByteString::try_from(bytes.clone())
-            .map_err(|_| ConvertError::Text(ConnectorError::data("the text is no UTF-8")))?;
+            .map_err(|_| ConvertError::Text(ConnectorError::data("the message is not valid UTF-8")))?;
         Ok(SchemaAndValue {
             value: read_value(&text, &self.schema)?,
             schema: Some(SchemaRef::clone(&self.schema)),
@@ -262,9 +262,8 @@ fn validator(known: &KnownSchema) -> Result<Validator> {
 
 fn no_schema() -> ConnectorError {
     ConnectorError::config(
-        "a value without a schema has nothing that could be registered as its JSON Schema: use a converter or transform \
-         that gives it a schema, or name the one to write with by `use.latest.version=true` and \
-         `auto.register.schemas=false`",
+        "a value without a schema cannot be registered as a JSON Schema: use a converter or transform that adds a \
+         schema, or select a registered one with `use.latest.version=true` and `auto.register.schemas=false`",
     )
 }
 

@@ -121,7 +121,7 @@ fn schema_keys() -> Vec<ConfigKey> {
         boolean(
             ADDITIONAL_PROPERTIES,
             true,
-            "Whether the schemas that are written allow members that they do not name.",
+            "Whether generated schemas allow additional properties.",
         ),
         boolean(
             OPTIONAL_FOR_NONREQUIRED,
@@ -139,24 +139,24 @@ fn schema_keys() -> Vec<ConfigKey> {
         boolean(
             FLATTEN_SINGLETON_UNIONS,
             true,
-            "Whether a choice of one schema is that schema, instead of a struct with one field.",
+            "Whether a union with one branch is read as that branch instead of as a struct with one field.",
         )
         .low(),
         boolean(
             PRESERVE_ADDITIONAL_PROPERTIES,
             false,
-            "Whether members that the schema allows and does not name are kept, in the field \
-             `__connect_additional_properties__`. They are left out otherwise.",
+            "Whether additional properties are kept in the field `__connect_additional_properties__`. Otherwise \
+             they are dropped.",
         ),
         boolean(
             GENERAL_SUM_TYPES,
             false,
-            "Whether enums and choices have the form that the converters for Avro and Protobuf give them too.",
+            "Whether enums and unions use the representation shared with the Avro and Protobuf converters.",
         ),
         ConfigKey::int(SCHEMAS_CACHE)
             .default("1000")
             .low()
-            .doc("How many converted schemas are remembered in each direction."),
+            .doc("How many converted schemas are cached in each direction."),
     ]
 }
 
@@ -178,12 +178,7 @@ fn value_keys() -> Vec<ConfigKey> {
             "Whether each record is checked against its JSON Schema, when written and when read. That takes longer than \
              the conversion itself.",
         ),
-        boolean(
-            INDENT,
-            false,
-            "Whether the JSON text is written in several lines.",
-        )
-        .low(),
+        boolean(INDENT, false, "Whether the JSON output is indented.").low(),
     ]
 }
 
@@ -193,16 +188,16 @@ fn without_effect() -> Vec<ConfigKey> {
         boolean(
             "json.fail.unknown.properties",
             true,
-            "Has no effect here: it is about Java classes.",
+            "Has no effect: it applies only to Java classes.",
         )
         .low(),
         boolean(
             "json.oneof.for.nullables",
             true,
-            "Has no effect here: it is about schemas of Java classes.",
+            "Has no effect: it applies only to schemas derived from Java classes.",
         ),
         ConfigKey::string("json.schema.spec.version")
             .default("draft_7")
-            .doc("Has no effect here: it is about schemas of Java classes."),
+            .doc("Has no effect: it applies only to schemas derived from Java classes."),
     ]
 }

@@ -20,7 +20,7 @@ pub(crate) fn validator(documents: Documents) -> Result<Validator> {
     }
     options.build(schema.json).map_err(|problem| {
         ConnectorError::data(format!(
-            "no value can be checked against the JSON Schema: {problem}"
+            "cannot compile the JSON Schema for validation: {problem}"
         ))
     })
 }

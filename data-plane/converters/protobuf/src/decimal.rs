@@ -25,7 +25,7 @@ pub(crate) fn from_parts(unscaled: &[u8], precision: i64, scale: i32) -> Result<
     }
     if unscaled.len() > MAX_DECIMAL {
         return Err(ValueError::new(format!(
-            "confluent.type.Decimal has a value of {} bytes, but numbers end at {MAX_DECIMAL}",
+            "confluent.type.Decimal has a value of {} bytes, but the limit is {MAX_DECIMAL}",
             unscaled.len()
         )));
     }

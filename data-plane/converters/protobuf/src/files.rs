@@ -206,7 +206,7 @@ fn join(scope: &str, name: &str) -> String {
 fn parse(name: &str, text: &str) -> Result<(FileDescriptorProto, bool)> {
     if text.len() > MAX_TEXT {
         return Err(ConnectorError::data(format!(
-            "the Protobuf schema {name} has {} bytes, but is not read beyond {MAX_TEXT}",
+            "the Protobuf schema {name} has {} bytes, but the limit is {MAX_TEXT}",
             text.len()
         )));
     }

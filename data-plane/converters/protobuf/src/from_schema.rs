@@ -361,7 +361,7 @@ fn enumeration(name: String, schema: &Schema, settings: &Settings) -> Result<Enu
     for (symbol, number) in symbols(schema, settings).into_iter().flatten() {
         let number = number.parse().map_err(|cause| {
             ConnectorError::data(format!(
-                "enum {name} has \"{number}\" as the number of {symbol}, which is none"
+                "enum {name} has \"{number}\" as the number of {symbol}, which is not an integer"
             ))
             .with_source(cause)
         })?;

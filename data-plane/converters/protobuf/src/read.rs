@@ -307,10 +307,10 @@ impl ValueReader {
                 reader.fill(&mut input.part()?, &mut values, budget)?;
                 structure(schema, values)?
             }
-            Self::Entry(_) => return Err(ValueError::new("it is an entry of a map outside of a map")),
+            Self::Entry(_) => return Err(ValueError::new("found a map entry outside a map")),
             Self::TooDeep(times) => {
                 return Err(ValueError::new(format!(
-                    "the message is nested in itself more than {times} times, which its Connect schema has no room for"
+                    "the message is nested in itself more than {times} times, which exceeds the recursion limit of its Connect schema"
                 )));
             }
         }))

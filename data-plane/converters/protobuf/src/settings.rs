@@ -103,7 +103,7 @@ fn own_keys(def: ConfigDef) -> ConfigDef {
         .define(flag(
             SCRUB,
             false,
-            "Whether names that Protobuf does not take are changed, `my-field` to `my_field`. If not, they are an error.",
+            "Whether invalid Protobuf names are rewritten, such as `my-field` to `my_field`. Otherwise they cause an error.",
         ))
         .define(flag(
             INT_FOR_ENUMS,
@@ -140,7 +140,7 @@ fn own_keys(def: ConfigDef) -> ConfigDef {
             flag(
                 UNION_INDEX,
                 true,
-                "Whether the field of a `oneof` is called by its name and its place, `choice_0`.",
+                "Whether the field name of a `oneof` is suffixed with its index, as in `choice_0`.",
             )
             .low(),
         )
@@ -170,7 +170,7 @@ fn data_keys(def: ConfigDef) -> ConfigDef {
         ConfigKey::int(CACHE_SIZE)
             .default("1000")
             .low()
-            .doc("How many schemas are remembered in their converted form."),
+            .doc("How many converted schemas are cached."),
     )
     .define(
         ConfigKey::string(CONVERTER_TYPE)

@@ -179,7 +179,7 @@ fn messages_within_themselves_are_read_as_deep_as_there_is_room() {
     let error = json(9, nested(9)).unwrap_err();
     assert!(
         error.ends_with(
-            "the message is nested in itself more than 8 times, which its Connect schema has no room for"
+            "the message is nested in itself more than 8 times, which exceeds the recursion limit of its Connect schema"
         ),
         "{error}"
     );

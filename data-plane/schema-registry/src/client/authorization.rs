@@ -97,7 +97,7 @@ impl Authorization {
 
 fn sensitive(header: &Password) -> Result<HeaderValue, RegistryError> {
     let mut value = HeaderValue::from_str(header.expose()).map_err(|_| {
-        RegistryError::Unusable("cannot be logged in to: the token has odd characters".to_owned())
+        RegistryError::Unusable("login failed: the token contains invalid characters".to_owned())
     })?;
     value.set_sensitive(true);
     Ok(value)
@@ -129,17 +129,13 @@ async fn fetch(oauth: &OAuth, http: &reqwest::Client) -> Result<TokenResponse, R
         return Err(
             match RegistryError::from_response(&oauth.endpoint, status, &body) {
                 RegistryError::Refused { detail, .. } => RegistryError::Unusable(format!(
-                    "cannot be logged in to: {} said {detail}",
+                    "login failed: {} responded with {detail}",
                     oauth.endpoint
                 )),
                 unavailable => unavailable,
             },
         );
     }
-    serde_json::from_slice(&body).map_err(|_| {
-        RegistryError::Unusable(format!(
-            "cannot be logged in to: {} gave no token",
-            oauth.endpoint
-        ))
-    })
+    serde_json::from_slice(&body)
+        .map_err(|_| RegistryError::Unusable(format!("login failed: {} returned no token", oauth.endpoint)))
 }

@@ -25,7 +25,7 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
     }
     if let Some(url) = &connection.proxy {
         builder = builder.proxy(Proxy::all(url).map_err(|cause| {
-            ConnectorError::config("`proxy.host` and `proxy.port` make no address of a proxy")
+            ConnectorError::config("`proxy.host` and `proxy.port` do not form a valid proxy address")
                 .with_source(cause)
         })?);
     }
@@ -38,7 +38,8 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
     .map_err(|(what, cause)| ConnectorError::config(what).with_source(cause))?
     .build()
     .map_err(|cause| {
-        ConnectorError::config("the settings of the schema registry cannot be used").with_source(cause)
+        ConnectorError::config("cannot create the HTTP client from the schema registry settings")
+            .with_source(cause)
     })
 }
 
@@ -52,7 +53,8 @@ fn headers(connection: &Connection) -> Result<HeaderMap> {
     );
     for (name, value) in &connection.headers {
         let wrong = |what| ConnectorError::config(format!("`request.header.{name}` {what}"));
-        let header = HeaderName::from_bytes(name.as_bytes()).map_err(|_| wrong("names no HTTP header"))?;
+        let header =
+            HeaderName::from_bytes(name.as_bytes()).map_err(|_| wrong("is not a valid HTTP header name"))?;
         let mut value = HeaderValue::from_str(value.expose())
             .map_err(|_| wrong("has characters that an HTTP header cannot have"))?;
         value.set_sensitive(true);
@@ -67,7 +69,7 @@ fn check_hosts(connection: &Connection) -> Result<()> {
     };
     if let Some(proxy) = &connection.proxy {
         let url = Url::parse(proxy).map_err(|cause| {
-            ConnectorError::config("`proxy.host` and `proxy.port` make no address of a proxy")
+            ConnectorError::config("`proxy.host` and `proxy.port` do not form a valid proxy address")
                 .with_source(cause)
         })?;
         check("proxy.host", &url)?;

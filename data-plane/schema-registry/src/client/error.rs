@@ -58,13 +58,13 @@ impl RegistryError {
                 "at {base} shows a certificate that is not trusted; check it and `schema.registry.ssl.truststore.*`"
             ));
         } else if error.is_builder() {
-            return Self::Unusable(format!("cannot be asked at {base}"));
+            return Self::Unusable(format!("request for {base} could not be built"));
         } else if error.is_timeout() && !error.is_connect() {
-            "did not answer in time"
+            "timed out"
         } else if error.is_connect() {
             "cannot be connected to"
         } else {
-            "broke the connection"
+            "closed the connection unexpectedly"
         };
         Self::Unavailable {
             address: base.to_string(),
@@ -90,12 +90,12 @@ impl RegistryError {
         if matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504) {
             return Self::Unavailable {
                 address: base.to_string(),
-                problem: format!("cannot answer now: {detail}"),
+                problem: format!("is temporarily unavailable: {detail}"),
                 source: None,
             };
         }
         let detail = if LOGIN.contains(&status) {
-            format!("{detail}; check `basic.auth.*` or `bearer.auth.*` and what this user may do")
+            format!("{detail}; check `basic.auth.*` or `bearer.auth.*` and the user's permissions")
         } else {
             detail
         };

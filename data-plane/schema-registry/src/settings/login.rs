@@ -165,7 +165,7 @@ pub(super) fn take_users(urls: &[String]) -> Result<(Vec<Url>, Vec<Option<Passwo
     let mut taken = (Vec::new(), Vec::new());
     for text in urls {
         let mut url = Url::parse(text).map_err(|cause| {
-            ConnectorError::config("`schema.registry.url` holds something that is no URL").with_source(cause)
+            ConnectorError::config("`schema.registry.url` contains an invalid URL").with_source(cause)
         })?;
         // Both calls fail only for URLs without a host, which cannot contain credentials.
         url.set_username("").ok();

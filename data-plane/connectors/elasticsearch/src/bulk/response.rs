@@ -75,7 +75,7 @@ impl Response {
     pub(crate) fn parse(body: &[u8], count: usize) -> Result<Self> {
         let response: Self = serde_json::from_slice(body).map_err(|cause| {
             ConnectorError::external(
-                "the answer to a bulk request could not be read; is this a search engine?",
+                "cannot parse the bulk response; check that `connection.url` points to Elasticsearch or OpenSearch",
             )
             .with_source(cause)
         })?;
@@ -83,7 +83,7 @@ impl Response {
             return Ok(response);
         }
         Err(ConnectorError::external(format!(
-            "the search engine answered for {} entries of a bulk of {count}",
+            "the bulk response has {} items, but the request had {count}",
             response.items.len()
         )))
     }

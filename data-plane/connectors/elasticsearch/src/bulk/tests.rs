@@ -225,6 +225,9 @@ fn each_answer_for_an_entry_is_understood() {
 #[test]
 fn an_answer_for_another_number_of_entries_is_no_answer() {
     let error = Response::parse(br#"{"items":[]}"#, 1).unwrap_err();
-    assert!(error.to_string().contains("0 entries of a bulk of 1"), "{error}");
+    assert!(
+        error.to_string().contains("has 0 items, but the request had 1"),
+        "{error}"
+    );
     assert!(Response::parse(b"<html>", 1).is_err());
 }

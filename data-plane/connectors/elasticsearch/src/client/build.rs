@@ -28,7 +28,8 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
     .map_err(|(what, cause)| ConnectorError::config(what).with_source(cause))?
     .build()
     .map_err(|cause| {
-        ConnectorError::config("the settings of the connection cannot be used").with_source(cause)
+        ConnectorError::config("cannot create the HTTP client from the connection settings")
+            .with_source(cause)
     })
 }
 
@@ -39,7 +40,8 @@ fn proxy(builder: ClientBuilder, proxy: Option<&Proxy>) -> Result<ClientBuilder>
         return Ok(builder);
     };
     let mut proxy = reqwest::Proxy::all(url).map_err(|cause| {
-        ConnectorError::config("`proxy.host` and `proxy.port` make no address of a proxy").with_source(cause)
+        ConnectorError::config("`proxy.host` and `proxy.port` do not form a valid proxy address")
+            .with_source(cause)
     })?;
     if let Some(Credentials { user, password }) = credentials {
         proxy = proxy.basic_auth(user, password.expose());
@@ -53,7 +55,7 @@ fn check_hosts(connection: &Connection) -> Result<()> {
     };
     if let Some(proxy) = &connection.proxy {
         let url = Url::parse(&proxy.url).map_err(|cause| {
-            ConnectorError::config("`proxy.host` and `proxy.port` make no address of a proxy")
+            ConnectorError::config("`proxy.host` and `proxy.port` do not form a valid proxy address")
                 .with_source(cause)
         })?;
         check("proxy.host", &url)?;

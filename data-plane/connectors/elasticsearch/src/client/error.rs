@@ -31,13 +31,13 @@ impl TransportError {
         let (kind, problem) = if is_untrusted(&error) {
             (Kind::Untrusted, "shows a certificate that is not trusted")
         } else if error.is_builder() {
-            (Kind::Unusable, "cannot be asked like this")
+            (Kind::Unusable, "cannot be sent this request")
         } else if error.is_timeout() && !error.is_connect() {
-            (Kind::TimedOut, "did not answer in time")
+            (Kind::TimedOut, "timed out")
         } else if error.is_connect() {
             (Kind::Unreachable, "cannot be connected to")
         } else {
-            (Kind::Unreachable, "broke the connection")
+            (Kind::Unreachable, "closed the connection unexpectedly")
         };
         Self {
             address,
@@ -77,9 +77,9 @@ impl TransportError {
         let message = if self.is_transient() {
             return ConnectorError::retriable("the search engine cannot be reached").with_source(self);
         } else if self.is_untrusted() {
-            "the search engine is not who it should be; check its certificate and the TLS settings"
+            "cannot verify the search engine's identity; check its certificate and the TLS settings"
         } else {
-            "the search engine cannot be asked; check the settings of the connection"
+            "cannot send a request to the search engine; check the connection settings"
         };
         ConnectorError::external(message).with_source(self)
     }

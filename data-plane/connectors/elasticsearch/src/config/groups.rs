@@ -31,7 +31,7 @@ pub(super) fn connection(def: ConfigDef) -> ConfigDef {
         ConfigKey::list("connection.url")
             .valid(Validator::Custom(valid::urls))
             .high()
-            .doc("The addresses of the search engine. Each is tried when another cannot be reached."),
+            .doc("The addresses of the search engine. If one is unreachable, the next one is tried."),
     )
     .define(ConfigKey::string("connection.username").default_null().doc("The user to log in as."))
     .define(ConfigKey::password("connection.password").default_null().doc("The password to log in with."))
@@ -41,21 +41,21 @@ pub(super) fn connection(def: ConfigDef) -> ConfigDef {
             .default("60000")
             .valid(Validator::Between(-1, DAY_MS))
             .low()
-            .doc("A connection that was not used for this long is closed; -1: never."),
+            .doc("How long a connection may be idle before it is closed, in milliseconds. -1 keeps it open."),
     )
     .define(
         ConfigKey::int("connection.timeout.ms")
             .default("1000")
             .valid(Validator::Between(0, WEEK_MS))
             .low()
-            .doc("How long connecting may take."),
+            .doc("The connection timeout, in milliseconds."),
     )
     .define(
         ConfigKey::int("read.timeout.ms")
             .default("3000")
             .valid(Validator::Between(0, WEEK_MS))
             .low()
-            .doc("How long an answer may take. A bulk that took longer is given twice as long the next time, up to `flush.timeout.ms`."),
+            .doc("The response timeout, in milliseconds. It doubles each time a bulk request times out, up to `flush.timeout.ms`."),
     )
 }
 
@@ -65,34 +65,34 @@ pub(super) fn batching(def: ConfigDef, flush_timeout: &str) -> ConfigDef {
             ConfigKey::int("batch.size")
                 .default("2000")
                 .valid(Validator::Between(1, 1_000_000))
-                .doc("The most documents in one bulk."),
+                .doc("The maximum number of documents in one bulk request."),
         )
         .define(
             ConfigKey::long("bulk.size.bytes")
                 .default("5242880")
                 .valid(Validator::Between(-1, i64::from(i32::MAX)))
                 .low()
-                .doc("The most bytes in one bulk, unless a single document is larger; -1: no limit."),
+                .doc("The maximum size of a bulk request in bytes, unless a single document is larger. -1 means no limit."),
         )
         .define(
             ConfigKey::int("max.in.flight.requests")
                 .default("5")
                 .valid(Validator::Between(1, 1000))
-                .doc("The most bulks that are on their way at once."),
+                .doc("The maximum number of bulk requests in flight."),
         )
         .define(
             ConfigKey::int("max.buffered.records")
                 .default("20000")
                 .valid(Validator::AtLeast(1))
                 .low()
-                .doc("The most records that a task holds; with more than that consuming waits."),
+                .doc("The maximum number of records that a task buffers. Consumption pauses while the buffer is full."),
         )
         .define(
             ConfigKey::long("max.buffered.bytes")
                 .default("33554432")
                 .valid(Validator::AtLeast(1))
                 .low()
-                .doc("The most bytes that a task holds, with what is on its way; with more than that consuming waits."),
+                .doc("The maximum number of bytes that a task buffers, including in-flight requests. Consumption pauses while the buffer is full."),
         )
         .define(
             ConfigKey::long("linger.ms")
@@ -107,7 +107,7 @@ pub(super) fn batching(def: ConfigDef, flush_timeout: &str) -> ConfigDef {
                 .valid(Validator::Between(1000, WEEK_MS))
                 .low()
                 .doc(
-                    "How long a synchronous flush may wait; also the longest that one answer is waited for.",
+                    "The timeout of a synchronous flush, in milliseconds. Also the upper limit of the response timeout.",
                 ),
         )
         .define(
@@ -126,14 +126,14 @@ fn retries(def: ConfigDef) -> ConfigDef {
             .default("5")
             .valid(Validator::AtLeast(0))
             .low()
-            .doc("How often a write is tried again after something went wrong inside the search engine. One that is away, busy or out of disk space is waited for."),
+            .doc("How many times a write is retried after an internal server error. Retries are unlimited while the search engine is unreachable, busy or out of disk space."),
     )
     .define(
         ConfigKey::long("retry.backoff.ms")
             .default("100")
             .valid(Validator::Between(0, DAY_MS))
             .low()
-            .doc("The first wait before a write is tried again; it doubles, with a random part."),
+            .doc("The initial retry backoff, in milliseconds. It doubles with each retry and is randomized."),
     )
 }
 
@@ -141,7 +141,7 @@ pub(super) fn conversion(def: ConfigDef, null_values: &str) -> ConfigDef {
     def.define(
         boolean(
             "key.ignore",
-            "Make ids of topic, partition and offset, instead of the record's key.",
+            "Build document ids from the topic, partition and offset instead of the record's key.",
         )
         .high(),
     )
@@ -154,7 +154,7 @@ pub(super) fn conversion(def: ConfigDef, null_values: &str) -> ConfigDef {
     .define(
         boolean(
             "schema.ignore",
-            "Write values as they are: no mappings are made of their schemas.",
+            "Write values unchanged, without deriving index mappings from their schemas.",
         )
         .low(),
     )
@@ -168,12 +168,12 @@ pub(super) fn conversion(def: ConfigDef, null_values: &str) -> ConfigDef {
         ConfigKey::boolean("compact.map.entries")
             .default("true")
             .low()
-            .doc("Write a map with text keys as an object, instead of a list of keys and values."),
+            .doc("Write a map with string keys as an object, instead of a list of keys and values."),
     )
     .define(
         boolean(
             "drop.invalid.message",
-            "Leave out records that cannot be made a document.",
+            "Skip records that cannot be converted to a document.",
         )
         .low(),
     )
@@ -181,7 +181,7 @@ pub(super) fn conversion(def: ConfigDef, null_values: &str) -> ConfigDef {
         text(
             "behavior.on.null.values",
             null_values,
-            "What a record without a value does: nothing, delete the document, or fail the task.",
+            "How to handle a record with a null value: ignore it, delete the document, or fail the task.",
         )
         .valid(Validator::OneOfIgnoreCase(&["IGNORE", "DELETE", "FAIL"]))
         .low(),
@@ -189,7 +189,7 @@ pub(super) fn conversion(def: ConfigDef, null_values: &str) -> ConfigDef {
 }
 
 pub(super) fn proxy(def: ConfigDef) -> ConfigDef {
-    def.define(text("proxy.host", "", "The HTTP proxy to go through.").low())
+    def.define(text("proxy.host", "", "The host name of the HTTP proxy.").low())
         .define(
             ConfigKey::int("proxy.port")
                 .default("8080")
@@ -213,7 +213,7 @@ pub(super) fn tls(def: ConfigDef, prefix: &str) -> ConfigDef {
     let secret = |name: &str, doc: &str| ConfigKey::password(key(name)).default_null().low().doc(doc);
     def.define(path(
         "truststore.location",
-        "The store of the authorities to trust: JKS, PKCS#12 or PEM.",
+        "The path of the trust store with the CA certificates: JKS, PKCS#12 or PEM.",
     ))
     .define(secret(
         "truststore.password",
@@ -223,15 +223,15 @@ pub(super) fn tls(def: ConfigDef, prefix: &str) -> ConfigDef {
         ConfigKey::string(key("truststore.type"))
             .default("JKS")
             .low()
-            .doc("Has no effect: what a store is shows in its content."),
+            .doc("Has no effect: the store type is detected from the file's content."),
     )
     .define(secret(
         "truststore.certificates",
-        "The authorities to trust, in PEM.",
+        "The trusted CA certificates, in PEM.",
     ))
     .define(path(
         "keystore.location",
-        "The store of this client's private key and certificates: JKS, PKCS#12 or PEM.",
+        "The path of the key store with the client's private key and certificates: JKS, PKCS#12 or PEM.",
     ))
     .define(secret(
         "keystore.password",
@@ -241,7 +241,7 @@ pub(super) fn tls(def: ConfigDef, prefix: &str) -> ConfigDef {
         ConfigKey::string(key("keystore.type"))
             .default("JKS")
             .low()
-            .doc("Has no effect: what a store is shows in its content."),
+            .doc("Has no effect: the store type is detected from the file's content."),
     )
     .define(secret("keystore.key", "This client's private key in PEM."))
     .define(secret(
@@ -250,13 +250,13 @@ pub(super) fn tls(def: ConfigDef, prefix: &str) -> ConfigDef {
     ))
     .define(secret(
         "key.password",
-        "The password of the private key, if it has one of its own.",
+        "The password of the private key, if it has a separate one.",
     ))
     .define(
         ConfigKey::string(key("endpoint.identification.algorithm"))
             .default("https")
             .low()
-            .doc("Empty: the name in the server's certificate is not checked."),
+            .doc("Set to an empty string to disable verification of the server's host name."),
     )
 }
 
@@ -272,7 +272,7 @@ pub(super) fn external(def: ConfigDef) -> ConfigDef {
         text(
             "external.resource.usage",
             "DISABLED",
-            "Write to what is there already; nothing is created then.",
+            "The type of existing resource to write to. When set, the connector creates no indexes or data streams.",
         )
         .valid(Validator::OneOfIgnoreCase(USAGES))
         .low(),
@@ -288,7 +288,7 @@ pub(super) fn external(def: ConfigDef) -> ConfigDef {
             .default("15")
             .valid(Validator::AtLeast(1))
             .low()
-            .doc("The most entries of the mapping."),
+            .doc("The maximum number of entries in `topic.to.external.resource.mapping`."),
     )
 }
 
@@ -312,7 +312,7 @@ pub(super) fn legacy(def: ConfigDef) -> ConfigDef {
         ConfigKey::boolean("auto.create.indices.at.start")
             .default("true")
             .low()
-            .doc("Has no effect: an index is created when its first record comes."),
+            .doc("Has no effect: an index is created when its first record arrives."),
     )
 }
 

@@ -16,7 +16,7 @@ use crate::naming::{DataStreams, Existing, Naming};
 pub(super) fn connection(flavour: Flavour, config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
     let url = |text: &String| {
         Url::parse(text.trim_end_matches('/')).map_err(|cause| {
-            ConnectorError::config("`connection.url` holds something that is no URL").with_source(cause)
+            ConnectorError::config("`connection.url` contains an invalid URL").with_source(cause)
         })
     };
     let host = parsed.string("proxy.host");

@@ -47,7 +47,7 @@ pub(super) fn dataset(key: &str, value: &ConfigValue) -> Result<(), String> {
         return bad("it must be lower-case");
     }
     if name.contains(['\\', '/', '*', '?', '"', '<', '>', '|', ' ', ',', '#', ':', '-']) {
-        return bad("it may not hold any of \\ / * ? \" < > | space , # : -");
+        return bad("it must not contain any of \\ / * ? \" < > | space , # : -");
     }
     Ok(())
 }

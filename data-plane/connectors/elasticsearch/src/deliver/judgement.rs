@@ -51,7 +51,7 @@ impl<'a> Judgement<'a> {
             }
             Verdict::Exists { .. } => self.exists(operation),
             Verdict::Contended => {
-                let error = "others change the document all the time, so this update never went through";
+                let error = "the update kept conflicting with concurrent changes to the document";
                 self.rejections
                     .leave_out(&operation.record, ConnectorError::external(error));
                 Ok(())
@@ -85,7 +85,7 @@ impl<'a> Judgement<'a> {
 
     /// Handles an entry whose ID already belongs to another record's document in the data stream.
     fn exists(&self, operation: &Operation) -> Result<()> {
-        let error = "a data stream keeps the first document of an id, and the record's key was there before; set `key.ignore` to `true` to keep every record, or `behavior.on.version.conflict` to `ignore` if the first of each key is enough";
+        let error = "a data stream keeps the first document of an id, and the record's key was already written; set `key.ignore` to `true` to keep every record, or `behavior.on.version.conflict` to `ignore` if the first of each key is enough";
         self.rejections
             .conflict(&operation.record, ConnectorError::external(error))
     }

@@ -29,13 +29,16 @@ impl TargetError {
             Self::InvalidName(reason) => rejections.invalid_name(
                 &record.reference(),
                 ConnectorError::config(format!(
-                    "the search engine takes no index for topic \"{}\": {reason}; name one in `topic.index.map`",
+                    "cannot create an index for topic \"{}\": {reason}; name one in `topic.index.map`",
                     record.record.topic
                 )),
             ),
             // The converter produces no usable schema, but `schema.ignore` is off. The Java connectors also always fail
             // here.
-            Self::Unmappable(reason) => Err(task_failure(&record.reference(), &ConnectorError::config(reason.as_str()))),
+            Self::Unmappable(reason) => Err(task_failure(
+                &record.reference(),
+                &ConnectorError::config(reason.as_str()),
+            )),
         }
     }
 }
@@ -93,7 +96,7 @@ impl Started {
             if !self.preparation.is_done(&target, self.needs_mapping(record)) {
                 let problem = problems
                     .get(&target.name)
-                    .ok_or_else(|| ConnectorError::bug("a record came to an index that was not looked at"))?;
+                    .ok_or_else(|| ConnectorError::bug("a record's target index was not prepared"))?;
                 problem.refuse(&self.rejections, record)?;
                 continue;
             }

@@ -56,7 +56,7 @@ async fn a_malformed_document_is_left_out_if_the_user_wants_that() {
             refused.contains("failed to parse field [n] of type [long]"),
             "{refused}"
         );
-        assert!(impossible.contains("makes no document"), "{impossible}");
+        assert!(impossible.contains("cannot be a document"), "{impossible}");
     }
 }
 
@@ -218,7 +218,7 @@ async fn a_version_conflict_is_what_an_aiven_configuration_makes_of_it() {
     let error = sink.put_fails(&[version(5)]).await;
     let text = Chain(&error).to_string();
     assert!(
-        text.contains("version 9 of the document is there")
+        text.contains("version 9 of the document exists")
             && text.contains("`behavior.on.version.conflict`")
             && text.contains("if partitions were added to the topic, set `index.write.method` to `upsert`"),
         "{text}"

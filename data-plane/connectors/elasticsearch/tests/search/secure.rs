@@ -89,7 +89,7 @@ async fn a_wrong_password_is_found_when_the_configuration_is_checked_and_is_not_
     let mut none = wrong.clone();
     none.remove("connection.username");
     none.remove("connection.password");
-    assert!(problems(&none).await[0].1.contains("wants a login"));
+    assert!(problems(&none).await[0].1.contains("requires authentication"));
 }
 
 #[tokio::test]

@@ -281,7 +281,7 @@ impl Compiler<'_> {
             .and_then(|default| default_value::from_json(schema, default, self.settings))
             .ok_or_else(|| {
                 ConnectorError::data(format!(
-                    "the field `{}` was not written, and the reader's schema has no default for it",
+                    "the field `{}` is missing from the writer's schema, and the reader's schema has no default for it",
                     field.name
                 ))
             })

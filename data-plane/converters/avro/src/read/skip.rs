@@ -48,7 +48,7 @@ impl Skip {
                 match usize::try_from(place).ok().and_then(|place| types.get(place)) {
                     Some(node) => self.node(node, input, depth + 1),
                     None => Err(ValueError::encoding(format!(
-                        "a union of {} types has no type {place}",
+                        "branch index {place} is out of range for a union of {} types",
                         types.len()
                     ))),
                 }

@@ -54,7 +54,7 @@ type Object = serde_json::Map<String, Json>;
 impl Parser {
     fn text(&mut self, text: &str) -> Result<Node> {
         let json: Json = serde_json::from_str(text)
-            .map_err(|cause| ConnectorError::data("the Avro schema is no JSON").with_source(cause))?;
+            .map_err(|cause| ConnectorError::data("the Avro schema is not valid JSON").with_source(cause))?;
         self.node(json, "")
     }
 
@@ -149,7 +149,9 @@ impl Parser {
         let (space, _) = names::parts(name);
         let fields = fields.into_iter().map(|field| match field {
             Json::Object(field) => self.field(field, space),
-            other => Err(invalid_schema(format!("a field of {name} is no object: {other}"))),
+            other => Err(invalid_schema(format!(
+                "a field of {name} is not a JSON object: {other}"
+            ))),
         });
         Ok(Shape::Record(fields.collect::<Result<_>>()?))
     }

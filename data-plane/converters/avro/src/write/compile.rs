@@ -40,8 +40,8 @@ pub(crate) fn compile(
     let step = compiler.step(connect, &avro.root).map_err(|error| match fit {
         Fit::Other => error,
         Fit::Own => ConnectorError::data(
-            "the schema has different types with the same name, which Avro cannot tell apart; give each struct, enum \
-             and map with keys that are no text a name of its own",
+            "the schema has different types with the same name, which Avro cannot tell apart; give each struct, \
+             enum and map with non-string keys a unique name",
         )
         .with_source(error),
     })?;
@@ -107,7 +107,7 @@ impl Compiler<'_> {
         let index = index.ok_or_else(|| {
             let names: Vec<_> = types.iter().map(|node| self.avro.type_name(node)).collect();
             ConnectorError::data(format!(
-                "{connect} is none of the Avro union [{}]",
+                "{connect} matches no branch of the Avro union [{}]",
                 names.join(", ")
             ))
         })?;
@@ -128,7 +128,7 @@ impl Compiler<'_> {
         }
         if let Some(unit) = finer_unit(connect, node) {
             return Err(ConnectorError::data(format!(
-                "values of {connect} are in milliseconds and would be read as other times from the Avro type {unit}"
+                "values of {connect} are in milliseconds and would be misread as the Avro type {unit}"
             )));
         }
         Ok(match (connect.name(), connect.kind()) {

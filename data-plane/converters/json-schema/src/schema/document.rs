@@ -63,7 +63,7 @@ impl Documents {
     ) -> Result<Self> {
         let parse = |what: &str, text: &str| {
             serde_json::from_str::<Json>(text)
-                .map_err(|cause| ConnectorError::data(format!("{what} is no JSON")).with_source(cause))
+                .map_err(|cause| ConnectorError::data(format!("{what} is not valid JSON")).with_source(cause))
         };
         let root = parse("the JSON Schema", text)?;
         let nowhere = Url::parse(DEFAULT_BASE_URI)
@@ -76,7 +76,7 @@ impl Documents {
                 text,
             )?;
             let address = base.join(name).map_err(|cause| {
-                ConnectorError::data(format!("the name \"{name}\" of a reference is no address"))
+                ConnectorError::data(format!("the name \"{name}\" of a reference is not a valid URI"))
                     .with_source(cause)
             })?;
             documents.push((address, document));

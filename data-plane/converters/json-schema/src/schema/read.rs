@@ -155,7 +155,7 @@ impl<'d> SchemaReader<'d> {
             },
             Node::Reference(place) => return self.place(place, used),
             Node::Anything => variant::builder(),
-            Node::Null => return Err(unsupported("one of nothing but null")),
+            Node::Null => return Err(unsupported("a schema that allows only null")),
             Node::Unusable(keyword) => return Err(unsupported(&format!("`{keyword}` without a type"))),
         };
         finish(builder, loaded, used)
@@ -359,6 +359,6 @@ fn null_part(which: &str) -> ConnectorError {
 
 fn unsupported(what: &str) -> ConnectorError {
     ConnectorError::data(format!(
-        "Unsupported schema type: {what} has no form in Kafka Connect"
+        "Unsupported schema type: {what} cannot be represented in Kafka Connect"
     ))
 }

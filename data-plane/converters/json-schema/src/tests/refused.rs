@@ -11,7 +11,7 @@ fn schemas_without_a_connect_form_are_refused_with_the_field() {
     for (schema, message) in [
         (
             "{\"type\":",
-            "the JSON Schema is no JSON: EOF while parsing a value at line 1 column 8",
+            "the JSON Schema is not valid JSON: EOF while parsing a value at line 1 column 8",
         ),
         ("5", "a JSON Schema must be an object or a boolean"),
         (

@@ -27,7 +27,7 @@ pub(crate) fn append(out: &mut Text, variant: &Struct) -> Result<()> {
 }
 
 fn damaged() -> ConnectorError {
-    ConnectorError::data("a Variant cannot be read: its bytes are damaged")
+    ConnectorError::data("cannot read a Variant: its bytes are corrupt")
 }
 
 /// Reads a little-endian integer of up to four bytes.
@@ -201,7 +201,7 @@ impl<'v> Decoder<'_, 'v> {
             primitive::BINARY => long(bytes).map(|bytes| Value::Bytes(bytes::Bytes::copy_from_slice(bytes))),
             other => {
                 return Err(ConnectorError::data(format!(
-                    "a Variant of the primitive type {other} has no JSON form here"
+                    "a Variant of the primitive type {other} cannot be converted to JSON"
                 )));
             }
         };

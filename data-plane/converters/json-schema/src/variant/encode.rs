@@ -195,7 +195,7 @@ fn decimal(number: &Decimal, out: &mut Vec<u8>) -> Read<()> {
     const MAX_DIGITS: usize = 38;
     let too_long = || {
         ConnectorError::data(format!(
-            "a number has more than {MAX_DIGITS} digits, which a value without a type cannot hold"
+            "a number has more than {MAX_DIGITS} digits, which a Variant cannot hold"
         ))
     };
     let in_reach = number.scale() >= -38;
@@ -236,8 +236,7 @@ fn count_width(count: usize) -> u8 {
 }
 
 fn integer(number: usize, width: u8, out: &mut Vec<u8>) -> Read<()> {
-    let number = u32::try_from(number)
-        .map_err(|_| ConnectorError::data("a value without a type is longer than 4 GB"))?;
+    let number = u32::try_from(number).map_err(|_| ConnectorError::data("a Variant is larger than 4 GB"))?;
     out.extend(number.to_le_bytes().into_iter().take(usize::from(width)));
     Ok(())
 }

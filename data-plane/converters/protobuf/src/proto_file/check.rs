@@ -78,7 +78,10 @@ fn numbers(def: &MessageDef, full_name: &str) -> Result<()> {
             return Err(invalid(&name, "Field numbers must be positive integers."));
         }
         if field.number > MAX_NUMBER {
-            return Err(invalid(&name, &format!("Field numbers end at {MAX_NUMBER}.")));
+            return Err(invalid(
+                &name,
+                &format!("Field numbers cannot be greater than {MAX_NUMBER}."),
+            ));
         }
         if let Some(other) = taken.insert(field.number, &field.name) {
             let number = field.number;
