@@ -32,7 +32,7 @@ use std::sync::atomic::AtomicBool;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::{ClusterStore, Reads as _, StoreError};
-use towpath_state::{Caller, ClusterState, Command, Origin, Outcome, Refusal};
+use towpath_state::{ApplyError, Caller, ClusterState, Command, Origin, Outcome};
 use towpath_transport::Authority;
 
 use crate::guard::Permit;
@@ -119,7 +119,7 @@ impl App {
 }
 
 /// Converts a refusal that the operation should never produce into an internal error.
-fn unexpected(refusal: Refusal) -> ApiError {
+fn unexpected(refusal: ApplyError) -> ApiError {
     ApiError::Internal(Box::new(refusal))
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::{ClusterStore, Reads as _, StoreError, StoreMetrics};
-use towpath_state::{Command, LiveWorkers, Refusal, RemovalReason, plan};
+use towpath_state::{ApplyError, Command, LiveWorkers, RemovalReason, plan};
 use towpath_types::Revision;
 
 use crate::app::{Chain, automatic_origin};
@@ -150,7 +150,7 @@ impl Reconciler {
             };
             match self.store.propose_from(command, automatic_origin()).await? {
                 // The worker has registered again in the meantime.
-                Err(Refusal::SessionOver { .. }) => {}
+                Err(ApplyError::SessionOver { .. }) => {}
                 Ok(_) | Err(_) => self.directory.forget(&from),
             }
         }

@@ -14,7 +14,7 @@ use http::Request;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _, StoreError};
 use towpath_state::{ClusterState, Command, Origin, Outcome};
-use towpath_telemetry::{Carried, Operation};
+use towpath_telemetry::{Operation, PropagatedContext};
 use towpath_types::{ConnectorName, Epoch, Revision, UnitId};
 
 use crate::rest;
@@ -45,7 +45,11 @@ pub(crate) async fn propose(
     let operation = Operation::begin(format!("propose {name}"), Vec::new());
     if let Some(connector) = connector {
         operation.set("towpath.connector", connector.as_str().to_owned());
-        if let Some(carried) = operation.span_context().as_ref().and_then(Carried::of) {
+        if let Some(carried) = operation
+            .span_context()
+            .as_ref()
+            .and_then(PropagatedContext::from_span_context)
+        {
             // Remember the change before writing it, because the first unit may be assigned before the proposal
             // returns.
             let known = store.read_local(ClusterState::revision);
@@ -87,7 +91,7 @@ pub(crate) struct TracedChanges(Mutex<BTreeMap<ConnectorName, Change>>);
 
 #[derive(Debug)]
 struct Change {
-    carried: Carried,
+    carried: PropagatedContext,
     at: Instant,
     /// The revision before the change. Runs with this or an earlier epoch have other causes.
     known: Revision,
@@ -96,7 +100,7 @@ struct Change {
 }
 
 impl TracedChanges {
-    fn remember(&self, connector: &ConnectorName, carried: Carried, known: Revision) {
+    fn remember(&self, connector: &ConnectorName, carried: PropagatedContext, known: Revision) {
         let (at, runs) = (Instant::now(), BTreeMap::new());
         let change = Change {
             carried,
@@ -116,7 +120,7 @@ impl TracedChanges {
 
     /// Returns the trace context for the worker that starts this run. Repeated calls for the same run return the same
     /// context.
-    pub(crate) fn context_of(&self, unit: &UnitId, epoch: Epoch) -> Option<Carried> {
+    pub(crate) fn context_of(&self, unit: &UnitId, epoch: Epoch) -> Option<PropagatedContext> {
         let mut changes = self.lock();
         let change = changes.get_mut(unit.connector_name())?;
         if epoch.get() <= change.known.get() || change.at.elapsed() >= RETENTION {

@@ -100,7 +100,7 @@ impl ClusterState {
     /// mistaken for current ones, so this removes all workers and assignments and raises every epoch above any that
     /// they have seen.
     #[must_use]
-    pub fn reborn(mut self) -> Self {
+    pub fn into_restored(mut self) -> Self {
         let tables = &mut self.tables;
         tables.revision = Revision(tables.revision.get().saturating_add(RESTORE_REVISION_GAP));
         let epoch = Epoch(tables.revision.get());

@@ -4,7 +4,7 @@
 //! # Usage
 //!
 //! ```text
-//! propose(Command) ──log──▶ ClusterState::apply ──▶ Outcome = Result<Applied, Refusal>
+//! propose(Command) ──log──▶ ClusterState::apply ──▶ Outcome = Result<Applied, ApplyError>
 //! plan(&state, &LiveWorkers) ──▶ Vec<Command>       the commands needed to run every unit where it should run
 //! state.desired_units(worker), state.releases(worker)   the complete assignment that is sent to a worker
 //! state.{connector_info, status, task_status, list, topics, offsets, task_configs, …}   API responses
@@ -67,10 +67,10 @@ pub use model::{
     Connector, Holder, Leaving, LoggerLevel, LoggerSetting, Plugin, Task, Unit, UnitStatus, Worker,
 };
 pub use offsets::{JsonTextError, SourceOffset, SourceOffsets, SourcePartition};
-pub use outcome::{Applied, Detail, Outcome, Refusal, Stale};
+pub use outcome::{Applied, ApplyError, Detail, Outcome, Stale};
 pub use parts::{Collected, CommandPart};
 pub use persisted::{DecodeError, FORMAT_VERSION, FormatVersion, Versioned};
-pub use plan::{LiveWorkers, MAX_MOVES_IN_FLIGHT, MAX_UNITS_PER_COMMAND, Obstacle, WithoutKafka, plan};
+pub use plan::{LiveWorkers, MAX_MOVES_IN_FLIGHT, MAX_UNITS_PER_COMMAND, PlacementError, WithoutKafka, plan};
 pub use query::{ConnectorInfo, ConnectorStatus, DesiredUnit, FenceOrder, Release};
 pub use state::ClusterState;
 

@@ -5,7 +5,7 @@ use towpath_types::{ConnectorName, Epoch, Revision, SessionId, TargetState, Unit
 
 /// The result of applying a command. A rejected command changes nothing. Both variants are deterministic, and so the
 /// same on every node.
-pub type Outcome = Result<Applied, Refusal>;
+pub type Outcome = Result<Applied, ApplyError>;
 
 /// The result of an accepted command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub struct Stale {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
-pub enum Refusal {
+pub enum ApplyError {
     #[error("connector \"{connector}\" already exists")]
     AlreadyExists { connector: ConnectorName },
     #[error("connector \"{connector}\" does not exist")]

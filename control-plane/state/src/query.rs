@@ -9,7 +9,7 @@ use towpath_types::{
 };
 
 use crate::{
-    ClusterState, Connector, KafkaOffsets, LoggerSetting, Refusal, SourceOffset, SourceOffsets,
+    ApplyError, ClusterState, Connector, KafkaOffsets, LoggerSetting, SourceOffset, SourceOffsets,
     SourcePartition, Task, Unit, UnitStatus, Worker,
 };
 
@@ -146,14 +146,14 @@ impl ClusterState {
     ///
     /// # Errors
     /// When the offsets cannot be altered or reset now.
-    pub fn check_offsets_can_change(&self, name: &ConnectorName) -> Result<(), Refusal> {
+    pub fn check_offsets_can_change(&self, name: &ConnectorName) -> Result<(), ApplyError> {
         let Some(connector) = self.tables.connectors.get(name) else {
-            return Err(Refusal::ConnectorNotFound {
+            return Err(ApplyError::ConnectorNotFound {
                 connector: name.clone(),
             });
         };
         if connector.target != TargetState::Stopped || !connector.tasks.is_empty() {
-            return Err(Refusal::NotStopped {
+            return Err(ApplyError::NotStopped {
                 connector: name.clone(),
             });
         }
@@ -162,7 +162,7 @@ impl ClusterState {
             .map(|(unit, _)| unit)
             .take_while(|unit| unit.connector_name() == name);
         match of_connector.find(|unit| unit.task_number().is_some()) {
-            Some(unit) => Err(Refusal::StillStopping { unit: unit.clone() }),
+            Some(unit) => Err(ApplyError::StillStopping { unit: unit.clone() }),
             None => Ok(()),
         }
     }

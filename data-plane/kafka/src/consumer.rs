@@ -17,7 +17,7 @@ use towpath_librdkafka::{
     TopicPartition as KafkaPartition,
 };
 use towpath_runtime::clients::{
-    ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription, Trouble,
+    ClientError, ConnectionFailure, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription,
 };
 
 use self::convert::{
@@ -190,7 +190,7 @@ impl TaskConsumer {
         let closed = || ClientError::Fatal("the consumer was closed".to_owned());
         let consumer = self.consumer.as_mut().ok_or_else(closed)?;
         // Skip the end offset query while the cluster is unreachable, because it would block one thread per task.
-        let is_reachable = self.connection.trouble().is_none();
+        let is_reachable = self.connection.connection_failure().is_none();
         tokio::select! {
             waited = tokio::time::timeout_at(wake, consumer.ready()) => Ok(waited.is_err()),
             must = self.check.must_rejoin(consumer, self.watched.topics(), &self.own) => {
@@ -255,7 +255,7 @@ impl TaskConsumer {
             if !self.is_lost {
                 self.instance.mark_fenced();
             }
-            return Err(ClientError::Fenced(error.to_string()));
+            return Err(ClientError::RestartTask(error.to_string()));
         }
         if error.fatal || ends || is_unrecoverable(error.code, &error.text) {
             return Err(ClientError::Fatal(error.to_string()));
@@ -400,8 +400,8 @@ impl GroupConsumer for TaskConsumer {
         }))
     }
 
-    fn trouble(&self) -> Option<Trouble> {
-        self.connection.trouble()
+    fn connection_failure(&self) -> Option<ConnectionFailure> {
+        self.connection.connection_failure()
     }
 
     fn lag(&self) -> Option<u64> {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use towpath_librdkafka::{BatchConsumer, ErrorCode};
-use towpath_runtime::clients::Trouble;
+use towpath_runtime::clients::ConnectionFailure;
 
 use crate::errors::is_unrecoverable;
 
@@ -73,7 +73,7 @@ pub(crate) struct ConnectionState {
     servers: String,
     /// The last connection error. Some brokers may be down while others are reachable.
     reason: Option<String>,
-    trouble: Option<Trouble>,
+    trouble: Option<ConnectionFailure>,
     answer: Option<BoxFuture<'static, bool>>,
 }
 
@@ -88,7 +88,7 @@ impl ConnectionState {
         }
     }
 
-    pub(crate) fn trouble(&self) -> Option<Trouble> {
+    pub(crate) fn connection_failure(&self) -> Option<ConnectionFailure> {
         self.trouble.clone()
     }
 
@@ -100,9 +100,9 @@ impl ConnectionState {
                 let reason = self.reason.clone().unwrap_or_else(|| text.to_owned());
                 if self.trouble.is_none() {
                     self.outages.begin(&self.servers, &reason);
-                    self.trouble = Some(Trouble {
+                    self.trouble = Some(ConnectionFailure {
                         since: Instant::now(),
-                        needs_a_person: is_unrecoverable(code, &reason),
+                        needs_user_action: is_unrecoverable(code, &reason),
                         reason,
                     });
                 }

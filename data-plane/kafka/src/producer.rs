@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use towpath_connect::Topic;
 use towpath_connect::source::Position;
 use towpath_librdkafka::{Delivery as Report, ErrorCode, RecordRef, SendError, Stop};
-use towpath_runtime::clients::{ClientError, Delivery, OutgoingRecord, RecordProducer, Trouble};
+use towpath_runtime::clients::{ClientError, ConnectionFailure, Delivery, OutgoingRecord, RecordProducer};
 
 use crate::batches::BatchSizes;
 use crate::errors::{is_permanent, is_unrecoverable};
@@ -167,7 +167,7 @@ impl TaskProducer {
         if self.on_fatal_error == OnFatalError::Fail {
             let id = pooled.settings().get("transactional.id").unwrap_or_default();
             self.batch_sizes.keep_for(id, most);
-            return Err(ClientError::Fenced(format!(
+            return Err(ClientError::RestartTask(format!(
                 "topic \"{topic}\" accepts batches of at most {most} bytes, so the transaction restarts with smaller batches"
             )));
         }
@@ -299,7 +299,7 @@ impl TaskProducer {
                 tracing::warn!(%error, "replacing the producer after a fatal error");
                 self.pooled.replace()
             }
-            SendError::Fatal { .. } if self.is_lost() => Err(ClientError::Fenced(error.to_string())),
+            SendError::Fatal { .. } if self.is_lost() => Err(ClientError::RestartTask(error.to_string())),
             SendError::Fatal { .. } | SendError::Token { .. } | SendError::TooManyLanes { .. } => {
                 Err(ClientError::Fatal(error.to_string()))
             }
@@ -451,14 +451,14 @@ impl RecordProducer for TaskProducer {
         self.pooled.lane().start_flush();
     }
 
-    fn trouble(&self) -> Option<Trouble> {
+    fn connection_failure(&self) -> Option<ConnectionFailure> {
         if !self.waits && self.pooled.in_flight() == 0 {
             return None;
         }
         let trouble = self.pooled.producer().connection_error()?;
-        Some(Trouble {
+        Some(ConnectionFailure {
             since: trouble.since,
-            needs_a_person: is_unrecoverable(trouble.code, &trouble.text),
+            needs_user_action: is_unrecoverable(trouble.code, &trouble.text),
             reason: trouble.text,
         })
     }
@@ -489,7 +489,7 @@ pub(crate) fn is_transient(code: ErrorCode) -> bool {
 
 #[cold]
 pub(crate) fn restart_error(code: ErrorCode) -> ClientError {
-    ClientError::Fenced(format!("a record was not written to Kafka: {code}"))
+    ClientError::RestartTask(format!("a record was not written to Kafka: {code}"))
 }
 
 /// Builds the error for a record that finally failed. librdkafka has already exhausted its retries.

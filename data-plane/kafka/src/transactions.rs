@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio::time::Instant;
 use towpath_librdkafka::{ErrorCode, TransactionError};
 use towpath_runtime::clients::{
-    ClientError, Delivery, OutgoingRecord, RecordProducer, TransactionalProducer, Trouble,
+    ClientError, ConnectionFailure, Delivery, OutgoingRecord, RecordProducer, TransactionalProducer,
 };
 
 use crate::batches::BatchSizes;
@@ -69,14 +69,14 @@ impl TaskTransactions {
         // librdkafka uses the same code for an oversized record and an oversized batch.
         if is_record_error(error.code) && !self.producer.pooled().producer().refused_by().is_empty() {
             self.producer.learn_batches();
-            return ClientError::Fenced(text);
+            return ClientError::RestartTask(text);
         }
         match error.code {
-            ErrorCode::Fenced | ErrorCode::ProducerFenced => ClientError::Fenced(text),
+            ErrorCode::Fenced | ErrorCode::ProducerFenced => ClientError::RestartTask(text),
             ErrorCode::InvalidProducerIdMapping | ErrorCode::UnknownProducerId => self.forgotten(),
             // This transaction cannot be committed, but the next one may succeed after a restart.
             code if error.requires_abort && !is_permanent(code) && !is_record_error(code) => {
-                ClientError::Fenced(text)
+                ClientError::RestartTask(text)
             }
             code if error.is_retriable && !is_permanent(code) => ClientError::Retriable(text),
             // Two producers are initializing the same id concurrently. The later one wins.
@@ -99,13 +99,13 @@ impl TaskTransactions {
             code if is_permanent(code) => return None,
             code => {
                 let text = format!("the producer of \"{id}\" had a fatal error: {code}");
-                return Some(ClientError::Fenced(text));
+                return Some(ClientError::RestartTask(text));
             }
         }
         if self.begun.elapsed() >= self.timeout {
             return Some(self.too_late());
         }
-        Some(ClientError::Fenced(format!(
+        Some(ClientError::RestartTask(format!(
             "another producer has taken over the transactional id \"{id}\""
         )))
     }
@@ -113,7 +113,7 @@ impl TaskTransactions {
     /// Builds the error for an expired id. Kafka expires an id after `transactional.id.expiration.ms` without use, or
     /// when its records have been deleted.
     fn forgotten(&self) -> ClientError {
-        ClientError::Fenced(format!(
+        ClientError::RestartTask(format!(
             "Kafka no longer knows the transactional id \"{}\"",
             self.id
         ))
@@ -128,7 +128,7 @@ impl TaskTransactions {
             self.timeout.as_millis()
         );
         match self.producer.pooled().producer().connection_error() {
-            Some(trouble) => ClientError::Fenced(format!("{text}: {}", trouble.text)),
+            Some(trouble) => ClientError::RestartTask(format!("{text}: {}", trouble.text)),
             None => ClientError::TransactionExpired(text),
         }
     }
@@ -203,8 +203,8 @@ impl RecordProducer for TaskTransactions {
         self.producer.flush();
     }
 
-    fn trouble(&self) -> Option<Trouble> {
-        self.producer.trouble()
+    fn connection_failure(&self) -> Option<ConnectionFailure> {
+        self.producer.connection_failure()
     }
 }
 

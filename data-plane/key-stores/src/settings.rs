@@ -5,7 +5,7 @@ use rustls::server::ParsedCertificate;
 use crate::{Passwords, certificates_to_pem, identity, key_to_pem, private_key, trusted};
 
 /// The name of an invalid setting, and a message that is meant to follow that name.
-pub type Problem = (&'static str, String);
+pub type SslSettingError = (&'static str, String);
 
 /// Returns the CA certificates (DER) to trust instead of the defaults, or `None` if none are configured. `get` looks up
 /// settings such as `ssl.truststore.location` and must return `None` for empty values.
@@ -14,7 +14,7 @@ pub type Problem = (&'static str, String);
 /// If the store cannot be read.
 pub fn trusted_authorities<'a>(
     get: impl Fn(&str) -> Option<&'a str>,
-) -> Result<Option<Vec<Vec<u8>>>, Problem> {
+) -> Result<Option<Vec<Vec<u8>>>, SslSettingError> {
     const TEXT: &str = "ssl.truststore.certificates";
     const PATH: &str = "ssl.truststore.location";
     let (key, store) = match (get(TEXT), get(PATH)) {
@@ -37,7 +37,7 @@ pub fn trusted_authorities<'a>(
 ///
 /// # Errors
 /// If the store cannot be read, or contains a certificate that TLS libraries reject.
-pub fn client_identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Option<String>, Problem> {
+pub fn client_identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Option<String>, SslSettingError> {
     const KEY: &str = "ssl.keystore.key";
     const CHAIN: &str = "ssl.keystore.certificate.chain";
     const PATH: &str = "ssl.keystore.location";
@@ -74,6 +74,6 @@ pub fn client_identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Opti
     )))
 }
 
-fn file(key: &'static str, path: &str) -> Result<Vec<u8>, Problem> {
+fn file(key: &'static str, path: &str) -> Result<Vec<u8>, SslSettingError> {
     std::fs::read(path).map_err(|cause| (key, format!("names `{path}`, which could not be read: {cause}")))
 }

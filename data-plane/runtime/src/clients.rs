@@ -46,7 +46,7 @@ pub enum ClientError {
     /// This client is unusable, and the task must restart with a new one. For example, another client took over its
     /// transactional id or its group membership, or the brokers were unavailable for too long.
     #[error("{0}")]
-    Fenced(String),
+    RestartTask(String),
     /// The offsets of a consumer group cannot be changed while it has members.
     #[error("{0}")]
     GroupInUse(String),
@@ -58,12 +58,12 @@ pub enum ClientError {
 /// The reason why a client cannot reach its cluster. Clients keep retrying, so report this only after it has lasted
 /// several seconds.
 #[derive(Clone, Debug)]
-pub struct Trouble {
+pub struct ConnectionFailure {
     pub since: Instant,
     /// The connection error, such as a refused connection, a DNS failure or an untrusted certificate.
     pub reason: String,
     /// Retrying cannot help: a certificate, credential or ACL must be changed.
-    pub needs_a_person: bool,
+    pub needs_user_action: bool,
 }
 
 /// A record to produce to Kafka.
@@ -112,7 +112,7 @@ pub trait RecordProducer: Send {
     fn flush(&mut self);
 
     /// Returns the connection error that is delaying records, if any.
-    fn trouble(&self) -> Option<Trouble> {
+    fn connection_failure(&self) -> Option<ConnectionFailure> {
         None
     }
 }
@@ -218,7 +218,7 @@ pub trait GroupConsumer: Send {
     async fn close(&mut self);
 
     /// Returns the connection error that is preventing consumption, if any.
-    fn trouble(&self) -> Option<Trouble> {
+    fn connection_failure(&self) -> Option<ConnectionFailure> {
         None
     }
 
@@ -243,7 +243,7 @@ impl Subscription {
     ///
     /// # Errors
     /// `Config` when neither is set.
-    pub fn of(config: &ConfigMap) -> towpath_connect::Result<Self> {
+    pub fn from_config(config: &ConfigMap) -> towpath_connect::Result<Self> {
         let text = |key: &str| config.get(key).map(str::trim).filter(|text| !text.is_empty());
         if let Some(pattern) = text("topics.regex") {
             return Ok(Self::Pattern(pattern.to_owned()));

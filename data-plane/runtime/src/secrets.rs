@@ -36,7 +36,7 @@ impl Resolved {
     ///
     /// # Errors
     /// When a config provider cannot read a referenced value.
-    pub fn of(raw: &ConfigMap, resolve: &Resolve, plugins: &InstalledPlugins) -> Result<Self> {
+    pub fn new(raw: &ConfigMap, resolve: &Resolve, plugins: &InstalledPlugins) -> Result<Self> {
         // Resolve the configuration and each bare reference in a single call, because a provider may issue new
         // credentials on every call.
         let mut asked = raw.clone();

@@ -126,7 +126,7 @@ impl Environment {
     /// # Errors
     /// When a config provider cannot read a referenced value.
     pub fn resolved(&self, raw: &ConfigMap) -> towpath_connect::Result<Resolved> {
-        Resolved::of(raw, &*self.resolve, &self.plugins.set.current())
+        Resolved::new(raw, &*self.resolve, &self.plugins.set.current())
     }
 
     /// Set if source tasks write in transactions (`exactly.once.source.support=enabled`).
@@ -181,7 +181,7 @@ pub(crate) fn client_error(error: crate::clients::ClientError) -> towpath_connec
         ClientError::Config(what) => ConnectorError::config(what),
         ClientError::Refused(what) => ConnectorError::data(what),
         ClientError::Fatal(what)
-        | ClientError::Fenced(what)
+        | ClientError::RestartTask(what)
         | ClientError::TransactionExpired(what)
         | ClientError::GroupInUse(what) => ConnectorError::external(what),
     }

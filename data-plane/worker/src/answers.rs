@@ -162,7 +162,7 @@ impl Answering {
             task: 0,
             overrides: resolved.config.with_prefix("consumer.override."),
         };
-        let subscription = match Subscription::of(&resolved.config) {
+        let subscription = match Subscription::from_config(&resolved.config) {
             Ok(subscription) => subscription,
             Err(cause) => return failed(&cause),
         };

@@ -134,7 +134,7 @@ impl WorkerSettings {
         let has_hosted = !hosted.plugins.is_empty();
         let plugins = registry::with_hosted(plugins, hosted.plugins);
         towpath_telemetry::mask_log_with(masked);
-        let file = Resolved::of(&file, &*resolve, &plugins).map_err(SettingsError::Providers)?;
+        let file = Resolved::new(&file, &*resolve, &plugins).map_err(SettingsError::Providers)?;
         let config = WorkerConfig::parse(file.config, kind, &plugins)?;
         limit_hosts(&config, has_hosted).map_err(WorkerConfigError::Keys)?;
         config.warn_of_ignored_keys(&plugins);

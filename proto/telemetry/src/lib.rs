@@ -15,6 +15,6 @@ mod traces;
 pub use collector::ExporterError;
 pub use log_lines::{LogFormat, LogFormatError, log_layer, mask_log_with};
 pub use opentelemetry::trace::SpanContext;
-pub use operation::{Carried, Operation};
+pub use operation::{Operation, PropagatedContext};
 pub use settings::VariableError;
 pub use traces::{Program, RecordTraces, Traces, TracesError, record_traces};

@@ -75,8 +75,8 @@ impl Operation {
     }
 
     /// Starts the span for a program's whole run, within the trace that `traceparent` and `tracestate` identify.
-    pub fn of_program(name: String, (traceparent, tracestate): (Option<String>, Option<String>)) -> Self {
-        let carried = Carried {
+    pub fn for_program(name: String, (traceparent, tracestate): (Option<String>, Option<String>)) -> Self {
+        let carried = PropagatedContext {
             traceparent: traceparent.unwrap_or_default(),
             tracestate: tracestate.unwrap_or_default(),
         };
@@ -214,14 +214,14 @@ fn caller(headers: &HeaderMap) -> Context {
 
 /// A trace context as W3C header values, for messages that have no headers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Carried {
+pub struct PropagatedContext {
     pub traceparent: String,
     pub tracestate: String,
 }
 
-impl Carried {
+impl PropagatedContext {
     /// Serializes a span context. Returns `None` if propagation is disabled.
-    pub fn of(context: &SpanContext) -> Option<Self> {
+    pub fn from_span_context(context: &SpanContext) -> Option<Self> {
         let mut headers = HeaderMap::new();
         let context = Context::new().with_remote_span_context(context.clone());
         global::get_text_map_propagator(|propagator| {

@@ -50,7 +50,9 @@ impl MemoryConsumer {
 
     fn check_not_fenced(&self) -> Result<(), ClientError> {
         if self.shared.lock().fenced_members > self.came_after {
-            return Err(ClientError::Fenced("another member has the place".to_owned()));
+            return Err(ClientError::RestartTask(
+                "another member has the place".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -131,7 +133,9 @@ impl GroupConsumer for MemoryConsumer {
     async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<(), ClientError> {
         let mut state = self.shared.lock();
         if std::mem::take(&mut state.fences_next_assignment) {
-            return Err(ClientError::Fenced("another member has the place".to_owned()));
+            return Err(ClientError::RestartTask(
+                "another member has the place".to_owned(),
+            ));
         }
         drop(state);
         let from = |partition: &TopicPartition| start.get(partition).copied().unwrap_or(0);

@@ -62,7 +62,7 @@ impl RecordProducer for MemoryProducer {
         self.until(|this| this.in_flight.len() < MAX_IN_FLIGHT && !this.shared.lock().sends_are_held)
             .await;
         if self.shared.lock().lost_producers > self.made_after {
-            return Err(ClientError::Fenced("the producer is lost".to_owned()));
+            return Err(ClientError::RestartTask("the producer is lost".to_owned()));
         }
         let taken = records.len().min(MAX_IN_FLIGHT - self.in_flight.len());
         self.in_flight.extend(records.iter().take(taken).cloned());
@@ -77,7 +77,7 @@ impl RecordProducer for MemoryProducer {
         }
         for record in self.in_flight.drain(..) {
             let result = if is_lost {
-                Err(ClientError::Fenced("the producer is lost".to_owned()))
+                Err(ClientError::RestartTask("the producer is lost".to_owned()))
             } else if state.poison.is_some() && state.poison == record.value {
                 Err(ClientError::Refused(format!(
                     "a record for topic \"{}\" is refused",

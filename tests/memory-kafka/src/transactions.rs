@@ -67,7 +67,7 @@ impl MemoryTransactions {
         if self.shared.lock().transactions.epoch(&self.id) == self.epoch {
             return Ok(());
         }
-        Err(ClientError::Fenced(format!(
+        Err(ClientError::RestartTask(format!(
             "another producer has the transactional id \"{}\"",
             self.id
         )))

@@ -7,7 +7,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::task::JoinSet;
 use towpath_raft::{ClusterStore as _, Reads as _, StoreError};
-use towpath_state::{Command, Expect, Outcome, Refusal, RestartFilter, RestartScope};
+use towpath_state::{ApplyError, Command, Expect, Outcome, RestartFilter, RestartScope};
 use towpath_testkit::linearizable::{Action, Answer, History, Operation};
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, TargetState, TaskNumber, WorkerId};
 
@@ -133,7 +133,9 @@ impl Users {
     pub(crate) fn answered(&mut self, number: u64, answer: &Result<Outcome, StoreError>, now: Millis) {
         let answer = match answer {
             Ok(Ok(_)) => Answer::Done,
-            Ok(Err(Refusal::AlreadyExists { .. } | Refusal::ConnectorNotFound { .. })) => Answer::Refused,
+            Ok(Err(ApplyError::AlreadyExists { .. } | ApplyError::ConnectorNotFound { .. })) => {
+                Answer::Refused
+            }
             Ok(Err(_)) | Err(StoreError::NotLeader { .. } | StoreError::Overloaded) => Answer::Failed,
             Err(_) => Answer::Unknown,
         };

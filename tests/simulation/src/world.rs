@@ -12,7 +12,7 @@ use std::sync::Arc;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
-use towpath_state::{ClusterState, Refusal};
+use towpath_state::{ApplyError, ClusterState};
 use towpath_testkit::linearizable;
 
 use self::brief::brief;
@@ -293,7 +293,7 @@ impl World {
         self.note(|_| match &outcome {
             Ok(_) => format!("written: {}", brief(&command)),
             // Omit the session ID, which is random and would change the fingerprint.
-            Err(Refusal::SessionOver { worker, .. }) => {
+            Err(ApplyError::SessionOver { worker, .. }) => {
                 format!("refused: {}: a session of {worker} is over", brief(&command))
             }
             Err(refusal) => format!("refused: {}: {refusal}", brief(&command)),

@@ -83,7 +83,7 @@ impl Members for FakeMembers {
         let node = request.into_inner().node;
         if node == 1 {
             return Err(Status::invalid_argument(
-                "the members of the control plane were not changed: node 1 is the last one with a vote: add another before",
+                "the members of the control plane were not changed: node 1 is the last voter: add another node first",
             ));
         }
         self.0.lock().unwrap().retain(|member| member.node != node);

@@ -48,10 +48,7 @@ fn nodes_are_added_and_removed() {
     assert_eq!(left, [1, 3, 4, 5]);
     let refused = kcctl.run(&["cluster", "remove", "1"]);
     assert_eq!(refused.code, 1);
-    assert!(
-        refused.stderr.contains("node 1 is the last one with a vote"),
-        "{refused:?}"
-    );
+    assert!(refused.stderr.contains("node 1 is the last voter"), "{refused:?}");
 }
 
 #[test]

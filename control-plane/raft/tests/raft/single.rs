@@ -6,7 +6,7 @@ use std::time::Instant;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 use towpath_raft::{ClusterStore, MemoryStore, Reads as _, Role, StoreError};
-use towpath_state::{Applied, Detail, Refusal};
+use towpath_state::{Applied, ApplyError, Detail};
 use towpath_types::{ConnectorName, NodeId, Revision};
 
 use crate::support::{config, must_put, open, put, value, wait_until};
@@ -30,7 +30,7 @@ async fn a_proposal_is_applied_and_its_outcome_answered() {
         let name = ConnectorName::new("unknown").unwrap();
         let delete = towpath_state::Command::DeleteConnector { name: name.clone() };
         let refused = store.propose(delete).await.unwrap();
-        assert_eq!(refused, Err(Refusal::ConnectorNotFound { connector: name }));
+        assert_eq!(refused, Err(ApplyError::ConnectorNotFound { connector: name }));
         assert!(!revision.has_changed().unwrap(), "a refusal changes nothing");
         let count = store.read(|state| state.list().len()).await.unwrap();
         assert_eq!(count, 1);

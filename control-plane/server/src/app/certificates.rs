@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use towpath_state::{Command, Refusal};
+use towpath_state::{ApplyError, Command};
 use towpath_transport::{Authority, JoinToken, unix_seconds};
 
 use super::{ApiError, App, unexpected};
@@ -43,7 +43,7 @@ impl App {
                 tracing::info!(subject = %request.subject, %certificate, "certificate issued for a join token");
                 Ok(certificate)
             }
-            Err(Refusal::JoinTokenUsed) => Err(self
+            Err(ApplyError::JoinTokenUsed) => Err(self
                 .refused("The join token has already been used: make a new one with `towpath certs token`")),
             Err(other) => Err(unexpected(other)),
         }

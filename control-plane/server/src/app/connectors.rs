@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use towpath_raft::Reads as _;
-use towpath_state::{Applied, Command, Detail, Expect, Origin, Refusal};
+use towpath_state::{Applied, ApplyError, Command, Detail, Expect, Origin};
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 
 use super::events::difference;
@@ -152,7 +152,7 @@ impl App {
         self.audit_change(name, &ConnectorConfig::new(), &BTreeMap::new());
         match self.propose(Command::DeleteConnector { name: known }).await? {
             Ok(_) => Ok(()),
-            Err(Refusal::ConnectorNotFound { .. }) => Err(not_found()),
+            Err(ApplyError::ConnectorNotFound { .. }) => Err(not_found()),
             Err(other) => Err(unexpected(other)),
         }
     }
@@ -196,9 +196,9 @@ impl App {
         };
         let outcome = self.propose_from(command, origin).await?;
         outcome.map_err(|refusal| match refusal {
-            Refusal::AlreadyExists { .. } => ApiError::AlreadyExists(name),
-            Refusal::ConnectorNotFound { .. } => ApiError::ConnectorNotFound(name),
-            Refusal::RevisionConflict { .. } => ApiError::ConcurrentChange,
+            ApplyError::AlreadyExists { .. } => ApiError::AlreadyExists(name),
+            ApplyError::ConnectorNotFound { .. } => ApiError::ConnectorNotFound(name),
+            ApplyError::RevisionConflict { .. } => ApiError::ConcurrentChange,
             other => unexpected(other),
         })
     }

@@ -1,6 +1,6 @@
 //! Pause, resume, stop, restart.
 
-use towpath_state::{ClusterState, Command, Detail, Refusal, RestartFilter, RestartScope};
+use towpath_state::{ApplyError, ClusterState, Command, Detail, RestartFilter, RestartScope};
 use towpath_types::{ConnectorName, TargetState, TaskNumber};
 
 use super::{ApiError, App, StatusView, unexpected};
@@ -22,7 +22,7 @@ impl App {
         match self.propose(command).await? {
             Ok(_) if target == TargetState::Stopped => self.revive_failed(known).await,
             Ok(_) => Ok(()),
-            Err(Refusal::ConnectorNotFound { .. }) => Err(unknown()),
+            Err(ApplyError::ConnectorNotFound { .. }) => Err(unknown()),
             Err(other) => Err(unexpected(other)),
         }
     }
@@ -36,7 +36,7 @@ impl App {
         let outcome = self.store.propose(command).await?;
         match outcome {
             // The connector may have been deleted concurrently.
-            Ok(_) | Err(Refusal::ConnectorNotFound { .. }) => Ok(()),
+            Ok(_) | Err(ApplyError::ConnectorNotFound { .. }) => Ok(()),
             Err(other) => Err(unexpected(other)),
         }
     }
@@ -96,10 +96,10 @@ impl App {
             .await?
         {
             Ok(applied) => Ok(applied.detail),
-            Err(Refusal::ConnectorNotFound { connector }) => {
+            Err(ApplyError::ConnectorNotFound { connector }) => {
                 Err(ApiError::NothingToRestart(connector.into()))
             }
-            Err(Refusal::TaskNotFound { unit }) => Err(ApiError::UnknownTask(unit.to_string())),
+            Err(ApplyError::TaskNotFound { unit }) => Err(ApiError::UnknownTask(unit.to_string())),
             Err(other) => Err(unexpected(other)),
         }
     }

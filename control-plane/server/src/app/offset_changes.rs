@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_state::{ClusterState, Command, Refusal};
+use towpath_state::{ApplyError, ClusterState, Command};
 use towpath_types::{ConnectorKind, ConnectorName};
 use towpath_wire::v1;
 use towpath_wire::v1::change_offsets::Change;
@@ -100,7 +100,7 @@ impl App {
             changes.borrow_and_update();
             match self.read(|state| stopped(state, &known)).await? {
                 Ok(stopped) => return Ok(stopped),
-                Err(Refusal::StillStopping { unit }) => {
+                Err(ApplyError::StillStopping { unit }) => {
                     let changed = tokio::time::timeout_at(deadline, changes.changed()).await;
                     if !matches!(changed, Ok(Ok(()))) {
                         let unit = unit.to_string();
@@ -141,7 +141,7 @@ impl App {
     }
 }
 
-fn stopped(state: &ClusterState, name: &ConnectorName) -> Result<Stopped, Refusal> {
+fn stopped(state: &ClusterState, name: &ConnectorName) -> Result<Stopped, ApplyError> {
     state.check_offsets_can_change(name)?;
     let connector = state
         .connector(name.as_str())
@@ -169,11 +169,11 @@ fn stopped(state: &ClusterState, name: &ConnectorName) -> Result<Stopped, Refusa
     })
 }
 
-fn error_of(refusal: Refusal) -> ApiError {
+fn error_of(refusal: ApplyError) -> ApiError {
     match refusal {
-        Refusal::ConnectorNotFound { connector } => ApiError::ConnectorNotFound(connector.into()),
-        Refusal::NotStopped { connector } => ApiError::NotStopped(connector.into()),
-        Refusal::StillStopping { unit } => ApiError::StillStopping {
+        ApplyError::ConnectorNotFound { connector } => ApiError::ConnectorNotFound(connector.into()),
+        ApplyError::NotStopped { connector } => ApiError::NotStopped(connector.into()),
+        ApplyError::StillStopping { unit } => ApiError::StillStopping {
             unit: unit.to_string(),
         },
         other => unexpected(other),

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use towpath_state::{ClusterState, Command, EventKind, LiveWorkers, Obstacle, Refusal, WithoutKafka, Worker};
+use towpath_state::{
+    ApplyError, ClusterState, Command, EventKind, LiveWorkers, PlacementError, WithoutKafka, Worker,
+};
 use towpath_types::{Labels, ProcessId, UnitId, UnitState, WorkerId};
 
 use super::{ApiError, App, automatic_origin, unexpected};
@@ -37,7 +39,7 @@ pub(crate) struct WorkerUnit {
     /// The unit is stopping and will not restart on this worker.
     pub(crate) is_leaving: bool,
     /// Why no other worker can take the unit. Set only while this worker drains.
-    pub(crate) obstacle: Option<Obstacle>,
+    pub(crate) obstacle: Option<PlacementError>,
 }
 
 impl App {
@@ -82,7 +84,7 @@ impl App {
         };
         match self.propose(command).await? {
             Ok(_) => Ok(()),
-            Err(Refusal::WorkerNotFound { worker }) => Err(ApiError::WorkerNotFound(worker.into())),
+            Err(ApplyError::WorkerNotFound { worker }) => Err(ApiError::WorkerNotFound(worker.into())),
             Err(other) => Err(unexpected(other)),
         }
     }

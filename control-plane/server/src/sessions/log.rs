@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_raft::{ClusterStore, StoreError};
-use towpath_state::{Applied, Command, Outcome, Refusal};
+use towpath_state::{Applied, ApplyError, Command, Outcome};
 
 use super::live::LiveSession;
 use super::session::SessionEnd;
@@ -56,7 +56,7 @@ impl SessionLog<'_> {
     pub(super) fn judge(&self, outcome: Outcome) -> Result<Written, SessionEnd> {
         match outcome {
             Ok(applied) => Ok(Written::Applied(applied)),
-            Err(Refusal::SessionOver { .. }) => Err(SessionEnd::Over),
+            Err(ApplyError::SessionOver { .. }) => Err(SessionEnd::Over),
             Err(refusal) => {
                 tracing::debug!(worker = %self.session.reporter.worker, reason = %refusal, "ignoring a rejected worker report");
                 Ok(Written::Outdated)

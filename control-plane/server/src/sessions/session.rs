@@ -71,7 +71,7 @@ pub(super) enum SessionEnd {
     #[error("the registration could not be written")]
     NotWritten(#[source] towpath_raft::StoreError),
     #[error("a newer registration of the worker exists")]
-    Outdated(#[source] towpath_state::Refusal),
+    Outdated(#[source] towpath_state::ApplyError),
     #[error("the worker sent something that cannot be read")]
     BadMessage(#[source] MessageError),
     #[error(

@@ -41,7 +41,7 @@ pub(super) async fn restore(
         backup: backup.to_owned(),
         source,
     });
-    let state = state?.reborn();
+    let state = state?.into_restored();
     let (connectors, revision) = (state.list().len(), state.revision());
     let restored = RaftStore::restore(config, members, state).await;
     restored.map_err(|source: OpenError| StartError::Store {

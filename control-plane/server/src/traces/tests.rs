@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn carried(span: u64) -> Carried {
-    Carried {
+fn carried(span: u64) -> PropagatedContext {
+    PropagatedContext {
         traceparent: format!("00-0af7651916cd43dd8448eb211c80319c-{span:016x}-01"),
         tracestate: String::new(),
     }

@@ -11,7 +11,7 @@ use super::events::Happened;
 use super::units::request_restart;
 use super::{Effect, Handled};
 use crate::history::History;
-use crate::{ClusterState, Connector, Detail, Expect, Origin, Refusal, RestartFilter, RestartScope, Unit};
+use crate::{ApplyError, ClusterState, Connector, Detail, Expect, Origin, RestartFilter, RestartScope, Unit};
 
 pub(super) struct Submitted<'a> {
     pub(super) config: &'a Arc<ConnectorConfig>,
@@ -30,14 +30,14 @@ impl ClusterState {
     ) -> Handled {
         let existing = self.tables.connectors.get(name);
         match (expect, existing) {
-            (Expect::MustNotExist, Some(_)) => Err(Refusal::AlreadyExists {
+            (Expect::MustNotExist, Some(_)) => Err(ApplyError::AlreadyExists {
                 connector: name.clone(),
             }),
-            (Expect::ConfigRevision(_), None) => Err(Refusal::ConnectorNotFound {
+            (Expect::ConfigRevision(_), None) => Err(ApplyError::ConnectorNotFound {
                 connector: name.clone(),
             }),
             (Expect::ConfigRevision(read), Some(connector)) if connector.config_revision != read => {
-                Err(Refusal::RevisionConflict {
+                Err(ApplyError::RevisionConflict {
                     connector: name.clone(),
                     current: connector.config_revision,
                 })
@@ -88,7 +88,7 @@ impl ClusterState {
 
     pub(super) fn delete_connector(&mut self, name: &ConnectorName) -> Handled {
         let Some(connector) = self.tables.connectors.remove(name) else {
-            return Err(Refusal::ConnectorNotFound {
+            return Err(ApplyError::ConnectorNotFound {
                 connector: name.clone(),
             });
         };
@@ -139,7 +139,7 @@ impl ClusterState {
             RestartScope::Task(number) => {
                 let unit = UnitId::Task(name.clone(), number);
                 let Some(task) = connector.tasks.get(number.get() as usize) else {
-                    return Err(Refusal::TaskNotFound { unit });
+                    return Err(ApplyError::TaskNotFound { unit });
                 };
                 vec![(unit, &task.unit)]
             }
@@ -170,9 +170,9 @@ impl ClusterState {
         Effect::LAYOUT.with(Detail::Restarting(chosen))
     }
 
-    pub(super) fn connector_mut(&mut self, name: &ConnectorName) -> Result<&mut Connector, Refusal> {
+    pub(super) fn connector_mut(&mut self, name: &ConnectorName) -> Result<&mut Connector, ApplyError> {
         let found = self.tables.connectors.get_mut(name);
-        found.ok_or_else(|| Refusal::ConnectorNotFound {
+        found.ok_or_else(|| ApplyError::ConnectorNotFound {
             connector: name.clone(),
         })
     }

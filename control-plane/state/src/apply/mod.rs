@@ -12,7 +12,9 @@ pub(crate) use units::mark_unassigned;
 
 use events::Happened;
 
-use crate::{Applied, ClusterState, Command, Detail, LoggerLevel, LoggerSetting, Origin, Outcome, Refusal};
+use crate::{
+    Applied, ApplyError, ClusterState, Command, Detail, LoggerLevel, LoggerSetting, Origin, Outcome,
+};
 
 /// The result of a command handler.
 struct Effect {
@@ -59,7 +61,7 @@ impl Effect {
     }
 }
 
-type Handled = Result<Effect, Refusal>;
+type Handled = Result<Effect, ApplyError>;
 
 impl ClusterState {
     /// Applies a command. This is deterministic: every node gets the same outcome and the same state.
@@ -154,7 +156,7 @@ impl ClusterState {
         const MARGIN_S: u64 = 86_400;
         let used = &mut self.tables.used_join_tokens;
         if used.contains_key(id) {
-            return Err(Refusal::JoinTokenUsed);
+            return Err(ApplyError::JoinTokenUsed);
         }
         used.retain(|_, expiry| expiry.saturating_add(MARGIN_S) > at_s);
         used.insert(id.to_owned(), expires_s);

@@ -6,7 +6,7 @@ use towpath_types::{ConnectorConfig, ConnectorName, Epoch, TargetState, UnitId};
 
 use super::units::{is_same_session, request_restart};
 use super::{Effect, Handled};
-use crate::{ClusterState, Connector, Detail, Refusal, Reporter, Task, Unit};
+use crate::{ApplyError, ClusterState, Connector, Detail, Reporter, Task, Unit};
 
 impl ClusterState {
     pub(super) fn put_task_configs(
@@ -25,7 +25,7 @@ impl ClusterState {
             .is_some_and(|holder| is_same_session(holder, from));
         if !is_holder || connector.unit.epoch != epoch {
             let unit = UnitId::Connector(name.clone());
-            return Err(Refusal::EpochOver {
+            return Err(ApplyError::EpochOver {
                 unit,
                 epoch,
                 current: connector.unit.epoch,
@@ -33,7 +33,7 @@ impl ClusterState {
         }
         // A paused connector generates its tasks when it is resumed; a stopped one has none.
         if connector.target != TargetState::Running {
-            return Err(Refusal::NotRunning {
+            return Err(ApplyError::NotRunning {
                 connector: name.clone(),
                 target: connector.target,
             });

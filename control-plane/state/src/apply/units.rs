@@ -7,8 +7,8 @@ use towpath_types::{Epoch, UnitId, UnitState, WorkerId};
 use super::events::Happened;
 use super::{Changed, Effect, Handled};
 use crate::{
-    Assignment, ClusterState, Detail, Holder, Leaving, MAX_TRACE_BYTES, Refusal, Reporter, Revocation, Stale,
-    Unit, UnitReport, UnitStatus, Worker,
+    ApplyError, Assignment, ClusterState, Detail, Holder, Leaving, MAX_TRACE_BYTES, Reporter, Revocation,
+    Stale, Unit, UnitReport, UnitStatus, Worker,
 };
 
 /// Requests a restart by giving the unit a new epoch. The status keeps its trace and version until the new run reports.
@@ -29,13 +29,13 @@ pub(crate) fn mark_unassigned(unit: &mut Unit) {
 
 impl ClusterState {
     /// Returns the sender's worker, or rejects the command unless it comes from the worker's current session (fencing).
-    pub(super) fn reporting_worker(&self, from: &Reporter) -> Result<&Worker, Refusal> {
+    pub(super) fn reporting_worker(&self, from: &Reporter) -> Result<&Worker, ApplyError> {
         let worker = self
             .tables
             .workers
             .get(&from.worker)
             .filter(|worker| worker.session == from.session);
-        worker.ok_or_else(|| Refusal::SessionOver {
+        worker.ok_or_else(|| ApplyError::SessionOver {
             worker: from.worker.clone(),
             session: from.session.clone(),
         })

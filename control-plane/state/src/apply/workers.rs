@@ -7,7 +7,7 @@ use towpath_types::{Epoch, ProcessId, UnitId, WorkerId};
 use super::events::Happened;
 use super::units::mark_unassigned;
 use super::{Effect, Handled};
-use crate::{ClusterState, Holder, Leaving, Refusal, Registration, RemovalReason, Reporter, Worker};
+use crate::{ApplyError, ClusterState, Holder, Leaving, Registration, RemovalReason, Reporter, Worker};
 
 /// The maximum number of drained workers remembered after their lease expired. Most of them never return.
 const MAX_DRAINED: usize = 1_000;
@@ -24,7 +24,7 @@ impl ClusterState {
         let is_new_session = known.is_none_or(|known| known.session != *session);
         let may_replace = known.is_none_or(|known| registration.replaces.may_replace(&known.session));
         if is_new_session && !may_replace {
-            return Err(Refusal::SessionOver {
+            return Err(ApplyError::SessionOver {
                 worker: id.clone(),
                 session: session.clone(),
             });
@@ -194,7 +194,7 @@ impl ClusterState {
     ) -> Handled {
         let is_meant = |worker: &&mut Worker| process.is_none() || worker.process.as_ref() == process;
         let Some(worker) = self.tables.workers.get_mut(id).filter(is_meant) else {
-            return Err(Refusal::WorkerNotFound { worker: id.clone() });
+            return Err(ApplyError::WorkerNotFound { worker: id.clone() });
         };
         if worker.draining == draining {
             return Ok(Effect::NOTHING);

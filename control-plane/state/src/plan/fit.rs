@@ -11,7 +11,7 @@ pub type WithoutKafka = BTreeMap<WorkerId, String>;
 
 /// Why no worker can run a unit, and how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Obstacle {
+pub enum PlacementError {
     #[error("no worker takes units{}: start one", draining_note(.draining))]
     NoWorker { draining: usize },
     #[error("no worker has the plugin `{class}`{}: start one that has it", draining_note(.draining))]
@@ -90,7 +90,7 @@ impl<'a> Needs<'a> {
 impl ClusterState {
     /// Returns why no worker can run this connector's units, or `None` if one can. The worker `leaving`, which the
     /// units must leave, is not considered.
-    pub fn obstacle(&self, connector: &Connector, leaving: Option<&WorkerId>) -> Option<Obstacle> {
+    pub fn obstacle(&self, connector: &Connector, leaving: Option<&WorkerId>) -> Option<PlacementError> {
         obstacle(self.workers(), connector, leaving)
     }
 
@@ -100,7 +100,7 @@ impl ClusterState {
         connector: &Connector,
         leaving: Option<&WorkerId>,
         without_kafka: &WithoutKafka,
-    ) -> Option<Obstacle> {
+    ) -> Option<PlacementError> {
         self.obstacle(connector, leaving).or_else(|| {
             let needs = Needs::for_connector(connector);
             let mut candidates = self
@@ -111,7 +111,7 @@ impl ClusterState {
             let (worker, reason) = candidates.next()??;
             candidates
                 .all(|other| other.is_some())
-                .then(|| Obstacle::NoKafka {
+                .then(|| PlacementError::NoKafka {
                     worker: worker.clone(),
                     reason: reason.clone(),
                 })
@@ -123,7 +123,7 @@ fn obstacle(
     workers: &BTreeMap<WorkerId, Worker>,
     connector: &Connector,
     leaving: Option<&WorkerId>,
-) -> Option<Obstacle> {
+) -> Option<PlacementError> {
     let needs = Needs::for_connector(connector);
     let others = || {
         workers
@@ -137,36 +137,36 @@ fn obstacle(
     }
     let (class, selector) = (needs.class.to_owned(), connector.selector().to_owned());
     let Some(wanted) = &needs.selector else {
-        return Some(Obstacle::Unreadable { selector });
+        return Some(PlacementError::Unreadable { selector });
     };
     // Workers that could run it if they were not draining.
     let draining = others()
         .filter(|worker| worker.draining && needs.are_met_by(worker))
         .count();
     if takers.is_empty() {
-        return Some(Obstacle::NoWorker { draining });
+        return Some(PlacementError::NoWorker { draining });
     }
     let able: Vec<&&Worker> = takers
         .iter()
         .filter(|worker| needs.plugin_is_on(worker))
         .collect();
     if able.is_empty() && needs.runs_in_java {
-        return Some(Obstacle::NoJar { class, draining });
+        return Some(PlacementError::NoJar { class, draining });
     }
     if able.is_empty() {
-        return Some(Obstacle::NoPlugin { class, draining });
+        return Some(PlacementError::NoPlugin { class, draining });
     }
     let unmet = wanted
         .requirements()
         .iter()
         .find(|requirement| !able.iter().any(|worker| requirement.is_met_by(&worker.labels)));
     Some(match unmet {
-        Some(requirement) => Obstacle::Unmet {
+        Some(requirement) => PlacementError::Unmet {
             class,
             requirement: requirement.to_string(),
             draining,
         },
-        None => Obstacle::UnmetTogether {
+        None => PlacementError::UnmetTogether {
             class,
             selector,
             draining,

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use towpath_types::WorkerId;
 
 use self::board::Board;
-pub use self::fit::{Obstacle, WithoutKafka};
+pub use self::fit::{PlacementError, WithoutKafka};
 use crate::{Assignment, ClusterState, Command, Revocation};
 
 /// The maximum number of concurrent moves, so that a joining or draining worker does not stop everything at once.

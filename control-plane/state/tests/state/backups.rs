@@ -1,7 +1,7 @@
 //! Backups, and restoring a new cluster from one.
 
 use towpath_state::{
-    BackupError, ClusterState, Command, OffsetChange, OffsetCommit, Refusal, RestartFilter, RestartScope,
+    ApplyError, BackupError, ClusterState, Command, OffsetChange, OffsetCommit, RestartFilter, RestartScope,
     SourceOffset, SourcePartition,
 };
 use towpath_types::{UnitState, WorkerId};
@@ -107,27 +107,27 @@ fn a_new_group_keeps_what_users_made_and_nothing_of_the_old_workers() {
     let old = running();
     let saved = ClusterState::from_backup(&old.state.to_backup()).unwrap();
     assert!(saved == old.state);
-    let reborn = saved.reborn();
+    let restored = saved.into_restored();
     let config = |state: &ClusterState| state.connector("orders").unwrap().config.clone();
-    assert_eq!(config(&reborn), config(&old.state));
+    assert_eq!(config(&restored), config(&old.state));
     assert_eq!(
-        reborn.source_offsets("orders"),
+        restored.source_offsets("orders"),
         old.state.source_offsets("orders")
     );
-    assert!(reborn.workers().is_empty() && reborn.leaving().len() == 0);
+    assert!(restored.workers().is_empty() && restored.leaving().len() == 0);
     for unit in [instance("orders"), task("orders", 0)] {
-        let unit = reborn.unit(&unit).unwrap();
+        let unit = restored.unit(&unit).unwrap();
         assert!(unit.holder.is_none());
         assert_eq!(unit.status.as_ref().unwrap().state, UnitState::Unassigned);
     }
     assert!(
-        reborn.units_of(&WorkerId::new("w1")).is_empty(),
+        restored.units_of(&WorkerId::new("w1")).is_empty(),
         "the index agrees"
     );
-    assert!(ClusterState::decode(&reborn.encode()).unwrap() == reborn);
+    assert!(ClusterState::decode(&restored.encode()).unwrap() == restored);
 
     // Once a worker joins, everything runs.
-    let mut new = Cluster::beginning_with(reborn, 1);
+    let mut new = Cluster::beginning_with(restored, 1);
     new.settle();
     for unit in [instance("orders"), task("orders", 0)] {
         assert_eq!(new.unit_state(&unit), Some(UnitState::Running));
@@ -148,7 +148,7 @@ fn nothing_that_the_old_group_ever_handed_out_counts_in_the_new_one() {
         old.settle();
     }
     let (unit, last) = (task("orders", 0), old.epoch(&task("orders", 0)));
-    let mut new = Cluster::beginning_with(saved.reborn(), 0);
+    let mut new = Cluster::beginning_with(saved.into_restored(), 0);
     assert!(new.epoch(&unit).get() > old.state.revision().get());
 
     // Sessions of the old cluster are rejected, and their units must stop before they are reassigned.
@@ -158,7 +158,7 @@ fn nothing_that_the_old_group_ever_handed_out_counts_in_the_new_one() {
         reports: vec![running],
     };
     let refused = new.refusal(command);
-    assert!(matches!(refused, Refusal::SessionOver { .. }), "{refused}");
+    assert!(matches!(refused, ApplyError::SessionOver { .. }), "{refused}");
     new.reconnect("w1", &[(unit.clone(), last)]);
     new.reconcile();
     assert_eq!(new.owner(&unit), None);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use towpath_state::{
-    Applied, Assignment, ClusterState, Command, Detail, Expect, HeldUnit, LiveWorkers, Origin, Outcome,
-    Plugin, Refusal, Registration, RemovalReason, Replaces, Reporter, UnitReport, plan,
+    Applied, ApplyError, Assignment, ClusterState, Command, Detail, Expect, HeldUnit, LiveWorkers, Origin,
+    Outcome, Plugin, Registration, RemovalReason, Replaces, Reporter, UnitReport, plan,
 };
 use towpath_types::{
     ConnectorConfig, ConnectorKind, ConnectorName, Epoch, PluginKind, SessionId, TargetState, UnitId,
@@ -105,7 +105,7 @@ impl Cluster {
         self.apply(command).unwrap().detail
     }
 
-    pub(crate) fn refusal(&mut self, command: Command) -> Refusal {
+    pub(crate) fn refusal(&mut self, command: Command) -> ApplyError {
         let before = self.state.clone();
         let refusal = self.apply(command).unwrap_err();
         assert!(self.state == before, "a refusal changes nothing");

@@ -55,7 +55,9 @@ fn fewer_are_kept_if_they_are_large() {
 fn they_survive_a_backup_and_go_with_the_connector() {
     let mut state = ClusterState::new();
     submit(&mut state, "s3cret b");
-    let mut state = ClusterState::from_backup(&state.to_backup()).unwrap().reborn();
+    let mut state = ClusterState::from_backup(&state.to_backup())
+        .unwrap()
+        .into_restored();
     assert_eq!(kept(&state), "sb");
     state
         .apply(&Command::DeleteConnector { name: name("orders") })

@@ -1,6 +1,6 @@
 //! User commands: create, edit, pause, stop, restart, delete.
 
-use towpath_state::{Command, Detail, Expect, Refusal, RestartFilter, RestartScope};
+use towpath_state::{ApplyError, Command, Detail, Expect, RestartFilter, RestartScope};
 use towpath_types::{Revision, TargetState, TaskNumber, UnitState};
 
 use crate::cluster::{Cluster, config, instance, name, task};
@@ -22,7 +22,7 @@ fn a_connector_is_created_once() {
     let again = cluster.put_expecting("orders", &[], expect, TargetState::Running);
     assert_eq!(
         again.unwrap_err(),
-        Refusal::AlreadyExists {
+        ApplyError::AlreadyExists {
             connector: name("orders")
         }
     );
@@ -46,7 +46,7 @@ fn an_edit_of_what_is_gone_or_has_changed_is_refused() {
     );
     assert_eq!(
         missing.unwrap_err(),
-        Refusal::ConnectorNotFound {
+        ApplyError::ConnectorNotFound {
             connector: name("orders")
         }
     );
@@ -62,7 +62,7 @@ fn an_edit_of_what_is_gone_or_has_changed_is_refused() {
     );
     assert_eq!(
         outcome.unwrap_err(),
-        Refusal::RevisionConflict {
+        ApplyError::RevisionConflict {
             connector: name("orders"),
             current
         }
@@ -171,7 +171,7 @@ fn a_stopped_connector_has_no_tasks_and_gets_them_back_when_resumed() {
     let refused = cluster.put_tasks("orders", vec![config(&[])]).unwrap_err();
     assert_eq!(
         refused,
-        Refusal::NotRunning {
+        ApplyError::NotRunning {
             connector: name("orders"),
             target: TargetState::Stopped
         }
@@ -252,7 +252,7 @@ fn deleting_takes_everything_but_the_offsets() {
     let refusal = cluster.refusal(Command::DeleteConnector { name: name("other") });
     assert_eq!(
         refusal,
-        Refusal::ConnectorNotFound {
+        ApplyError::ConnectorNotFound {
             connector: name("other")
         }
     );

@@ -1,6 +1,6 @@
 //! Fencing: stale sessions and runs are rejected, and a unit never has two holders.
 
-use towpath_state::{Command, Detail, FenceOrder, Refusal, Reporter, Revocation, Stale};
+use towpath_state::{ApplyError, Command, Detail, FenceOrder, Reporter, Revocation, Stale};
 use towpath_types::{Epoch, UnitState};
 
 use crate::cluster::{Cluster, config, instance, name, report, task};
@@ -28,7 +28,7 @@ fn reports_of_an_old_session_are_refused_whole() {
         cluster.epoch(&task("orders", 0)),
         UnitState::Failed,
     )];
-    let over = Refusal::SessionOver {
+    let over = ApplyError::SessionOver {
         worker: old.worker.clone(),
         session: old.session.clone(),
     };
@@ -104,14 +104,14 @@ fn task_configurations_of_an_old_run_of_the_instance_are_refused() {
         epoch,
         configs: vec![config(&[])],
     };
-    let over = Refusal::EpochOver {
+    let over = ApplyError::EpochOver {
         unit: unit.clone(),
         epoch: old,
         current,
     };
     assert_eq!(cluster.refusal(put(cluster.reporter(&owner), old)), over);
     let other = if owner == "w1" { "w2" } else { "w1" };
-    let over = Refusal::EpochOver {
+    let over = ApplyError::EpochOver {
         unit,
         epoch: current,
         current,

@@ -189,7 +189,9 @@ fn a_node_that_skips_the_identity_agrees_on_everything_else() {
     let snapshot = String::from_utf8(state.encode()).unwrap();
     let skipped = snapshot.replace("\"identity\"", "\"unknown\"");
     assert!(ClusterState::decode(skipped.as_bytes()).unwrap() == older);
-    let restored = ClusterState::from_backup(&state.to_backup()).unwrap().reborn();
+    let restored = ClusterState::from_backup(&state.to_backup())
+        .unwrap()
+        .into_restored();
     assert_eq!(restored.identity().kafka_cluster_id.as_deref(), Some("new"));
 }
 

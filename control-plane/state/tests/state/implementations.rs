@@ -1,6 +1,6 @@
 //! Connectors whose class is installed both natively and as a jar.
 
-use towpath_state::{ClusterState, Command, Obstacle};
+use towpath_state::{ClusterState, Command, PlacementError};
 
 use crate::cluster::{Cluster, instance};
 use crate::golden::{JAVA_COMMANDS, commands};
@@ -16,7 +16,10 @@ fn a_java_connector_waits_for_a_worker_with_the_jar_and_stays_in_java_after_a_sn
     let obstacle = cluster
         .state
         .obstacle(cluster.state.connector("orders").unwrap(), None);
-    assert!(matches!(obstacle, Some(Obstacle::NoJar { .. })), "{obstacle:?}");
+    assert!(
+        matches!(obstacle, Some(PlacementError::NoJar { .. })),
+        "{obstacle:?}"
+    );
 
     cluster.must(java_worker);
     cluster.reconcile();

@@ -1,7 +1,7 @@
 //! Source offsets and active topics.
 
 use towpath_state::{
-    ClusterState, Command, Detail, OffsetChange, OffsetCommit, Refusal, SourceOffset, SourcePartition,
+    ApplyError, ClusterState, Command, Detail, OffsetChange, OffsetCommit, SourceOffset, SourcePartition,
     TaskTopics,
 };
 use towpath_types::{Epoch, Revision, TargetState, UnitId, UnitState};
@@ -257,27 +257,27 @@ fn offsets_are_altered_and_reset_only_when_nothing_can_commit_over_them() {
     };
     assert_eq!(
         cluster.refusal(unknown),
-        Refusal::ConnectorNotFound {
+        ApplyError::ConnectorNotFound {
             connector: name("unknown")
         }
     );
     assert_eq!(
         cluster.refusal(alter()),
-        Refusal::NotStopped {
+        ApplyError::NotStopped {
             connector: name("orders")
         }
     );
     cluster.target("orders", TargetState::Paused);
     assert_eq!(
         cluster.refusal(reset()),
-        Refusal::NotStopped {
+        ApplyError::NotStopped {
             connector: name("orders")
         }
     );
     cluster.target("orders", TargetState::Stopped);
     assert_eq!(
         cluster.refusal(alter()),
-        Refusal::StillStopping {
+        ApplyError::StillStopping {
             unit: task("orders", 0)
         }
     );
@@ -366,7 +366,7 @@ fn a_late_commit_does_not_undo_a_reset_or_an_alteration() {
         after_late_commit(|cluster, _| {
             cluster.target("orders", TargetState::Stopped);
             let early = cluster.refusal(command.clone());
-            assert!(matches!(early, Refusal::StillStopping { .. }), "{early}");
+            assert!(matches!(early, ApplyError::StillStopping { .. }), "{early}");
             cluster.remove("w1");
             cluster.must(command);
             cluster.target("orders", TargetState::Running);

@@ -1,6 +1,6 @@
 //! Restarts of connectors and tasks, including failed ones.
 
-use towpath_state::{Command, Detail, Refusal, RestartFilter, RestartScope, UnitReport};
+use towpath_state::{ApplyError, Command, Detail, RestartFilter, RestartScope, UnitReport};
 use towpath_types::{TaskNumber, UnitState};
 
 use crate::cluster::{Cluster, instance, name, report, task};
@@ -80,7 +80,7 @@ fn a_restart_of_what_does_not_exist_is_refused() {
     let refusal = cluster.refusal(restart("orders", RestartScope::Connector, RestartFilter::All));
     assert_eq!(
         refusal,
-        Refusal::ConnectorNotFound {
+        ApplyError::ConnectorNotFound {
             connector: name("orders")
         }
     );
@@ -92,7 +92,7 @@ fn a_restart_of_what_does_not_exist_is_refused() {
     ));
     assert_eq!(
         refusal,
-        Refusal::TaskNotFound {
+        ApplyError::TaskNotFound {
             unit: task("orders", 1)
         }
     );

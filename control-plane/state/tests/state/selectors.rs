@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use towpath_state::{Command, Obstacle};
+use towpath_state::{Command, PlacementError};
 use towpath_types::{Selector, UnitState, parse_labels};
 
 use crate::cluster::{Cluster, SOURCE, instance, registration, task};
@@ -37,7 +37,7 @@ fn names(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-fn obstacle(cluster: &Cluster, connector: &str) -> Option<Obstacle> {
+fn obstacle(cluster: &Cluster, connector: &str) -> Option<PlacementError> {
     let connector = cluster.state.connector(connector).expect("it was put");
     cluster.state.obstacle(connector, None)
 }

@@ -1,6 +1,6 @@
 //! Worker registration, disconnection, reconnection and removal.
 
-use towpath_state::{Command, Refusal, Registration, RemovalReason, Replaces};
+use towpath_state::{ApplyError, Command, Registration, RemovalReason, Replaces};
 use towpath_types::{TargetState, UnitState};
 
 use crate::cluster::{Cluster, instance, name, registration, task};
@@ -219,7 +219,7 @@ fn a_registration_that_is_written_after_a_newer_one_is_refused() {
     cluster.must(after("s1", Replaces::Nobody));
     let s1 = || Replaces::Session("s1".into());
     cluster.must(after("s2", s1()));
-    let over = |session: &str| Refusal::SessionOver {
+    let over = |session: &str| ApplyError::SessionOver {
         worker: "w1".into(),
         session: session.into(),
     };
@@ -244,7 +244,7 @@ fn a_drain_that_was_meant_for_another_process_does_nothing() {
         process: Some(process.into()),
     };
     let late = cluster.refusal(of("p1"));
-    assert_eq!(late, Refusal::WorkerNotFound { worker: "w1".into() });
+    assert_eq!(late, ApplyError::WorkerNotFound { worker: "w1".into() });
     assert!(!is_draining(&cluster));
     cluster.must(of("p2"));
     assert!(is_draining(&cluster));

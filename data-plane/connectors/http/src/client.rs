@@ -189,7 +189,8 @@ fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, Problem> {
 fn tls(builder: ClientBuilder, values: &Values<'_>) -> Result<ClientBuilder, Problem> {
     let prefix = values.flavour.tls_prefix();
     let get = |name: &str| values.optional(&format!("{prefix}{name}"));
-    let named = |(name, rest): towpath_key_stores::Problem| Problem::new(&format!("{prefix}{name}"), rest);
+    let named =
+        |(name, rest): towpath_key_stores::SslSettingError| Problem::new(&format!("{prefix}{name}"), rest);
     let authorities = trusted_authorities(get).map_err(named)?;
     let identity = client_identity(get).map_err(named)?;
     let builder = builder

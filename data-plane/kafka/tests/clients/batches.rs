@@ -104,7 +104,7 @@ async fn in_a_transaction(clients: &RdKafkaClients, id: &str, records: &[Outgoin
                 producer.commit().await.unwrap();
                 return attempt;
             }
-            Err(ClientError::Fenced(_)) => {}
+            Err(ClientError::RestartTask(_)) => {}
             Err(other) => panic!("unexpected {other:?}"),
         }
     }
@@ -151,7 +151,7 @@ async fn records_arrive_although_the_limit_is_lowered_on_the_way() {
     let refused = deliveries(first.as_mut(), records.len()).await;
     let mut refused = refused.into_iter().filter_map(|delivery| delivery.result.err());
     assert!(
-        refused.all(|error| matches!(error, ClientError::Fenced(_))),
+        refused.all(|error| matches!(error, ClientError::RestartTask(_))),
         "the task starts over"
     );
     drop(first);

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use towpath_kafka::MockBroker;
-use towpath_runtime::clients::{ConsumerEvent, GroupConsumer, KafkaClients, Trouble};
+use towpath_runtime::clients::{ConnectionFailure, ConsumerEvent, GroupConsumer, KafkaClients};
 
 use crate::support::{DEADLINE, assigned, clients, numbered, owner, topics, unique};
 
 /// Polls until the presence of a connection error matches `has_trouble`.
-async fn polled_until(consumer: &mut dyn GroupConsumer, has_trouble: bool) -> Option<Trouble> {
+async fn polled_until(consumer: &mut dyn GroupConsumer, has_trouble: bool) -> Option<ConnectionFailure> {
     let told = async {
-        while consumer.trouble().is_some() != has_trouble {
+        while consumer.connection_failure().is_some() != has_trouble {
             let next = consumer.next(Duration::from_millis(100), &mut Vec::new()).await;
             assert!(matches!(next, Ok(ConsumerEvent::Idle)), "{next:?}");
         }
-        consumer.trouble()
+        consumer.connection_failure()
     };
     tokio::time::timeout(DEADLINE, told).await.expect("it is told")
 }
@@ -31,11 +31,11 @@ async fn why_nothing_can_be_read_is_known_until_the_cluster_is_back() {
         .await
         .unwrap();
     assigned(consumer.as_mut(), &[&topic]).await;
-    assert!(consumer.trouble().is_none());
+    assert!(consumer.connection_failure().is_none());
 
     broker.cluster().broker_down(1).unwrap();
     let trouble = polled_until(consumer.as_mut(), true).await.unwrap();
-    assert!(!trouble.needs_a_person, "{trouble:?}");
+    assert!(!trouble.needs_user_action, "{trouble:?}");
     broker.cluster().broker_up(1).unwrap();
     polled_until(consumer.as_mut(), false).await;
 }
@@ -47,16 +47,16 @@ async fn a_record_that_waits_for_its_cluster_says_why() {
     drop(nobody);
     let clients = clients(&address, &[]);
     let mut producer = clients.producer(&owner("away", &[])).await.unwrap();
-    assert!(producer.trouble().is_none(), "nothing waits");
+    assert!(producer.connection_failure().is_none(), "nothing waits");
     let records = numbered(&unique("away"), 0..1);
     let told = async {
-        while producer.trouble().is_none() {
+        while producer.connection_failure().is_none() {
             let sent = tokio::time::timeout(Duration::from_secs(6), producer.send(&records)).await;
             assert!(sent.is_err(), "it waits");
         }
-        producer.trouble().expect("it was there a moment ago")
+        producer.connection_failure().expect("it was there a moment ago")
     };
     let trouble = tokio::time::timeout(DEADLINE, told).await.expect("it is told");
     assert!(trouble.reason.contains("Connection refused"), "{trouble:?}");
-    assert!(!trouble.needs_a_person);
+    assert!(!trouble.needs_user_action);
 }

@@ -177,7 +177,7 @@ async fn a_producer_beyond_repair_is_replaced_for_those_who_lose_nothing() {
     assert!(
         failed
             .iter()
-            .all(|delivery| matches!(delivery.result, Err(ClientError::Fenced(_)))),
+            .all(|delivery| matches!(delivery.result, Err(ClientError::RestartTask(_)))),
         "another producer may write them"
     );
     deliver(lucky.as_mut(), &numbered(&topic, 20..30)).await;
@@ -200,7 +200,7 @@ async fn what_became_of_records_is_told_before_a_producer_beyond_repair_is_repla
     // The delivery reports have arrived but are not drained yet.
     producer.delivered().await;
     let refused = producer.send(&numbered(&topic, 20..30)).await;
-    assert!(matches!(refused, Err(ClientError::Fenced(_))), "{refused:?}");
+    assert!(matches!(refused, Err(ClientError::RestartTask(_))), "{refused:?}");
     let told = deliveries(producer.as_mut(), 10).await;
     assert!(told.iter().all(|delivery| delivery.result.is_err()));
     deliver(producer.as_mut(), &numbered(&topic, 20..30)).await;

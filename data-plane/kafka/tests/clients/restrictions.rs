@@ -80,7 +80,7 @@ async fn a_rejected_batch_is_replayed_without_the_right_to_describe_configs(
     first_run.flush();
     for delivery in deliveries(first_run.as_mut(), records.len()).await {
         assert!(
-            matches!(delivery.result, Err(ClientError::Fenced(_))),
+            matches!(delivery.result, Err(ClientError::RestartTask(_))),
             "none may be skipped: {delivery:?}"
         );
     }

@@ -152,9 +152,9 @@ async fn whoever_takes_the_id_over_fences_the_one_before_and_drops_what_it_left_
     let mut successor = open(&clients, &id).await;
     assert_eq!(committed(&clients, &topic).await, pairs(&[("a", "1")]));
     let refused = tokio::time::timeout(DEADLINE, zombie.commit()).await.unwrap();
-    assert!(matches!(refused, Err(ClientError::Fenced(_))), "{refused:?}");
+    assert!(matches!(refused, Err(ClientError::RestartTask(_))), "{refused:?}");
     let refused = zombie.begin().await;
-    assert!(matches!(refused, Err(ClientError::Fenced(_))), "{refused:?}");
+    assert!(matches!(refused, Err(ClientError::RestartTask(_))), "{refused:?}");
     in_transaction(successor.as_mut(), &[record(&topic, "a", Some("2"))]).await;
     assert_eq!(committed(&clients, &topic).await, pairs(&[("a", "2")]));
 }
@@ -218,7 +218,7 @@ async fn a_transactional_id_that_kafka_has_forgotten_is_for_the_next_run_to_take
     producer.begin().await.unwrap();
     send(producer.as_mut(), &numbered(&topic, 10..20)).await;
     for delivery in deliveries(producer.as_mut(), 10).await {
-        let Err(ClientError::Fenced(text)) = delivery.result else {
+        let Err(ClientError::RestartTask(text)) = delivery.result else {
             panic!("unexpected {delivery:?}")
         };
         assert_eq!(
@@ -247,12 +247,12 @@ async fn a_transaction_of_which_brokers_have_lost_a_part_is_for_the_next_run_to_
     send(producer.as_mut(), &numbered(&topic, 10..20)).await;
     for delivery in deliveries(producer.as_mut(), 10).await {
         assert!(
-            matches!(delivery.result, Err(ClientError::Fenced(_))),
+            matches!(delivery.result, Err(ClientError::RestartTask(_))),
             "{delivery:?}"
         );
     }
     let refused = producer.commit().await;
-    assert!(matches!(refused, Err(ClientError::Fenced(_))), "{refused:?}");
+    assert!(matches!(refused, Err(ClientError::RestartTask(_))), "{refused:?}");
     drop(producer);
     in_transaction(open(&clients, &id).await.as_mut(), &numbered(&topic, 0..20)).await;
 }

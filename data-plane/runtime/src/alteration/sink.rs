@@ -49,7 +49,7 @@ async fn all_deletions(
 ) -> Result<Vec<GroupChange>, AlterOffsetsError> {
     let connector = request.connector;
     let what = format!("Failed to list offsets prior to resetting offsets for sink connector {connector}");
-    let subscription = match Subscription::of(config) {
+    let subscription = match Subscription::from_config(config) {
         Ok(subscription) => subscription,
         Err(cause) => return Err(AlterOffsetsError::failed(what, cause)),
     };

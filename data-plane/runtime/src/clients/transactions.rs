@@ -15,14 +15,14 @@ pub trait TransactionalProducer: RecordProducer {
     /// Begins a transaction. Must be called before sending.
     ///
     /// # Errors
-    /// `Fenced` when another producer has taken over the transactional id.
+    /// `RestartTask` when another producer has taken over the transactional id.
     async fn begin(&mut self) -> Result<(), ClientError>;
 
     /// Commits the transaction. The caller must first drain the delivery reports of all its records and check that none
     /// failed. Waits while the brokers are unavailable. If the future is dropped, the transaction's outcome is unknown.
     ///
     /// # Errors
-    /// `Fenced` or `TransactionExpired` when nothing was committed and this producer is no longer usable. `Fatal` when
+    /// `RestartTask` or `TransactionExpired` when nothing was committed and this producer is no longer usable. `Fatal` when
     /// the transaction cannot be committed.
     async fn commit(&mut self) -> Result<(), ClientError>;
 

@@ -16,7 +16,7 @@ fn resolved(entries: &[(&str, &str)], provided: &str) -> Resolved {
             .collect())
     };
     let plugins = InstalledPlugins::of(towpath_builtins::plugins());
-    Resolved::of(&entries.iter().copied().collect(), &resolve, &plugins).unwrap()
+    Resolved::new(&entries.iter().copied().collect(), &resolve, &plugins).unwrap()
 }
 
 #[test]

@@ -75,7 +75,7 @@ pub(crate) fn from_kafka_headers(headers: &[RawHeader]) -> Option<TraceContext> 
 
 #[inline]
 fn read<'a>(header: impl Fn(&str) -> Option<&'a [u8]>) -> Option<TraceContext> {
-    let context = TraceContext::of_traceparent(header(TRACEPARENT)?)?;
+    let context = TraceContext::from_traceparent(header(TRACEPARENT)?)?;
     Some(match header(TRACESTATE) {
         Some(state) if context.is_sampled() => context.with_tracestate(state),
         _ => context,

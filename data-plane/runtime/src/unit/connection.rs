@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use towpath_connect::{ConnectorError, Result};
 
-use crate::clients::Trouble;
+use crate::clients::ConnectionFailure;
 use crate::diagnostics::UnitHistory;
 
 /// An authentication or authorization error must last this long to fail the task, because a starting broker can cause
@@ -22,15 +22,19 @@ impl Connection {
     ///
     /// # Errors
     /// `Config` when a certificate, credential or ACL must be changed.
-    pub(in crate::unit) fn check(&mut self, trouble: Option<Trouble>, history: &UnitHistory) -> Result<()> {
-        let Some(trouble) = trouble else {
+    pub(in crate::unit) fn check(
+        &mut self,
+        failure: Option<ConnectionFailure>,
+        history: &UnitHistory,
+    ) -> Result<()> {
+        let Some(failure) = failure else {
             if std::mem::take(&mut self.is_disconnected) {
                 history.clear_wait();
             }
             return Ok(());
         };
-        let what = format!("there is no connection to Kafka: {}", trouble.reason);
-        if trouble.needs_a_person && trouble.since.elapsed() >= FAIL_AFTER {
+        let what = format!("there is no connection to Kafka: {}", failure.reason);
+        if failure.needs_user_action && failure.since.elapsed() >= FAIL_AFTER {
             return Err(ConnectorError::config(what));
         }
         self.is_disconnected = true;

@@ -109,7 +109,7 @@ async fn run_once(
     let owner = start.owner("consumer.override.");
     let consumer = match environment
         .clients
-        .consumer(&owner, &Subscription::of(&start.config)?)
+        .consumer(&owner, &Subscription::from_config(&start.config)?)
         .await
     {
         Ok(consumer) => consumer,
@@ -198,11 +198,11 @@ impl SinkLoop {
         self.take_requests().await?;
         self.meter.set_partitions(self.assigned.by_partition.len());
         self.meter.set_active(self.assigned.uncommitted());
-        let trouble = self.consumer.trouble();
+        let failure = self.consumer.connection_failure();
         // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
         self.meter
-            .set_lag(self.consumer.lag().filter(|lag| *lag > 0 || trouble.is_none()));
-        self.connection.check(trouble, &self.context.history)?;
+            .set_lag(self.consumer.lag().filter(|lag| *lag > 0 || failure.is_none()));
+        self.connection.check(failure, &self.context.history)?;
         if Instant::now() >= self.commit_due_at {
             self.commit().await?;
             // A seek or pause from `pre_commit` applies before the next records.
@@ -255,7 +255,7 @@ impl SinkLoop {
 
     /// Converts a client error that ends the run, and notes whether the task should restart.
     fn consumer_error(&mut self, error: ClientError) -> ConnectorError {
-        self.needs_restart |= matches!(error, ClientError::Fenced(_));
+        self.needs_restart |= matches!(error, ClientError::RestartTask(_));
         super::client_error(error)
     }
 

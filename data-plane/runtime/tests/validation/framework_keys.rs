@@ -140,7 +140,7 @@ fn a_selector_is_listed_and_checked_when_it_is_set_and_unknown_to_answers_otherw
     for (selector, problem) in [
         (
             "zone",
-            "`zone` is no requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
+            "`zone` is not a requirement: write zone=a, zone!=a or zone in (a,b), with commas between",
         ),
         (
             "zone in (a",
@@ -148,7 +148,7 @@ fn a_selector_is_listed_and_checked_when_it_is_set_and_unknown_to_answers_otherw
         ),
         (
             "zone=a b",
-            "`a b` is no value of a label: use letters, digits and . _ - /",
+            "`a b` is not a valid label value: use letters, digits and . _ - /",
         ),
     ] {
         let answer = sink(json!({"topics": "t", "worker.selector": selector}));

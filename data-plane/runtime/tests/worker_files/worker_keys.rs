@@ -249,7 +249,7 @@ fn what_is_wrong_is_said_in_kafkas_words() {
         ),
         (
             "worker.labels=zone",
-            "Invalid value zone for configuration worker.labels: `zone` is no label: write NAME=VALUE, with commas between, for example zone=a,disk=ssd",
+            "Invalid value zone for configuration worker.labels: `zone` is not a label: write NAME=VALUE, with commas between, for example zone=a,disk=ssd",
         ),
         (
             "worker.admin.listener=8084",

@@ -111,7 +111,7 @@ impl GroupLags {
 
 async fn measure(environment: &Environment, sink: &UnitSpec) -> Result<u64, LagError> {
     let resolved = environment.resolved(&sink.connector_config)?;
-    let subscription = Subscription::of(&resolved.config)?;
+    let subscription = Subscription::from_config(&resolved.config)?;
     let owner = ClientOwner {
         connector: sink.unit.connector_name().as_str().into(),
         task: 0,

@@ -131,7 +131,7 @@ impl Subject<'_> {
             return refuse("the time must not be before 1970");
         }
         let reader = self.reader(ReadAs::Consumer)?;
-        let partitions = reader.partitions(&Subscription::of(self.config)?)?;
+        let partitions = reader.partitions(&Subscription::from_config(self.config)?)?;
         if partitions.is_empty() {
             return refuse("none of the connector's topics exists: check `topics` or `topics.regex`");
         }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Topic};
 use towpath_runtime::offsets::{KafkaMarks, KeptOffsets, OffsetCommit};
 use towpath_runtime::unit::{FenceOrder, TaskConfigsReport, UnitReport, UnitSpec};
-use towpath_telemetry::{Carried, SpanContext};
+use towpath_telemetry::{PropagatedContext, SpanContext};
 use towpath_types::{ConnectorKind, Epoch, Revision, TargetState, UnitId};
 use towpath_wire::convert::{WireError, required_unit};
 use towpath_wire::parts::parts;
@@ -237,7 +237,7 @@ pub(super) fn desired(unit: v1::DesiredUnit, connector_config: ConfigMap) -> Res
 
 /// Returns `None` for an invalid context, so the unit starts without a trace.
 fn span_context(context: v1::TraceContext) -> Option<SpanContext> {
-    let carried = Carried {
+    let carried = PropagatedContext {
         traceparent: context.traceparent,
         tracestate: context.tracestate,
     };

@@ -32,14 +32,14 @@ async fn the_trace_of_a_caller_goes_on_to_those_who_are_called() {
 #[test]
 fn a_context_is_carried_in_words_and_read_again() {
     let parent = caller(&headers_of_caller()).span().span_context().clone();
-    let carried = Carried::of(&parent).unwrap();
+    let carried = PropagatedContext::from_span_context(&parent).unwrap();
     assert_eq!(
         (carried.traceparent.as_str(), carried.tracestate.as_str()),
         (PARENT, "vendor=x")
     );
     assert_eq!(carried.context().unwrap(), parent);
     for wrong in ["", "00-0-0-01", "a\nb", PARENT.get(..50).unwrap()] {
-        let carried = Carried {
+        let carried = PropagatedContext {
             traceparent: wrong.to_owned(),
             tracestate: String::new(),
         };

@@ -54,7 +54,7 @@ impl TraceContext {
     }
 
     /// Parses a `traceparent` header. Returns `None` if it is invalid under the W3C specification.
-    pub fn of_traceparent(text: &[u8]) -> Option<Self> {
+    pub fn from_traceparent(text: &[u8]) -> Option<Self> {
         let (known, rest) = text.trim_ascii().split_first_chunk::<TRACEPARENT_LENGTH>()?;
         let [version] = from_hex(&known[..2])?;
         // Later versions may add fields.

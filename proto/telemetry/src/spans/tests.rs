@@ -55,13 +55,13 @@ fn by_the_library(traceparent: &str) -> Option<String> {
 }
 
 fn by_us(traceparent: &str) -> Option<String> {
-    let context = TraceContext::of_traceparent(traceparent.as_bytes())?;
+    let context = TraceContext::from_traceparent(traceparent.as_bytes())?;
     Some(String::from_utf8(context.traceparent().to_vec()).unwrap())
 }
 
 #[test]
 fn a_span_below_a_foreign_one_has_its_trace_and_its_state() {
-    let foreign = TraceContext::of_traceparent(FOREIGN.as_bytes()).unwrap();
+    let foreign = TraceContext::from_traceparent(FOREIGN.as_bytes()).unwrap();
     let context = foreign.with_tracestate(b"a=1,b=2").child();
     let span = decoded(&plain(&context, &["a"]));
     assert_eq!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use towpath_state::{
-    ClusterState, Command, Expect, LiveWorkers, Plugin, Refusal, Registration, RemovalReason, Replaces,
+    ApplyError, ClusterState, Command, Expect, LiveWorkers, Plugin, Registration, RemovalReason, Replaces,
     Reporter, plan,
 };
 use towpath_types::{
@@ -37,7 +37,7 @@ pub(crate) fn measure() -> Outcome<Vec<Planned>> {
     Ok(clusters.collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-fn measure_one(connectors: usize) -> Result<Vec<Planned>, Refusal> {
+fn measure_one(connectors: usize) -> Result<Vec<Planned>, ApplyError> {
     let mut cluster = Cluster::new(connectors)?;
     let mut measured = Vec::new();
     let mut note = |situation, cluster: &Cluster| {
@@ -69,7 +69,7 @@ struct Cluster {
 
 impl Cluster {
     /// Builds a cluster whose connectors are unassigned and have no tasks yet.
-    fn new(connectors: usize) -> Result<Self, Refusal> {
+    fn new(connectors: usize) -> Result<Self, ApplyError> {
         let config = [("connector.class", CLASS), ("topic", "simulated")];
         let mut cluster = Self {
             state: ClusterState::new(),
@@ -92,11 +92,11 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn apply(&mut self, command: &Command) -> Result<(), Refusal> {
+    fn apply(&mut self, command: &Command) -> Result<(), ApplyError> {
         self.state.apply(command).map(drop)
     }
 
-    fn join(&mut self, number: usize) -> Result<(), Refusal> {
+    fn join(&mut self, number: usize) -> Result<(), ApplyError> {
         let worker = worker_id(number);
         self.apply(&Command::RegisterWorker(Registration {
             address: worker.as_str().to_owned(),
@@ -118,7 +118,7 @@ impl Cluster {
         }))
     }
 
-    fn lose(&mut self, number: usize) -> Result<(), Refusal> {
+    fn lose(&mut self, number: usize) -> Result<(), ApplyError> {
         let worker = worker_id(number);
         self.apply(&Command::RemoveWorker {
             from: Reporter {
@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     /// Submits task configurations on behalf of each connector instance.
-    fn make_tasks(&mut self) -> Result<(), Refusal> {
+    fn make_tasks(&mut self) -> Result<(), ApplyError> {
         let names: Vec<ConnectorName> = self.state.list().cloned().collect();
         for name in names {
             let unit = self.state.unit(&UnitId::Connector(name.clone()));
@@ -151,7 +151,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn obey_plan(&mut self) -> Result<(), Refusal> {
+    fn obey_plan(&mut self) -> Result<(), ApplyError> {
         let commands = plan(&self.state, &self.live());
         commands.iter().try_for_each(|command| self.apply(command))
     }

@@ -148,7 +148,7 @@ async fn a_selector_chooses_workers_by_their_labels() {
     let message = answer["message"].as_str().unwrap_or_default();
     assert!(
         message.contains(
-            "Invalid value number=1, for configuration worker.selector: `` is no requirement: write zone=a"
+            "Invalid value number=1, for configuration worker.selector: `` is not a requirement: write zone=a"
         ),
         "{message}"
     );

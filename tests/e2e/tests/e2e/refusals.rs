@@ -42,7 +42,7 @@ async fn a_mistyped_log_level_silences_nothing() {
         let printed = process.output().unwrap();
         assert!(!ended.success(), "{name}");
         assert!(
-            printed.contains("`inof` says nothing about what to log"),
+            printed.contains("`inof` is not a valid log level"),
             "{name}: {printed}"
         );
         assert!(

@@ -183,11 +183,11 @@ async fn a_leader_that_is_told_to_stop_hands_over_and_no_request_fails() {
     // The new leader took over on request, not after an election timeout.
     let asked = |node: &crate::nodes::Node| {
         node.log()
-            .matches("the leader stops and asks this node to lead")
+            .matches("the leader is stopping and asked this node to take over")
             .count()
     };
     assert_eq!(group.nodes.iter().map(asked).sum::<usize>(), 1);
-    assert!(group.nodes[leader].log().contains("another node leads now"));
+    assert!(group.nodes[leader].log().contains("leadership transferred"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -225,7 +225,7 @@ async fn a_node_whose_disk_is_full_stops_and_says_so_and_the_others_go_on() {
     for part in [
         &*group.data(0).join("db").display().to_string(),
         "File too large",
-        "see that the disk has free space",
+        "check that the disk is healthy and has free space",
     ] {
         assert!(message.contains(part), "`{part}` is not in: {message}");
     }

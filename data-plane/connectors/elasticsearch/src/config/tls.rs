@@ -2,7 +2,7 @@
 //! Java's store formats or from inline PEM.
 
 use towpath_connect::{ConfigMap, ConnectorError, Password, Result};
-use towpath_key_stores::{Problem, client_identity, trusted_authorities};
+use towpath_key_stores::{SslSettingError, client_identity, trusted_authorities};
 
 use super::check::Values;
 use crate::flavour::Flavour;
@@ -40,7 +40,7 @@ pub(crate) fn is_configured(flavour: Flavour, values: Values<'_>) -> bool {
 pub(super) fn check(flavour: Flavour, values: Values<'_>) -> Result<(), (String, String)> {
     let prefix = flavour.tls_prefix();
     let get = |name: &str| values.text(&format!("{prefix}{name}")).map(str::trim);
-    let named = |(name, problem): Problem| (format!("{prefix}{name}"), problem);
+    let named = |(name, problem): SslSettingError| (format!("{prefix}{name}"), problem);
     trusted_authorities(get).map_err(named)?;
     client_identity(get).map_err(named)?;
     Ok(())
@@ -51,7 +51,8 @@ pub(super) fn read(flavour: Flavour, config: &ConfigMap) -> Result<Tls> {
     let prefix = flavour.tls_prefix();
     let keys = config.with_prefix(prefix);
     let get = |name: &str| keys.get(name).map(str::trim).filter(|text| !text.is_empty());
-    let refused = |(name, problem): Problem| ConnectorError::config(format!("`{prefix}{name}` {problem}"));
+    let refused =
+        |(name, problem): SslSettingError| ConnectorError::config(format!("`{prefix}{name}` {problem}"));
     let algorithm = keys
         .get("ssl.endpoint.identification.algorithm")
         .unwrap_or("https");

@@ -71,8 +71,7 @@ fn a_value_that_does_not_fit_is_refused_with_the_field() {
     for (value, message) in [
         (
             r#"{"list":[{"n":1},{"n":300}]}"#,
-            "the number 300 is too great for INT8, which its schema asks for: it needs a schema of a wider type, or of \
-             text: at field `list.n`",
+            "the number 300 is out of range for INT8; use a wider type or a string in its schema: at field `list.n`",
         ),
         (
             r#"{"list":[{"b":5}]}"#,
@@ -82,10 +81,7 @@ fn a_value_that_does_not_fit_is_refused_with_the_field() {
             r#"{"list":[5]}"#,
             "Structs should be encoded as JSON objects, but found NUMBER: at field `list`",
         ),
-        (
-            r#"{"list":"#,
-            "the text is no JSON from byte 8 on: a value is missing",
-        ),
+        (r#"{"list":"#, "invalid JSON at byte 8: a value is missing"),
     ] {
         assert_eq!(read_value(value, &schema).unwrap_err(), message);
     }

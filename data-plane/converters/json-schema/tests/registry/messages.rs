@@ -196,7 +196,7 @@ async fn what_is_no_json_is_refused_in_kafka_connects_words() {
         error,
         format!(
             "Converting byte[] to Kafka Connect data failed due to serialization error of topic t: Error \
-             deserializing JSON message for id {id}: the text is no JSON from byte 5 on: a value is missing"
+             deserializing JSON message for id {id}: invalid JSON at byte 5: a value is missing"
         )
     );
     let error = error_text(read(&mut *converter, "t", &message(id, br#"{"a":{"b":null}}"#)).await);

@@ -128,7 +128,7 @@ impl TopicWriter {
                 taken = tokio::time::timeout_at(deadline, producer.send(std::slice::from_ref(&record))) => taken,
                 () = &mut gives_up => {
                     let what = format!("the task is stopping, and topic \"{}\" did not take the record in time", record.topic);
-                    return Err(ClientError::Fenced(what));
+                    return Err(ClientError::RestartTask(what));
                 }
             };
             match taken {
@@ -138,14 +138,14 @@ impl TopicWriter {
                     tokio::time::sleep(RETRY).await;
                 }
                 Ok(Err(error @ (ClientError::Fatal(_) | ClientError::Config(_)))) => return Err(error),
-                Ok(Err(error)) => return Err(ClientError::Fenced(error.to_string())),
+                Ok(Err(error)) => return Err(ClientError::RestartTask(error.to_string())),
                 Err(_elapsed) => {
                     let seconds = SEND_TIMEOUT.as_secs();
                     let what = format!(
                         "topic \"{}\" has accepted no records for {seconds} s",
                         record.topic
                     );
-                    return Err(ClientError::Fenced(what));
+                    return Err(ClientError::RestartTask(what));
                 }
             }
         }

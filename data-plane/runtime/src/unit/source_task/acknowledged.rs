@@ -92,7 +92,7 @@ impl Acknowledged {
         original: Option<Box<ConnectRecord>>,
         outcomes: &Outcomes,
     ) {
-        let is_lost = matches!(error, ClientError::Fenced(_));
+        let is_lost = matches!(error, ClientError::RestartTask(_));
         // Other errors, such as unavailable brokers or a missing ACL, are not caused by the record.
         let is_of_record = matches!(error, ClientError::Refused(_));
         let error = client_error(error);
@@ -124,7 +124,7 @@ impl Acknowledged {
     }
 
     fn fail_dead_letter(&mut self, token: u64, error: ClientError) {
-        self.needs_restart |= matches!(error, ClientError::Fenced(_));
+        self.needs_restart |= matches!(error, ClientError::RestartTask(_));
         let (partition, offset) = self.tracker.place_of(token);
         let what = format!(
             "the dead letter of the record with the source offset {} of source partition {} could not be written; \

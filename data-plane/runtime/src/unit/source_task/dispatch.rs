@@ -142,7 +142,7 @@ impl SourceLoop {
             })
             .await;
         if let Err(error) = sent {
-            self.acknowledged.needs_restart |= matches!(error, ClientError::Fenced(_));
+            self.acknowledged.needs_restart |= matches!(error, ClientError::RestartTask(_));
             return Err(ConnectorError::external("Unrecoverable exception trying to send")
                 .with_source(super::super::client_error(error)));
         }

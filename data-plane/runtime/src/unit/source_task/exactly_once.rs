@@ -38,7 +38,7 @@ const SOURCE: &str = "source";
 impl Ended {
     /// Classifies an error from the task's producer as a restart or a failure.
     fn from_client_error(error: ClientError, attempt: &str, task: &str) -> Self {
-        let needs_restart = matches!(error, ClientError::Fenced(_));
+        let needs_restart = matches!(error, ClientError::RestartTask(_));
         let attempt = if matches!(error, ClientError::TransactionExpired(_)) {
             format!(
                 "The task {task} was unable to finish writing records to Kafka before its producer transaction expired. It \

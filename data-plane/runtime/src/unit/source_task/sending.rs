@@ -44,7 +44,8 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
     /// # Errors
     /// `Config` when the producer cannot reach Kafka until a certificate, credential or ACL is changed.
     pub(super) fn check_connection(&mut self) -> Result<(), ConnectorError> {
-        self.connection.check(self.producer.trouble(), &self.history)
+        self.connection
+            .check(self.producer.connection_failure(), &self.history)
     }
 
     /// Stops expecting delivery reports for the records sent so far.

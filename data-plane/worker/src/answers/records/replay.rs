@@ -44,7 +44,7 @@ impl Subject<'_> {
         });
         let allowed = self
             .reader(ReadAs::Consumer)?
-            .partitions(&Subscription::of(self.config)?)?;
+            .partitions(&Subscription::from_config(self.config)?)?;
         let ids: Vec<_> = letters.iter().map(id_of).collect();
         let mut decoder = Decoder::new(self)?;
         let mut records = Vec::new();

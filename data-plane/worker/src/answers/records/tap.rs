@@ -29,7 +29,10 @@ impl Subject<'_> {
             return refuse("`after` must be the cursor from the previous response");
         };
         let (reader, topics) = if self.is_sink {
-            (self.reader(ReadAs::Consumer)?, Subscription::of(self.config)?)
+            (
+                self.reader(ReadAs::Consumer)?,
+                Subscription::from_config(self.config)?,
+            )
         } else if self.environment.settings.topic_tracking {
             (self.reader(ReadAs::Producer)?, Subscription::Topics(used_topics))
         } else {

@@ -71,7 +71,7 @@ async fn a_registry_that_is_cut_off_under_load_loses_and_doubles_no_record() {
             "cannot be processed now; trying again",
         )
         .await;
-        expect_status(&cluster, failing, "FAILED", "`errors.retry.timeout` is over").await;
+        expect_status(&cluster, failing, "FAILED", "`errors.retry.timeout` has expired").await;
         link.restore().await.unwrap();
         // The failed task is restarted automatically.
         for way in [&patient, &by_default] {
