@@ -81,7 +81,7 @@ impl Contexts {
         let path = path
             .or_else(crate::config::default_contexts_file)
             .ok_or(ContextsError::NoHome)?;
-        let text = match towpath_text_files::text::read(&path) {
+        let text = match towpath_config_files::text::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self { path, members: None }),
             Err(source) => return Err(ContextsError::Read { path, source }),

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
 use percent_encoding::percent_decode_str;
-use towpath_text_files::text;
+use towpath_config_files::text;
 use towpath_transport::{ClientAuth, PemFile, PemFiles, SettingError, Tls};
 use url::Url;
 

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use ring::hmac;
-use towpath_text_files::{properties, text};
+use towpath_config_files::{properties, text};
 
 use crate::{Reloading, SettingError, random_bytes};
 

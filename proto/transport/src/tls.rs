@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
-use towpath_text_files::text;
+use towpath_config_files::text;
 use x509_parser::extensions::GeneralName;
 
 use crate::{Reloading, SettingError, Subject};

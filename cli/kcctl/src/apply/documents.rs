@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use towpath_text_files::text;
+use towpath_config_files::text;
 use towpath_types::{ConnectorConfig, TargetState};
 
 const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];

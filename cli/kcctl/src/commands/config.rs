@@ -1,7 +1,7 @@
 //! `config`: the contexts of this client.
 
 use serde_json::json;
-use towpath_text_files::{properties, text};
+use towpath_config_files::{properties, text};
 
 use crate::args::{ConfigCommand, GlobalArgs, OutputArgs, SetContextArgs};
 use crate::contexts::{Context, Contexts};

@@ -8,7 +8,7 @@ mod worker;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use towpath_text_files::properties::PropertiesError;
+use towpath_config_files::properties::PropertiesError;
 
 use crate::args::TestArgs;
 use crate::failure::CommandError;

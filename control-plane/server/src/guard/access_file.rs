@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use towpath_text_files::text;
+use towpath_config_files::text;
 use towpath_transport::{PasswordFile, SettingError};
 
 use super::oidc::{Oidc, OidcSettings};

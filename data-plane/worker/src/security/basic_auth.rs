@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
+use towpath_config_files::text;
 use towpath_connect::ConfigMap;
 use towpath_key_stores::Login;
-use towpath_text_files::text;
 use towpath_transport::{PasswordFile, SettingError};
 
 const EXTENSIONS: &str = "rest.extension.classes";

@@ -1,6 +1,6 @@
 //! Enforces the architecture's dependency rules D1 to D7. Each rule has an example that violates it.
 
-use crate::workspace::{Package, Workspace};
+use crate::workspace::{Package, SCHEMA_REGISTRY, Workspace};
 
 mod examples;
 
@@ -59,16 +59,6 @@ fn planes_are_apart(workspace: &Workspace) -> Vec<String> {
     broken
 }
 
-/// The workspace crates that a connector may use: the plugin API, and support for Java key stores.
-const FOR_CONNECTORS: [&str; 2] = ["towpath-connect", "towpath-key-stores"];
-/// The workspace crates that a converter may use: the same, plus the schema registry client and JSON support.
-const FOR_CONVERTERS: [&str; 4] = [
-    "towpath-connect",
-    "towpath-key-stores",
-    "towpath-schema-registry",
-    "towpath-json",
-];
-
 /// The exception to D2 and D5. Stored objects must have the same JSON and Avro that the converters write, and a second
 /// implementation would drift from the first.
 fn borrows_a_format(package: &Package, dependency: &str) -> bool {
@@ -82,15 +72,16 @@ fn plugins_know_connect_only(workspace: &Workspace) -> Vec<String> {
         let Some(kind) = package.optional_plugin() else {
             continue;
         };
-        let known = if kind == "connector" {
-            &FOR_CONNECTORS[..]
-        } else {
-            &FOR_CONVERTERS
+        let is_allowed = |used: &Package| {
+            used.name == "towpath-connect"
+                || used.is_in("data-plane/support")
+                || (kind == "converter" && used.name == SCHEMA_REGISTRY)
+                || borrows_a_format(package, &used.name)
         };
         for dependency in &package.dependencies {
-            if !known.contains(&dependency.as_str())
-                && !borrows_a_format(package, dependency)
-                && workspace.package(dependency).is_some()
+            if workspace
+                .package(dependency)
+                .is_some_and(|used| !is_allowed(used))
             {
                 broken.push(format!("D2: {kind} {} depends on {dependency}", package.name));
             }

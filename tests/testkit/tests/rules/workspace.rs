@@ -6,7 +6,10 @@ use std::process::Command;
 use serde::Deserialize;
 use towpath_testkit::repository_root;
 
-/// Every package by its folder (`data-plane/kafka`), and every crate's dependencies by name.
+/// The library that the converters share. It is in their folder, but is not a plugin.
+pub(crate) const SCHEMA_REGISTRY: &str = "towpath-schema-registry";
+
+/// Every package by its folder (`data-plane/kafka/client`), and every crate's dependencies by name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Workspace {
     pub(crate) packages: Vec<Package>,
@@ -36,6 +39,9 @@ impl Package {
 
     /// `connector` or `converter`, if the package is an optional plugin of the worker.
     pub(crate) fn optional_plugin(&self) -> Option<&'static str> {
+        if self.name == SCHEMA_REGISTRY {
+            return None;
+        }
         let folders = [
             ("data-plane/connectors", "connector"),
             ("data-plane/converters", "converter"),

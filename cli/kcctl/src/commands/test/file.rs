@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use serde_json::Value;
-use towpath_text_files::{properties, text};
+use towpath_config_files::{properties, text};
 use towpath_types::ConnectorConfig;
 
 use super::TestError;

@@ -20,13 +20,13 @@ const GOOD: [Example; 13] = [
     ("towpath-connect", "data-plane/connect", &["bytes"]),
     (
         "towpath-kafka",
-        "data-plane/kafka",
+        "data-plane/kafka/client",
         &["towpath-connect", "rdkafka"],
     ),
     ("towpath-file", "data-plane/connectors/file", &["towpath-connect"]),
     (
         "towpath-schema-registry",
-        "data-plane/schema-registry",
+        "data-plane/converters/schema-registry",
         &["towpath-connect"],
     ),
     (
@@ -146,7 +146,7 @@ fn a_heavy_crate_in_another_hand_is_found() {
 fn a_connector_that_is_linked_outside_the_worker_is_found() {
     let kafka = (
         "towpath-kafka",
-        "data-plane/kafka",
+        "data-plane/kafka/client",
         &["towpath-avro", "towpath-file"][..],
     );
     assert_broken(
