@@ -22,7 +22,7 @@ const NUMBER_NAMES: [&str; 6] = ["min", "max", "start", "restart", "step", "init
 pub(crate) struct Annotations(Map<String, Json>);
 
 impl Annotations {
-    pub(crate) fn of(avro: &Json) -> Result<Self, String> {
+    pub(crate) fn from_type(avro: &Json) -> Result<Self, String> {
         match &avro[PROPERTY] {
             Json::Null => Ok(Self(Map::new())),
             Json::Object(entries) => Ok(Self(entries.clone())),

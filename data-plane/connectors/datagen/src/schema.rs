@@ -92,7 +92,7 @@ impl<'a> Compiler<'a> {
         if let Json::Array(branches) = avro {
             return self.union(branches, scope);
         }
-        let mut annotations = Annotations::of(avro)?;
+        let mut annotations = Annotations::from_type(avro)?;
         let generator = match type_name(avro) {
             "record" => self.record(avro, scope)?,
             "enum" => enumeration(&self.define(avro, scope)?.0, avro, scope)?,
@@ -194,7 +194,7 @@ impl<'a> Compiler<'a> {
         scope: Scope<'a>,
     ) -> Result<Generator, String> {
         let key_type = json!({ "type": "string", PROPERTY: annotations.take("keys") });
-        let mut key_annotations = Annotations::of(&key_type)?;
+        let mut key_annotations = Annotations::from_type(&key_type)?;
         let keys = primitive(&key_type, &mut key_annotations, scope.inner())?;
         let keys = self.finish(&key_type, keys, key_annotations)?;
         let values = self.any(&avro["values"], scope.inner())?;

@@ -19,7 +19,7 @@ const QUICKSTART: &str = "quickstart";
 const SEED: &str = "random.seed";
 
 /// The invalid key, and the error message that follows the key's name.
-type Problem = (&'static str, String);
+type KeyError = (&'static str, String);
 
 #[derive(Debug)]
 pub(crate) struct Settings {
@@ -84,7 +84,7 @@ impl Settings {
             .map_err(|(key, message)| ConnectorError::config(format!("`{key}` {message}")))
     }
 
-    pub(crate) fn read(parsed: &ParsedConfig) -> Result<Self, Problem> {
+    pub(crate) fn read(parsed: &ParsedConfig) -> Result<Self, KeyError> {
         if parsed.string(TOPIC).is_empty() {
             return Err((TOPIC, "must name a topic".to_owned()));
         }
@@ -110,7 +110,7 @@ impl Settings {
     }
 }
 
-fn schema_source(parsed: &ParsedConfig) -> Result<&'static str, Problem> {
+fn schema_source(parsed: &ParsedConfig) -> Result<&'static str, KeyError> {
     let mut set = [QUICKSTART, SCHEMA_STRING, SCHEMA_FILE]
         .into_iter()
         .filter(|key| !parsed.string(key).is_empty());
@@ -155,7 +155,7 @@ fn quickstart_names() -> Vec<String> {
     quickstarts().into_iter().map(|(name, _)| name).collect()
 }
 
-fn key_field(generator: &Generator, name: &str) -> Result<Field, Problem> {
+fn key_field(generator: &Generator, name: &str) -> Result<Field, KeyError> {
     generator.schema.field(name).cloned().ok_or_else(|| {
         let names: Vec<&str> = generator
             .schema

@@ -44,15 +44,15 @@ impl Text {
         // People who write `\d` or `.` do not expect every digit or character of Unicode.
         let last = if pattern.is_ascii() { '~' } else { char::MAX };
         let preferred = ClassUnicode::new([ClassUnicodeRange::new(' ', last)]);
-        Self::of(&parsed, &preferred)
+        Self::from_hir(&parsed, &preferred)
             .ok_or_else(|| "`regex` has a class that matches no character".to_owned())
     }
 
-    fn of(pattern: &Hir, preferred: &ClassUnicode) -> Option<Self> {
+    fn from_hir(pattern: &Hir, preferred: &ClassUnicode) -> Option<Self> {
         let all = |parts: &[Hir]| {
             parts
                 .iter()
-                .map(|part| Self::of(part, preferred))
+                .map(|part| Self::from_hir(part, preferred))
                 .collect::<Option<_>>()
         };
         Some(match pattern.kind() {
@@ -65,10 +65,10 @@ impl Text {
                 Self::Repeat {
                     count: repeat.min as usize..max as usize + 1,
                     is_open: repeat.max.is_none(),
-                    part: Box::new(Self::of(&repeat.sub, preferred)?),
+                    part: Box::new(Self::from_hir(&repeat.sub, preferred)?),
                 }
             }
-            HirKind::Capture(group) => Self::of(&group.sub, preferred)?,
+            HirKind::Capture(group) => Self::from_hir(&group.sub, preferred)?,
             HirKind::Concat(parts) => Self::Sequence(all(parts)?),
             HirKind::Alternation(parts) => Self::Either(all(parts)?),
         })

@@ -15,10 +15,10 @@ use crate::rotation;
 use crate::text_file::{Place, TextFile};
 
 /// How long to wait for the last line of a renamed file to be terminated. Block-buffered writers need a moment.
-const REST_PATIENCE: Duration = Duration::from_secs(5);
+const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a renamed file stays open after its last line. Servers keep writing to it until all their processes have
 /// reopened the log.
-const LEFT_OPEN: Duration = Duration::from_secs(300);
+const ROTATED_FILE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 struct Source {
@@ -39,7 +39,7 @@ pub(crate) struct Follower {
     seen: Place,
     current: Option<Source>,
     /// The previous file, kept open after a rotation.
-    left: Option<Source>,
+    previous: Option<Source>,
     /// Lines that have no position in the current file. They are emitted with the offset of the preceding line.
     late: VecDeque<ByteString>,
     /// The unterminated last line at the time the file was truncated.
@@ -55,7 +55,7 @@ impl Follower {
             begin: start.position,
             seen: start,
             current: None,
-            left: None,
+            previous: None,
             late: VecDeque::new(),
             cut: None,
             missing_was_logged: false,
@@ -78,8 +78,8 @@ impl Follower {
 
     /// Opens the file if it is not open, or reopens it if the content already read has changed. Call this once
     /// [`Self::next`] has returned all lines. Returns `false` while the file does not exist.
-    pub(crate) fn ready(&mut self) -> io::Result<bool> {
-        self.read_left()?;
+    pub(crate) fn ensure_open(&mut self) -> io::Result<bool> {
+        self.read_previous()?;
         if let Some(Source { input, lines, .. }) = &mut self.current {
             let Input::Regular(file) = input else {
                 return Ok(true);
@@ -160,7 +160,7 @@ impl Follower {
     }
 
     /// Called at end of file. Switches to the next file if the log was rotated, and returns whether it did.
-    pub(crate) fn go_on(&mut self) -> io::Result<bool> {
+    pub(crate) fn switch_if_rotated(&mut self) -> io::Result<bool> {
         let (Some(path), Some(source)) = (&self.path, &mut self.current) else {
             return Ok(false);
         };
@@ -173,14 +173,14 @@ impl Follower {
         // An editor replaces the file with a new one that starts with the same content.
         let begin = if next.holds(file.place(source.lines.end()))? {
             source.lines.position()
-        } else if source.lines.has_rest() && source.quiet_for() < REST_PATIENCE {
+        } else if source.lines.has_rest() && source.quiet_for() < LAST_LINE_TIMEOUT {
             return Ok(false);
         } else {
             self.late.extend(source.lines.take_rest().map(|line| line.text));
             tracing::info!(file = %path.display(), "the file was rotated; going on with the new one");
             0
         };
-        if let Some(mut older) = std::mem::replace(&mut self.left, self.current.take()) {
+        if let Some(mut older) = std::mem::replace(&mut self.previous, self.current.take()) {
             self.late.extend(older.lines.take_rest().map(|line| line.text));
         }
         self.read_from(next, begin)?;
@@ -188,8 +188,8 @@ impl Follower {
     }
 
     /// Reads lines that were appended to the previous file after the rotation.
-    fn read_left(&mut self) -> io::Result<()> {
-        let Some(source) = &mut self.left else {
+    fn read_previous(&mut self) -> io::Result<()> {
+        let Some(source) = &mut self.previous else {
             return Ok(());
         };
         if let Input::Regular(file) = &mut source.input {
@@ -199,9 +199,9 @@ impl Follower {
         while let Some(line) = source.lines.next() {
             self.late.push_back(line.text);
         }
-        if source.quiet_for() > LEFT_OPEN {
+        if source.quiet_for() > ROTATED_FILE_TIMEOUT {
             self.late.extend(source.lines.take_rest().map(|line| line.text));
-            self.left = None;
+            self.previous = None;
         }
         Ok(())
     }

@@ -16,14 +16,14 @@ use crate::text_file::TextFile;
 const STREAM_BLOCKS_AHEAD: usize = 4;
 
 /// How often a pipe without a writer is polled.
-const NEXT_WRITER: Duration = Duration::from_millis(100);
+const PIPE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What to do at the end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AtEnd {
     Stop,
     /// Keep reading, because a pipe may get another writer.
-    ReadOn,
+    KeepReading,
 }
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Input {
         // Opening a pipe blocks until it has a writer, so the reader thread opens it.
         let path = path.to_owned();
         let open = move || Ok(Box::new(File::open(path)?) as Box<dyn Read>);
-        Self::stream(open, AtEnd::ReadOn)
+        Self::stream(open, AtEnd::KeepReading)
     }
 
     pub(crate) fn stdin() -> io::Result<Self> {
@@ -65,7 +65,7 @@ impl Input {
                     match stream.read(&mut block) {
                         Ok(0) if at_end == AtEnd::Stop || sender.is_closed() => return Ok(()),
                         // Acts as a sleep: the thread is never unparked.
-                        Ok(0) => std::thread::park_timeout(NEXT_WRITER),
+                        Ok(0) => std::thread::park_timeout(PIPE_POLL_INTERVAL),
                         Ok(count) if sender.blocking_send(Ok(block[..count].to_vec())).is_err() => {
                             return Ok(());
                         }

@@ -115,7 +115,7 @@ impl Reader {
         if batch.len() >= self.batch_size {
             return Ok(batch);
         }
-        let ready = self.follower.ready();
+        let ready = self.follower.ensure_open();
         if !ready.map_err(|cause| self.error("could not be opened", cause))? {
             if batch.is_empty() {
                 tokio::time::sleep_until(deadline).await;
@@ -130,12 +130,12 @@ impl Reader {
             let wait_until = if batch.is_empty() { Some(deadline) } else { None };
             let read = self.follower.read(wait_until).await;
             let count = read.map_err(|cause| self.error("could not be read", cause))?;
-            let goes_on = count > 0
+            let has_more = count > 0
                 || self
                     .follower
-                    .go_on()
+                    .switch_if_rotated()
                     .map_err(|cause| self.error("could not be read", cause))?;
-            if !goes_on {
+            if !has_more {
                 break;
             }
             bytes_read += count;

@@ -17,7 +17,7 @@ pub(crate) fn next(path: &Path, current: &TextFile) -> io::Result<Option<TextFil
         Err(error) => return Err(error),
     };
     let read_until = modified(&current.metadata()?);
-    let between = beside(path)
+    let between = sibling_files(path)
         .into_iter()
         .filter(|(file, metadata)| {
             is_numbered(path, file) && modified(metadata) > read_until && metadata.ino() != newest.ino()
@@ -33,7 +33,7 @@ pub(crate) fn next(path: &Path, current: &TextFile) -> io::Result<Option<TextFil
 pub(crate) fn find(path: &Path, place: Place) -> Option<(PathBuf, TextFile)> {
     // The file can be identified only if something was read and the offset has a fingerprint.
     place.fingerprint.filter(|_| place.position > 0)?;
-    let mut files = beside(path);
+    let mut files = sibling_files(path);
     files.sort_by_key(|(_, metadata)| std::cmp::Reverse(modified(metadata)));
     files.into_iter().find_map(|(path, _)| {
         let file = TextFile::open(&path).ok()?;
@@ -42,7 +42,7 @@ pub(crate) fn find(path: &Path, place: Place) -> Option<(PathBuf, TextFile)> {
 }
 
 /// Lists the other regular files in the directory whose names start with this file's name up to its first dot.
-fn beside(path: &Path) -> Vec<(PathBuf, Metadata)> {
+fn sibling_files(path: &Path) -> Vec<(PathBuf, Metadata)> {
     let name = path.file_name().unwrap_or_default();
     let prefix = path.file_prefix().unwrap_or_default().as_encoded_bytes();
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());

@@ -75,7 +75,7 @@ impl TextFile {
             self.file.read_at(&mut around, before)?;
         }
         self.file.seek(SeekFrom::Start(position))?;
-        self.learn_head()?;
+        self.update_head()?;
         Ok(!matches!(around[0], b'\n' | b'\r') && (0x80..0xC0).contains(&around[1]))
     }
 
@@ -84,7 +84,7 @@ impl TextFile {
         let limit = u64::try_from(count).unwrap_or(u64::MAX);
         let count = (&self.file).take(limit).read_to_end(buffer)?;
         if count > 0 && self.head.len() < HEAD {
-            self.learn_head()?;
+            self.update_head()?;
         }
         Ok(count)
     }
@@ -103,7 +103,7 @@ impl TextFile {
         }
     }
 
-    fn learn_head(&mut self) -> io::Result<()> {
+    fn update_head(&mut self) -> io::Result<()> {
         let read = usize::try_from(self.file.stream_position()?).unwrap_or(HEAD);
         self.head = self.first(read.min(HEAD))?;
         self.fingerprint = (self.head.len() == HEAD).then(|| fingerprint_of(&self.head));

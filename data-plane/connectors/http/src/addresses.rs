@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use ipnet::IpNet;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
-use crate::settings::{Problem, Values};
+use crate::settings::{KeyError, Values};
 
 const DISALLOWED_RANGES: &str = "connection.disallow.cidr.ranges";
 const ALLOWED_RANGES: &str = "connection.allow.cidr.ranges";
@@ -40,7 +40,7 @@ pub(crate) struct DisallowedAddressError {
 }
 
 impl AddressFilter {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
         let mut disallowed = Vec::new();
         for (key, list) in FLAGS.into_iter().filter(|(key, _)| values.parsed.boolean(key)) {
             disallowed.extend(list.split(' ').filter_map(network).map(|network| (key, network)));
@@ -103,9 +103,9 @@ fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or(text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
-fn networks(values: &Values<'_>, key: &str) -> Result<Vec<IpNet>, Problem> {
+fn networks(values: &Values<'_>, key: &str) -> Result<Vec<IpNet>, KeyError> {
     let parsed: Option<_> = values.parsed.list(key).iter().map(|text| network(text)).collect();
-    parsed.ok_or_else(|| Problem::new(key, "must list CIDR ranges, such as `10.0.0.0/8,fd00::/8`"))
+    parsed.ok_or_else(|| KeyError::new(key, "must list CIDR ranges, such as `10.0.0.0/8,fd00::/8`"))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use towpath_connect::{ConnectRecord, ConnectorError, Result, Value};
 
 use crate::json::Json;
 use crate::keys::Flavour;
-use crate::settings::{Problem, Values};
+use crate::settings::{KeyError, Values};
 use crate::template::{lookup, plain};
 
 pub(crate) struct BodyFormat {
@@ -39,7 +39,7 @@ pub(crate) struct Framing {
 }
 
 impl BodyFormat {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
         let style = match values.flavour {
             Flavour::Aiven => Style::ByType,
             Flavour::Confluent if values.is("request.body.format", "json") => Style::Json,
@@ -112,7 +112,7 @@ impl Framing {
     }
 }
 
-fn rewrites(values: &Values<'_>) -> Result<Vec<(Regex, Vec<Piece>)>, Problem> {
+fn rewrites(values: &Values<'_>) -> Result<Vec<(Regex, Vec<Piece>)>, KeyError> {
     const PATTERNS: &str = "regex.patterns";
     const REPLACEMENTS: &str = "regex.replacements";
     if values.optional(PATTERNS).is_none() {
@@ -120,16 +120,16 @@ fn rewrites(values: &Values<'_>) -> Result<Vec<(Regex, Vec<Piece>)>, Problem> {
     }
     let [patterns, replacements] = [PATTERNS, REPLACEMENTS].map(|key| values.split(key, "regex.separator"));
     if patterns.len() != replacements.len() {
-        return Err(Problem::new(
+        return Err(KeyError::new(
             REPLACEMENTS,
             "must have one replacement for each pattern",
         ));
     }
     let compile = |(pattern, replacement)| {
         let pattern =
-            Regex::new(pattern).map_err(|cause| Problem::new(PATTERNS, format!("is not valid: {cause}")))?;
+            Regex::new(pattern).map_err(|cause| KeyError::new(PATTERNS, format!("is not valid: {cause}")))?;
         let pieces = pieces(replacement, &pattern).ok_or_else(|| {
-            Problem::new(REPLACEMENTS, r"refers to something other than a group, `${key}` or `${topic}`; write `\$` for `$` and `\\` for `\`")
+            KeyError::new(REPLACEMENTS, r"refers to something other than a group, `${key}` or `${topic}`; write `\$` for `$` and `\\` for `\`")
         })?;
         Ok((pattern, pieces))
     };

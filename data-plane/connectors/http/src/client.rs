@@ -14,7 +14,7 @@ use towpath_key_stores::{client_identity, trusted_authorities, with_tls};
 
 use crate::addresses::AddressFilter;
 use crate::retry;
-use crate::settings::{Problem, Values};
+use crate::settings::{KeyError, Values};
 use crate::template::http_url;
 
 /// How much of a body is kept for a report, which has to fit Kafka's default limit of 1 MB even when escaped.
@@ -29,7 +29,7 @@ pub(crate) struct Response {
     pub(crate) body: String,
 }
 
-pub(crate) fn build(values: &Values<'_>) -> Result<Client, Problem> {
+pub(crate) fn build(values: &Values<'_>) -> Result<Client, KeyError> {
     let aiven_timeout = Duration::from_secs(values.parsed.long("http.timeout").unsigned_abs());
     let timeout = |key| values.flavour.pick(values.parsed.duration_ms(key), aiven_timeout);
     let mut builder = Client::builder()
@@ -90,9 +90,9 @@ pub(crate) async fn exchange(request: RequestBuilder) -> reqwest::Result<Respons
 }
 
 /// Parses the entries of `key`, each `Name: value`.
-pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMap, Problem> {
+pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMap, KeyError> {
     if entries.len() > MAX_HEADERS {
-        return Err(Problem::new(
+        return Err(KeyError::new(
             key,
             format!("may have at most {MAX_HEADERS} headers"),
         ));
@@ -105,7 +105,7 @@ pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMa
     {
         let (name, value) = entry
             .split_once(':')
-            .ok_or_else(|| Problem::new(key, "must have each header as `Name: value`"))?;
+            .ok_or_else(|| KeyError::new(key, "must have each header as `Name: value`"))?;
         let is_persistence = name.trim().eq_ignore_ascii_case(CONNECTION.as_str())
             && ["close", "keep-alive"]
                 .iter()
@@ -120,23 +120,23 @@ pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMa
     Ok(headers)
 }
 
-pub(crate) fn header_name(key: &str, name: &str) -> Result<HeaderName, Problem> {
+pub(crate) fn header_name(key: &str, name: &str) -> Result<HeaderName, KeyError> {
     match HeaderName::try_from(name.trim()) {
-        Ok(name) if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(&name) => Err(Problem::new(
+        Ok(name) if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(&name) => Err(KeyError::new(
             key,
             format!("has `{name}`, which the connector sets itself; remove it"),
         )),
         Ok(name) => Ok(name),
-        Err(_) => Err(Problem::new(
+        Err(_) => Err(KeyError::new(
             key,
             "has a header name that is not valid; use letters, digits and `-`",
         )),
     }
 }
 
-pub(crate) fn header_value(key: &str, value: &str) -> Result<HeaderValue, Problem> {
+pub(crate) fn header_value(key: &str, value: &str) -> Result<HeaderValue, KeyError> {
     let mut value = HeaderValue::try_from(value.trim())
-        .map_err(|_| Problem::new(key, "must not have line breaks or other control characters"))?;
+        .map_err(|_| KeyError::new(key, "must not have line breaks or other control characters"))?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -159,18 +159,18 @@ fn same_origin_redirects() -> Policy {
 }
 
 /// Rejects a URL whose host is disallowed by the worker or by the connector's configuration.
-pub(crate) fn check_host(values: &Values<'_>, key: &str, url: &str) -> Result<(), Problem> {
-    let url = http_url(url).map_err(|rest| Problem::new(key, rest))?;
+pub(crate) fn check_host(values: &Values<'_>, key: &str, url: &str) -> Result<(), KeyError> {
+    let url = http_url(url).map_err(|rest| KeyError::new(key, rest))?;
     AddressFilter::read(values)?
         .check_literal(url.host_str().unwrap_or_default())
-        .map_err(|error| Problem::new(key, format!("cannot be used: {error}")))?;
+        .map_err(|error| KeyError::new(key, format!("cannot be used: {error}")))?;
     hosts::check(url.host_str(), url.port_or_known_default())
-        .map_err(|error| Problem::new(key, error.to_string()))
+        .map_err(|error| KeyError::new(key, error.to_string()))
 }
 
-fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, Problem> {
+fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, KeyError> {
     let Ok(port @ 1..) = values.text("http.proxy.port").parse::<u16>() else {
-        return Err(Problem::new(
+        return Err(KeyError::new(
             "http.proxy.port",
             "must be a number from 1 to 65535",
         ));
@@ -178,7 +178,7 @@ fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, Problem> {
     let url = format!("http://{host}:{port}");
     let proxy = Proxy::all(&url).ok().filter(|_| !host.contains('/'));
     let proxy = proxy
-        .ok_or_else(|| Problem::new("http.proxy.host", "must be a host name without a scheme or port"))?;
+        .ok_or_else(|| KeyError::new("http.proxy.host", "must be a host name without a scheme or port"))?;
     check_host(values, "http.proxy.host", &url)?;
     Ok(match values.optional("http.proxy.user") {
         Some(user) => proxy.basic_auth(user, values.text("http.proxy.password")),
@@ -186,11 +186,11 @@ fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, Problem> {
     })
 }
 
-fn tls(builder: ClientBuilder, values: &Values<'_>) -> Result<ClientBuilder, Problem> {
+fn tls(builder: ClientBuilder, values: &Values<'_>) -> Result<ClientBuilder, KeyError> {
     let prefix = values.flavour.tls_prefix();
     let get = |name: &str| values.optional(&format!("{prefix}{name}"));
     let named =
-        |(name, rest): towpath_key_stores::SslSettingError| Problem::new(&format!("{prefix}{name}"), rest);
+        |(name, rest): towpath_key_stores::SslSettingError| KeyError::new(&format!("{prefix}{name}"), rest);
     let authorities = trusted_authorities(get).map_err(named)?;
     let identity = client_identity(get).map_err(named)?;
     let builder = builder
@@ -200,9 +200,9 @@ fn tls(builder: ClientBuilder, values: &Values<'_>) -> Result<ClientBuilder, Pro
         .map_err(|(_, cause)| unusable_tls(values, &cause))
 }
 
-fn unusable_tls(values: &Values<'_>, cause: &reqwest::Error) -> Problem {
+fn unusable_tls(values: &Values<'_>, cause: &reqwest::Error) -> KeyError {
     let prefix = values.flavour.tls_prefix();
-    Problem::new(
+    KeyError::new(
         values.flavour.url_key(),
         format!(
             "cannot be used with the stores in `{prefix}ssl.*`: {}",

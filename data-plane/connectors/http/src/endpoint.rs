@@ -10,7 +10,7 @@ use towpath_connect::error::Chain;
 use crate::client::{self, Response, header_value};
 use crate::message::Target;
 use crate::oauth::OAuth;
-use crate::settings::{Problem, Values};
+use crate::settings::{KeyError, Values};
 
 pub(crate) struct Endpoint {
     client: Client,
@@ -24,13 +24,13 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
 }
 
-pub(crate) enum Failure {
+pub(crate) enum RequestError {
     Status(Response),
     NoResponse(reqwest::Error),
     NoToken(String),
 }
 
-impl Failure {
+impl RequestError {
     pub(crate) fn response(&self) -> Option<&Response> {
         match self {
             Self::Status(response) => Some(response),
@@ -44,7 +44,7 @@ impl Failure {
             Self::Status(response) => match response.status.as_u16() {
                 // The credentials can be in headers that come from the record.
                 401 | 403 => target.headers.is_empty(),
-                404 | 405 | 410 => !target.has_own_url,
+                404 | 405 | 410 => !target.has_record_url,
                 300..=399 | 407 | 408 | 415 | 429 | 501..=505 => true,
                 _ => false,
             },
@@ -72,7 +72,7 @@ impl Failure {
 }
 
 impl Endpoint {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
         let mut headers = configured_headers(values)?;
         let scheme = values
             .text(values.flavour.pick("auth.type", "http.authorization.type"))
@@ -88,7 +88,7 @@ impl Endpoint {
         })
     }
 
-    pub(crate) async fn send(&self, request: &Request) -> Result<Response, Failure> {
+    pub(crate) async fn send(&self, request: &Request) -> Result<Response, RequestError> {
         let mut response = self.exchange(request).await?;
         if let Some(oauth) = &self.oauth
             && oauth.renews_token_after(response.status)
@@ -100,11 +100,11 @@ impl Endpoint {
         if response.status.is_success() {
             Ok(response)
         } else {
-            Err(Failure::Status(response))
+            Err(RequestError::Status(response))
         }
     }
 
-    async fn exchange(&self, Request { target, body }: &Request) -> Result<Response, Failure> {
+    async fn exchange(&self, Request { target, body }: &Request) -> Result<Response, RequestError> {
         let mut headers = self.headers.clone();
         headers.extend(target.headers.clone());
         if let Some(oauth) = &self.oauth {
@@ -113,17 +113,17 @@ impl Endpoint {
                 oauth
                     .authorization(&self.client)
                     .await
-                    .map_err(Failure::NoToken)?,
+                    .map_err(RequestError::NoToken)?,
             );
         }
         let request = self.client.request(target.method.clone(), target.url.clone());
         client::exchange(request.headers(headers).body(body.clone()))
             .await
-            .map_err(Failure::NoResponse)
+            .map_err(RequestError::NoResponse)
     }
 }
 
-fn configured_headers(values: &Values<'_>) -> Result<HeaderMap, Problem> {
+fn configured_headers(values: &Values<'_>) -> Result<HeaderMap, KeyError> {
     const ADDITIONAL: &str = "http.headers.additional";
     const TYPE: &str = "http.headers.content.type";
     let mut headers = client::headers(ADDITIONAL, values.parsed.list(ADDITIONAL))?;
@@ -141,7 +141,7 @@ fn configured_headers(values: &Values<'_>) -> Result<HeaderMap, Problem> {
     Ok(headers)
 }
 
-fn authorization(scheme: &str, values: &Values<'_>) -> Result<Option<HeaderValue>, Problem> {
+fn authorization(scheme: &str, values: &Values<'_>) -> Result<Option<HeaderValue>, KeyError> {
     let header =
         |key, make: &dyn Fn(&str) -> String| header_value(key, &make(values.credential(key)?)).map(Some);
     match scheme {

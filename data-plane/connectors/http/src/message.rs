@@ -7,7 +7,7 @@ use tracing::info;
 
 use crate::body::BodyFormat;
 use crate::client::header_name;
-use crate::settings::{Problem, Values};
+use crate::settings::{KeyError, Values};
 use crate::template::{Template, UrlTemplate, plain};
 
 pub(crate) struct Message {
@@ -22,7 +22,7 @@ pub(crate) struct Target {
     pub(crate) url: Url,
     pub(crate) headers: HeaderMap,
     /// Whether a part of the URL comes from the record's key or value.
-    pub(crate) has_own_url: bool,
+    pub(crate) has_record_url: bool,
     batch_key: Vec<Option<Vec<u8>>>,
 }
 
@@ -44,7 +44,7 @@ enum OnTombstone {
 }
 
 impl Encoder {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
         const BATCH_KEY: &str = "batch.key.pattern";
         const FORWARDED: &str = "headers.from.record";
         let url_key = values.flavour.url_key();
@@ -56,13 +56,13 @@ impl Encoder {
             .list(FORWARDED)
             .iter()
             .map(|name| header_name(FORWARDED, name));
-        let url = UrlTemplate::parse(values.text(url_key)).map_err(|rest| Problem::new(url_key, rest))?;
+        let url = UrlTemplate::parse(values.text(url_key)).map_err(|rest| KeyError::new(url_key, rest))?;
         crate::client::check_host(values, url_key, values.text(url_key))?;
         Ok(Self {
             method: method.unwrap_or(Method::POST),
             url,
             batch_key: Template::parse(values.text(BATCH_KEY))
-                .map_err(|rest| Problem::new(BATCH_KEY, rest))?,
+                .map_err(|rest| KeyError::new(BATCH_KEY, rest))?,
             forwarded_headers: forwarded.collect::<Result<_, _>>()?,
             format: BodyFormat::read(values)?,
             on_tombstone: match values.text("behavior.on.null.values").to_lowercase().as_str() {
@@ -98,7 +98,7 @@ impl Encoder {
             self.url.fill(record)?
         };
         let target = Target {
-            has_own_url: method == Method::DELETE || self.url.uses_key_or_value(),
+            has_record_url: method == Method::DELETE || self.url.uses_key_or_value(),
             method,
             url,
             headers: self.headers(record)?,

@@ -13,7 +13,7 @@ use crate::client;
 use crate::endpoint::basic;
 use crate::keys::Flavour;
 use crate::retry::Statuses;
-use crate::settings::{Problem, Values};
+use crate::settings::{KeyError, Values};
 use crate::template::http_url;
 
 pub(crate) struct OAuth {
@@ -34,13 +34,13 @@ struct Token {
 }
 
 impl OAuth {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
         const HEADERS: &str = "oauth2.client.headers";
         const RENEW: &str = "oauth2.token.renew.on.status.codes";
         const ID: &str = "oauth2.client.id";
         let flavour = values.flavour;
         let url_key = flavour.pick("oauth2.token.url", "oauth2.access.token.url");
-        let url = http_url(values.credential(url_key)?).map_err(|rest| Problem::new(url_key, rest))?;
+        let url = http_url(values.credential(url_key)?).map_err(|rest| KeyError::new(url_key, rest))?;
         client::check_host(values, url_key, url.as_str())?;
         let (id, secret) = (values.credential(ID)?, values.credential("oauth2.client.secret")?);
         let or = |key, default| values.optional(key).unwrap_or(default);

@@ -47,7 +47,7 @@ struct ReportTopic {
 }
 
 impl Origin {
-    pub(crate) fn of(consumed: &SinkRecord) -> Self {
+    pub(crate) fn from_record(consumed: &SinkRecord) -> Self {
         Self {
             reference: consumed.reference(),
             key: plain(&consumed.record.key),

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use reqwest::StatusCode;
 
 use crate::client::Response;
-use crate::settings::{Problem, Values};
+use crate::settings::{KeyError, Values};
 
 /// The upper limit for exponential backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -24,11 +24,11 @@ pub(crate) struct RetryPolicy {
 pub(crate) struct Statuses(Vec<RangeInclusive<u16>>);
 
 impl Statuses {
-    pub(crate) fn parse(key: &str, text: &str) -> Result<Self, Problem> {
+    pub(crate) fn parse(key: &str, text: &str) -> Result<Self, KeyError> {
         let ranges: Option<_> = text.split_terminator(',').map(status_range).collect();
         ranges
             .map(Self)
-            .ok_or_else(|| Problem::new(key, "must list statuses and ranges, such as `404-408,429,500-`"))
+            .ok_or_else(|| KeyError::new(key, "must list statuses and ranges, such as `404-408,429,500-`"))
     }
 
     pub(crate) fn contains(&self, status: StatusCode) -> bool {
@@ -37,7 +37,7 @@ impl Statuses {
 }
 
 impl RetryPolicy {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Problem> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
         const STATUSES: &str = "retry.on.status.codes";
         Ok(Self {
             max_retries: values.parsed.long("max.retries"),

@@ -15,7 +15,7 @@ use tracing::debug;
 
 use crate::addresses::is_disallowed;
 use crate::client::Response;
-use crate::endpoint::{Failure, Request};
+use crate::endpoint::{Request, RequestError};
 use crate::message::Message;
 use crate::reporter::{Attempt, Origin};
 use crate::settings::Settings;
@@ -48,7 +48,7 @@ struct Batch {
     due_at: Instant,
     last_failure: Option<String>,
     /// Holds at most one attempt. It keeps running between turns and is cancelled when the batch is dropped.
-    in_flight: JoinSet<Result<Response, Failure>>,
+    in_flight: JoinSet<Result<Response, RequestError>>,
 }
 
 impl Sender {
@@ -65,7 +65,7 @@ impl Sender {
         for record in records {
             if let Some(message) = self.settings.encoder.encode(record).transpose() {
                 self.queue.push_back(Entry {
-                    origin: Origin::of(record),
+                    origin: Origin::from_record(record),
                     message,
                 });
             }
@@ -92,13 +92,13 @@ impl Sender {
     }
 
     /// Drops records that another task will now send.
-    pub(crate) fn forget(&mut self, is_gone: impl Fn(&SinkPlace) -> bool) {
+    pub(crate) fn forget(&mut self, is_revoked: impl Fn(&SinkPlace) -> bool) {
         let count = self.current.as_ref().map_or(0, |batch| batch.count);
-        if self.pending().take(count).any(&is_gone) {
+        if self.pending().take(count).any(&is_revoked) {
             self.current = None;
         }
         self.queue
-            .retain(|entry| !is_gone(entry.origin.reference.place()));
+            .retain(|entry| !is_revoked(entry.origin.reference.place()));
     }
 
     /// Sends for one turn, or until the queue is empty. After an error it must not be called again.
@@ -169,7 +169,7 @@ impl Sender {
         }))
     }
 
-    fn settle(&mut self, outcome: Result<Response, Failure>) -> Result<()> {
+    fn settle(&mut self, outcome: Result<Response, RequestError>) -> Result<()> {
         let mut batch = self
             .current
             .take()
@@ -185,7 +185,7 @@ impl Sender {
             }
             Err(failure) => failure,
         };
-        if matches!(&failure, Failure::NoResponse(cause) if is_disallowed(cause)) {
+        if matches!(&failure, RequestError::NoResponse(cause) if is_disallowed(cause)) {
             return Err(ConnectorError::config(failure.describe(&batch.request)));
         }
         let Some(wait) = self.settings.retry.wait(batch.retries, failure.response()) else {
@@ -200,14 +200,14 @@ impl Sender {
         Ok(())
     }
 
-    fn give_up(&mut self, batch: &Batch, failure: &Failure) -> Result<()> {
+    fn give_up(&mut self, batch: &Batch, failure: &RequestError) -> Result<()> {
         let reason = format!(
             "{} (attempt {})",
             failure.describe(&batch.request),
             batch.retries + 1
         );
         // The records were never offered to the endpoint, so no setting may skip them.
-        if matches!(failure, Failure::NoToken(_)) {
+        if matches!(failure, RequestError::NoToken(_)) {
             return Err(ConnectorError::external(reason));
         }
         let attempt = Attempt {

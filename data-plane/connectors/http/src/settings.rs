@@ -29,12 +29,12 @@ pub(crate) struct Values<'a> {
 
 /// An invalid configuration key. The message never includes the value, because URLs and headers can contain secrets.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Problem {
+pub(crate) struct KeyError {
     pub(crate) key: String,
     pub(crate) message: String,
 }
 
-impl Problem {
+impl KeyError {
     /// `rest` continues a sentence that begins with the key.
     pub(crate) fn new(key: &str, rest: impl std::fmt::Display) -> Self {
         Self {
@@ -52,7 +52,7 @@ impl Settings {
         })
     }
 
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Vec<Problem>> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Vec<KeyError>> {
         match (
             Encoder::read(values),
             Endpoint::read(values),
@@ -96,9 +96,9 @@ impl<'a> Values<'a> {
         Some(self.text(key)).filter(|text| !text.is_empty())
     }
 
-    pub(crate) fn credential(&self, key: &str) -> Result<&str, Problem> {
+    pub(crate) fn credential(&self, key: &str) -> Result<&str, KeyError> {
         self.optional(key)
-            .ok_or_else(|| Problem::new(key, "must be set for the chosen type of authentication"))
+            .ok_or_else(|| KeyError::new(key, "must be set for the chosen type of authentication"))
     }
 
     pub(crate) fn is(&self, key: &str, word: &str) -> bool {

@@ -34,7 +34,7 @@ pub(crate) struct JdbcSourceConnector {
 
 struct Running {
     /// The configuration shared by all tasks, without their table lists.
-    of_tasks: ConfigMap,
+    task_config: ConfigMap,
     settings: Arc<Settings>,
     listing: Arc<Listing>,
     cancel: CancellationToken,
@@ -59,7 +59,7 @@ impl SourceConnector for JdbcSourceConnector {
         warn_of_inner_limit(&settings);
         let session = reader::connect_at_start(&settings.connection).await?;
         let mut running = Running {
-            of_tasks: keys::of_tasks(self.flavour, config),
+            task_config: keys::task_config(self.flavour, config),
             settings: Arc::clone(&settings),
             listing: Arc::new(Listing::default()),
             cancel: CancellationToken::new(),
@@ -69,7 +69,7 @@ impl SourceConnector for JdbcSourceConnector {
             session.close().await;
         } else {
             let mut monitor = Monitor::new(settings, Arc::clone(&running.listing), session);
-            monitor.first_look().await?;
+            monitor.load_initial_tables().await?;
             let watch = monitor.watch(context, running.cancel.clone());
             running.monitor.spawn(watch.in_current_span());
         }
@@ -84,7 +84,7 @@ impl SourceConnector for JdbcSourceConnector {
             .ok_or_else(|| ConnectorError::bug("the connector was not started"))?;
         let (settings, database) = (&running.settings, running.settings.database());
         let task = |tables: &[TableId], are_known: bool| {
-            let mut config = running.of_tasks.clone();
+            let mut config = running.task_config.clone();
             for (key, choice) in [
                 (keys::TIMESTAMP_MAPPING, &settings.progress.timestamp),
                 (keys::INCREMENTING_MAPPING, &settings.progress.incrementing),
@@ -171,7 +171,7 @@ pub(crate) fn warn_of_unknown(connection: &Connection, zone: Zone) {
         let database = connection.url.database.name();
         tracing::warn!(%properties, database, "these connection properties mean nothing here and are ignored");
     }
-    if let Some(remark) = session::remark(connection, zone) {
+    if let Some(remark) = session::property_warning(connection, zone) {
         tracing::warn!("{remark}");
     }
 }

@@ -7,7 +7,7 @@ use crate::settings::Progress;
 use crate::table::TableId;
 
 /// Returns the cursor columns for a custom query. They cannot be checked before the query runs.
-pub(crate) fn of_query(progress: &Progress) -> Result<Cursor, DbError> {
+pub(crate) fn for_query(progress: &Progress) -> Result<Cursor, DbError> {
     let (incrementing, timestamps) = configured(progress, None)?;
     Ok(Cursor {
         incrementing,
@@ -16,7 +16,7 @@ pub(crate) fn of_query(progress: &Progress) -> Result<Cursor, DbError> {
 }
 
 /// Returns the cursor columns for a table, spelled as in the database.
-pub(crate) fn of_table(
+pub(crate) fn for_table(
     progress: &Progress,
     table: &TableId,
     facts: &[ColumnFacts],
@@ -137,7 +137,7 @@ mod tests {
     }
 
     fn cursor(entries: &[(&str, &str)]) -> Result<Cursor, String> {
-        of_table(&progress(entries), &table(), &facts()).map_err(|error| error.to_string())
+        for_table(&progress(entries), &table(), &facts()).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -167,7 +167,7 @@ mod tests {
         );
         let facts = [column("a", false, false)];
         let progress = progress(&[("mode", "incrementing")]);
-        assert!(of_table(&progress, &table(), &facts).is_err());
+        assert!(for_table(&progress, &table(), &facts).is_err());
     }
 
     #[test]

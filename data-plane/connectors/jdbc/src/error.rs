@@ -7,7 +7,7 @@ use crate::types::FieldError;
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The glibc and musl messages for a transient DNS failure.
-const PASSING_LOOKUPS: [&str; 2] = ["Temporary failure in name resolution", "Try again"];
+const TRANSIENT_LOOKUP_ERRORS: [&str; 2] = ["Temporary failure in name resolution", "Try again"];
 
 /// An error from the database or in the data that it returned. Messages contain no passwords, and no row data except
 /// the values that identify the row.
@@ -116,7 +116,7 @@ impl DbError {
 
     /// Whether the error is considered transient at startup. An unknown host may be a typo, so it fails the start; a
     /// reader that was already connected retries instead.
-    pub(crate) fn passes_at_start(&self) -> bool {
+    pub(crate) fn is_transient_at_start(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Lost { .. } | Self::Busy(_) => true,
             Self::NotFound { .. }
@@ -184,7 +184,11 @@ fn is_unknown_host(error: &(dyn std::error::Error + 'static)) -> bool {
                     .to_owned(),
             )
         })
-        .any(|why| !PASSING_LOOKUPS.iter().any(|passing| why.contains(passing)))
+        .any(|why| {
+            !TRANSIENT_LOOKUP_ERRORS
+                .iter()
+                .any(|passing| why.contains(passing))
+        })
 }
 
 #[cfg(test)]
@@ -211,7 +215,7 @@ mod tests {
         ] {
             let text = cause.to_string();
             let error = DbError::unanswered("mysql://h:1/d".to_owned(), cause.into());
-            assert_eq!(error.passes_at_start(), passes, "{text}");
+            assert_eq!(error.is_transient_at_start(), passes, "{text}");
             assert_eq!(
                 error.remedy(),
                 Remedy::Reconnect,
@@ -228,8 +232,10 @@ mod tests {
             .unwrap();
         let words = cause.to_string();
         // Without a network, the resolver reports a transient failure instead.
-        let is_passing = PASSING_LOOKUPS.iter().any(|passing| words.contains(passing));
+        let is_transient = TRANSIENT_LOOKUP_ERRORS
+            .iter()
+            .any(|passing| words.contains(passing));
         let error = DbError::unanswered(String::new(), cause.into());
-        assert_eq!(error.passes_at_start(), is_passing, "{words}");
+        assert_eq!(error.is_transient_at_start(), is_transient, "{words}");
     }
 }

@@ -10,10 +10,10 @@ use tokio::time::Instant;
 use crate::statement::Range;
 
 /// Log a warning after waiting this long for a transaction. Most transactions take milliseconds.
-const LONG: Duration = Duration::from_secs(10);
+const WARN_AFTER: Duration = Duration::from_secs(10);
 /// The initial and maximum intervals between checks for whether a transaction has ended.
 const FIRST_RECHECK: Duration = Duration::from_millis(50);
-const MOST_RECHECK: Duration = Duration::from_secs(1);
+const MAX_RECHECK: Duration = Duration::from_secs(1);
 
 /// Describes the rows that the next read would cover.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ struct Held {
     open: BTreeSet<String>,
     since: Instant,
     recheck: Duration,
-    is_said: bool,
+    has_warned: bool,
 }
 
 /// Tracks the range that is held back for one table or query.
@@ -86,7 +86,7 @@ impl Fence {
         &mut self,
         range: Range,
         mut open: BTreeSet<String>,
-        patience: Duration,
+        max_wait: Duration,
         source: &str,
     ) -> Verdict {
         self.given_up.retain(|known| open.contains(known));
@@ -100,7 +100,7 @@ impl Fence {
             open: open.clone(),
             since: Instant::now(),
             recheck: FIRST_RECHECK,
-            is_said: false,
+            has_warned: false,
         });
         held.open.retain(|one| open.contains(one));
         let range = held.range;
@@ -110,7 +110,7 @@ impl Fence {
         }
         let waited = held.since.elapsed();
         let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
-        if waited >= patience {
+        if waited >= max_wait {
             tracing::warn!(
                 source,
                 waited_ms,
@@ -121,8 +121,8 @@ impl Fence {
             self.held = None;
             return Verdict::Read(range);
         }
-        if waited >= LONG && !std::mem::replace(&mut held.is_said, true) {
-            let most_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
+        if waited >= WARN_AFTER && !std::mem::replace(&mut held.has_warned, true) {
+            let most_ms = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
             tracing::warn!(
                 source,
                 waited_ms,
@@ -132,7 +132,7 @@ impl Fence {
             );
         }
         let recheck = held.recheck;
-        held.recheck = (recheck * 2).min(MOST_RECHECK);
+        held.recheck = (recheck * 2).min(MAX_RECHECK);
         Verdict::Wait(recheck)
     }
 }

@@ -71,7 +71,7 @@ pub(crate) const TABLES: &str = "tables";
 pub(crate) const TABLES_FETCHED: &str = "tables.fetched";
 
 /// Table discovery keys. Tasks do not need them, since they receive the discovered tables.
-const OF_CONNECTOR: [&str; 9] = [
+const DISCOVERY_KEYS: [&str; 9] = [
     WHITELIST,
     BLACKLIST,
     INCLUDE,
@@ -84,10 +84,10 @@ const OF_CONNECTOR: [&str; 9] = [
 ];
 
 /// Returns the part of a connector's configuration that tasks read. There may be thousands of tasks, each with a copy.
-pub(crate) fn of_tasks(flavour: Flavour, config: &ConfigMap) -> ConfigMap {
+pub(crate) fn task_config(flavour: Flavour, config: &ConfigMap) -> ConfigMap {
     let definition = definition(flavour);
     let is_read = |key: &str| {
-        let is_own = definition.key(key).is_some() && !OF_CONNECTOR.contains(&key);
+        let is_own = definition.key(key).is_some() && !DISCOVERY_KEYS.contains(&key);
         is_own || key.starts_with(CONNECTION_PREFIX) || ["name", "connector.class"].contains(&key)
     };
     let mut read = ConfigMap::new();

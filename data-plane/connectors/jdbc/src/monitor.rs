@@ -15,14 +15,14 @@ use crate::error::{DbError, Remedy};
 use crate::filter::TableFilter;
 use crate::session::{self, FoundTable, Session};
 use crate::settings::{Progress, Selection, Settings};
-use crate::table::{TableId, namesakes};
+use crate::table::{TableId, find_duplicate_name};
 
 /// How long the database may take to list its tables.
-const LIST_DEADLINE: Duration = Duration::from_secs(60);
+const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The retry interval until the first table listing succeeds.
 const FIRST_LIST_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of table names in a warning.
-const MOST_NAMES: usize = 20;
+const MAX_NAMES: usize = 20;
 
 /// The latest table list, shared with the connector. The std mutex is never held across an await.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ pub(crate) struct Monitor {
     listing: Arc<Listing>,
     session: Option<Box<dyn Session>>,
     /// The unmatched filter entries that were last logged.
-    said: Vec<String>,
+    logged_missing: Vec<String>,
     is_failing: bool,
 }
 
@@ -60,7 +60,7 @@ impl Monitor {
             settings,
             listing,
             session: Some(session),
-            said: Vec::new(),
+            logged_missing: Vec::new(),
             is_failing: false,
         }
     }
@@ -70,14 +70,14 @@ impl Monitor {
     ///
     /// # Errors
     /// Fails if the database rejects the request or two tables would share a topic.
-    pub(crate) async fn first_look(&mut self) -> Result<(), ConnectorError> {
-        match timeout(self.settings.limits.startup, self.look()).await {
+    pub(crate) async fn load_initial_tables(&mut self) -> Result<(), ConnectorError> {
+        match timeout(self.settings.limits.startup, self.refresh()).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) if error.remedy() == Remedy::Fail => {
                 Err(error.during("could not list the tables"))
             }
             Ok(Err(error)) => {
-                self.complain(&error);
+                self.warn_once(&error);
                 Ok(())
             }
             Err(_) => {
@@ -92,21 +92,21 @@ impl Monitor {
     pub(crate) async fn watch(mut self, context: ConnectorContext, cancel: CancellationToken) {
         tokio::select! {
             () = cancel.cancelled() => {}
-            () = self.look_again(&context) => {}
+            () = self.refresh_loop(&context) => {}
         }
         if let Some(session) = self.session.take() {
             session.close().await;
         }
     }
 
-    async fn look_again(&mut self, context: &ConnectorContext) {
+    async fn refresh_loop(&mut self, context: &ConnectorContext) {
         loop {
             let interval = match self.listing.tables() {
                 Some(_) => self.settings.limits.table_interval,
                 None => FIRST_LIST_INTERVAL.min(self.settings.limits.table_interval),
             };
             sleep(interval.max(Duration::from_millis(1))).await;
-            match self.look().await {
+            match self.refresh().await {
                 Ok(false) => {}
                 Ok(true) => {
                     tracing::info!("the list of tables changed");
@@ -116,18 +116,18 @@ impl Monitor {
                     context.raise_error(error.during("could not go on with these tables"));
                     return;
                 }
-                Err(error) => self.complain(&error),
+                Err(error) => self.warn_once(&error),
             }
         }
     }
 
     /// Refreshes the table list and returns whether it changed.
-    async fn look(&mut self) -> Result<bool, DbError> {
+    async fn refresh(&mut self) -> Result<bool, DbError> {
         let mut session = match self.session.take() {
             Some(session) => session,
             None => session::open(&self.settings.connection).await?,
         };
-        let tables = match timeout(LIST_DEADLINE, list(session.as_mut(), &self.settings)).await {
+        let tables = match timeout(LIST_TIMEOUT, list(session.as_mut(), &self.settings)).await {
             Ok(Ok(tables)) => tables,
             Ok(Err(error)) => {
                 session.close().await;
@@ -143,19 +143,19 @@ impl Monitor {
         self.session = Some(session);
         self.is_failing = false;
         check(&tables, &self.settings.progress)?;
-        self.mention_missing(&tables);
+        self.warn_of_missing(&tables);
         Ok(self.listing.replace(tables))
     }
 
     /// Logs the error once per outage.
-    fn complain(&mut self, error: &DbError) {
+    fn warn_once(&mut self, error: &DbError) {
         if !std::mem::replace(&mut self.is_failing, true) {
             tracing::warn!(error = %Chain(error), "the tables could not be listed; trying again");
         }
     }
 
     /// Warns about filter entries that match no table, once for each distinct set of entries.
-    fn mention_missing(&mut self, tables: &[TableId]) {
+    fn warn_of_missing(&mut self, tables: &[TableId]) {
         let settings = &self.settings;
         let database = &settings.connection.url;
         let missing = settings
@@ -166,12 +166,11 @@ impl Monitor {
         if missing.is_empty() && tables.is_empty() {
             missing.push("any table".to_owned());
         }
-        if missing == self.said {
+        if missing == self.logged_missing {
             return;
         }
         if !missing.is_empty() {
-            let names =
-                |names: Vec<String>| names.into_iter().take(MOST_NAMES).collect::<Vec<_>>().join(", ");
+            let names = |names: Vec<String>| names.into_iter().take(MAX_NAMES).collect::<Vec<_>>().join(", ");
             let found = names(tables.iter().map(TableId::to_string).collect());
             let types = settings.selection.types.join(", ");
             let missing = names(missing.clone());
@@ -181,7 +180,7 @@ impl Monitor {
                  `schema.pattern`, `catalog.pattern`, `table.types` and the user's rights"
             );
         }
-        self.said = missing;
+        self.logged_missing = missing;
     }
 }
 
@@ -205,14 +204,14 @@ pub(crate) async fn list(session: &mut dyn Session, settings: &Settings) -> Resu
         let missing = TableFilter::new(missing, []);
         let mut others = session.tables(&everywhere).await?;
         others.retain(|other| accepts(other) && missing.accepts(&other.table, database));
-        found.extend(without_namesakes(others, &tables));
+        found.extend(without_duplicate_names(others, &tables));
     }
     found.sort();
     Ok(found.into_iter().map(|found| found.table).collect())
 }
 
 /// Drops tables whose name is not unique, since it is unclear which one the filter means.
-fn without_namesakes(others: Vec<FoundTable>, tables: &[TableId]) -> Vec<FoundTable> {
+fn without_duplicate_names(others: Vec<FoundTable>, tables: &[TableId]) -> Vec<FoundTable> {
     let mut counts: HashMap<String, usize> = HashMap::new();
     let names = others.iter().map(|other| &other.table).chain(tables);
     for table in names {
@@ -230,8 +229,8 @@ fn everywhere(settings: &Settings) -> Option<Selection> {
         .connection
         .properties
         .any_flag(&["nullDatabaseMeansCurrent", "nullCatalogMeansCurrent"]);
-    let is_told = settings.selection.catalog_pattern.is_some() || only_current == Some(true);
-    (settings.database() == Database::MySql && !is_told).then(|| Selection {
+    let is_restricted = settings.selection.catalog_pattern.is_some() || only_current == Some(true);
+    (settings.database() == Database::MySql && !is_restricted).then(|| Selection {
         catalog_pattern: Some("%".to_owned()),
         ..settings.selection.clone()
     })
@@ -239,7 +238,7 @@ fn everywhere(settings: &Settings) -> Option<Selection> {
 
 /// Checks that these tables have distinct topics and a valid column configuration.
 fn check(tables: &[TableId], progress: &Progress) -> Result<(), DbError> {
-    if let Some((one, other)) = namesakes(tables) {
+    if let Some((one, other)) = find_duplicate_name(tables) {
         return Err(DbError::Setting(format!(
             "tables \"{one}\" and \"{other}\" have the same name, so their records would go to the same topic; name \
              one of them by its qualified name in the filter, or narrow `schema.pattern` or `catalog.pattern`"

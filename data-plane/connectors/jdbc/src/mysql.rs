@@ -30,12 +30,12 @@ use crate::statement::{Bind, Statement};
 use crate::table::TableId;
 use crate::tls::{self, TlsMode};
 use crate::zone::{UTC, Zone};
-use clocks::{Clocks, Shown};
+use clocks::{Clocks, ReadZone};
 use decode::MySqlRow;
 use options::Behaviour;
 
 /// The timeout for closing a connection.
-const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to MySQL or MariaDB.
 pub(crate) struct MySqlSession {
@@ -44,11 +44,11 @@ pub(crate) struct MySqlSession {
     opts: Opts,
     behaviour: Behaviour,
     /// Hosts and database, for messages.
-    shown: String,
+    display_url: String,
     /// The database of the URL.
     database: Option<String>,
     /// The timeout for each server response (`socketTimeout`).
-    patience: Option<Duration>,
+    socket_timeout: Option<Duration>,
     /// Whether a read is unfinished, so that the connection may still have rows in flight.
     is_reading: bool,
     clocks: Clocks,
@@ -56,7 +56,7 @@ pub(crate) struct MySqlSession {
 
 impl MySqlSession {
     pub(crate) async fn open(connection: &Connection) -> Result<Self, DbError> {
-        let shown = connection.url.to_string();
+        let display_url = connection.url.to_string();
         let mut last_error = None;
         for host in &connection.url.hosts {
             let opts = options::opts(connection, host).await?;
@@ -65,10 +65,10 @@ impl MySqlSession {
                     let mut session = Self {
                         conn: Some(conn),
                         opts,
-                        behaviour: Behaviour::of(&connection.properties),
-                        shown,
+                        behaviour: Behaviour::from_properties(&connection.properties),
+                        display_url,
                         database: connection.url.name.clone(),
-                        patience: options::patience(connection),
+                        socket_timeout: options::socket_timeout(connection),
                         is_reading: false,
                         clocks: Clocks::default(),
                     };
@@ -81,7 +81,7 @@ impl MySqlSession {
         let error = last_error.unwrap_or_else(|| std::io::Error::other("the URL names no host").into());
         Err(errors::while_connecting(
             error,
-            &shown,
+            &display_url,
             connection.user.as_deref(),
         ))
     }
@@ -102,41 +102,47 @@ impl MySqlSession {
     }
 
     fn conn(&mut self) -> Result<&mut Conn, DbError> {
-        let Self { conn, shown, .. } = self;
+        let Self {
+            conn, display_url, ..
+        } = self;
         conn.as_mut().ok_or_else(|| DbError::Lost {
-            database: shown.clone(),
+            database: display_url.clone(),
             source: "it was closed".into(),
         })
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {
         let result = self.conn()?.query_drop(sql).await;
-        result.map_err(|error| errors::while_running(error, &self.shown))
+        result.map_err(|error| errors::while_running(error, &self.display_url))
     }
 
     async fn rows(&mut self, sql: &str, binds: Vec<mysql_async::Value>) -> Result<Vec<Row>, DbError> {
         let result = self.conn()?.exec(sql, binds).await;
-        result.map_err(|error| errors::while_running(error, &self.shown))
+        result.map_err(|error| errors::while_running(error, &self.display_url))
     }
 
     async fn stream(&mut self, statement: &Statement, sink: &mut RowSink) -> Result<(), DbError> {
-        let shown = clocks::set(self, statement, sink).await?;
-        let zone = match shown {
-            Shown::Utc { cursor: true } => UTC,
-            Shown::Utc { cursor: false } | Shown::Local => sink.temporal().zone,
+        let read_zone = clocks::set(self, statement, sink).await?;
+        let zone = match read_zone {
+            ReadZone::Utc { cursor: true } => UTC,
+            ReadZone::Utc { cursor: false } | ReadZone::Local => sink.temporal().zone,
         };
         let binds: Vec<_> = statement.binds.iter().map(|bind| bound(*bind, zone)).collect();
-        let in_utc = shown != Shown::Local;
-        let (behaviour, patience, shown) = (self.behaviour, self.patience, self.shown.clone());
-        let lost = |error| errors::while_running(error, &shown);
+        let in_utc = read_zone != ReadZone::Local;
+        let (behaviour, socket_timeout, display_url) =
+            (self.behaviour, self.socket_timeout, self.display_url.clone());
+        let lost = |error| errors::while_running(error, &display_url);
         let conn = self.conn()?;
         let stream = conn.exec_stream::<Row, _, _>(statement.sql.as_str(), binds);
-        let mut stream = heard(patience, stream).await.map_err(lost)?;
+        let mut stream = with_socket_timeout(socket_timeout, stream).await.map_err(lost)?;
         let columns = stream.columns();
         let kinds = metadata::kinds(&columns, &behaviour, in_utc);
         sink.begin(&metadata::columns(&columns, &kinds))?;
         // A read has no overall timeout; TCP keepalive detects a dead server.
-        while let Some(row) = heard(patience, stream.try_next()).await.map_err(lost)? {
+        while let Some(row) = with_socket_timeout(socket_timeout, stream.try_next())
+            .await
+            .map_err(lost)?
+        {
             let mut row = MySqlRow::new(row, &kinds, &behaviour);
             if let Some(batch) = sink.push(&mut row)? {
                 sink.deliver(batch).await?;
@@ -155,33 +161,33 @@ impl MySqlSession {
             conn.query_drop(format!("KILL CONNECTION {id}")).await?;
             conn.disconnect().await
         };
-        match timeout(CLOSE_DEADLINE, killed).await {
+        match timeout(CLOSE_TIMEOUT, killed).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::debug!(database = %self.shown, %error, "a connection in the middle of a read was not ended");
+                tracing::debug!(database = %self.display_url, %error, "a connection in the middle of a read was not ended");
             }
-            Err(_) => tracing::debug!(database = %self.shown, "ending a connection took too long"),
+            Err(_) => tracing::debug!(database = %self.display_url, "ending a connection took too long"),
         }
     }
 }
 
 /// Awaits a server response, applying the socket timeout if one is set.
-async fn heard<T>(
-    patience: Option<Duration>,
+async fn with_socket_timeout<T>(
+    socket_timeout: Option<Duration>,
     answer: impl Future<Output = Result<T, mysql_async::Error>>,
 ) -> Result<T, mysql_async::Error> {
-    let Some(patience) = patience else {
+    let Some(socket_timeout) = socket_timeout else {
         return answer.await;
     };
     let silent = "it was silent for longer than the connection property `socketTimeout` allows";
-    let answer = timeout(patience, answer).await;
+    let answer = timeout(socket_timeout, answer).await;
     answer.unwrap_or_else(|_| Err(std::io::Error::new(std::io::ErrorKind::TimedOut, silent).into()))
 }
 
 /// Connects to one host. If TLS is only preferred, falls back to plaintext when the server has no TLS, or (with a
 /// warning) when it supports only outdated, insecure TLS.
 async fn connect(opts: Opts, connection: &Connection) -> Result<(Conn, Opts), mysql_async::Error> {
-    let deadline = options::connect_deadline(connection);
+    let deadline = options::connect_timeout(connection);
     let error = match limited(opts.clone(), deadline).await {
         Ok(conn) => return Ok((conn, opts)),
         Err(error) => error,
@@ -191,7 +197,7 @@ async fn connect(opts: Opts, connection: &Connection) -> Result<(Conn, Opts), my
         mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)
     );
     let is_preferred = encryption::settings(connection).is_ok_and(|tls| tls.mode == TlsMode::Prefer);
-    if !is_preferred || !(has_none || tls::error_of_tls(&error).is_some()) {
+    if !is_preferred || !(has_none || tls::openssl_error(&error).is_some()) {
         return Err(error);
     }
     if !has_none {
@@ -228,7 +234,7 @@ fn bound(bind: Bind, zone: Zone) -> mysql_async::Value {
 impl Session for MySqlSession {
     async fn check(&mut self) -> Result<(), DbError> {
         let result = self.conn()?.ping().await;
-        result.map_err(|error| errors::lost(error, &self.shown))
+        result.map_err(|error| errors::lost(error, &self.display_url))
     }
 
     async fn tables(&mut self, selection: &Selection) -> Result<Vec<FoundTable>, DbError> {
@@ -249,7 +255,7 @@ impl Session for MySqlSession {
         rows: &Statement,
         timestamps: &[String],
     ) -> Result<Moment, DbError> {
-        let (clock, zone) = if clocks::are_of_zone(self, temporal.zone, rows, timestamps).await? {
+        let (clock, zone) = if clocks::columns_use_db_timezone(self, temporal.zone, rows, timestamps).await? {
             ("SELECT UTC_TIMESTAMP", UTC)
         } else {
             ("SELECT CURRENT_TIMESTAMP", temporal.zone)
@@ -271,7 +277,7 @@ impl Session for MySqlSession {
         let result = self.conn()?.prep(sql).await;
         result
             .map(drop)
-            .map_err(|error| errors::while_running(error, &self.shown))
+            .map_err(|error| errors::while_running(error, &self.display_url))
     }
 
     async fn read(&mut self, statement: Statement, mut sink: RowSink) -> (RowSink, Result<(), DbError>) {
@@ -289,8 +295,8 @@ impl Session for MySqlSession {
             self.kill(conn.id()).await;
         }
         // An error only means that the server closed the connection first.
-        if timeout(CLOSE_DEADLINE, conn.disconnect()).await.is_err() {
-            tracing::debug!(database = %self.shown, "closing a connection took too long");
+        if timeout(CLOSE_TIMEOUT, conn.disconnect()).await.is_err() {
+            tracing::debug!(database = %self.display_url, "closing a connection took too long");
         }
     }
 }

@@ -68,13 +68,13 @@ pub(crate) fn rescaled(number: Decimal, scale: i32) -> Result<Decimal, FieldErro
 
 /// Parses a decimal number as databases print it. Short numbers, the common case, avoid big-integer arithmetic.
 pub(crate) fn parse(text: &[u8]) -> Option<Decimal> {
-    const MOST_DIGITS: usize = 18;
+    const MAX_DIGITS: usize = 18;
     let (negative, digits) = match text.split_first()? {
         (b'-', rest) => (true, rest),
         (b'+', rest) => (false, rest),
         _ => (false, text),
     };
-    if digits.len() > MOST_DIGITS {
+    if digits.len() > MAX_DIGITS {
         return std::str::from_utf8(text).ok()?.parse().ok();
     }
     let mut unscaled = 0i64;

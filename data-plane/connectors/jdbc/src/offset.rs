@@ -105,7 +105,7 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    pub(crate) fn of_query() -> Self {
+    pub(crate) fn for_query() -> Self {
         Self {
             current: Arc::new(OffsetMap::new().with(QUERY, "query")),
             others: Vec::new(),
@@ -113,7 +113,7 @@ impl Partition {
     }
 
     /// `catalog` is the database name, if some versions of the Java driver prefix the schema with it.
-    pub(crate) fn of_table(table: &TableId, mode: Mode, catalog: Option<&str>) -> Self {
+    pub(crate) fn for_table(table: &TableId, mode: Mode, catalog: Option<&str>) -> Self {
         let bare = OffsetMap::new().with(TABLE, table.name.as_str());
         if mode == Mode::Bulk {
             return Self {
@@ -228,7 +228,7 @@ mod tests {
             name: "accounts".to_owned(),
         };
         let json = |map: &OffsetMap| serde_json::to_string(map).unwrap();
-        let partition = Partition::of_table(&table, Mode::Timestamp, Some("bank"));
+        let partition = Partition::for_table(&table, Mode::Timestamp, Some("bank"));
         assert_eq!(
             json(&partition.current),
             r#"{"protocol":"1","table":"demo.accounts"}"#
@@ -236,9 +236,9 @@ mod tests {
         let others: Vec<String> = partition.others.iter().map(json).collect();
         let with_catalog = r#"{"protocol":"1","table":"bank.demo.accounts"}"#;
         assert_eq!(others, [with_catalog, r#"{"table":"accounts"}"#]);
-        let bulk = Partition::of_table(&table, Mode::Bulk, None);
+        let bulk = Partition::for_table(&table, Mode::Bulk, None);
         assert_eq!(json(&bulk.current), r#"{"table":"accounts"}"#);
-        assert_eq!(json(&Partition::of_query().current), r#"{"query":"query"}"#);
+        assert_eq!(json(&Partition::for_query().current), r#"{"query":"query"}"#);
     }
 
     #[test]

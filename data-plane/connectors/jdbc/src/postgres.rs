@@ -39,7 +39,7 @@ use decode::PgRow;
 use shape::{Described, Origin, Shape};
 
 /// The timeout for closing a connection.
-const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the statements that disable server and role timeouts for one transaction. A read lasts as long as the task
 /// takes to consume its rows, so those timeouts must not abort it. Timeouts set in the URL are kept.
@@ -54,9 +54,9 @@ pub(crate) struct PostgresSession {
     /// The background task that performs the connection's I/O.
     driver: JoinSet<()>,
     /// Hosts and database, for messages.
-    shown: String,
+    display_url: String,
     /// The timeout for each server response (`socketTimeout`).
-    patience: Option<Duration>,
+    socket_timeout: Option<Duration>,
     /// The SQL that disables timeouts during a read; `None` if there are no timeouts.
     lift_limits: Option<String>,
     /// Whether a read is unfinished, so that the connection may still have rows in flight.
@@ -65,7 +65,7 @@ pub(crate) struct PostgresSession {
 
 impl PostgresSession {
     pub(crate) async fn open(connection: &Connection) -> Result<Self, DbError> {
-        let shown = connection.url.to_string();
+        let display_url = connection.url.to_string();
         let settings = options::tls(connection)?;
         let mut config = options::config(connection, settings.mode)?;
         let tls = match settings.mode {
@@ -80,14 +80,14 @@ impl PostgresSession {
             config.target_session_attrs(otherwise);
             result = connect(&config, tls.clone(), &mut driver).await;
         }
-        let client =
-            result.map_err(|error| errors::while_connecting(error, &shown, connection.user.as_deref()))?;
+        let client = result
+            .map_err(|error| errors::while_connecting(error, &display_url, connection.user.as_deref()))?;
         let mut session = Self {
             client,
             tls,
             driver,
-            shown,
-            patience: options::patience(connection),
+            display_url,
+            socket_timeout: options::socket_timeout(connection),
             lift_limits: None,
             is_reading: false,
         };
@@ -110,21 +110,23 @@ impl PostgresSession {
     }
 
     fn running(&self, error: tokio_postgres::Error) -> DbError {
-        errors::while_running(error, &self.shown)
+        errors::while_running(error, &self.display_url)
     }
 
     async fn rows(&self, sql: &str, binds: &[(&(dyn ToSql + Sync), Type)]) -> Result<Vec<Row>, DbError> {
-        let rows = self.heard(self.client.query_typed(sql, binds)).await?;
+        let rows = self
+            .with_socket_timeout(self.client.query_typed(sql, binds))
+            .await?;
         rows.map_err(|error| self.running(error))
     }
 
     /// Awaits a server response, applying the socket timeout if one is set.
-    async fn heard<T>(&self, answer: impl Future<Output = T>) -> Result<T, DbError> {
-        let Some(patience) = self.patience else {
+    async fn with_socket_timeout<T>(&self, answer: impl Future<Output = T>) -> Result<T, DbError> {
+        let Some(socket_timeout) = self.socket_timeout else {
             return Ok(answer.await);
         };
-        timeout(patience, answer).await.map_err(|_| DbError::Lost {
-            database: self.shown.clone(),
+        timeout(socket_timeout, answer).await.map_err(|_| DbError::Lost {
+            database: self.display_url.clone(),
             source: "it was silent for longer than the connection property `socketTimeout` allows".into(),
         })
     }
@@ -141,10 +143,12 @@ impl PostgresSession {
         if let Some(lift) = &self.lift_limits {
             self.run(&format!("BEGIN; {lift}")).await?;
         }
-        let rows = self.heard(self.client.query_typed_raw(&sql, binds)).await?;
+        let rows = self
+            .with_socket_timeout(self.client.query_typed_raw(&sql, binds))
+            .await?;
         let mut rows = std::pin::pin!(rows.map_err(|error| self.running(error))?);
         // A read has no overall timeout; TCP keepalive detects a dead server.
-        while let Some(row) = self.heard(rows.next()).await? {
+        while let Some(row) = self.with_socket_timeout(rows.next()).await? {
             let row = row.map_err(|error| self.running(error))?;
             if let Some(batch) = sink.push(&mut PgRow::new(&row, &shape.kinds))? {
                 sink.deliver(batch).await?;
@@ -161,7 +165,7 @@ impl PostgresSession {
 
     async fn shape_of_table(&self, table: &str) -> Result<Shape, DbError> {
         let rows = self.rows(shape::OF_TABLE, &[(&table, Type::TEXT)]).await?;
-        let described: Result<_, _> = rows.iter().map(Described::of_row).collect();
+        let described: Result<_, _> = rows.iter().map(Described::from_row).collect();
         Ok(Shape::new(described.map_err(|error| self.running(error))?))
     }
 
@@ -190,10 +194,10 @@ impl PostgresSession {
             [] => Vec::new(),
             _ => self.rows(shape::ORIGINS, &[(&tables, Type::OID_ARRAY)]).await?,
         };
-        let origins: Result<Vec<Origin>, _> = rows.iter().map(Origin::of_row).collect();
+        let origins: Result<Vec<Origin>, _> = rows.iter().map(Origin::from_row).collect();
         let origins = origins.map_err(|error| self.running(error))?;
         let columns = prepared.columns().iter();
-        let described = columns.map(|column| Described::of_prepared(column, &origins));
+        let described = columns.map(|column| Described::from_prepared(column, &origins));
         Ok(Shape::new(described.collect()))
     }
 
@@ -224,7 +228,7 @@ async fn connect(
 }
 
 /// Cancels the running query. A busy server would not notice that the client has disconnected.
-async fn cancel(client: &Client, tls: Option<MakeTlsConnector>, shown: &str) {
+async fn cancel(client: &Client, tls: Option<MakeTlsConnector>, display_url: &str) {
     let token = client.cancel_token();
     let asked = async {
         match tls {
@@ -232,12 +236,12 @@ async fn cancel(client: &Client, tls: Option<MakeTlsConnector>, shown: &str) {
             Some(tls) => token.cancel_query(tls).await,
         }
     };
-    match timeout(CLOSE_DEADLINE, asked).await {
+    match timeout(CLOSE_TIMEOUT, asked).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::debug!(database = %shown, error = %Chain(&error), "a read was not cancelled");
+            tracing::debug!(database = %display_url, error = %Chain(&error), "a read was not cancelled");
         }
-        Err(_) => tracing::debug!(database = %shown, "cancelling a read took too long"),
+        Err(_) => tracing::debug!(database = %display_url, "cancelling a read took too long"),
     }
 }
 
@@ -245,7 +249,9 @@ async fn cancel(client: &Client, tls: Option<MakeTlsConnector>, shown: &str) {
 impl Session for PostgresSession {
     async fn check(&mut self) -> Result<(), DbError> {
         let result = self.client.simple_query("").await;
-        result.map(drop).map_err(|error| errors::lost(error, &self.shown))
+        result
+            .map(drop)
+            .map_err(|error| errors::lost(error, &self.display_url))
     }
 
     async fn tables(&mut self, selection: &Selection) -> Result<Vec<FoundTable>, DbError> {
@@ -294,19 +300,19 @@ impl Session for PostgresSession {
             client,
             tls,
             mut driver,
-            shown,
+            display_url,
             is_reading,
             ..
         } = *self;
         if is_reading {
-            cancel(&client, tls, &shown).await;
+            cancel(&client, tls, &display_url).await;
             // Otherwise the connection would drain the remaining rows before closing.
             driver.abort_all();
         }
         drop(client);
         let ended = async { while driver.join_next().await.is_some() {} };
-        if timeout(CLOSE_DEADLINE, ended).await.is_err() {
-            tracing::debug!(database = %shown, "closing a connection took too long");
+        if timeout(CLOSE_TIMEOUT, ended).await.is_err() {
+            tracing::debug!(database = %display_url, "closing a connection took too long");
         }
     }
 }

@@ -70,7 +70,7 @@ impl Properties {
     }
 
     /// Returns the property names that are in none of the `known` lists.
-    pub(crate) fn names_beyond(&self, known: &[&[&str]]) -> Vec<String> {
+    pub(crate) fn unknown_names(&self, known: &[&[&str]]) -> Vec<String> {
         let is_known = |name: &str| {
             known
                 .iter()
@@ -104,7 +104,7 @@ mod tests {
         properties.set("useSSL", "hush");
         properties.set("oracle.net.x", "hush");
         assert_eq!(
-            properties.names_beyond(&[&["UseSsl"], &["other"]]),
+            properties.unknown_names(&[&["UseSsl"], &["other"]]),
             ["oracle.net.x"]
         );
         assert!(!format!("{properties:?}").contains("hush"));

@@ -47,7 +47,7 @@ impl Query {
             text = inner;
             statement = tokens(text, database);
         }
-        let tail = Tail::of(&statement, database);
+        let tail = Tail::parse(&statement, database);
         let first = statement.iter().map(|token| token.text).find(|text| *text != "(");
         Some(Self {
             text: text.to_owned(),
@@ -82,7 +82,7 @@ struct Tail {
 }
 
 impl Tail {
-    fn of(statement: &[Token<'_>], database: Database) -> Self {
+    fn parse(statement: &[Token<'_>], database: Database) -> Self {
         let is_word = |index: usize, words: &[&str]| {
             // A keyword is an identifier if it follows a dot or `AS`.
             let is_name = index > 0 && is_one_of(statement[index - 1].text, &[".", "AS"]);

@@ -20,10 +20,10 @@ use crate::settings::{Connection, Settings};
 use crate::work::{Reading, Work};
 
 /// The timeout for checking an idle connection.
-const CHECK_DEADLINE: Duration = Duration::from_secs(5);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 /// Caps `connection.backoff.ms`, so that reading resumes soon after the database recovers.
-const MOST_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 pub(crate) struct Reader {
     work: Work,
@@ -88,7 +88,7 @@ impl Reader {
     async fn turn(&mut self, index: usize) -> Result<(), DbError> {
         let connection = &self.work.settings.connection;
         if let Some(session) = &mut self.session
-            && within(connection, CHECK_DEADLINE, session.check()).await.is_err()
+            && within(connection, CHECK_TIMEOUT, session.check()).await.is_err()
         {
             self.disconnect().await;
         }
@@ -161,7 +161,7 @@ impl Reader {
         let source = &self.work.readings[index].route.source;
         self.work.outages.note(source, error);
         sleep(self.backoff).await;
-        let most = settings.connection.backoff.clamp(FIRST_BACKOFF, MOST_BACKOFF);
+        let most = settings.connection.backoff.clamp(FIRST_BACKOFF, MAX_BACKOFF);
         self.backoff = (self.backoff * 2).min(most);
         Ok(())
     }
@@ -199,7 +199,7 @@ pub(crate) async fn connect_at_start(connection: &Connection) -> Result<Box<dyn 
         }
         if attempt >= attempts {
             let what = format!("could not start after {attempt} of {attempts} attempts to connect");
-            let failed = if error.passes_at_start() {
+            let failed = if error.is_transient_at_start() {
                 ConnectorError::retriable(what)
             } else {
                 ConnectorError::external(what)

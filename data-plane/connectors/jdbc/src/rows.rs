@@ -117,19 +117,19 @@ impl RowSink {
     }
 
     /// Sets the schema state from earlier reads of the same table.
-    pub(crate) fn remembering(mut self, memory: SchemaMemory) -> Self {
+    pub(crate) fn with_schema_memory(mut self, memory: SchemaMemory) -> Self {
         self.memory = memory;
         self
     }
 
     /// Sets the outage tracker, so that an outage ends as soon as rows arrive.
-    pub(crate) fn ending(mut self, outages: &Outages) -> Self {
+    pub(crate) fn with_outages(mut self, outages: &Outages) -> Self {
         self.outages = outages.clone();
         self
     }
 
     /// Returns an empty sink with the same route and position.
-    pub(crate) fn spare(&self) -> Self {
+    pub(crate) fn empty_copy(&self) -> Self {
         let start = self.advance.position();
         Self::new(
             &self.settings,
@@ -156,7 +156,7 @@ impl RowSink {
 
     /// Sets the result's columns. Call this before the first row.
     pub(crate) fn begin(&mut self, columns: &[Column]) -> Result<(), DbError> {
-        self.name_decimals(columns);
+        self.warn_of_decimals(columns);
         let mapping = &self.settings.mapping;
         let fields = self.memory.fields(columns, mapping);
         let schema_name = self.route.schema_name.as_ref();
@@ -186,15 +186,15 @@ impl RowSink {
 
     /// Warns once that `numeric.mapping` does not apply to DECIMAL columns. This matches the Java connectors, but
     /// surprises most users.
-    fn name_decimals(&mut self, columns: &[Column]) {
+    fn warn_of_decimals(&mut self, columns: &[Column]) {
         let decimals = columns
             .iter()
             .filter(|column| matches!(column.sql_type, SqlType::Decimal(_)));
         let names: Vec<&str> = decimals.map(|column| column.name.as_str()).collect();
-        if names.is_empty() || !self.settings.leaves_decimals || self.memory.has_named_decimals {
+        if names.is_empty() || !self.settings.leaves_decimals || self.memory.has_warned_of_decimals {
             return;
         }
-        self.memory.has_named_decimals = true;
+        self.memory.has_warned_of_decimals = true;
         let (source, columns) = (&self.route.source, names.join(", "));
         tracing::warn!(
             %source, %columns,
@@ -337,7 +337,7 @@ impl RowSink {
                 Err(problem)
                     if self.settings.unset_bad_fields || matches!(field.target, Target::Array(_)) =>
                 {
-                    if self.memory.complained.insert(field.name.clone()) {
+                    if self.memory.warned_fields.insert(field.name.clone()) {
                         let (source, column) = (&self.route.source, &field.name);
                         tracing::warn!(%source, %column, %problem, "values that do not fit their column are left out");
                     }

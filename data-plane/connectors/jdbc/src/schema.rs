@@ -31,9 +31,9 @@ pub(crate) struct SchemaMemory {
     /// stable.
     grown: BTreeSet<String>,
     /// Whether the warning about unmapped DECIMAL columns was logged.
-    pub(crate) has_named_decimals: bool,
+    pub(crate) has_warned_of_decimals: bool,
     /// The fields for which a conversion warning was logged.
-    pub(crate) complained: BTreeSet<String>,
+    pub(crate) warned_fields: BTreeSet<String>,
 }
 
 impl SchemaMemory {

@@ -71,11 +71,11 @@ pub(crate) trait Session: Send {
 }
 
 /// The total timeout for opening a usable connection, across all hosts.
-const OPEN_DEADLINE: Duration = Duration::from_secs(60);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Opens a connection, with a timeout.
 pub(crate) async fn open(connection: &Connection) -> Result<Box<dyn Session>, DbError> {
-    match timeout(OPEN_DEADLINE, open_of(connection)).await {
+    match timeout(OPEN_TIMEOUT, open_without_timeout(connection)).await {
         Ok(result) => result,
         Err(error) => Err(DbError::Unreachable {
             database: connection.url.to_string(),
@@ -84,7 +84,7 @@ pub(crate) async fn open(connection: &Connection) -> Result<Box<dyn Session>, Db
     }
 }
 
-async fn open_of(connection: &Connection) -> Result<Box<dyn Session>, DbError> {
+async fn open_without_timeout(connection: &Connection) -> Result<Box<dyn Session>, DbError> {
     Ok(match connection.url.database {
         Database::MySql => Box::new(mysql::MySqlSession::open(connection).await?),
         Database::Postgres => Box::new(postgres::PostgresSession::open(connection).await?),
@@ -108,14 +108,14 @@ pub(crate) fn unknown_properties(connection: &Connection) -> Vec<String> {
         Database::Postgres => postgres::options::KNOWN,
         Database::Sqlite => sqlite::KNOWN,
     };
-    connection.properties.names_beyond(&known)
+    connection.properties.unknown_names(&known)
 }
 
 /// Returns a warning about a known property whose value has no effect.
-pub(crate) fn remark(connection: &Connection, zone: Zone) -> Option<String> {
+pub(crate) fn property_warning(connection: &Connection, zone: Zone) -> Option<String> {
     match connection.url.database {
-        Database::MySql => mysql::options::remark(connection, zone),
-        Database::Postgres => postgres::options::remark(connection),
+        Database::MySql => mysql::options::property_warning(connection, zone),
+        Database::Postgres => postgres::options::property_warning(connection),
         Database::Sqlite => None,
     }
 }

@@ -20,7 +20,7 @@ use crate::types::TypeMapping;
 use crate::url::JdbcUrl;
 use crate::zone::{UTC, Zone};
 
-use checks::Problem;
+use checks::KeyError;
 pub(crate) use checks::problems;
 use columns::ColumnChoice;
 
@@ -69,7 +69,7 @@ pub(crate) struct Progress {
     pub(crate) initial_timestamp: InitialTimestamp,
     pub(crate) delay: Duration,
     /// The maximum time to hold back rows while open transactions may add earlier ones.
-    pub(crate) patience: Duration,
+    pub(crate) transaction_wait: Duration,
     pub(crate) validate_non_null: bool,
     /// In `timestamp` mode, whether the offset advances to a timestamp only after all its rows were read.
     pub(crate) conservative: bool,
@@ -116,7 +116,7 @@ pub(crate) struct Settings {
 /// # Errors
 /// Returns a `Config` error that lists every problem, one per line.
 pub(crate) fn checked_connection(
-    problems: Vec<Problem>,
+    problems: Vec<KeyError>,
     parsed: &ParsedConfig,
     config: &ConfigMap,
 ) -> Result<Connection> {
@@ -198,7 +198,7 @@ pub(crate) fn connection(parsed: &ParsedConfig, config: &ConfigMap) -> Option<Co
         password,
         url,
         properties,
-        isolation: Isolation::of(parsed.string(keys::ISOLATION)).unwrap_or(Isolation::Default),
+        isolation: Isolation::from_word(parsed.string(keys::ISOLATION)).unwrap_or(Isolation::Default),
         attempts: u32::try_from(parsed.long(keys::ATTEMPTS)).unwrap_or(1).max(1),
         backoff: parsed.duration_ms(keys::BACKOFF),
     })
@@ -263,7 +263,7 @@ fn progress(flavour: Flavour, parsed: &ParsedConfig, config: &ConfigMap) -> Prog
         Flavour::Aiven => if_set(keys::AIVEN_TIMESTAMP_INITIAL),
     };
     Progress {
-        mode: Mode::of(parsed.string(keys::MODE)).unwrap_or(Mode::Bulk),
+        mode: Mode::from_word(parsed.string(keys::MODE)).unwrap_or(Mode::Bulk),
         incrementing: choice(
             parsed,
             keys::INCREMENTING_MAPPING,
@@ -280,7 +280,7 @@ fn progress(flavour: Flavour, parsed: &ParsedConfig, config: &ConfigMap) -> Prog
             (_, Some(millis)) => InitialTimestamp::At(Moment::from_millis(millis)),
         },
         delay: parsed.duration_ms(keys::DELAY),
-        patience: parsed.duration_ms(keys::OPEN_TRANSACTIONS_WAIT),
+        transaction_wait: parsed.duration_ms(keys::OPEN_TRANSACTIONS_WAIT),
         validate_non_null: parsed.boolean(keys::VALIDATE_NON_NULL),
         conservative: flavour == Flavour::Confluent,
     }
@@ -304,14 +304,15 @@ fn choice(parsed: &ParsedConfig, mapping: &'static str, same: impl Iterator<Item
 fn mapping(flavour: Flavour, parsed: &ParsedConfig) -> TypeMapping {
     let by_precision = parsed.boolean(keys::NUMERIC_PRECISION_MAPPING);
     let numeric = match parsed.optional_string(keys::NUMERIC_MAPPING) {
-        Some(word) => NumericMapping::of(word).unwrap_or(NumericMapping::None),
+        Some(word) => NumericMapping::from_word(word).unwrap_or(NumericMapping::None),
         None if by_precision => NumericMapping::PrecisionOnly,
         None => NumericMapping::None,
     };
     TypeMapping {
         numeric,
         decimal_like_numeric: parsed.boolean(keys::NUMERIC_MAPPING_DECIMAL),
-        granularity: Granularity::of(parsed.string(keys::GRANULARITY)).unwrap_or(Granularity::ConnectLogical),
+        granularity: Granularity::from_word(parsed.string(keys::GRANULARITY))
+            .unwrap_or(Granularity::ConnectLogical),
         precision_parameter: flavour == Flavour::Confluent,
     }
 }
@@ -325,8 +326,9 @@ fn leaves_decimals(parsed: &ParsedConfig, config: &ConfigMap) -> bool {
 fn temporal(parsed: &ParsedConfig) -> Temporal {
     Temporal {
         zone: Zone::parse(parsed.string(keys::TIMEZONE)).unwrap_or(UTC),
-        calendar: Calendar::of(parsed.string(keys::CALENDAR)).unwrap_or(Calendar::Legacy),
-        granularity: Granularity::of(parsed.string(keys::GRANULARITY)).unwrap_or(Granularity::ConnectLogical),
+        calendar: Calendar::from_word(parsed.string(keys::CALENDAR)).unwrap_or(Calendar::Legacy),
+        granularity: Granularity::from_word(parsed.string(keys::GRANULARITY))
+            .unwrap_or(Granularity::ConnectLogical),
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use rusqlite::functions::FunctionFlags;
-use rusqlite::types::Value as Wired;
+use rusqlite::types::Value as RawValue;
 use rusqlite::{Connection as Db, ErrorCode};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -64,7 +64,7 @@ pub(crate) const KNOWN: [&[&str]; 2] = [
 /// The default time to wait for a writer's lock.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long `close` waits for the blocking work to finish.
-const CLOSE_DEADLINE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A reader of a database file.
 pub(crate) struct SqliteSession {
@@ -73,24 +73,24 @@ pub(crate) struct SqliteSession {
     progress: Arc<Mutex<Progress>>,
     work: JoinSet<()>,
     precision: Precision,
-    shown: String,
+    display_url: String,
 }
 
 impl SqliteSession {
     pub(crate) async fn open(connection: &Connection) -> Result<Self, DbError> {
         let path = PathBuf::from(connection.url.name.clone().unwrap_or_default());
-        let patience = connection.properties.millis("busy_timeout");
+        let busy_timeout = connection.properties.millis("busy_timeout");
         let mut session = Self {
-            file: File::of(FileOptions {
+            file: File::shared(FileOptions {
                 identity: files::identity(&path),
                 path,
-                patience: patience.unwrap_or(BUSY_TIMEOUT),
+                busy_timeout: busy_timeout.unwrap_or(BUSY_TIMEOUT),
                 reads_uncommitted: connection.isolation == Isolation::ReadUncommitted,
             }),
             progress: Arc::default(),
             work: JoinSet::new(),
-            precision: Precision::of(&connection.properties),
-            shown: connection.url.to_string(),
+            precision: Precision::from_properties(&connection.properties),
+            display_url: connection.url.to_string(),
         };
         session.run(|_| ()).await?;
         Ok(session)
@@ -115,7 +115,7 @@ impl SqliteSession {
         match result {
             Ok(Ok(Some(done))) => Ok(done),
             Ok(Ok(None)) => Err(DbError::Stopped),
-            Ok(Err(error)) => Err(while_opening(error, &self.shown)),
+            Ok(Err(error)) => Err(while_opening(error, &self.display_url)),
             Err(error) => Err(self.lost(error.into())),
         }
     }
@@ -125,7 +125,7 @@ impl SqliteSession {
         work: impl FnOnce(&Db) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, DbError> {
         let result = self.run(work).await?;
-        let result = result.map_err(|error| while_running(error, &self.shown));
+        let result = result.map_err(|error| while_running(error, &self.display_url));
         self.forget_broken(&result);
         result
     }
@@ -140,14 +140,14 @@ impl SqliteSession {
 
     fn lost(&self, source: crate::error::BoxError) -> DbError {
         DbError::Lost {
-            database: self.shown.clone(),
+            database: self.display_url.clone(),
             source,
         }
     }
 }
 
-fn while_opening(error: rusqlite::Error, shown: &str) -> DbError {
-    let database = shown.to_owned();
+fn while_opening(error: rusqlite::Error, display_url: &str) -> DbError {
+    let database = display_url.to_owned();
     let source = error.to_string().into();
     match error.sqlite_error_code() {
         Some(ErrorCode::NotADatabase | ErrorCode::DatabaseCorrupt) => DbError::Refused {
@@ -166,7 +166,7 @@ fn while_opening(error: rusqlite::Error, shown: &str) -> DbError {
     }
 }
 
-fn while_running(error: rusqlite::Error, shown: &str) -> DbError {
+fn while_running(error: rusqlite::Error, display_url: &str) -> DbError {
     let source = error.to_string().into();
     match error.sqlite_error_code() {
         // Lock contention, a concurrent schema change, or no memory or disk space for temporary files.
@@ -180,7 +180,7 @@ fn while_running(error: rusqlite::Error, shown: &str) -> DbError {
         ) => DbError::Busy(source),
         Some(ErrorCode::OperationInterrupted) => DbError::Stopped,
         Some(ErrorCode::CannotOpen | ErrorCode::SystemIoFailure) => DbError::Lost {
-            database: shown.to_owned(),
+            database: display_url.to_owned(),
             source,
         },
         _ => DbError::Statement(source),
@@ -208,17 +208,17 @@ fn read_rows(
     statement: &Statement,
     sink: &mut RowSink,
     precision: Precision,
-    shown: &str,
+    display_url: &str,
 ) -> Result<(), DbError> {
-    let failed = |error| while_running(error, shown);
+    let failed = |error| while_running(error, display_url);
     define_moments(db, *sink.temporal(), precision).map_err(failed)?;
     let mut prepared = db.prepare(&statement.sql).map_err(failed)?;
     let binds = statement.binds.iter().map(|bind| match bind {
-        Bind::Integer(number) => Wired::Integer(*number),
-        Bind::Moment(moment) => Wired::Integer(moment.micros()),
+        Bind::Integer(number) => RawValue::Integer(*number),
+        Bind::Moment(moment) => RawValue::Integer(moment.micros()),
         Bind::End(moment) => {
             let zone = sink.temporal().zone;
-            Wired::Integer(zone.moment(zone.wall_end(*moment)).min(*moment).micros())
+            RawValue::Integer(zone.moment(zone.wall_end(*moment)).min(*moment).micros())
         }
     });
     let mut rows = prepared
@@ -275,10 +275,10 @@ impl Session for SqliteSession {
     }
 
     async fn read(&mut self, statement: Statement, mut sink: RowSink) -> (RowSink, Result<(), DbError>) {
-        let (precision, shown) = (self.precision, self.shown.clone());
-        let spare = sink.spare();
+        let (precision, display_url) = (self.precision, self.display_url.clone());
+        let spare = sink.empty_copy();
         let read = self.run(move |db| {
-            let result = read_rows(db, &statement, &mut sink, precision, &shown);
+            let result = read_rows(db, &statement, &mut sink, precision, &display_url);
             (sink, result)
         });
         match read.await {
@@ -296,7 +296,7 @@ impl Session for SqliteSession {
             file,
             progress,
             mut work,
-            shown,
+            display_url,
             ..
         } = *self;
         if let Progress::Busy(handle) = std::mem::replace(&mut *lock(&progress), Progress::Closed) {
@@ -305,8 +305,8 @@ impl Session for SqliteSession {
         // Dropping the last reference closes the file, which may block on a WAL checkpoint.
         work.spawn_blocking(move || drop(file));
         let ended = async { while work.join_next().await.is_some() {} };
-        if timeout(CLOSE_DEADLINE, ended).await.is_err() {
-            tracing::debug!(database = %shown, "closing a database file took too long");
+        if timeout(CLOSE_TIMEOUT, ended).await.is_err() {
+            tracing::debug!(database = %display_url, "closing a database file took too long");
         }
     }
 }

@@ -93,7 +93,7 @@ pub(crate) fn groups(tables: &[TableId], most: usize) -> Vec<&[TableId]> {
 }
 
 /// Finds two tables with the same name, whose records would go to the same topic.
-pub(crate) fn namesakes(tables: &[TableId]) -> Option<(&TableId, &TableId)> {
+pub(crate) fn find_duplicate_name(tables: &[TableId]) -> Option<(&TableId, &TableId)> {
     let mut seen: HashMap<&str, &TableId> = HashMap::new();
     tables
         .iter()
@@ -157,7 +157,7 @@ mod tests {
             table(Some("a"), "u"),
             table(Some("b"), "t"),
         ];
-        assert_eq!(namesakes(&tables), Some((&tables[0], &tables[2])));
-        assert_eq!(namesakes(&tables[..2]), None);
+        assert_eq!(find_duplicate_name(&tables), Some((&tables[0], &tables[2])));
+        assert_eq!(find_duplicate_name(&tables[..2]), None);
     }
 }

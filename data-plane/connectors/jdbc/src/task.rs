@@ -190,7 +190,7 @@ fn route_of_table(settings: &Settings, table: &TableId) -> Route {
         source: format!("table \"{table}\""),
         topic: format!("{}{}", settings.topic_prefix, table.name).into(),
         schema_name: Some(table.name.as_str().into()),
-        partition: Partition::of_table(table, settings.progress.mode, catalog),
+        partition: Partition::for_table(table, settings.progress.mode, catalog),
     }
 }
 
@@ -199,7 +199,7 @@ fn route_of_query(settings: &Settings) -> Route {
         source: "the rows of the query".to_owned(),
         topic: settings.topic_prefix.as_str().into(),
         schema_name: None,
-        partition: Partition::of_query(),
+        partition: Partition::for_query(),
     }
 }
 

@@ -269,8 +269,8 @@ fn ssl_connector(mode: TlsMode, material: Material) -> Result<SslConnector, Erro
 }
 
 /// Whether a connection failed certificate verification, which retrying cannot fix.
-pub(crate) fn is_about_certificates(error: &(dyn std::error::Error + 'static)) -> bool {
-    let stack = error_of_tls(error);
+pub(crate) fn is_certificate_error(error: &(dyn std::error::Error + 'static)) -> bool {
+    let stack = openssl_error(error);
     stack.is_some_and(|stack| {
         let mut reasons = stack.errors().iter().filter_map(openssl::error::Error::reason);
         reasons.any(|reason| reason.contains("certificate verify failed"))
@@ -278,7 +278,7 @@ pub(crate) fn is_about_certificates(error: &(dyn std::error::Error + 'static)) -
 }
 
 /// Returns the OpenSSL error in the source chain, if any.
-pub(crate) fn error_of_tls<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e ErrorStack> {
+pub(crate) fn openssl_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e ErrorStack> {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
     causes.find_map(|error| error.downcast_ref())
 }

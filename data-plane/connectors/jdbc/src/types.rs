@@ -94,9 +94,9 @@ pub(crate) struct TypeMapping {
 /// The scale used for columns without a fixed scale, as in the Java connector.
 const SCALE_OF_ANY: i32 = 127;
 /// The most digits that fit a 64-bit integer.
-const MOST_INTEGER_DIGITS: u32 = 18;
+const MAX_INTEGER_DIGITS: u32 = 18;
 /// `best_fit` does not map numbers with a smaller scale than this.
-const LEAST_SCALE: i32 = -84;
+const MIN_SCALE: i32 = -84;
 
 impl TypeMapping {
     /// Returns the Connect type for a column. Every column type has one.
@@ -135,8 +135,8 @@ impl TypeMapping {
                 }
             };
         };
-        let is_whole = (LEAST_SCALE..1).contains(&scale);
-        let fits = precision <= MOST_INTEGER_DIGITS;
+        let is_whole = (MIN_SCALE..1).contains(&scale);
+        let fits = precision <= MAX_INTEGER_DIGITS;
         match self.numeric {
             NumericMapping::PrecisionOnly if scale == 0 && fits => integer(precision),
             NumericMapping::BestFit | NumericMapping::BestFitEagerDouble if is_whole && fits => {

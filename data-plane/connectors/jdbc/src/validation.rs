@@ -12,7 +12,7 @@ use crate::error::DbError;
 use crate::keys;
 use crate::session;
 use crate::settings;
-use crate::settings::checks::Problem;
+use crate::settings::checks::KeyError;
 
 /// The total timeout for the database checks, during which the validation request waits.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
@@ -24,7 +24,7 @@ pub(crate) async fn validate(flavour: Flavour, config: &ConfigMap, results: &mut
         return;
     };
     if can_connect(results) {
-        ask_the_database(&parsed, config, results).await;
+        check_database(&parsed, config, results).await;
     }
 }
 
@@ -33,9 +33,9 @@ pub(crate) fn compare(
     definition: &ConfigDef,
     config: &ConfigMap,
     results: &mut [KeyResult],
-    problems: fn(&ParsedConfig, &ConfigMap) -> Vec<Problem>,
+    problems: fn(&ParsedConfig, &ConfigMap) -> Vec<KeyError>,
 ) -> Option<ParsedConfig> {
-    let parsed = parse_what_is_right(definition, config, results)?;
+    let parsed = parse_valid_keys(definition, config, results)?;
     let wrong = results.iter().filter(|result| !result.errors.is_empty());
     let left_out: Vec<String> = wrong.map(|result| result.name.clone()).collect();
     for (key, message) in problems(&parsed, config) {
@@ -64,7 +64,7 @@ pub(crate) fn add(results: &mut [KeyResult], key: &str, message: String) {
 }
 
 /// Parses the configuration without the keys that are individually invalid.
-fn parse_what_is_right(
+fn parse_valid_keys(
     definition: &ConfigDef,
     config: &ConfigMap,
     results: &[KeyResult],
@@ -81,7 +81,7 @@ fn parse_what_is_right(
     definition.parse(&right).ok()
 }
 
-async fn ask_the_database(parsed: &ParsedConfig, config: &ConfigMap, results: &mut [KeyResult]) {
+async fn check_database(parsed: &ParsedConfig, config: &ConfigMap, results: &mut [KeyResult]) {
     let Some(connection) = settings::connection(parsed, config) else {
         return;
     };

@@ -24,7 +24,7 @@ use crate::statement::{self, Range};
 use crate::table::TableId;
 
 /// The timeout for fetching the database's time or a table's description.
-const METADATA_DEADLINE: Duration = Duration::from_secs(60);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The read state of one table or of the custom query.
 #[derive(Debug)]
@@ -130,8 +130,8 @@ impl Work {
             self.out.clone(),
         );
         let sink = sink
-            .remembering(std::mem::take(&mut reading.memory))
-            .ending(&self.outages);
+            .with_schema_memory(std::mem::take(&mut reading.memory))
+            .with_outages(&self.outages);
         let (mut sink, result) = session.read(statement, sink).await;
         if let Err(DbError::Field { .. }) = &result
             && let Some(batch) = sink.finish_before_bad_row()
@@ -143,7 +143,7 @@ impl Work {
         // Advance even after an error, so that delivered rows are not read again.
         reading.position = delivered.unwrap_or(reading.position);
         match (result, blindness) {
-            (Ok(()), Some(error)) => self.say_blind(index, error),
+            (Ok(()), Some(error)) => self.warn_of_unchecked_transactions(index, error),
             (Ok(()), None) => {}
             (Err(error @ DbError::Statement(_)), _) => {
                 return Err(self.explain(session, index, cursor, error).await);
@@ -163,16 +163,16 @@ impl Work {
         let cursor = match &reading.table {
             Some(table) if uses_columns => {
                 let columns = session.columns(table);
-                let facts = within(&self.settings.connection, METADATA_DEADLINE, columns).await?;
+                let facts = within(&self.settings.connection, METADATA_TIMEOUT, columns).await?;
                 if facts.is_empty() {
                     return Err(DbError::Statement(
                         "there is no such table, or it may not be read".into(),
                     ));
                 }
-                cursor::of_table(progress, table, &facts)?
+                cursor::for_table(progress, table, &facts)?
             }
             Some(_) => Cursor::default(),
-            None => cursor::of_query(progress)?,
+            None => cursor::for_query(progress)?,
         };
         Ok(reading.cursor.insert(cursor).clone())
     }
@@ -191,7 +191,7 @@ impl Work {
         let reading = &mut self.readings[index];
         let columns = statement::without_rows(&self.settings, reading.table.as_ref());
         let now = session.now(&self.settings.temporal, &columns, &cursor.timestamps);
-        let now = within(&self.settings.connection, METADATA_DEADLINE, now).await?;
+        let now = within(&self.settings.connection, METADATA_TIMEOUT, now).await?;
         if progress.initial_timestamp == InitialTimestamp::Now && reading.position.timestamp.is_none() {
             reading.position.timestamp = Some(now);
         }
@@ -207,10 +207,10 @@ impl Work {
         mut range: Range,
     ) -> Result<Plan, DbError> {
         let settings = &self.settings;
-        let (mode, patience) = (settings.progress.mode, settings.progress.patience);
+        let (mode, transaction_wait) = (settings.progress.mode, settings.progress.transaction_wait);
         let reading = &mut self.readings[index];
         let has_one_writer = settings.database() == Database::Sqlite;
-        if mode == Mode::Bulk || has_one_writer || patience.is_zero() || reading.is_blind {
+        if mode == Mode::Bulk || has_one_writer || transaction_wait.is_zero() || reading.is_blind {
             return Ok(Plan::Read(range));
         }
         let by_number = cursor
@@ -234,14 +234,16 @@ impl Work {
         }
         range.up_to = ahead.last;
         let source = &reading.route.source;
-        Ok(match reading.fence.judge(range, ahead.open, patience, source) {
-            Verdict::Read(range) if ahead.has_more => Plan::ReadPart(range),
-            Verdict::Read(range) => Plan::Read(range),
-            Verdict::Wait(time) => Plan::Wait(time),
-        })
+        Ok(
+            match reading.fence.judge(range, ahead.open, transaction_wait, source) {
+                Verdict::Read(range) if ahead.has_more => Plan::ReadPart(range),
+                Verdict::Read(range) => Plan::Read(range),
+                Verdict::Wait(time) => Plan::Wait(time),
+            },
+        )
     }
 
-    fn say_blind(&mut self, index: usize, error: DbError) {
+    fn warn_of_unchecked_transactions(&mut self, index: usize, error: DbError) {
         let reading = &mut self.readings[index];
         reading.is_blind = true;
         let is_masked = self.settings.query.as_ref().is_some_and(|query| query.is_masked);

@@ -15,7 +15,7 @@ const DEAD_LETTERS: Keys<'_> = &[
 ];
 
 /// Starts a server that chooses its response based on the request body.
-async fn moody() -> Server {
+async fn scripted_server() -> Server {
     Server::start(|seen| match (seen.body.as_str(), seen.repeats) {
         ("throttled", 0) => reply_with(429, ("retry-after", "1")),
         ("closed", _) => reply_with(503, ("retry-after", "600")),
@@ -35,7 +35,7 @@ async fn each_record_arrives_waits_or_is_dead_lettered_in_order() {
     ]
     .concat();
     for plugin in [confluent(), aiven()] {
-        let server = moody().await;
+        let server = scripted_server().await;
         let run = server
             .deliver(
                 plugin,
@@ -58,7 +58,7 @@ async fn each_record_arrives_waits_or_is_dead_lettered_in_order() {
 
 #[tokio::test]
 async fn a_request_without_an_answer_is_repeated() {
-    let server = moody().await;
+    let server = scripted_server().await;
     let keys = [("http.request.timeout.ms", "300"), ("max.retries", "1000")];
     server.deliver(confluent(), &keys, &records(&["lost"])).await;
     assert_eq!(server.bodies()[..2], ["lost", "lost"]);
@@ -66,7 +66,7 @@ async fn a_request_without_an_answer_is_repeated() {
 
 #[tokio::test]
 async fn a_record_that_is_never_answered_is_dead_lettered() {
-    let server = moody().await;
+    let server = scripted_server().await;
     let keys = [
         DEAD_LETTERS,
         &[("http.request.timeout.ms", "100"), ("max.retries", "1")],
@@ -83,7 +83,7 @@ async fn a_record_that_is_never_answered_is_dead_lettered() {
 #[tokio::test]
 async fn without_a_dead_letter_topic_the_task_fails_and_commits_only_what_came_before() {
     for tolerance in ["none", "all"] {
-        let server = moody().await;
+        let server = scripted_server().await;
         let keys = [
             ("errors.tolerance", tolerance),
             ("max.retries", "0"),
@@ -105,7 +105,7 @@ async fn without_a_dead_letter_topic_the_task_fails_and_commits_only_what_came_b
 
 #[tokio::test]
 async fn during_a_long_wait_the_task_says_why_and_commits_what_is_done() {
-    let server = moody().await;
+    let server = scripted_server().await;
     let mut run = server
         .sink(confluent(), &[], &records(&["first", "closed"]))
         .await;
@@ -128,7 +128,7 @@ async fn during_a_long_wait_the_task_says_why_and_commits_what_is_done() {
 
 #[tokio::test]
 async fn a_slow_server_pauses_reading_until_the_queue_has_room() {
-    let server = moody().await;
+    let server = scripted_server().await;
     let mut run = server
         .sink(
             confluent(),
@@ -150,7 +150,7 @@ async fn a_slow_server_pauses_reading_until_the_queue_has_room() {
 
 #[tokio::test]
 async fn responses_and_errors_go_to_their_topics() {
-    let server = moody().await;
+    let server = scripted_server().await;
     let keys = [
         ("behavior.on.error", "log"),
         ("max.retries", "0"),
@@ -253,7 +253,7 @@ async fn a_refused_body_a_missing_resource_and_a_tombstone_are_bad_records() {
 
 #[tokio::test]
 async fn the_response_body_is_in_the_error_if_the_user_allows_it() {
-    let server = moody().await;
+    let server = scripted_server().await;
     for (allows, expected) in [
         ("true", "no such customer"),
         ("false", "to see the response body"),

@@ -8,7 +8,7 @@ pub(crate) trait Choice: Copy + 'static {
     const CHOICES: &'static [(&'static str, Self)];
 
     /// Parses a value, ignoring case.
-    fn of(word: &str) -> Option<Self> {
+    fn from_word(word: &str) -> Option<Self> {
         let found = Self::CHOICES.iter().find(|(w, _)| w.eq_ignore_ascii_case(word));
         found.map(|(_, choice)| *choice)
     }

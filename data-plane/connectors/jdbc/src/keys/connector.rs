@@ -8,7 +8,7 @@ use super::*;
 pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     let groups = [pace(flavour), limits(flavour), output(flavour)];
     let mut keys = in_group("Connector", groups.concat());
-    keys.extend(of_tasks());
+    keys.extend(task_keys());
     keys
 }
 
@@ -120,7 +120,7 @@ fn output(flavour: Flavour) -> Vec<ConfigKey> {
     keys
 }
 
-fn of_tasks() -> Vec<ConfigKey> {
+fn task_keys() -> Vec<ConfigKey> {
     vec![
         ConfigKey::string(TABLES)
             .default("")

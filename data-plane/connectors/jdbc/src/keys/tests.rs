@@ -116,7 +116,7 @@ fn tasks_get_what_they_read_and_no_lists_of_other_tables() {
         ("transforms", "x"),
         ("transforms.x.type", "X"),
     ];
-    let config = of_tasks(Flavour::Confluent, &entries.into_iter().collect());
+    let config = task_config(Flavour::Confluent, &entries.into_iter().collect());
     let keys: Vec<&str> = config.iter().map(|(key, _)| key).collect();
     assert_eq!(keys, ["name", URL, "connection.useSSL", MODE]);
 }

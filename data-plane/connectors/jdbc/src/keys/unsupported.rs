@@ -76,7 +76,7 @@ fn check_properties(config: &ConfigMap) -> Vec<ConfigWarning> {
         ConfigWarning::new(key_of(&name, config), message)
     });
     let zone = config.get(TIMEZONE).and_then(Zone::parse).unwrap_or(UTC);
-    let remark = session::remark(&connection, zone).map(|remark| ConfigWarning::new(URL, remark));
+    let remark = session::property_warning(&connection, zone).map(|remark| ConfigWarning::new(URL, remark));
     unknown.chain(remark).collect()
 }
 

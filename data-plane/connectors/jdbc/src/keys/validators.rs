@@ -8,7 +8,7 @@ use crate::url::{JdbcUrl, USE_JAVA};
 use crate::zone::Zone;
 
 /// Kafka's maximum topic name length.
-const MOST_TOPIC_CHARS: usize = 249;
+const MAX_TOPIC_CHARS: usize = 249;
 
 pub(super) const NUMERIC_MAPPINGS: &[&str] = &["none", "precision_only", "best_fit", "best_fit_eager_double"];
 
@@ -38,7 +38,7 @@ pub(super) fn url(_key: &str, value: &ConfigValue) -> Result<(), String> {
 
 pub(super) fn numeric_mapping(key: &str, value: &ConfigValue) -> Result<(), String> {
     match value {
-        ConfigValue::String(word) if NumericMapping::of(word).is_none() => Err(invalid(
+        ConfigValue::String(word) if NumericMapping::from_word(word).is_none() => Err(invalid(
             key,
             value,
             &format!(
@@ -85,8 +85,8 @@ pub(super) fn topic_prefix(key: &str, value: &ConfigValue) -> Result<(), String>
         return Ok(());
     };
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    if prefix.chars().count() > MOST_TOPIC_CHARS {
-        let problem = format!("the name of a topic has at most {MOST_TOPIC_CHARS} characters");
+    if prefix.chars().count() > MAX_TOPIC_CHARS {
+        let problem = format!("the name of a topic has at most {MAX_TOPIC_CHARS} characters");
         return Err(invalid(key, value, &problem));
     }
     if !prefix.chars().all(is_allowed) {

@@ -12,9 +12,9 @@ use crate::fence::{Ahead, Upcoming};
 use super::{MySqlSession, errors};
 
 /// The maximum number of rows to read before checking for open transactions again.
-const MOST_LOOKED_AT: usize = 1_000_000;
+const MAX_SCANNED_ROWS: usize = 1_000_000;
 /// The maximum number of IDs to compare individually. Later IDs wait for the next read.
-const MOST_COMPARED: usize = 10_000;
+const MAX_COMPARED: usize = 10_000;
 
 pub(super) async fn ahead(session: &mut MySqlSession, upcoming: &Upcoming) -> Result<Ahead, DbError> {
     let Some(column) = &upcoming.column else {
@@ -23,7 +23,7 @@ pub(super) async fn ahead(session: &mut MySqlSession, upcoming: &Upcoming) -> Re
     let rows = upcoming.rows(column, None);
     // Avoid a full scan before the first read of a large table.
     let source = if upcoming.is_table {
-        format!("FROM (SELECT {column} {rows} ORDER BY {column} LIMIT {MOST_LOOKED_AT}) AS next_rows")
+        format!("FROM (SELECT {column} {rows} ORDER BY {column} LIMIT {MAX_SCANNED_ROWS}) AS next_rows")
     } else {
         rows
     };
@@ -37,11 +37,11 @@ pub(super) async fn ahead(session: &mut MySqlSession, upcoming: &Upcoming) -> Re
     let with_open = format!("SELECT {sum} {}", upcoming.rows(column, Some(last)));
     let with_open = read_uncommitted(session, &with_open).await?;
     if with_open == [Some(count.clone()), total.clone()] {
-        let has_more = upcoming.is_table && *count == MOST_LOOKED_AT.to_string();
+        let has_more = upcoming.is_table && *count == MAX_SCANNED_ROWS.to_string();
         return Ok(free(last, has_more));
     }
     let numbers = format!(
-        "SELECT {column} {} ORDER BY {column} LIMIT {MOST_COMPARED}",
+        "SELECT {column} {} ORDER BY {column} LIMIT {MAX_COMPARED}",
         upcoming.rows(column, Some(last))
     );
     let numbers_in = |texts: Vec<Option<String>>| -> Result<Vec<i64>, DbError> {
@@ -73,7 +73,7 @@ fn number(text: &str) -> Result<i64, DbError> {
 fn compare(with_open: &[i64], there: &[i64], last: i64) -> Ahead {
     let end = [with_open, there]
         .into_iter()
-        .filter(|list| list.len() == MOST_COMPARED)
+        .filter(|list| list.len() == MAX_COMPARED)
         .filter_map(|list| list.last().copied())
         .fold(last, i64::min);
     let known: BTreeSet<i64> = there.iter().copied().collect();
@@ -99,7 +99,7 @@ fn compare(with_open: &[i64], there: &[i64], last: i64) -> Ahead {
 /// Runs a query and returns the values of all rows as one flat list of strings.
 async fn read(session: &mut MySqlSession, sql: &str) -> Result<Vec<Option<String>>, DbError> {
     let result: Result<Vec<Row>, _> = session.conn()?.query(sql).await;
-    let rows = result.map_err(|error| errors::while_running(error, &session.shown))?;
+    let rows = result.map_err(|error| errors::while_running(error, &session.display_url))?;
     let text = |value: Value| match value {
         Value::Bytes(bytes) => String::from_utf8(bytes).ok(),
         _ => None,
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn of_very_many_rows_the_first_are_compared() {
-        let most = i64::try_from(MOST_COMPARED).unwrap();
+        let most = i64::try_from(MAX_COMPARED).unwrap();
         let listed: Vec<i64> = (1..=most).collect();
         assert_eq!(compare(&listed, &listed, most * 5), free(most, true));
     }

@@ -37,7 +37,7 @@ pub(super) struct Clocks {
 
 /// The time zone in which a read returns its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shown {
+pub(super) enum ReadZone {
     /// All values are local times in `db.timezone`.
     Local,
     /// TIMESTAMP columns are in UTC. `cursor` is true if the cursor columns are TIMESTAMP columns.
@@ -46,7 +46,7 @@ pub(super) enum Shown {
 
 /// Whether the session's time zone matches `db.timezone`. Always `false` for a fixed offset, which has no ambiguous
 /// hour.
-pub(super) async fn agrees(session: &mut MySqlSession, zone: Zone) -> Result<bool, DbError> {
+pub(super) async fn matches_db_timezone(session: &mut MySqlSession, zone: Zone) -> Result<bool, DbError> {
     if let (Zone::Fixed(_), _) | (_, Some(None)) = (zone, &session.clocks.own) {
         return Ok(false);
     }
@@ -54,7 +54,7 @@ pub(super) async fn agrees(session: &mut MySqlSession, zone: Zone) -> Result<boo
         let sql = format!("SELECT @@session.time_zone, {}", same_clock(zone));
         let result = session.conn()?.query_first(sql).await;
         let answer: Option<(String, Option<i64>)> =
-            result.map_err(|error| errors::while_running(error, &session.shown))?;
+            result.map_err(|error| errors::while_running(error, &session.display_url))?;
         session.clocks.own = Some(answer.filter(|(_, same)| *same == Some(1)).map(|(own, _)| own));
     }
     Ok(matches!(session.clocks.own, Some(Some(_))))
@@ -62,13 +62,13 @@ pub(super) async fn agrees(session: &mut MySqlSession, zone: Zone) -> Result<boo
 
 /// Whether the timestamp columns hold local times in `db.timezone`, so that "now" is the server's current instant.
 /// Otherwise they are in the session's zone, and "now" is the session's local time.
-pub(super) async fn are_of_zone(
+pub(super) async fn columns_use_db_timezone(
     session: &mut MySqlSession,
     zone: Zone,
     rows: &Statement,
     timestamps: &[String],
 ) -> Result<bool, DbError> {
-    if agrees(session, zone).await? {
+    if matches_db_timezone(session, zone).await? {
         return Ok(true);
     }
     // UTC is the default, so it says nothing about the columns. Most are filled from the server's local time.
@@ -76,7 +76,7 @@ pub(super) async fn are_of_zone(
         return Ok(false);
     }
     let prepared = session.conn()?.prep(rows.sql.as_str()).await;
-    let prepared = prepared.map_err(|error| errors::while_running(error, &session.shown))?;
+    let prepared = prepared.map_err(|error| errors::while_running(error, &session.display_url))?;
     let columns = prepared.columns();
     let names: Vec<_> = columns.iter().map(Column::name_str).collect();
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
@@ -104,28 +104,28 @@ pub(super) async fn set(
     session: &mut MySqlSession,
     statement: &Statement,
     sink: &RowSink,
-) -> Result<Shown, DbError> {
+) -> Result<ReadZone, DbError> {
     let Some(table) = &statement.table else {
-        return Ok(Shown::Local);
+        return Ok(ReadZone::Local);
     };
-    if !agrees(session, sink.temporal().zone).await? {
-        return Ok(Shown::Local);
+    if !matches_db_timezone(session, sink.temporal().zone).await? {
+        return Ok(ReadZone::Local);
     }
-    let shown = if is_plain(session, table).await? {
+    let read_zone = if is_plain(session, table).await? {
         let prepared = session.conn()?.prep(statement.sql.as_str()).await;
-        let prepared = prepared.map_err(|error| errors::while_running(error, &session.shown))?;
-        shown(&prepared.columns(), sink.timestamps())
+        let prepared = prepared.map_err(|error| errors::while_running(error, &session.display_url))?;
+        read_zone(&prepared.columns(), sink.timestamps())
     } else {
-        Shown::Local
+        ReadZone::Local
     };
-    let is_utc = shown != Shown::Local;
+    let is_utc = read_zone != ReadZone::Local;
     if is_utc != session.clocks.is_utc {
         let own = session.clocks.own.clone().flatten().unwrap_or_default();
         let zone = if is_utc { "+00:00" } else { own.as_str() };
         session.run(&format!("SET SESSION time_zone = '{zone}'")).await?;
         session.clocks.is_utc = is_utc;
     }
-    Ok(shown)
+    Ok(read_zone)
 }
 
 async fn is_plain(session: &mut MySqlSession, table: &str) -> Result<bool, DbError> {
@@ -148,14 +148,14 @@ async fn is_plain(session: &mut MySqlSession, table: &str) -> Result<bool, DbErr
 
 /// Chooses the zone for a read. A cursor that mixes TIMESTAMP and other columns needs them all in local time, or they
 /// could not be compared.
-fn shown(columns: &[Column], timestamps: &[String]) -> Shown {
+fn read_zone(columns: &[Column], timestamps: &[String]) -> ReadZone {
     let names: Vec<_> = columns.iter().map(Column::name_str).collect();
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     let of_cursor = timestamps.iter().filter_map(|name| find_name(&names, name));
     let kinds: Vec<bool> = of_cursor.map(|index| is_moment(&columns[index])).collect();
     match (kinds.contains(&true), kinds.contains(&false)) {
-        (true, true) => Shown::Local,
-        (cursor, _) => Shown::Utc { cursor },
+        (true, true) => ReadZone::Local,
+        (cursor, _) => ReadZone::Utc { cursor },
     }
 }
 

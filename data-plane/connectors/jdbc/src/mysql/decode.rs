@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use mysql_async::Value as Wired;
+use mysql_async::Value as RawValue;
 use towpath_connect::Value;
 
 use crate::moment::{Civil, Moment, Wall, days_from_civil};
@@ -16,7 +16,7 @@ use super::options::{Behaviour, ZeroDates};
 
 /// A result row. Each value can be taken only once.
 pub(super) struct MySqlRow<'a> {
-    values: Vec<Option<Wired>>,
+    values: Vec<Option<RawValue>>,
     kinds: &'a [Kind],
     behaviour: &'a Behaviour,
 }
@@ -38,7 +38,7 @@ impl<'a> MySqlRow<'a> {
 impl Row for MySqlRow<'_> {
     fn moment(&self, column: usize, temporal: &Temporal) -> Result<Option<Moment>, FieldError> {
         match self.values.get(column).and_then(Option::as_ref) {
-            None | Some(Wired::NULL) => Ok(None),
+            None | Some(RawValue::NULL) => Ok(None),
             Some(value) => match wall(value) {
                 Some(wall) if self.wire(column) == Wire::Moment => Ok(Some(wall.0)),
                 Some(wall) => Ok(Some(temporal.zone.moment(wall))),
@@ -52,27 +52,27 @@ impl Row for MySqlRow<'_> {
             .values
             .get_mut(column)
             .and_then(Option::take)
-            .unwrap_or(Wired::NULL);
+            .unwrap_or(RawValue::NULL);
         let wire = self.wire(column);
         match value {
-            Wired::NULL => Ok(Value::Null),
-            Wired::Int(year) if wire == Wire::Year && *target == Target::Date => {
+            RawValue::NULL => Ok(Value::Null),
+            RawValue::Int(year) if wire == Wire::Year && *target == Target::Date => {
                 Ok(temporal.date(days_from_civil(year, 1, 1)))
             }
-            Wired::Int(number) => number::integer(number, target),
-            Wired::UInt(number) => {
+            RawValue::Int(number) => number::integer(number, target),
+            RawValue::UInt(number) => {
                 number::integer(i64::try_from(number).map_err(|_| FieldError::TooWide)?, target)
             }
-            Wired::Float(number) => Ok(Value::Float32(number)),
-            Wired::Double(number) => Ok(Value::Float64(number)),
-            Wired::Bytes(bytes) if wire == Wire::Bits && *target != Target::Bytes => bits(&bytes, target),
-            Wired::Bytes(bytes) => of_bytes(bytes, target),
-            Wired::Date(..) => match wall(&value) {
+            RawValue::Float(number) => Ok(Value::Float32(number)),
+            RawValue::Double(number) => Ok(Value::Float64(number)),
+            RawValue::Bytes(bytes) if wire == Wire::Bits && *target != Target::Bytes => bits(&bytes, target),
+            RawValue::Bytes(bytes) => from_bytes(bytes, target),
+            RawValue::Date(..) => match wall(&value) {
                 Some(wall) if wire == Wire::Moment => temporal.timestamp(wall.0),
                 Some(wall) => temporal.wall(wall, target),
                 None => zero_date(self.behaviour.zero_dates, target, temporal),
             },
-            Wired::Time(negative, days, hours, minutes, seconds, micros) => {
+            RawValue::Time(negative, days, hours, minutes, seconds, micros) => {
                 if negative {
                     return Err(FieldError::Unfit("a time that is no time of a day"));
                 }
@@ -95,7 +95,7 @@ fn bits(bytes: &[u8], target: &Target) -> Result<Value, FieldError> {
     number::integer(number, target)
 }
 
-fn of_bytes(bytes: Vec<u8>, target: &Target) -> Result<Value, FieldError> {
+fn from_bytes(bytes: Vec<u8>, target: &Target) -> Result<Value, FieldError> {
     match target {
         Target::Text => ByteString::try_from(Bytes::from(bytes))
             .map(Value::String)
@@ -130,9 +130,9 @@ fn zero_date(zero_dates: ZeroDates, target: &Target, temporal: &Temporal) -> Res
 }
 
 /// Converts to a local date-time. Returns `None` for zero dates and for values of other types.
-pub(super) fn wall(value: &Wired) -> Option<Wall> {
+pub(super) fn wall(value: &RawValue) -> Option<Wall> {
     match *value {
-        Wired::Date(year, month, day, hour, minute, second, micros) if month > 0 && day > 0 => {
+        RawValue::Date(year, month, day, hour, minute, second, micros) if month > 0 && day > 0 => {
             Some(Wall::from_civil(&Civil {
                 year: i64::from(year),
                 month: u32::from(month),
@@ -148,11 +148,11 @@ pub(super) fn wall(value: &Wired) -> Option<Wall> {
 }
 
 /// Converts a local date-time to a bind value with microsecond precision, clamped to the database's range of years.
-pub(super) fn wall_value(wall: Wall) -> Wired {
+pub(super) fn wall_value(wall: Wall) -> RawValue {
     let civil = wall.civil();
     let part = |n: u32| u8::try_from(n).unwrap_or_default();
     match u16::try_from(civil.year) {
-        Ok(year @ 0..=9999) => Wired::Date(
+        Ok(year @ 0..=9999) => RawValue::Date(
             year,
             part(civil.month),
             part(civil.day),
@@ -161,8 +161,8 @@ pub(super) fn wall_value(wall: Wall) -> Wired {
             part(civil.second),
             civil.nanos / 1000,
         ),
-        Err(_) if civil.year < 0 => Wired::Date(0, 1, 1, 0, 0, 0, 0),
-        Ok(_) | Err(_) => Wired::Date(9999, 12, 31, 23, 59, 59, 999_999),
+        Err(_) if civil.year < 0 => RawValue::Date(0, 1, 1, 0, 0, 0, 0),
+        Ok(_) | Err(_) => RawValue::Date(9999, 12, 31, 23, 59, 59, 999_999),
     }
 }
 
@@ -190,7 +190,12 @@ mod tests {
         }
     }
 
-    fn decode(value: Wired, wire: Wire, target: &Target, zero_dates: ZeroDates) -> Result<Value, FieldError> {
+    fn decode(
+        value: RawValue,
+        wire: Wire,
+        target: &Target,
+        zero_dates: ZeroDates,
+    ) -> Result<Value, FieldError> {
         let kind = Kind {
             sql_type: SqlType::Text,
             wire,
@@ -205,7 +210,7 @@ mod tests {
 
     #[test]
     fn zero_dates_are_what_the_property_says() {
-        let zero = Wired::Date(0, 0, 0, 0, 0, 0, 0);
+        let zero = RawValue::Date(0, 0, 0, 0, 0, 0, 0);
         let value = |zero_dates| decode(zero.clone(), Wire::Plain, &Target::Timestamp, zero_dates);
         assert!(value(ZeroDates::Refuse).is_err());
         assert_eq!(value(ZeroDates::Null).unwrap(), Value::Null);
@@ -218,7 +223,7 @@ mod tests {
     #[test]
     fn times_beyond_a_day_are_refused() {
         let time = |negative, days, hours| {
-            let time = Wired::Time(negative, days, hours, 0, 1, 500_000);
+            let time = RawValue::Time(negative, days, hours, 0, 1, 500_000);
             decode(time, Wire::Plain, &Target::Time, ZeroDates::Refuse)
         };
         assert_eq!(time(false, 0, 1).unwrap(), Value::Instant(3_601_500));
@@ -229,7 +234,7 @@ mod tests {
     #[test]
     fn no_bit_is_lost_and_large_numbers_do_not_wrap() {
         let bits = |bytes: &[u8], target| {
-            let wired = Wired::Bytes(bytes.to_vec());
+            let wired = RawValue::Bytes(bytes.to_vec());
             decode(wired, Wire::Bits, &target, ZeroDates::Refuse).unwrap()
         };
         assert_eq!(bits(&[0b1000_0001], Target::Int8), Value::Int8(-127));
@@ -239,7 +244,7 @@ mod tests {
             bits(&all, Target::Bytes),
             Value::Bytes(Bytes::copy_from_slice(&all))
         );
-        let large = Wired::UInt(u64::MAX);
+        let large = RawValue::UInt(u64::MAX);
         let error = decode(large, Wire::Plain, &Target::Int64, ZeroDates::Refuse).unwrap_err();
         assert_eq!(error, FieldError::TooWide);
     }
@@ -247,7 +252,7 @@ mod tests {
     #[test]
     fn a_bound_moment_stays_within_what_the_database_knows() {
         let year = |seconds| match wall_value(Wall(Moment::new(seconds, 0))) {
-            Wired::Date(year, ..) => year,
+            RawValue::Date(year, ..) => year,
             other => panic!("{other:?}"),
         };
         assert_eq!(year(0), 1970);

@@ -23,7 +23,7 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
                  (`mariadb-tzinfo-to-sql`, `mysql_tzinfo_to_sql`), or give an offset such as `+02:00`"
                     .to_owned(),
             ),
-            _ if is_passing(server.code, &server.state) => None,
+            _ if is_transient(server.code, &server.state) => None,
             _ => Some("it refuses the connection".to_owned()),
         },
         Error::Driver(DriverError::NoClientSslFlagFromServer) => {
@@ -31,7 +31,7 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
         }
         Error::Driver(DriverError::ConnectionClosed) => None,
         Error::Driver(error) => Some(advice_on_login(error)),
-        Error::Io(_) if tls::is_about_certificates(&error) => Some(
+        Error::Io(_) if tls::is_certificate_error(&error) => Some(
             "its certificate is not trusted; check `sslMode` and the name of the host, and give the authority that \
              signed it by `serverSslCert`"
                 .to_owned(),
@@ -77,8 +77,8 @@ fn advice_on_login(error: &DriverError) -> String {
 /// Classifies an error that occurred while a statement was running.
 pub(super) fn while_running(error: Error, database: &str) -> DbError {
     match &error {
-        Error::Server(server) if is_gone(server.code, &server.state) => lost(error, database),
-        Error::Server(server) if is_passing(server.code, &server.state) => DbError::Busy(cause(error)),
+        Error::Server(server) if is_disconnected(server.code, &server.state) => lost(error, database),
+        Error::Server(server) if is_transient(server.code, &server.state) => DbError::Busy(cause(error)),
         Error::Server(_) => DbError::Statement(cause(error)),
         Error::Driver(_) | Error::Io(_) | Error::Other(_) | Error::Url(_) => lost(error, database),
     }
@@ -92,14 +92,14 @@ pub(super) fn lost(error: Error, database: &str) -> DbError {
 }
 
 /// Whether the server is shutting down or has closed the connection.
-fn is_gone(code: u16, state: &str) -> bool {
+fn is_disconnected(code: u16, state: &str) -> bool {
     // Shutdown in progress, normal shutdown, aborted and killed connections, not available yet, idle too long.
     const CODES: [u16; 11] = [1053, 1077, 1079, 1152, 1184, 1927, 2006, 2013, 3168, 3169, 4031];
     CODES.contains(&code) || state.starts_with("08")
 }
 
 /// Whether the error is transient, so that the same statement may succeed later.
-fn is_passing(code: u16, state: &str) -> bool {
+fn is_transient(code: u16, state: &str) -> bool {
     const CODES: [&[u16]; 5] = [
         // Out of disk space, temporary files or tables, memory, or threads.
         &[1021, 1037, 1038, 1041, 1114, 1135, 1878],
@@ -112,7 +112,7 @@ fn is_passing(code: u16, state: &str) -> bool {
         // The table definition changed, or the storage engine reported a temporary error.
         &[1297, 1412, 1615],
     ];
-    is_gone(code, state) || CODES.iter().any(|codes| codes.contains(&code)) || state.starts_with("40")
+    is_disconnected(code, state) || CODES.iter().any(|codes| codes.contains(&code)) || state.starts_with("40")
 }
 
 /// Returns the innermost error, which has the most specific message.

@@ -14,7 +14,7 @@ use crate::zone::Zone;
 use super::encryption;
 
 /// The default connection timeout.
-pub(crate) const CONNECT_DEADLINE: Duration = Duration::from_secs(15);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 /// The size of the prepared statement cache; without a cache, statements would never be closed. The server detects
 /// schema changes automatically.
@@ -124,7 +124,7 @@ pub(crate) struct Behaviour {
 }
 
 impl Behaviour {
-    pub(crate) fn of(properties: &Properties) -> Self {
+    pub(crate) fn from_properties(properties: &Properties) -> Self {
         let zero_dates = properties.get("zeroDateTimeBehavior").unwrap_or_default();
         let zero_dates = match zero_dates.to_ascii_lowercase().replace('_', "").as_str() {
             "converttonull" => ZeroDates::Null,
@@ -185,12 +185,12 @@ pub(crate) async fn opts(connection: &Connection, host: &Host) -> Result<Opts, D
 }
 
 /// The connection timeout.
-pub(crate) fn connect_deadline(connection: &Connection) -> Duration {
-    millis(connection, "connectTimeout").unwrap_or(CONNECT_DEADLINE)
+pub(crate) fn connect_timeout(connection: &Connection) -> Duration {
+    millis(connection, "connectTimeout").unwrap_or(CONNECT_TIMEOUT)
 }
 
 /// The timeout for each server response; `None` means no timeout.
-pub(crate) fn patience(connection: &Connection) -> Option<Duration> {
+pub(crate) fn socket_timeout(connection: &Connection) -> Option<Duration> {
     millis(connection, "socketTimeout")
 }
 
@@ -248,7 +248,7 @@ fn forced_zone(connection: &Connection) -> Option<(&'static str, &str)> {
 
 /// Returns a warning if a time zone property has no effect. It has none with the Java drivers either, since the
 /// connector interprets times in `db.timezone`.
-pub(crate) fn remark(connection: &Connection, db_timezone: Zone) -> Option<String> {
+pub(crate) fn property_warning(connection: &Connection, db_timezone: Zone) -> Option<String> {
     const SERVERS_OWN: [&str; 5] = ["", "LOCAL", "SERVER", "DISABLE", "DISABLED"];
     if forced_zone(connection).is_some() {
         return None;
@@ -340,14 +340,14 @@ mod tests {
 
     #[test]
     fn a_time_zone_without_effect_is_named_unless_it_changes_nothing() {
-        let remark = |url: &str| remark(&connection(url), crate::zone::UTC);
+        let property_warning = |url: &str| property_warning(&connection(url), crate::zone::UTC);
         for silent in [
             "jdbc:mysql://h/db",
             "jdbc:mysql://h/db?serverTimezone=UTC",
             "jdbc:mysql://h/db?connectionTimeZone=SERVER",
             "jdbc:mariadb://h/db?timezone=Europe/Berlin",
         ] {
-            assert_eq!(remark(silent), None, "{silent}");
+            assert_eq!(property_warning(silent), None, "{silent}");
         }
         for (url, property) in [
             (
@@ -356,13 +356,17 @@ mod tests {
             ),
             ("jdbc:mariadb://h/db?timezone=auto", "`timezone`"),
         ] {
-            assert!(remark(url).is_some_and(|text| text.contains(property)), "{url}");
+            assert!(
+                property_warning(url).is_some_and(|text| text.contains(property)),
+                "{url}"
+            );
         }
     }
 
     #[test]
     fn types_and_zero_dates_follow_the_properties() {
-        let behaviour = |query| Behaviour::of(&connection(&format!("jdbc:mysql://h/db?{query}")).properties);
+        let behaviour =
+            |query| Behaviour::from_properties(&connection(&format!("jdbc:mysql://h/db?{query}")).properties);
         let default = behaviour("");
         assert!(default.tiny_int_1_is_bit && default.year_is_date && !default.transformed_bit_is_boolean);
         assert_eq!(default.zero_dates, ZeroDates::Refuse);

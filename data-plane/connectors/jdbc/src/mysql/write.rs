@@ -24,10 +24,10 @@ use repeated_hour::RepeatedHours;
 const BE_STRICT: &str = "SET sql_mode = CONCAT(@@session.sql_mode, ',STRICT_TRANS_TABLES')";
 
 /// The maximum statement length. Longer statements are no faster.
-const MOST_BYTES: usize = 4 << 20;
+const MAX_BYTES: usize = 4 << 20;
 /// No statement is added to a request of this length, because the server reallocates the remaining text for each
 /// statement.
-const MOST_SCRIPT_BYTES: usize = 64 << 10;
+const MAX_SCRIPT_BYTES: usize = 64 << 10;
 /// Space reserved for packet overhead.
 const PACKET_MARGIN: usize = 1024;
 /// Far below the server's limit of 4,096 columns in a result.
@@ -38,7 +38,7 @@ pub(crate) struct MySqlStore {
     session: MySqlSession,
     literals: Literals,
     /// The maximum request length that the server accepts.
-    most_bytes: usize,
+    max_bytes: usize,
     /// Without strict mode, a null for a NOT NULL column is rejected only in a statement with a single row.
     is_strict: bool,
     /// `None` if the session's time zone repeats no hour, or instants are not preserved.
@@ -83,7 +83,7 @@ impl MySqlStore {
              IF(@@session.time_zone = 'SYSTEM', @@system_time_zone, @@session.time_zone)";
         let answer: Option<(String, u64, Option<String>)> = {
             let result = session.conn()?.query_first(sql).await;
-            result.map_err(|error| errors::while_running(error, &session.shown))?
+            result.map_err(|error| errors::while_running(error, &session.display_url))?
         };
         let (mode, packet, zone) = answer.unwrap_or_default();
         let packet = usize::try_from(packet).unwrap_or(usize::MAX);
@@ -95,7 +95,7 @@ impl MySqlStore {
                 backslash_escapes: !mode.contains("NO_BACKSLASH_ESCAPES"),
                 preserves_instants,
             },
-            most_bytes: packet.saturating_sub(PACKET_MARGIN).max(PACKET_MARGIN),
+            max_bytes: packet.saturating_sub(PACKET_MARGIN).max(PACKET_MARGIN),
             is_strict: mode.contains("STRICT_"),
             repeated_hours: (preserves_instants && !is_fixed_zone).then(RepeatedHours::default),
         };
@@ -119,12 +119,12 @@ impl MySqlStore {
     }
 
     async fn write_text(&mut self, sql: String) -> Result<(), DbError> {
-        let patience = self.session.patience;
+        let socket_timeout = self.session.socket_timeout;
         let result = {
             let conn = self.session.conn()?;
-            super::heard(patience, conn.query_drop(sql)).await
+            super::with_socket_timeout(socket_timeout, conn.query_drop(sql)).await
         };
-        result.map_err(|error| refused::while_writing(error, &self.session.shown))
+        result.map_err(|error| refused::while_writing(error, &self.session.display_url))
     }
 }
 
@@ -140,7 +140,7 @@ impl Store for MySqlStore {
 
     async fn read(&mut self, sql: &str) -> Result<Vec<Vec<String>>, DbError> {
         let result = self.session.conn()?.query::<mysql_async::Row, _>(sql).await;
-        let rows = result.map_err(|error| errors::while_running(error, &self.session.shown))?;
+        let rows = result.map_err(|error| errors::while_running(error, &self.session.display_url))?;
         let cells = |row: mysql_async::Row| {
             let texts = row.unwrap().into_iter().map(|value| match value {
                 Value::Bytes(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
@@ -183,7 +183,7 @@ impl MySqlStore {
     /// Adds the rows to the request, which is sent whenever it is full.
     async fn add_part<'p>(&mut self, request: &mut Request<'p>, part: &'p Part) -> Result<(), WriteError> {
         let (step, target) = (&part.step, &part.step.target);
-        let shape = Shape::of(target, step.action);
+        let shape = Shape::new(target, step.action);
         let shares_statement = matches!(step.action, Action::Insert | Action::Upsert)
             && target.coupling < Coupling::PerRecord
             && self.is_strict;
@@ -193,19 +193,19 @@ impl MySqlStore {
             self.append(&mut text, step, row)
                 .map_err(|error| part.error(error))?;
             let length = shape.begin.len() + text.len() + shape.end.len();
-            if length > self.most_bytes {
+            if length > self.max_bytes {
                 let problem = "the row is larger than the database takes; raise its `max_allowed_packet`";
                 return Err(part.error(DbError::Row(RowError::new(None, problem))));
             }
             let limit = match request.open_end {
-                Some(_) => MOST_BYTES,
-                None => MOST_SCRIPT_BYTES,
+                Some(_) => MAX_BYTES,
+                None => MAX_SCRIPT_BYTES,
             };
             let is_ambiguous = self
                 .repeated_hours
                 .as_ref()
                 .is_some_and(|hours| hours.affect(step, row));
-            if is_ambiguous || request.sql.len() + length > limit.min(self.most_bytes) {
+            if is_ambiguous || request.sql.len() + length > limit.min(self.max_bytes) {
                 self.send(request).await?;
             }
             request.add(&target.table, &shape, &text);
@@ -275,7 +275,7 @@ struct Shape {
 }
 
 impl Shape {
-    fn of(target: &Target, action: Action) -> Self {
+    fn new(target: &Target, action: Action) -> Self {
         let table = target.table.quoted(Database::MySql);
         let name = |index: usize| Database::MySql.quoted(&target.columns[index].name);
         let begin = match action {

@@ -7,7 +7,7 @@ use crate::fence::{Ahead, Upcoming};
 use super::PostgresSession;
 
 /// The gap check is skipped if there are more new IDs than this.
-const MOST_COUNTED: i64 = 1_000_000;
+const MAX_COUNTED: i64 = 1_000_000;
 
 /// Lists concurrent writers. The statement's own locks identify the tables that it reads, even through views and
 /// subqueries. System tables and indexes are excluded, since they have unrelated writers. A standby cannot see the
@@ -63,7 +63,7 @@ async fn is_complete(
     last: i64,
 ) -> Result<bool, DbError> {
     let expected = last.saturating_sub(upcoming.after.unwrap_or_default().max(0));
-    if !(1..=MOST_COUNTED).contains(&expected) {
+    if !(1..=MAX_COUNTED).contains(&expected) {
         return Ok(false);
     }
     let sql = format!(

@@ -18,16 +18,16 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
         Some(state) if state.starts_with("3D") => {
             Some("it has no such database; check `connection.url`".to_owned())
         }
-        _ if is_of_pooler(&error) => Some(
+        _ if is_pooler_error(&error) => Some(
             "a pooler stands before it that does not pass on the connection properties `options` and `currentSchema`; leave \
              them out, or let the pooler ignore them (PgBouncer's `ignore_startup_parameters`)"
                 .to_owned(),
         ),
         // Connections to this database are not allowed.
         Some("55000") => Some("it refuses the connection".to_owned()),
-        Some(state) if is_gone(state) || is_passing(state) => None,
+        Some(state) if is_disconnected(state) || is_transient(state) => None,
         Some(_) => Some("it refuses the connection".to_owned()),
-        None if tls::is_about_certificates(&error) => Some(
+        None if tls::is_certificate_error(&error) => Some(
             "its certificate is not trusted; check `sslmode`, and give the authority that signed it by `sslrootcert`"
                 .to_owned(),
         ),
@@ -35,7 +35,7 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
     };
     let source: BoxError = match std::error::Error::source(&error) {
         // Drop the rest of the source chain, which only repeats the message.
-        Some(cause) if tls::error_of_tls(&error).is_some() => cause.to_string().into(),
+        Some(cause) if tls::openssl_error(&error).is_some() => cause.to_string().into(),
         _ => error.into(),
     };
     match advice {
@@ -48,9 +48,13 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
     }
 }
 
-fn is_of_pooler(error: &Error) -> bool {
-    let told = error.as_db_error();
-    told.is_some_and(|told| told.message().starts_with("unsupported startup parameter"))
+fn is_pooler_error(error: &Error) -> bool {
+    let server_error = error.as_db_error();
+    server_error.is_some_and(|server_error| {
+        server_error
+            .message()
+            .starts_with("unsupported startup parameter")
+    })
 }
 
 /// Returns advice for client-side errors. They have no error code, so the message is matched.
@@ -80,10 +84,10 @@ fn advice_on_client(error: &Error) -> Option<String> {
 /// Classifies an error that occurred while a statement was running.
 pub(super) fn while_running(error: Error, database: &str) -> DbError {
     match error.code().map(tokio_postgres::error::SqlState::code) {
-        Some(state) if is_gone(state) => lost(error, database),
+        Some(state) if is_disconnected(state) => lost(error, database),
         // The table changed after the statement was prepared. Reconnecting prepares it again.
         Some("0A000") if has_cached_plan(&error) => lost(error, database),
-        Some(state) if is_passing(state) => DbError::Busy(error.into()),
+        Some(state) if is_transient(state) => DbError::Busy(error.into()),
         Some(_) => DbError::Statement(error.into()),
         None => lost(error, database),
     }
@@ -92,7 +96,7 @@ pub(super) fn while_running(error: Error, database: &str) -> DbError {
 fn has_cached_plan(error: &Error) -> bool {
     error
         .as_db_error()
-        .is_some_and(|told| told.routine() == Some("RevalidateCachedQuery"))
+        .is_some_and(|server_error| server_error.routine() == Some("RevalidateCachedQuery"))
 }
 
 pub(super) fn lost(error: Error, database: &str) -> DbError {
@@ -103,7 +107,7 @@ pub(super) fn lost(error: Error, database: &str) -> DbError {
 }
 
 /// Whether the connection is unusable, but a new one may work.
-fn is_gone(state: &str) -> bool {
+fn is_disconnected(state: &str) -> bool {
     state.starts_with("08")
         // The server is stopping or starting, or it closed the connection, possibly after a transaction or idle
         // timeout.
@@ -113,7 +117,7 @@ fn is_gone(state: &str) -> bool {
 }
 
 /// Whether the error is transient, so that the same statement may succeed later.
-fn is_passing(state: &str) -> bool {
+fn is_transient(state: &str) -> bool {
     // A missing file is permanent.
     let is_missing_file = state == "58P01";
     // Transaction conflicts, insufficient resources, locks and object states, and system errors.
@@ -134,15 +138,15 @@ mod tests {
     #[test]
     fn states_are_told_apart() {
         for state in ["57P01", "57P03", "08006", "25P03", "25P04", "26000"] {
-            assert!(is_gone(state), "{state}");
+            assert!(is_disconnected(state), "{state}");
         }
         for state in ["40001", "40P01", "53300", "55P03", "55000", "57014", "HV00N"] {
-            assert!(is_passing(state) && !is_gone(state), "{state}");
+            assert!(is_transient(state) && !is_disconnected(state), "{state}");
         }
         for state in [
             "42P01", "42601", "42703", "42501", "22P02", "57P04", "58P01", "HV00R",
         ] {
-            assert!(!is_passing(state) && !is_gone(state), "{state}");
+            assert!(!is_transient(state) && !is_disconnected(state), "{state}");
         }
     }
 }

@@ -11,7 +11,7 @@ const NEGATIVE: u16 = 0x4000;
 /// The number of decimal digits in one base-10,000 digit (a group).
 const GROUP: i32 = 4;
 /// The maximum number of groups that fit in 64 bits.
-const MOST_SMALL_GROUPS: usize = 4;
+const MAX_SMALL_GROUPS: usize = 4;
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
     let broken = FieldError::Unfit("no number");
@@ -32,7 +32,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
         .0
         .iter()
         .map(|pair| u16::from_be_bytes(*pair));
-    let magnitude = if count <= MOST_SMALL_GROUPS {
+    let magnitude = if count <= MAX_SMALL_GROUPS {
         BigInt::from(groups.fold(0u64, |sum, group| sum * 10_000 + u64::from(group)))
     } else {
         groups.fold(BigInt::ZERO, |sum, group| sum * 10_000u32 + u32::from(group))

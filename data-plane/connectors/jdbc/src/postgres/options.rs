@@ -10,7 +10,7 @@ use crate::settings::Connection;
 use crate::tls::{self, TlsMode, TlsSettings};
 
 /// The default connection timeout.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
 /// The known properties: first the supported ones, then those that only tune a Java driver and are silently ignored.
@@ -150,7 +150,7 @@ pub(crate) fn servers(
 }
 
 /// Returns a warning if GSS encryption is required, since it is not supported.
-pub(crate) fn remark(connection: &Connection) -> Option<String> {
+pub(crate) fn property_warning(connection: &Connection) -> Option<String> {
     let word = connection.properties.get("gssEncMode")?;
     word.eq_ignore_ascii_case("require").then(|| {
         "the connection property `gssEncMode` has no effect: connections are encrypted by TLS alone, as `sslmode` says"
@@ -173,7 +173,7 @@ fn channel_binding(connection: &Connection) -> Result<ChannelBinding, DbError> {
 }
 
 /// The timeout for each server response; `None` means no timeout.
-pub(crate) fn patience(connection: &Connection) -> Option<Duration> {
+pub(crate) fn socket_timeout(connection: &Connection) -> Option<Duration> {
     let limit = connection.properties.seconds("socketTimeout");
     limit.filter(|limit| !limit.is_zero())
 }
@@ -223,7 +223,7 @@ fn connect_timeout(connection: &Connection) -> Duration {
     };
     seconds("connectTimeout")
         .or_else(|| seconds("loginTimeout"))
-        .unwrap_or(CONNECT_DEADLINE)
+        .unwrap_or(CONNECT_TIMEOUT)
 }
 
 /// Combines the `options` property with the search path from `currentSchema`.
@@ -305,7 +305,7 @@ mod tests {
         let config = config(&balanced, TlsMode::Require).unwrap();
         assert_eq!(config.get_load_balance_hosts(), LoadBalanceHosts::Random);
         assert_eq!(config.get_channel_binding(), ChannelBinding::Require);
-        assert_eq!(patience(&balanced), Some(Duration::from_secs(7)));
+        assert_eq!(socket_timeout(&balanced), Some(Duration::from_secs(7)));
         for (property, wrong) in [("targetServerType", "nearest"), ("channelBinding", "perhaps")] {
             let mut connection = connection("");
             connection.properties.set(property, wrong);

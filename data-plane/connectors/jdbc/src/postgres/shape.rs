@@ -24,7 +24,7 @@ pub(super) const ORIGINS: &str = "SELECT attrelid, attnum, attnotnull, attndims:
      WHERE attrelid = ANY($1) AND attnum > 0";
 
 /// PostgreSQL's limit on array dimensions.
-const MOST_DIMENSIONS: i32 = 6;
+const MAX_DIMENSIONS: i32 = 6;
 
 /// How to decode a value or an array element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub(super) struct Origin {
 
 impl Described {
     /// Parses a row of [`OF_TABLE`].
-    pub(super) fn of_row(row: &Row) -> Result<Self, tokio_postgres::Error> {
+    pub(super) fn from_row(row: &Row) -> Result<Self, tokio_postgres::Error> {
         Ok(Self {
             name: row.try_get(0)?,
             type_id: row.try_get(1)?,
@@ -86,7 +86,7 @@ impl Described {
     }
 
     /// Describes a column of a prepared statement. A column that does not come from a table is nullable.
-    pub(super) fn of_prepared(column: &Prepared, origins: &[Origin]) -> Self {
+    pub(super) fn from_prepared(column: &Prepared, origins: &[Origin]) -> Self {
         let origin = column.table_oid().zip(column.column_id());
         let origin = origins
             .iter()
@@ -105,7 +105,7 @@ impl Described {
 
 impl Origin {
     /// Parses a row of [`ORIGINS`].
-    pub(super) fn of_row(row: &Row) -> Result<Self, tokio_postgres::Error> {
+    pub(super) fn from_row(row: &Row) -> Result<Self, tokio_postgres::Error> {
         Ok(Self {
             table: row.try_get(0)?,
             column: row.try_get(1)?,
@@ -135,7 +135,7 @@ impl Shape {
         };
         for column in &shape.described {
             let reading = reading(column);
-            let dimensions = column.dimensions.clamp(1, MOST_DIMENSIONS);
+            let dimensions = column.dimensions.clamp(1, MAX_DIMENSIONS);
             let dimensions = if column.is_array { dimensions } else { 0 };
             shape.columns.push(Column {
                 name: column.name.clone(),

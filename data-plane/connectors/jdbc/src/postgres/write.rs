@@ -35,12 +35,12 @@ impl Store for PostgresSession {
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {
-        let ran = self.heard(self.client.batch_execute(sql)).await?;
-        ran.map_err(|error| refused::while_writing(error, None, &self.shown))
+        let ran = self.with_socket_timeout(self.client.batch_execute(sql)).await?;
+        ran.map_err(|error| refused::while_writing(error, None, &self.display_url))
     }
 
     async fn read(&mut self, sql: &str) -> Result<Vec<Vec<String>>, DbError> {
-        let messages = self.heard(self.client.simple_query(sql)).await?;
+        let messages = self.with_socket_timeout(self.client.simple_query(sql)).await?;
         let messages = messages.map_err(|error| self.running(error))?;
         let rows = messages.iter().filter_map(|message| match message {
             SimpleQueryMessage::Row(row) => {
@@ -67,7 +67,7 @@ impl Store for PostgresSession {
             }
             for (part, mut write) in sent {
                 // The timeout starts here, so that it does not include the statements before this one.
-                self.heard(write.as_mut())
+                self.with_socket_timeout(write.as_mut())
                     .await
                     .map_err(|error| part.error(error))?;
                 if let Some(Err(error)) = write.as_mut().take_output() {
@@ -79,21 +79,23 @@ impl Store for PostgresSession {
     }
 
     /// Finds the column that caused a rejection by testing each value of the row separately.
-    async fn blame(&mut self, step: &Step, row: usize) -> Result<Option<String>, DbError> {
+    async fn find_rejected_column(&mut self, step: &Step, row: usize) -> Result<Option<String>, DbError> {
         for (index, target) in step.target.columns.iter().enumerate() {
             if is_too_long(&step.row(row)[index], &target.declared) {
                 return Ok(Some(target.name.clone()));
             }
             self.run("SAVEPOINT value").await?;
-            let value = column(step, index, Wire::of(target), row..row + 1);
-            let via = match Wire::of(target) {
+            let value = column(step, index, Wire::for_column(target), row..row + 1);
+            let via = match Wire::for_column(target) {
                 Wire::Numeric => "::numeric",
                 Wire::Bit => "::int",
                 _ => "",
             };
             let sql = format!("SELECT r.c{via}::{} FROM unnest($1) AS r(c)", target.declared);
             let parameters: [(&(dyn ToSql + Sync), Type); 1] = [(&value, value.array_type())];
-            let asked = self.heard(self.client.execute_typed(&sql, &parameters)).await?;
+            let asked = self
+                .with_socket_timeout(self.client.execute_typed(&sql, &parameters))
+                .await?;
             self.run("ROLLBACK TO SAVEPOINT value").await?;
             if asked.is_err_and(|error| error.code().is_some()) {
                 return Ok(Some(target.name.clone()));
@@ -111,7 +113,7 @@ impl PostgresSession {
     async fn write_rows(&self, step: &Step, rows: Range<usize>) -> Result<(), DbError> {
         let target = &step.target;
         let written = target.columns.iter().filter(|_| step.action != Action::Truncate);
-        let wires: Vec<Wire> = written.map(Wire::of).collect();
+        let wires: Vec<Wire> = written.map(Wire::for_column).collect();
         let sql = statement(target, step.action, &wires);
         let columns = wires.iter().enumerate();
         let columns: Vec<Column> = columns
@@ -124,7 +126,7 @@ impl PostgresSession {
         let written = self.client.execute_typed(&sql, &parameters).await;
         written
             .map(drop)
-            .map_err(|error| refused::while_writing(error, Some(step.action), &self.shown))
+            .map_err(|error| refused::while_writing(error, Some(step.action), &self.display_url))
     }
 }
 

@@ -84,7 +84,7 @@ fn fixture(flavour: Flavour, mode: &str, batch_rows: &str) -> Fixture {
         source: "table \"t\"".to_owned(),
         topic: "p-t".into(),
         schema_name: Some("t".into()),
-        partition: Partition::of_table(&table, progress.mode, None),
+        partition: Partition::for_table(&table, progress.mode, None),
     });
     let (out, deliveries) = mpsc::channel(settings.limits.waiting_batches);
     let mut sink = RowSink::new(&settings, &route, cursor, Position::default(), out);

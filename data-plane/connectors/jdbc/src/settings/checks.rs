@@ -10,10 +10,10 @@ use crate::settings;
 use crate::url::JdbcUrl;
 
 /// A key and its validation error.
-pub(crate) type Problem = (&'static str, String);
+pub(crate) type KeyError = (&'static str, String);
 
 /// Returns all cross-key validation errors.
-pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<Problem> {
+pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyError> {
     let mut problems = Vec::new();
     filters(parsed, &mut problems);
     query(parsed, &mut problems);
@@ -25,12 +25,12 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<Problem
                 .to_owned(),
         ));
     }
-    of_connection(parsed, config, &mut problems);
+    check_connection(parsed, config, &mut problems);
     problems
 }
 
 /// Validates the connection keys.
-pub(crate) fn of_connection(parsed: &ParsedConfig, config: &ConfigMap, problems: &mut Vec<Problem>) {
+pub(crate) fn check_connection(parsed: &ParsedConfig, config: &ConfigMap, problems: &mut Vec<KeyError>) {
     let provider = parsed.string(keys::CREDENTIALS_PROVIDER);
     if !provider.is_empty() && !provider.ends_with(".DefaultJdbcCredentialsProvider") {
         problems.push((
@@ -62,7 +62,7 @@ fn is_set(parsed: &ParsedConfig, key: &str) -> bool {
         || parsed.password(key).map(Password::expose).is_some_and(is_word)
 }
 
-fn filters(parsed: &ParsedConfig, problems: &mut Vec<Problem>) {
+fn filters(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
     let is_set = |key| is_set(parsed, key);
     if is_set(keys::WHITELIST) && is_set(keys::BLACKLIST) {
         problems.push((
@@ -90,7 +90,7 @@ fn filters(parsed: &ParsedConfig, problems: &mut Vec<Problem>) {
     }
 }
 
-fn query(parsed: &ParsedConfig, problems: &mut Vec<Problem>) {
+fn query(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
     let key = if is_set(parsed, keys::QUERY) {
         keys::QUERY
     } else {
@@ -122,7 +122,7 @@ fn query(parsed: &ParsedConfig, problems: &mut Vec<Problem>) {
             format!("`{key}` holds several statements; leave one `SELECT`"),
         ));
     }
-    let is_incremental = Mode::of(parsed.string(keys::MODE)).is_some_and(|mode| mode != Mode::Bulk);
+    let is_incremental = Mode::from_word(parsed.string(keys::MODE)).is_some_and(|mode| mode != Mode::Bulk);
     if is_incremental && query.skips_rows {
         problems.push((
             key,
@@ -140,7 +140,7 @@ fn query(parsed: &ParsedConfig, problems: &mut Vec<Problem>) {
     }
 }
 
-fn columns(parsed: &ParsedConfig, problems: &mut Vec<Problem>) {
+fn columns(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
     let is_set = |key| is_set(parsed, key);
     for (same, by_table) in [
         (keys::INCREMENTING, keys::INCREMENTING_MAPPING),
@@ -154,7 +154,7 @@ fn columns(parsed: &ParsedConfig, problems: &mut Vec<Problem>) {
         }
     }
     let has_query = settings::query(parsed).is_some();
-    let mode = Mode::of(parsed.string(keys::MODE));
+    let mode = Mode::from_word(parsed.string(keys::MODE));
     let in_mode = parsed.string(keys::MODE);
     if mode.is_some_and(Mode::uses_incrementing) && has_query && !is_set(keys::INCREMENTING) {
         problems.push((
@@ -171,7 +171,7 @@ fn columns(parsed: &ParsedConfig, problems: &mut Vec<Problem>) {
     }
 }
 
-fn database(parsed: &ParsedConfig, database: Database, problems: &mut Vec<Problem>) {
+fn database(parsed: &ParsedConfig, database: Database, problems: &mut Vec<KeyError>) {
     let dialect = parsed.string(keys::DIALECT);
     if !dialect.is_empty() && dialect != "GenericDatabaseDialect" && dialect != database.dialect() {
         problems.push((
@@ -181,7 +181,7 @@ fn database(parsed: &ParsedConfig, database: Database, problems: &mut Vec<Proble
             ),
         ));
     }
-    let isolation = Isolation::of(parsed.string(keys::ISOLATION)).unwrap_or(Isolation::Default);
+    let isolation = Isolation::from_word(parsed.string(keys::ISOLATION)).unwrap_or(Isolation::Default);
     let is_known = match isolation {
         Isolation::SqlServerSnapshot => false,
         Isolation::ReadCommitted | Isolation::RepeatableRead => database != Database::Sqlite,

@@ -9,7 +9,7 @@ use towpath_connect::SinkRecord;
 use super::cell::Cell;
 use super::change::{self, Operation};
 use super::layout::{Origin, Place};
-use super::plan::{Plan, Refusal};
+use super::plan::{Plan, RejectionReason};
 use super::settings::{InsertMode, SinkSettings};
 use super::store::{Action, Step, Target};
 
@@ -17,7 +17,7 @@ use super::store::{Action, Step, Target};
 #[derive(Clone, Debug)]
 pub(crate) struct Refused {
     pub(crate) record: usize,
-    pub(crate) problem: Refusal,
+    pub(crate) problem: RejectionReason,
 }
 
 /// The ordering that must be preserved when rows are grouped.
@@ -39,7 +39,7 @@ pub(crate) struct Batch {
 impl Batch {
     /// Builds a batch from the records to write, each with its index and plan.
     pub(crate) fn new<'r>(
-        records: impl Iterator<Item = (usize, &'r SinkRecord, &'r Result<Arc<Plan>, Refusal>)>,
+        records: impl Iterator<Item = (usize, &'r SinkRecord, &'r Result<Arc<Plan>, RejectionReason>)>,
         settings: &SinkSettings,
         order: Order,
     ) -> Self {
@@ -98,9 +98,9 @@ enum Last {
 }
 
 impl Filling<'_> {
-    fn add(&mut self, index: usize, record: &SinkRecord, plan: &Plan) -> Result<(), Refusal> {
+    fn add(&mut self, index: usize, record: &SinkRecord, plan: &Plan) -> Result<(), RejectionReason> {
         let settings = self.settings;
-        let change = change::of_record(&record.record, plan.is_event);
+        let change = change::from_record(&record.record, plan.is_event);
         let (target, action) = match change.operation {
             Operation::Nothing => return Ok(()),
             Operation::Write => (&plan.rows, action_of(settings.mode)),
@@ -221,7 +221,7 @@ fn fill(
     target: &Target,
     place: Place<'_>,
     settings: &SinkSettings,
-) -> Result<(), Refusal> {
+) -> Result<(), RejectionReason> {
     for column in &target.columns {
         let cell = place.cell(column.origin, &column.field_type, &settings.clocks);
         let cell = cell.map_err(|problem| format!("has a field \"{}\" that holds {problem}", column.name))?;
@@ -232,7 +232,7 @@ fn fill(
 
 /// Checks for nulls in the key, which would match no row to update or delete. For a new row, the database decides,
 /// since it may generate the value.
-fn check_key(row: &[Cell], target: &Target, action: Action) -> Result<(), Refusal> {
+fn check_key(row: &[Cell], target: &Target, action: Action) -> Result<(), RejectionReason> {
     let finds_row = matches!(action, Action::Update | Action::Delete);
     let nulls = target.keys.iter().filter(|key| row[**key].is_null());
     let mut columns = nulls.map(|key| &target.columns[*key]);

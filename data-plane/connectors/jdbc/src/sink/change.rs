@@ -47,10 +47,10 @@ pub(crate) fn row_to_unwrap<'s>(schema: &'s SchemaRef, fields: &Fields) -> Optio
 }
 
 /// Returns the record's change. `is_event` says whether the record has a change event schema.
-pub(crate) fn of_record(record: &ConnectRecord, is_event: bool) -> Change<'_> {
+pub(crate) fn from_record(record: &ConnectRecord, is_event: bool) -> Change<'_> {
     let event = record.value.as_struct().filter(|_| is_event);
     match (event, &record.value) {
-        (Some(event), _) => of_event(event),
+        (Some(event), _) => from_event(event),
         (None, Value::Null) => Change {
             operation: Operation::Delete,
             row: None,
@@ -66,7 +66,7 @@ pub(crate) fn of_record(record: &ConnectRecord, is_event: bool) -> Change<'_> {
 pub(crate) fn is_truncation(record: &ConnectRecord) -> bool {
     record.key.is_null()
         && record.value_schema.as_ref().and_then(schema_in_event).is_some()
-        && of_record(record, true).operation == Operation::Truncate
+        && from_record(record, true).operation == Operation::Truncate
 }
 
 pub(crate) fn is_unchanged(cell: &Cell) -> bool {
@@ -78,7 +78,7 @@ pub(crate) fn is_unchanged(cell: &Cell) -> bool {
     }
 }
 
-fn of_event(event: &Struct) -> Change<'_> {
+fn from_event(event: &Struct) -> Change<'_> {
     let field = |name| event.get(name).ok().filter(|value| !value.is_null());
     let operation = field("op").and_then(Value::as_str);
     let (operation, row) = match operation {

@@ -13,7 +13,7 @@ use crate::sqlite::dates::DateClass;
 use crate::table::TableId;
 
 /// MySQL's limit on the total length of a key's columns, in characters.
-const MOST_KEY_CHARS: usize = 768;
+const MAX_KEY_CHARS: usize = 768;
 /// A binary collation for text keys. The default treats `a`, `A` and `á` as equal, and `utf8mb4_bin` still ignores
 /// trailing spaces. Only MariaDB reads the first SQL comment, and only MySQL the second.
 const KEY_COLLATION: &str = "/*M! utf8mb4_nopad_bin */ /*!50700 utf8mb4_bin */";
@@ -114,9 +114,9 @@ impl<'s> Ddl<'s> {
 
     fn sql_type(&self, kind: &Kind, keys: Option<usize>) -> Option<String> {
         match self.database {
-            Database::Postgres => of_postgres(kind),
-            Database::MySql => of_mysql(kind, keys),
-            Database::Sqlite => Some(of_sqlite(kind).to_owned()),
+            Database::Postgres => postgres_type(kind),
+            Database::MySql => mysql_type(kind, keys),
+            Database::Sqlite => Some(sqlite_type(kind).to_owned()),
         }
     }
 
@@ -132,13 +132,13 @@ impl<'s> Ddl<'s> {
                 Database::MySql => format!("(x'{}')", text::hex(bytes)),
                 Database::Sqlite => format!("x'{}'", text::hex(bytes)),
             },
-            Cell::Array(_) => quoted(&text::of_cell(&cell)?),
+            Cell::Array(_) => quoted(&text::format_cell(&cell)?),
             Cell::Boolean(value) if is_postgres => value.to_string().to_uppercase(),
             Cell::Boolean(value) => u8::from(*value).to_string(),
             Cell::Integer(number) => number.to_string(),
             Cell::Float32(number) if number.is_finite() => number.to_string(),
             Cell::Float64(number) if number.is_finite() => number.to_string(),
-            Cell::Float32(_) | Cell::Float64(_) if is_postgres => quoted(&text::of_cell(&cell)?),
+            Cell::Float32(_) | Cell::Float64(_) if is_postgres => quoted(&text::format_cell(&cell)?),
             Cell::Float32(_) | Cell::Float64(_) => return None,
             Cell::Decimal(number) => text::decimal(number),
             // MySQL accepts defaults for long text only in parentheses. Backslashes need hex, since their meaning
@@ -151,12 +151,12 @@ impl<'s> Ddl<'s> {
             Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) if self.database == Database::Sqlite => {
                 self.sqlite_dates.literal(&cell)?
             }
-            Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => quoted(&text::of_time(&cell)?),
+            Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => quoted(&text::format_time(&cell)?),
         })
     }
 }
 
-fn of_postgres(kind: &Kind) -> Option<String> {
+fn postgres_type(kind: &Kind) -> Option<String> {
     let name = match kind {
         Kind::Boolean => "BOOLEAN",
         Kind::Int8 | Kind::Int16 => "SMALLINT",
@@ -173,14 +173,14 @@ fn of_postgres(kind: &Kind) -> Option<String> {
         Kind::Time => "TIME",
         Kind::Timestamp { .. } => "TIMESTAMP",
         Kind::Instant => "TIMESTAMPTZ",
-        Kind::Array(element) => return Some(format!("{}[]", of_postgres(element)?)),
+        Kind::Array(element) => return Some(format!("{}[]", postgres_type(element)?)),
     };
     Some(name.to_owned())
 }
 
-fn of_mysql(kind: &Kind, keys: Option<usize>) -> Option<String> {
+fn mysql_type(kind: &Kind, keys: Option<usize>) -> Option<String> {
     // Indexed columns need a maximum length.
-    let in_key = keys.map(|count| (MOST_KEY_CHARS / count.max(1)).min(255));
+    let in_key = keys.map(|count| (MAX_KEY_CHARS / count.max(1)).min(255));
     let name = match (kind, in_key) {
         (Kind::Boolean | Kind::Int8, _) => "TINYINT",
         (Kind::Int16, _) => "SMALLINT",
@@ -189,10 +189,10 @@ fn of_mysql(kind: &Kind, keys: Option<usize>) -> Option<String> {
         (Kind::Float32, _) => "FLOAT",
         (Kind::Float64, _) => "DOUBLE",
         (Kind::Decimal(scale), _) => {
-            const MOST_DECIMALS: i32 = 30;
+            const MAX_DECIMALS: i32 = 30;
             return Some(format!(
                 "DECIMAL(65,{})",
-                scale.unwrap_or(MOST_DECIMALS).clamp(0, MOST_DECIMALS)
+                scale.unwrap_or(MAX_DECIMALS).clamp(0, MAX_DECIMALS)
             ));
         }
         (Kind::Text | Kind::Json | Kind::Uuid, Some(most)) => {
@@ -214,7 +214,7 @@ fn of_mysql(kind: &Kind, keys: Option<usize>) -> Option<String> {
     Some(name.to_owned())
 }
 
-fn of_sqlite(kind: &Kind) -> &'static str {
+fn sqlite_type(kind: &Kind) -> &'static str {
     match kind {
         Kind::Boolean | Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 => "INTEGER",
         Kind::Float32 | Kind::Float64 => "REAL",

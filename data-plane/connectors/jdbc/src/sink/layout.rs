@@ -57,8 +57,8 @@ impl Field {
         Self {
             name: name.to_owned(),
             origin,
-            field_type: FieldType::of(schema),
-            semantic: FieldType::of_debezium(schema),
+            field_type: FieldType::from_schema(schema),
+            semantic: FieldType::from_debezium(schema),
             is_optional: schema.is_optional(),
             default: schema.default_value().cloned(),
         }
@@ -180,7 +180,7 @@ fn key_fields(settings: &Fields, shapes: Shapes<'_>) -> Result<Vec<Field>, Strin
                 .map(|(index, (origin, kind))| Field::new(name(index), origin, &Schema::required(kind)))
                 .collect())
         }
-        KeyMode::RecordKey => of_record_key(settings, shapes.key),
+        KeyMode::RecordKey => record_key_fields(settings, shapes.key),
         KeyMode::RecordValue => {
             let Some(schema) = shapes.row else {
                 return Err(
@@ -195,7 +195,7 @@ fn key_fields(settings: &Fields, shapes: Shapes<'_>) -> Result<Vec<Field>, Strin
     }
 }
 
-fn of_record_key(settings: &Fields, schema: Option<&SchemaRef>) -> Result<Vec<Field>, String> {
+fn record_key_fields(settings: &Fields, schema: Option<&SchemaRef>) -> Result<Vec<Field>, String> {
     let Some(schema) = schema else {
         return Err(
             "has no key with a schema, which `pk.mode` `record_key` needs; check `key.converter`, or use `record_value`"
@@ -223,7 +223,7 @@ fn chosen(
     origin: impl Fn(usize) -> Origin,
     part: &str,
 ) -> Result<Vec<Field>, String> {
-    let field = |field: &towpath_connect::Field| of_struct(settings, field, origin(field.index));
+    let field = |field: &towpath_connect::Field| struct_field(settings, field, origin(field.index));
     if settings.keys.is_empty() {
         return Ok(schema.fields().iter().map(field).collect());
     }
@@ -236,11 +236,11 @@ fn chosen(
     named.collect()
 }
 
-fn of_struct(settings: &Fields, field: &towpath_connect::Field, origin: Origin) -> Field {
+fn struct_field(settings: &Fields, field: &towpath_connect::Field, origin: Origin) -> Field {
     let mut column = Field::new(&field.name, origin, &field.schema);
     if settings.timestamps.iter().any(|name| **name == *field.name)
         && let Some(time) =
-            FieldType::of_epoch(&field.schema, settings.timestamp_unit).or(column.semantic.clone())
+            FieldType::from_epoch_field(&field.schema, settings.timestamp_unit).or(column.semantic.clone())
     {
         column.field_type = time;
     }
@@ -256,7 +256,7 @@ fn value_fields(settings: &Fields, schema: Option<&SchemaRef>) -> Result<Vec<Fie
             let fields = schema
                 .fields()
                 .iter()
-                .map(|field| of_struct(settings, field, Origin::ValueField(field.index)));
+                .map(|field| struct_field(settings, field, Origin::ValueField(field.index)));
             Ok(fields.collect())
         }
         (Type::String, Some(name)) => Ok(vec![Field::new(name, Origin::Value, schema)]),

@@ -7,7 +7,7 @@ use crate::table::TableId;
 const TOPIC: &str = "${topic}";
 
 /// SQLite's built-in database names.
-const OF_SQLITE: [&str; 2] = ["main", "temp"];
+const SQLITE_DATABASES: [&str; 2] = ["main", "temp"];
 
 impl TableNames {
     /// Returns the table for a topic.
@@ -77,7 +77,7 @@ pub(crate) fn parse(name: &str, database: Database, current: Option<&str>) -> Re
     }
     match (database, &parts[..]) {
         (_, [name]) => Ok(table(None, name)),
-        (Database::Sqlite, [container, name]) if OF_SQLITE.contains(container) => {
+        (Database::Sqlite, [container, name]) if SQLITE_DATABASES.contains(container) => {
             Ok(table(Some(container), name))
         }
         // SQLite has no other schemas, so the dots are part of the table name.

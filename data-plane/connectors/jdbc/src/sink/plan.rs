@@ -15,7 +15,7 @@ use crate::sqlite::dates::DateClass;
 use crate::table::TableId;
 
 /// The maximum number of cached plans.
-const MOST_PLANS: usize = 1000;
+const MAX_PLANS: usize = 1000;
 
 /// The write targets for records with one topic and schema.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ impl Plan {
 }
 
 /// Why a record is refused. The text continues a sentence that begins with "the record".
-pub(crate) type Refusal = Arc<str>;
+pub(crate) type RejectionReason = Arc<str>;
 
 struct Entry {
     topic: Topic,
@@ -89,13 +89,13 @@ impl Plans {
 
     /// Returns the plan for a record, preparing its table on the first use of a schema. A problem that affects every
     /// record of the schema is an error, not a rejection, so that `errors.tolerance` cannot skip a whole topic.
-    pub(crate) async fn of(
+    pub(crate) async fn for_record(
         &mut self,
         record: &SinkRecord,
         store: &mut dyn Store,
         tables: &mut Tables,
         settings: &SinkSettings,
-    ) -> Result<Result<Arc<Plan>, Refusal>, DbError> {
+    ) -> Result<Result<Arc<Plan>, RejectionReason>, DbError> {
         if let Some(refusal) = missing_part(&record.record, settings) {
             return Ok(Err(refusal.into()));
         }
@@ -108,7 +108,7 @@ impl Plans {
             self.entries.remove(index);
         }
         let plan = Arc::new(make(record, store, tables, settings).await?);
-        if self.entries.len() >= MOST_PLANS {
+        if self.entries.len() >= MAX_PLANS {
             self.entries.clear();
         }
         self.last = self.entries.len();

@@ -96,7 +96,7 @@ impl FieldType {
     }
 
     /// Maps a Connect type or logical type. Unknown logical types are treated as their underlying type.
-    pub(crate) fn of(schema: &Schema) -> Self {
+    pub(crate) fn from_schema(schema: &Schema) -> Self {
         let plain = |kind| Self::new(kind, Reading::Plain);
         match schema.name() {
             Some(logical::DECIMAL) => {
@@ -119,7 +119,7 @@ impl FieldType {
             Type::Boolean => plain(Kind::Boolean),
             Type::String => plain(Kind::Text),
             Type::Bytes => plain(Kind::Bytes),
-            Type::Array => match schema.value_schema().map(|element| Self::of(element)) {
+            Type::Array => match schema.value_schema().map(|element| Self::from_schema(element)) {
                 Some(element)
                     if element.reading == Reading::Plain && !matches!(element.kind, Kind::Array(_)) =>
                 {
@@ -132,7 +132,7 @@ impl FieldType {
     }
 
     /// Maps a Debezium semantic type by its schema name.
-    pub(crate) fn of_debezium(schema: &Schema) -> Option<Self> {
+    pub(crate) fn from_debezium(schema: &Schema) -> Option<Self> {
         let fine = Kind::Timestamp { is_fine: true };
         let (kind, reading) = match schema.name()? {
             "io.debezium.time.Date" => (Kind::Date, Reading::Days),
@@ -180,7 +180,7 @@ impl FieldType {
     }
 
     /// The type of a number or numeric string field that is listed in `timestamp.fields.list`.
-    pub(crate) fn of_epoch(schema: &Schema, unit: Unit) -> Option<Self> {
+    pub(crate) fn from_epoch_field(schema: &Schema, unit: Unit) -> Option<Self> {
         let is_number = matches!(schema.kind(), Type::Int64 | Type::String) && schema.name().is_none();
         is_number.then(|| Self::new(Kind::Timestamp { is_fine: true }, Reading::Epoch(unit)))
     }

@@ -12,7 +12,7 @@ use crate::keys::choices::Choice;
 use crate::keys::sink as keys;
 use crate::keys::{self as shared};
 use crate::moment::Calendar;
-use crate::settings::checks::{self, Problem};
+use crate::settings::checks::{self, KeyError};
 use crate::settings::{Connection, checked_connection};
 use crate::url::JdbcUrl;
 use crate::zone::{UTC, Zone};
@@ -135,11 +135,11 @@ impl SinkSettings {
 }
 
 fn insert_mode(parsed: &ParsedConfig) -> InsertMode {
-    InsertMode::of(parsed.string(keys::INSERT_MODE)).unwrap_or(InsertMode::Insert)
+    InsertMode::from_word(parsed.string(keys::INSERT_MODE)).unwrap_or(InsertMode::Insert)
 }
 
 fn key_mode(parsed: &ParsedConfig) -> KeyMode {
-    KeyMode::of(parsed.string(keys::PK_MODE)).unwrap_or(KeyMode::None)
+    KeyMode::from_word(parsed.string(keys::PK_MODE)).unwrap_or(KeyMode::None)
 }
 
 fn trimmed(parsed: &ParsedConfig, key: &str) -> Vec<String> {
@@ -186,14 +186,14 @@ fn clocks(parsed: &ParsedConfig, config: &ConfigMap) -> Clocks {
     Clocks {
         zone: Zone::parse(parsed.string(shared::TIMEZONE)).unwrap_or(UTC),
         shifts_dates: date_zone.eq_ignore_ascii_case("DB_TIMEZONE"),
-        calendar: Calendar::of(parsed.string(shared::CALENDAR)).unwrap_or(Calendar::Legacy),
+        calendar: Calendar::from_word(parsed.string(shared::CALENDAR)).unwrap_or(Calendar::Legacy),
     }
 }
 
 /// Returns all cross-key validation errors.
-pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<Problem> {
+pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyError> {
     let mut problems = Vec::new();
-    checks::of_connection(parsed, config, &mut problems);
+    checks::check_connection(parsed, config, &mut problems);
     let (insert, keys_from) = (insert_mode(parsed), key_mode(parsed));
     if parsed.boolean(keys::DELETE_ENABLED) && keys_from != KeyMode::RecordKey {
         problems.push((

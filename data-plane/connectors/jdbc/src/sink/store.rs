@@ -224,7 +224,7 @@ pub(crate) trait Store: Send {
     async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError>;
 
     /// Finds the column that caused this row's rejection, for errors that do not name one.
-    async fn blame(&mut self, _step: &Step, _row: usize) -> Result<Option<String>, DbError> {
+    async fn find_rejected_column(&mut self, _step: &Step, _row: usize) -> Result<Option<String>, DbError> {
         Ok(None)
     }
 
@@ -233,11 +233,11 @@ pub(crate) trait Store: Send {
 }
 
 /// The total timeout for opening a usable connection, across all hosts.
-const OPEN_DEADLINE: Duration = Duration::from_secs(60);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Opens a connection, with a timeout.
 pub(crate) async fn open(connection: &Connection) -> Result<Box<dyn Store>, DbError> {
-    match timeout(OPEN_DEADLINE, open_of(connection)).await {
+    match timeout(OPEN_TIMEOUT, open_without_timeout(connection)).await {
         Ok(result) => result,
         Err(error) => Err(DbError::Unreachable {
             database: connection.url.to_string(),
@@ -246,7 +246,7 @@ pub(crate) async fn open(connection: &Connection) -> Result<Box<dyn Store>, DbEr
     }
 }
 
-async fn open_of(connection: &Connection) -> Result<Box<dyn Store>, DbError> {
+async fn open_without_timeout(connection: &Connection) -> Result<Box<dyn Store>, DbError> {
     Ok(match connection.url.database {
         Database::MySql => Box::new(mysql::write::MySqlStore::open(connection).await?),
         Database::Postgres => Box::new(postgres::PostgresSession::open(connection).await?),

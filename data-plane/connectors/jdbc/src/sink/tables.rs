@@ -132,7 +132,7 @@ async fn create(
             }
             Ok(facts)
         }
-        (None, Err(error)) => Err(of_ddl(error)),
+        (None, Err(error)) => Err(ddl_error(error)),
         (None, Ok(())) => Err(DbError::Setting(format!(
             "table \"{table}\" was created but cannot be seen; check the user's rights and its schema"
         ))),
@@ -140,7 +140,7 @@ async fn create(
 }
 
 /// `CREATE` and `ALTER` write no record, so a rejected value is a fault of the table or of a default.
-fn of_ddl(error: DbError) -> DbError {
+fn ddl_error(error: DbError) -> DbError {
     match error {
         DbError::Row(error) => DbError::Missing(format!("a table or column could not be created: {error}")),
         other => other,
@@ -181,7 +181,7 @@ async fn add_columns(
     }
     match (store.describe(table).await?, last_error) {
         (Some(facts), _) if missing(&facts, layout).is_empty() => Ok(facts),
-        (_, Some(error)) => Err(of_ddl(error)),
+        (_, Some(error)) => Err(ddl_error(error)),
         (_, None) => Err(DbError::Busy(
             format!("table \"{table}\" keeps being altered").into(),
         )),

@@ -13,11 +13,11 @@ use towpath_connect::{
 
 use super::batch::{Batch, Order, Refused};
 use super::offsets::{self, Offsets};
-use super::plan::{Plan, Plans, Refusal};
+use super::plan::{Plan, Plans, RejectionReason};
 use super::settings::SinkSettings;
 use super::store::{self, Coupling, Store, Target, WriteError};
 use super::tables::Tables;
-use super::writer::{self, Failure, Pass};
+use super::writer::{self, BatchError, Pass};
 use crate::Flavour;
 use crate::error::{DbError, Remedy};
 
@@ -25,7 +25,7 @@ use crate::error::{DbError, Remedy};
 const MAX_REWRITES: usize = 3;
 
 /// The plan of each record of a batch.
-type Planned = [Result<Arc<Plan>, Refusal>];
+type Planned = [Result<Arc<Plan>, RejectionReason>];
 
 /// Writes records to tables.
 pub(crate) struct JdbcSinkTask {
@@ -138,7 +138,7 @@ impl SinkTask for JdbcSinkTask {
         let mut written = task.write(records, can_retry).await;
         // Do not repeat the write after a rejection: the second attempt would skip the record even if it was not
         // tolerated.
-        if was_connected && task.store.is_none() && !matches!(written, Err(Failure::Refused(_))) {
+        if was_connected && task.store.is_none() && !matches!(written, Err(BatchError::Refused(_))) {
             written = task.write(records, can_retry).await;
         }
         match written {
@@ -204,7 +204,7 @@ impl Started {
     }
 
     /// Writes all records or none. A lost connection is discarded.
-    async fn write(&mut self, records: &[SinkRecord], can_retry: bool) -> Result<(), Failure> {
+    async fn write(&mut self, records: &[SinkRecord], can_retry: bool) -> Result<(), BatchError> {
         let mut store = match self.store.take() {
             Some(store) => store,
             None => {
@@ -214,7 +214,7 @@ impl Started {
             }
         };
         let mut written = self.write_by(store.as_mut(), records, can_retry).await;
-        let db_error = written.as_ref().err().and_then(Failure::db_error);
+        let db_error = written.as_ref().err().and_then(BatchError::db_error);
         if db_error.is_some_and(|error| error.remedy() == Remedy::Reconnect) {
             store.close().await;
             return written;
@@ -223,7 +223,7 @@ impl Started {
             && let Err(error) = store.run("ROLLBACK").await
             && error.remedy() == Remedy::Reconnect
         {
-            if matches!(written, Err(Failure::Db(_))) {
+            if matches!(written, Err(BatchError::Db(_))) {
                 written = Err(error.into());
             }
             store.close().await;
@@ -238,7 +238,7 @@ impl Started {
         store: &mut dyn Store,
         records: &[SinkRecord],
         can_retry: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), BatchError> {
         let (mut pass, mut rewrites) = (Pass::Optimistic, 0);
         loop {
             let plans = self.plan(store, records).await?;
@@ -272,12 +272,12 @@ impl Started {
         &mut self,
         store: &mut dyn Store,
         records: &[SinkRecord],
-    ) -> Result<Vec<Result<Arc<Plan>, Refusal>>, Failure> {
+    ) -> Result<Vec<Result<Arc<Plan>, RejectionReason>>, BatchError> {
         let mut plans = Vec::with_capacity(records.len());
         while let Some(record) = records.get(plans.len()) {
             let plan = self
                 .plans
-                .of(record, store, &mut self.tables, &self.settings)
+                .for_record(record, store, &mut self.tables, &self.settings)
                 .await;
             plans.push(plan?);
             if self.tables.take_changed() {
@@ -295,7 +295,7 @@ impl Started {
         records: &[SinkRecord],
         plans: &Planned,
         attempt: Attempt,
-    ) -> Result<Outcome, Failure> {
+    ) -> Result<Outcome, BatchError> {
         let targets = distinct_targets(plans);
         let coupling = targets.iter().map(|target| target.coupling).max();
         let can_roll_back = coupling != Some(Coupling::NoRollback);
@@ -328,7 +328,7 @@ impl Started {
         } = self;
         let mut refuse = |refused: Refused| refuse(context, reported, records, &refused);
         for refused in batch.refused {
-            refuse(refused).map_err(Failure::Refused)?;
+            refuse(refused).map_err(BatchError::Refused)?;
         }
         if is_optimistic {
             writer::write(store, batch.steps, self.settings.batch_rows).await?;
@@ -351,7 +351,7 @@ impl Started {
         store: &mut dyn Store,
         records: &[SinkRecord],
         before: &HashMap<TopicPartition, i64>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), BatchError> {
         let Some(offsets) = &mut self.offsets else {
             return Ok(store.run("COMMIT").await?);
         };
@@ -359,7 +359,7 @@ impl Started {
         // lost.
         if self.context.keeps_reports() && self.reported.len() > self.reported_earlier {
             self.context.timeout(Duration::ZERO);
-            return Err(Failure::Refused(ConnectorError::retriable(
+            return Err(BatchError::Refused(ConnectorError::retriable(
                 "the batch is written once its refused records have been reported",
             )));
         }
@@ -371,16 +371,16 @@ impl Started {
     }
 
     /// Decides whether the runtime retries the batch or fails the task.
-    fn classify(&mut self, failure: Failure, can_retry: bool) -> ConnectorError {
+    fn classify(&mut self, failure: BatchError, can_retry: bool) -> ConnectorError {
         let WriteError { table, error } = match failure {
-            Failure::Refused(error) => return error,
-            Failure::Db(failed) => failed,
+            BatchError::Refused(error) => return error,
+            BatchError::Db(failed) => failed,
         };
         let attempt = match table {
             Some(table) => format!("could not write to table \"{table}\""),
             None => format!("could not write to {}", self.settings.connection.url),
         };
-        if !self.has_connected && !error.passes_at_start() && error.remedy() == Remedy::Reconnect {
+        if !self.has_connected && !error.is_transient_at_start() && error.remedy() == Remedy::Reconnect {
             return ConnectorError::external(attempt).with_source(error);
         }
         if matches!(error, DbError::Statement(_)) {

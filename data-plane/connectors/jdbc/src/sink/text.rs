@@ -11,9 +11,9 @@ const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// Formats a decimal without an exponent, because MySQL would parse one with an exponent as a float.
 pub(crate) fn decimal(number: &Decimal) -> String {
-    const MOST_ZEROS: i32 = 1000;
+    const MAX_ZEROS: i32 = 1000;
     let text = number.to_string();
-    if !text.contains('E') || !(-MOST_ZEROS..MOST_ZEROS).contains(&number.scale()) {
+    if !text.contains('E') || !(-MAX_ZEROS..MAX_ZEROS).contains(&number.scale()) {
         return text;
     }
     if number.scale() <= 0 {
@@ -26,7 +26,7 @@ pub(crate) fn decimal(number: &Decimal) -> String {
 }
 
 /// Formats a cell as `2024-02-29`, `23:59:58.123` or both. Returns `None` if it is not a date or time.
-pub(crate) fn of_time(cell: &Cell) -> Option<String> {
+pub(crate) fn format_time(cell: &Cell) -> Option<String> {
     let mut out = String::new();
     match cell {
         Cell::Date(days) => date(
@@ -78,7 +78,7 @@ pub(crate) fn epoch_millis(cell: &Cell) -> Option<i64> {
 }
 
 /// Formats a cell as PostgreSQL input text. Returns `None` for null.
-pub(crate) fn of_cell(cell: &Cell) -> Option<String> {
+pub(crate) fn format_cell(cell: &Cell) -> Option<String> {
     Some(match cell {
         Cell::Null => return None,
         Cell::Boolean(value) => value.to_string(),
@@ -88,7 +88,7 @@ pub(crate) fn of_cell(cell: &Cell) -> Option<String> {
         Cell::Decimal(number) => decimal(number),
         Cell::Text(text) => text.to_string(),
         Cell::Bytes(bytes) => format!("\\x{}", hex(bytes)),
-        Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => return of_time(cell),
+        Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => return format_time(cell),
         Cell::Array(cells) => array(cells),
     })
 }
@@ -111,7 +111,7 @@ fn array(cells: &[Cell]) -> String {
 
 /// Formats a cell as an element of a PostgreSQL array or `hstore`.
 pub(crate) fn element(cell: &Cell) -> String {
-    match of_cell(cell) {
+    match format_cell(cell) {
         Some(text) => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")),
         None => "NULL".to_owned(),
     }
@@ -142,13 +142,16 @@ mod tests {
             (Cell::Time(86_399_500_000_000), "23:59:59.500"),
             (Cell::Moment(moment, Wall(moment)), "2024-02-29 23:59:58.123456"),
         ] {
-            assert_eq!(of_time(&cell).unwrap(), expected);
+            assert_eq!(format_time(&cell).unwrap(), expected);
         }
     }
 
     #[test]
     fn elements_of_arrays_may_hold_anything() {
         let cells = vec![Cell::Text("a\"b\\,".into()), Cell::Null, Cell::Integer(1)];
-        assert_eq!(of_cell(&Cell::Array(cells)).unwrap(), r#"{"a\"b\\,",NULL,"1"}"#);
+        assert_eq!(
+            format_cell(&Cell::Array(cells)).unwrap(),
+            r#"{"a\"b\\,",NULL,"1"}"#
+        );
     }
 }

@@ -14,25 +14,25 @@ use crate::zone::Zone;
 
 /// The reason that a write was aborted.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum BatchError {
     Db(WriteError),
     /// A record was rejected, and either errors are not tolerated or its dead letter has to be written first.
     Refused(ConnectorError),
 }
 
-impl From<DbError> for Failure {
+impl From<DbError> for BatchError {
     fn from(error: DbError) -> Self {
         Self::Db(error.into())
     }
 }
 
-impl From<WriteError> for Failure {
+impl From<WriteError> for BatchError {
     fn from(error: WriteError) -> Self {
         Self::Db(error)
     }
 }
 
-impl Failure {
+impl BatchError {
     pub(crate) fn db_error(&self) -> Option<&DbError> {
         match self {
             Self::Db(failed) => Some(&failed.error),
@@ -93,14 +93,18 @@ pub(crate) async fn begin(
     })
 }
 
-/// Writes all steps, in statements of at most `most_rows` rows.
-pub(crate) async fn write(store: &mut dyn Store, steps: Vec<Step>, most_rows: usize) -> Result<(), Failure> {
+/// Writes all steps, in statements of at most `max_rows` rows.
+pub(crate) async fn write(
+    store: &mut dyn Store,
+    steps: Vec<Step>,
+    max_rows: usize,
+) -> Result<(), BatchError> {
     let mut parts = Vec::with_capacity(steps.len());
     for step in steps {
         let step = Arc::new(step);
-        parts.extend((0..step.len()).step_by(most_rows).map(|first| Part {
+        parts.extend((0..step.len()).step_by(max_rows).map(|first| Part {
             step: Arc::clone(&step),
-            rows: first..step.len().min(first + most_rows),
+            rows: first..step.len().min(first + max_rows),
         }));
     }
     Ok(store.write(&parts).await?)
@@ -113,7 +117,7 @@ pub(crate) async fn write_isolating(
     steps: Vec<Step>,
     can_retry: bool,
     mut refuse: impl FnMut(Refused) -> Result<(), ConnectorError> + Send,
-) -> Result<(), Failure> {
+) -> Result<(), BatchError> {
     for step in steps {
         let step = Arc::new(step);
         // A stack: the next rows to write are its last entry.
@@ -139,14 +143,14 @@ pub(crate) async fn write_isolating(
                 continue;
             }
             if error.column.is_none() {
-                error.column = store.blame(&step, rows.start).await?;
+                error.column = store.find_rejected_column(&step, rows.start).await?;
             }
             let problem = format!("was refused by table \"{}\": {error}", step.target.table);
             let refused = Refused {
                 record: step.records[rows.start],
                 problem: problem.into(),
             };
-            refuse(refused).map_err(Failure::Refused)?;
+            refuse(refused).map_err(BatchError::Refused)?;
         }
     }
     Ok(())

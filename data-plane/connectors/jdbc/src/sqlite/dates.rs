@@ -1,7 +1,7 @@
 //! How the sink stores dates and times in SQLite, which has no such types. The Java driver's `date_class` property
 //! selects the format.
 
-use rusqlite::types::Value as Wired;
+use rusqlite::types::Value as RawValue;
 
 use super::decode::{EPOCH_JULIAN_DAY, MILLIS_PER_DAY, Precision};
 use crate::moment::{Moment, Wall};
@@ -24,7 +24,10 @@ pub(crate) enum DateClass {
 impl DateClass {
     pub(crate) fn from_properties(properties: &Properties) -> Self {
         let class = properties.get("date_class").unwrap_or_default();
-        match (class.to_ascii_uppercase().as_str(), Precision::of(properties)) {
+        match (
+            class.to_ascii_uppercase().as_str(),
+            Precision::from_properties(properties),
+        ) {
             ("TEXT", _) => Self::Text,
             ("REAL", _) => Self::JulianDay,
             (_, Precision::Millis) => Self::Millis,
@@ -33,24 +36,24 @@ impl DateClass {
     }
 
     /// Converts a date or time cell to its stored value. Returns `None` for other cells.
-    pub(super) fn value(self, cell: &Cell) -> Option<Wired> {
+    pub(super) fn value(self, cell: &Cell) -> Option<RawValue> {
         let millis = text::epoch_millis(cell)?;
         Some(match (self, cell) {
-            (Self::Millis, _) => Wired::Integer(millis),
-            (Self::Seconds, _) => Wired::Integer(millis.div_euclid(1000)),
-            (Self::JulianDay, _) => Wired::Real(millis as f64 / MILLIS_PER_DAY + EPOCH_JULIAN_DAY),
-            (Self::Text, Cell::Moment(_, wall)) => Wired::Text(formatted(*wall)),
-            (Self::Text, _) => Wired::Text(formatted(Wall(Moment::from_millis(millis)))),
+            (Self::Millis, _) => RawValue::Integer(millis),
+            (Self::Seconds, _) => RawValue::Integer(millis.div_euclid(1000)),
+            (Self::JulianDay, _) => RawValue::Real(millis as f64 / MILLIS_PER_DAY + EPOCH_JULIAN_DAY),
+            (Self::Text, Cell::Moment(_, wall)) => RawValue::Text(formatted(*wall)),
+            (Self::Text, _) => RawValue::Text(formatted(Wall(Moment::from_millis(millis)))),
         })
     }
 
     /// Formats the stored value as a SQL literal.
     pub(crate) fn literal(self, cell: &Cell) -> Option<String> {
         match self.value(cell)? {
-            Wired::Integer(number) => Some(number.to_string()),
-            Wired::Real(number) => Some(number.to_string()),
-            Wired::Text(text) => Some(format!("'{text}'")),
-            Wired::Null | Wired::Blob(_) => None,
+            RawValue::Integer(number) => Some(number.to_string()),
+            RawValue::Real(number) => Some(number.to_string()),
+            RawValue::Text(text) => Some(format!("'{text}'")),
+            RawValue::Null | RawValue::Blob(_) => None,
         }
     }
 }

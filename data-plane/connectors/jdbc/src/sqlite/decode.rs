@@ -25,7 +25,7 @@ pub(super) enum Precision {
 }
 
 impl Precision {
-    pub(super) fn of(properties: &Properties) -> Self {
+    pub(super) fn from_properties(properties: &Properties) -> Self {
         let word = properties.get("date_precision").unwrap_or_default();
         if word.eq_ignore_ascii_case("seconds") {
             Self::Seconds
@@ -85,7 +85,7 @@ fn plain(value: ValueRef<'_>, target: &Target) -> Result<Value, FieldError> {
         )]
         (ValueRef::Real(number), Target::Float32) => Ok(Value::Float32(number as f32)),
         (ValueRef::Real(number), Target::Text) => Ok(Value::string(number.to_string())),
-        (ValueRef::Real(number), _) => of_real(number, target),
+        (ValueRef::Real(number), _) => from_real(number, target),
         (ValueRef::Text(text), Target::Text) => {
             let text = std::str::from_utf8(text).map_err(|_| FieldError::Unfit("text that is not UTF-8"))?;
             Ok(Value::String(ByteString::from(text)))
@@ -103,7 +103,7 @@ fn plain(value: ValueRef<'_>, target: &Target) -> Result<Value, FieldError> {
 }
 
 /// Converts a REAL. It is rounded to the scale of a decimal column, and must be a whole number for an integer column.
-fn of_real(number: f64, target: &Target) -> Result<Value, FieldError> {
+fn from_real(number: f64, target: &Target) -> Result<Value, FieldError> {
     let text = match target {
         Target::Decimal { scale, .. } => {
             let digits = usize::try_from(*scale).unwrap_or_default();

@@ -13,10 +13,10 @@ use tokio::sync::oneshot::{self, error::RecvError};
 use tokio::time::timeout;
 
 /// The maximum number of idle connections per file.
-const MOST_FREE: usize = 4;
+const MAX_IDLE_CONNECTIONS: usize = 4;
 /// The maximum number of concurrent reads per file. A read can stall under backpressure, so it stops counting after
 /// `LONG_READ`.
-const MOST_BUSY: usize = 8;
+const MAX_CONCURRENT_READS: usize = 8;
 const LONG_READ: Duration = Duration::from_secs(1);
 
 /// A file and how it is opened.
@@ -26,7 +26,7 @@ pub(super) struct FileOptions {
     /// The device and inode, which detect that the file was replaced.
     pub(super) identity: Option<(u64, u64)>,
     /// How long to wait for a writer's lock.
-    pub(super) patience: Duration,
+    pub(super) busy_timeout: Duration,
     pub(super) reads_uncommitted: bool,
 }
 
@@ -53,7 +53,7 @@ pub(super) enum Progress {
 }
 
 impl File {
-    pub(super) fn of(options: FileOptions) -> Arc<Self> {
+    pub(super) fn shared(options: FileOptions) -> Arc<Self> {
         let mut files = lock(&FILES);
         files.retain(|_, file| file.strong_count() > 0);
         if let Some(file) = files.get(&options).and_then(Weak::upgrade) {
@@ -62,7 +62,7 @@ impl File {
         let file = Arc::new(Self {
             options: options.clone(),
             free: Mutex::default(),
-            turns: Semaphore::new(MOST_BUSY),
+            turns: Semaphore::new(MAX_CONCURRENT_READS),
         });
         files.insert(options, Arc::downgrade(&file));
         file
@@ -113,7 +113,7 @@ impl File {
             *progress = Progress::Idle;
         }
         let mut free = lock(&self.free);
-        if free.len() < MOST_FREE {
+        if free.len() < MAX_IDLE_CONNECTIONS {
             free.push(db);
         }
         Ok(Some(result))
@@ -140,7 +140,7 @@ pub(super) fn identity(path: &Path) -> Option<(u64, u64)> {
 fn open(options: &FileOptions) -> rusqlite::Result<Db> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let db = Db::open_with_flags(&options.path, flags)?;
-    db.busy_timeout(options.patience)?;
+    db.busy_timeout(options.busy_timeout)?;
     db.pragma_update(None, "query_only", true)?;
     if options.reads_uncommitted {
         db.pragma_update(None, "read_uncommitted", true)?;
@@ -165,10 +165,10 @@ mod tests {
         let options = FileOptions {
             identity: identity(&path),
             path,
-            patience: Duration::ZERO,
+            busy_timeout: Duration::ZERO,
             reads_uncommitted: false,
         };
-        let sessions: Vec<_> = (0..100).map(|_| File::of(options.clone())).collect();
+        let sessions: Vec<_> = (0..100).map(|_| File::shared(options.clone())).collect();
         for file in &sessions {
             let count = file.lend(&Mutex::default(), |db| {
                 db.query_row("SELECT count(*) FROM t", [], |row| row.get(0))
@@ -191,10 +191,10 @@ mod tests {
             .unwrap()
             .execute_batch("CREATE TABLE t (id INTEGER)")
             .unwrap();
-        let file = File::of(FileOptions {
+        let file = File::shared(FileOptions {
             identity: identity(&path),
             path,
-            patience: Duration::ZERO,
+            busy_timeout: Duration::ZERO,
             reads_uncommitted: false,
         });
         let closed = Mutex::new(Progress::Closed);

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use rusqlite::types::Value as Wired;
+use rusqlite::types::Value as RawValue;
 use rusqlite::{Connection as Db, ErrorCode, OpenFlags, ffi};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::dates::DateClass;
-use super::{BUSY_TIMEOUT, CLOSE_DEADLINE, pragmas, while_opening, while_running};
+use super::{BUSY_TIMEOUT, CLOSE_TIMEOUT, pragmas, while_opening, while_running};
 use crate::database::Database;
 use crate::error::{DbError, RowError};
 use crate::settings::Connection;
@@ -34,31 +34,31 @@ pub(crate) struct SqliteStore {
     db: Option<Db>,
     work: JoinSet<()>,
     dates: DateClass,
-    shown: String,
+    display_url: String,
 }
 
 impl SqliteStore {
     /// Opens the file, creating it if necessary, as the Java driver does.
     pub(crate) async fn open(connection: &Connection) -> Result<Self, DbError> {
         let path = PathBuf::from(connection.url.name.clone().unwrap_or_default());
-        let patience = connection
+        let busy_timeout = connection
             .properties
             .millis("busy_timeout")
             .unwrap_or(BUSY_TIMEOUT);
-        let shown = connection.url.to_string();
+        let display_url = connection.url.to_string();
         let pragmas = pragmas::statements(&connection.properties);
         let mut work = JoinSet::new();
         let (answer, opened) = oneshot::channel();
         work.spawn_blocking(move || {
-            answer.send(open(&path, patience, &pragmas)).ok();
+            answer.send(open(&path, busy_timeout, &pragmas)).ok();
         });
-        let opened = opened.await.map_err(|error| lost(&shown, error.into()))?;
-        let db = opened.map_err(|error| while_opening(error, &shown))?;
+        let opened = opened.await.map_err(|error| lost(&display_url, error.into()))?;
+        let db = opened.map_err(|error| while_opening(error, &display_url))?;
         Ok(Self {
             db: Some(db),
             work,
             dates: DateClass::from_properties(&connection.properties),
-            shown,
+            display_url,
         })
     }
 
@@ -67,14 +67,16 @@ impl SqliteStore {
         work: impl FnOnce(&Db) -> T + Send + 'static,
     ) -> Result<T, DbError> {
         let db = self.db.take();
-        let db = db.ok_or_else(|| lost(&self.shown, "it was closed".into()))?;
+        let db = db.ok_or_else(|| lost(&self.display_url, "it was closed".into()))?;
         let (answer, answered) = oneshot::channel();
         self.work.spawn_blocking(move || {
             let done = work(&db);
             // The send fails only if the task is stopping.
             answer.send((db, done)).ok();
         });
-        let (db, done) = answered.await.map_err(|error| lost(&self.shown, error.into()))?;
+        let (db, done) = answered
+            .await
+            .map_err(|error| lost(&self.display_url, error.into()))?;
         while self.work.try_join_next().is_some() {}
         self.db = Some(db);
         Ok(done)
@@ -85,15 +87,15 @@ impl SqliteStore {
         work: impl FnOnce(&Db) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, DbError> {
         let done = self.on_thread(work).await?;
-        done.map_err(|error| while_writing(error, &self.shown))
+        done.map_err(|error| while_writing(error, &self.display_url))
     }
 }
 
-fn open(path: &std::path::Path, patience: Duration, pragmas: &[String]) -> rusqlite::Result<Db> {
+fn open(path: &std::path::Path, busy_timeout: Duration, pragmas: &[String]) -> rusqlite::Result<Db> {
     let flags =
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let db = Db::open_with_flags(path, flags)?;
-    db.busy_timeout(patience)?;
+    db.busy_timeout(busy_timeout)?;
     db.query_row("PRAGMA schema_version", [], |_| Ok(()))?;
     for pragma in pragmas {
         db.prepare(pragma)?.query([])?.next()?;
@@ -101,21 +103,21 @@ fn open(path: &std::path::Path, patience: Duration, pragmas: &[String]) -> rusql
     Ok(db)
 }
 
-fn lost(shown: &str, source: crate::error::BoxError) -> DbError {
+fn lost(display_url: &str, source: crate::error::BoxError) -> DbError {
     DbError::Lost {
-        database: shown.to_owned(),
+        database: display_url.to_owned(),
         source,
     }
 }
 
 /// Classifies a write error. SQLite's messages are safe to show: they name columns and constraints, but no values.
-fn while_writing(error: rusqlite::Error, shown: &str) -> DbError {
+fn while_writing(error: rusqlite::Error, display_url: &str) -> DbError {
     let code = error.sqlite_error_code();
     if !matches!(
         code,
         Some(ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch | ErrorCode::TooBig)
     ) {
-        return while_running(error, shown);
+        return while_running(error, display_url);
     }
     let (message, cause) = (
         error.to_string(),
@@ -184,8 +186,8 @@ impl Store for SqliteStore {
             let width = statement.column_count();
             let rows = statement.query_map([], |row| {
                 let cell = |index| match row.get(index)? {
-                    Wired::Integer(number) => Ok(number.to_string()),
-                    Wired::Text(text) => Ok(text),
+                    RawValue::Integer(number) => Ok(number.to_string()),
+                    RawValue::Text(text) => Ok(text),
                     _ => Ok(String::new()),
                 };
                 (0..width).map(cell).collect()
@@ -202,7 +204,7 @@ impl Store for SqliteStore {
             numbered.try_for_each(|(index, part)| write_part(db, part, dates).map_err(|error| (index, error)))
         });
         let written = written.await?;
-        written.map_err(|(index, error)| parts[index].error(while_writing(error, &self.shown)))
+        written.map_err(|(index, error)| parts[index].error(while_writing(error, &self.display_url)))
     }
 
     async fn close(mut self: Box<Self>) {
@@ -211,8 +213,8 @@ impl Store for SqliteStore {
             self.work.spawn_blocking(move || drop(db));
         }
         let ended = async { while self.work.join_next().await.is_some() {} };
-        if timeout(CLOSE_DEADLINE, ended).await.is_err() {
-            tracing::debug!(database = %self.shown, "closing a database file took too long");
+        if timeout(CLOSE_TIMEOUT, ended).await.is_err() {
+            tracing::debug!(database = %self.display_url, "closing a database file took too long");
         }
     }
 }
@@ -270,17 +272,17 @@ fn statement(target: &Target, action: Action) -> (String, Vec<usize>) {
     }
 }
 
-fn wired(cell: &Cell, dates: DateClass) -> Wired {
+fn wired(cell: &Cell, dates: DateClass) -> RawValue {
     match cell {
-        Cell::Null => Wired::Null,
-        Cell::Boolean(value) => Wired::Integer(i64::from(*value)),
-        Cell::Integer(number) => Wired::Integer(*number),
-        Cell::Float32(number) => Wired::Real(f64::from(*number)),
-        Cell::Float64(number) => Wired::Real(*number),
-        Cell::Text(text) => Wired::Text(text.to_string()),
-        Cell::Bytes(bytes) => Wired::Blob(bytes.to_vec()),
-        Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => dates.value(cell).unwrap_or(Wired::Null),
+        Cell::Null => RawValue::Null,
+        Cell::Boolean(value) => RawValue::Integer(i64::from(*value)),
+        Cell::Integer(number) => RawValue::Integer(*number),
+        Cell::Float32(number) => RawValue::Real(f64::from(*number)),
+        Cell::Float64(number) => RawValue::Real(*number),
+        Cell::Text(text) => RawValue::Text(text.to_string()),
+        Cell::Bytes(bytes) => RawValue::Blob(bytes.to_vec()),
+        Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) => dates.value(cell).unwrap_or(RawValue::Null),
         // The column's type affinity converts the text to a number if that is lossless.
-        Cell::Decimal(_) | Cell::Array(_) => text::of_cell(cell).map_or(Wired::Null, Wired::Text),
+        Cell::Decimal(_) | Cell::Array(_) => text::format_cell(cell).map_or(RawValue::Null, RawValue::Text),
     }
 }

@@ -53,35 +53,35 @@ fn cursor(times: &[&str]) -> Cursor {
     }
 }
 
-fn of_table(settings: &Settings, times: &[&str], range: &Range) -> (String, Vec<Bind>) {
+fn for_table(settings: &Settings, times: &[&str], range: &Range) -> (String, Vec<Bind>) {
     let statement = build(settings, Some(&table()), &cursor(times), range);
     (statement.sql, statement.binds)
 }
 
 #[test]
 fn bulk_reads_everything() {
-    let (sql, binds) = of_table(&settings(MYSQL, "bulk", &[]), &[], &range(None, None));
+    let (sql, binds) = for_table(&settings(MYSQL, "bulk", &[]), &[], &range(None, None));
     assert_eq!((sql.as_str(), binds), ("SELECT * FROM `news`.`articles`", vec![]));
 }
 
 #[test]
 fn incrementing_reads_what_is_larger_and_begins_with_the_smallest() {
     let settings = settings(MYSQL, "incrementing", &[]);
-    let (sql, binds) = of_table(&settings, &[], &range(None, None));
+    let (sql, binds) = for_table(&settings, &[], &range(None, None));
     assert_eq!(
         sql,
         "SELECT * FROM `news`.`articles` WHERE `id` IS NOT NULL ORDER BY `id` ASC"
     );
     assert_eq!(binds, []);
     let mut range = range(Some(7), None);
-    let (sql, binds) = of_table(&settings, &[], &range);
+    let (sql, binds) = for_table(&settings, &[], &range);
     assert_eq!(
         sql,
         "SELECT * FROM `news`.`articles` WHERE `id` > ? ORDER BY `id` ASC"
     );
     assert_eq!(binds, [Bind::Integer(7)]);
     range.up_to = Some(9);
-    let (sql, binds) = of_table(&settings, &[], &range);
+    let (sql, binds) = for_table(&settings, &[], &range);
     assert!(sql.contains("WHERE `id` > ? AND `id` <= ? ORDER"), "{sql}");
     assert_eq!(binds, [Bind::Integer(7), Bind::Integer(9)]);
 }
@@ -89,13 +89,13 @@ fn incrementing_reads_what_is_larger_and_begins_with_the_smallest() {
 #[test]
 fn timestamp_reads_between_the_last_and_the_clock() {
     let settings = settings(POSTGRES, "timestamp", &[]);
-    let (sql, binds) = of_table(&settings, &["updated"], &range(None, None));
+    let (sql, binds) = for_table(&settings, &["updated"], &range(None, None));
     assert_eq!(
         sql,
         "SELECT * FROM \"news\".\"articles\" WHERE \"updated\" < $1 ORDER BY \"updated\" ASC"
     );
     assert_eq!(binds, [Bind::End(at(100))]);
-    let (sql, binds) = of_table(&settings, &["updated", "created"], &range(None, Some(5)));
+    let (sql, binds) = for_table(&settings, &["updated", "created"], &range(None, Some(5)));
     assert!(
         sql.ends_with(
             "WHERE COALESCE(\"updated\",\"created\") > $1 AND COALESCE(\"updated\",\"created\") < $2 \
@@ -109,7 +109,7 @@ fn timestamp_reads_between_the_last_and_the_clock() {
 #[test]
 fn timestamp_with_incrementing_tells_rows_of_one_time_apart() {
     let settings = settings(POSTGRES, "timestamp+incrementing", &[]);
-    let (sql, binds) = of_table(&settings, &["t"], &range(Some(3), Some(5)));
+    let (sql, binds) = for_table(&settings, &["t"], &range(Some(3), Some(5)));
     assert_eq!(
         sql,
         "SELECT * FROM \"news\".\"articles\" WHERE \"t\" < $1 AND ((\"t\" = $2 AND \"id\" > CAST($3 AS bigint)) OR \
@@ -117,10 +117,10 @@ fn timestamp_with_incrementing_tells_rows_of_one_time_apart() {
     );
     let five = Bind::Moment(at(5));
     assert_eq!(binds, [Bind::End(at(100)), five, Bind::Integer(3), five]);
-    let (sql, binds) = of_table(&settings, &["t"], &range(None, None));
+    let (sql, binds) = for_table(&settings, &["t"], &range(None, None));
     assert!(sql.contains("WHERE \"t\" < $1 ORDER"), "{sql}");
     assert_eq!(binds, [Bind::End(at(100))]);
-    let (sql, binds) = of_table(&settings, &["t"], &range(None, Some(5)));
+    let (sql, binds) = for_table(&settings, &["t"], &range(None, Some(5)));
     assert!(sql.contains("\"t\" < $1 AND \"t\" >= $2 ORDER"), "{sql}");
     assert_eq!(binds, [Bind::End(at(100)), five]);
 }
@@ -128,7 +128,7 @@ fn timestamp_with_incrementing_tells_rows_of_one_time_apart() {
 #[test]
 fn zero_dates_of_mysql_are_no_beginning() {
     let settings = settings(MYSQL, "timestamp", &[]);
-    let (sql, binds) = of_table(&settings, &["t"], &range(None, None));
+    let (sql, binds) = for_table(&settings, &["t"], &range(None, None));
     assert!(sql.contains("WHERE `t` > ? AND `t` < ? ORDER"), "{sql}");
     let civil = |bind: &Bind| match bind {
         Bind::Moment(moment) => crate::moment::Wall(*moment).civil().year,
@@ -159,13 +159,13 @@ fn a_query_is_verbatim_in_bulk_and_a_sub_select_otherwise() {
         "SELECT a.id, b.x FROM a JOIN b USING (id) WHERE a.y = 1 ORDER BY b.x;",
     );
     let text = query.1.trim_end_matches(';');
-    let of_query = |mode| {
+    let for_query = |mode| {
         let settings = settings(POSTGRES, mode, &[query]);
         build(&settings, None, &cursor(&["t"]), &range(Some(7), None)).sql
     };
-    assert_eq!(of_query("bulk"), text);
+    assert_eq!(for_query("bulk"), text);
     assert_eq!(
-        of_query("incrementing"),
+        for_query("incrementing"),
         format!(
             "SELECT * FROM ({text}\n) AS \"query_rows\" WHERE \"id\" > CAST($1 AS bigint) ORDER BY \"id\" ASC"
         )
@@ -175,15 +175,15 @@ fn a_query_is_verbatim_in_bulk_and_a_sub_select_otherwise() {
 #[test]
 fn the_limit_of_a_query_counts_new_rows() {
     let query = ("query", "SELECT id FROM a ORDER BY id LIMIT 2");
-    let of_query = |more: &[(&str, &str)]| {
+    let for_query = |more: &[(&str, &str)]| {
         let settings = settings(MYSQL, "incrementing", &[&[query], more].concat());
         build(&settings, None, &cursor(&[]), &range(Some(7), None)).sql
     };
     let expected =
         "SELECT * FROM (SELECT id FROM a ORDER BY id\n) AS `query_rows` WHERE `id` > ? ORDER BY `id` ASC";
-    assert_eq!(of_query(&[]), format!("{expected} LIMIT 2"));
+    assert_eq!(for_query(&[]), format!("{expected} LIMIT 2"));
     assert_eq!(
-        of_query(&[("query.suffix", "LIMIT 5")]),
+        for_query(&[("query.suffix", "LIMIT 5")]),
         format!("{expected} LIMIT 5")
     );
 }
@@ -191,11 +191,11 @@ fn the_limit_of_a_query_counts_new_rows() {
 #[test]
 fn the_suffix_is_at_the_very_end_and_names_may_go_unquoted() {
     let more = [("query.suffix", "LIMIT 5"), ("quote.sql.identifiers", "NEVER")];
-    let (sql, _) = of_table(&settings(MYSQL, "incrementing", &more), &[], &range(None, None));
+    let (sql, _) = for_table(&settings(MYSQL, "incrementing", &more), &[], &range(None, None));
     assert_eq!(
         sql,
         "SELECT * FROM news.articles WHERE id IS NOT NULL ORDER BY id ASC LIMIT 5"
     );
-    let (sql, _) = of_table(&settings(MYSQL, "bulk", &more), &[], &range(None, None));
+    let (sql, _) = for_table(&settings(MYSQL, "bulk", &more), &[], &range(None, None));
     assert_eq!(sql, "SELECT * FROM news.articles LIMIT 5");
 }

@@ -10,7 +10,7 @@ use crate::databases::{MariaDb, Postgres, Sqlite};
 use crate::pipeline::{CONFLUENT, DEADLINE, Pipeline, config, ids};
 
 /// Returns each task's `tables` value.
-async fn dealt_out(config: &ConfigMap, most: usize) -> Vec<String> {
+async fn assigned_tables(config: &ConfigMap, most: usize) -> Vec<String> {
     let mut pipeline = Pipeline::start_connector(CONFLUENT, config, &Arc::default())
         .await
         .unwrap();
@@ -50,20 +50,20 @@ async fn every_kind_of_entry_works_in_every_list() {
         format!("{name}\\.art.*"),
     ] {
         for list in ["table.whitelist", "table.include.list"] {
-            let found = dealt_out(&config(&db.url(), &[(list, &entry)]), 1).await;
+            let found = assigned_tables(&config(&db.url(), &[(list, &entry)]), 1).await;
             assert_eq!(found, quoted(&["articles"]), "{list}={entry}");
         }
-        let found = dealt_out(&config(&db.url(), &[("table.blacklist", &entry)]), 1).await;
+        let found = assigned_tables(&config(&db.url(), &[("table.blacklist", &entry)]), 1).await;
         assert_eq!(found, quoted(&["authors", "tags"]), "table.blacklist={entry}");
         let lists = [("table.include.list", ".*"), ("table.exclude.list", &entry)];
         assert_eq!(
-            dealt_out(&config(&db.url(), &lists), 1).await,
+            assigned_tables(&config(&db.url(), &lists), 1).await,
             quoted(&["authors", "tags"])
         );
     }
-    let all = dealt_out(&config(&db.url(), &[]), 1).await;
+    let all = assigned_tables(&config(&db.url(), &[]), 1).await;
     assert_eq!(all, quoted(&["articles", "authors", "tags"]));
-    let with_views = dealt_out(&config(&db.url(), &[("table.types", "TABLE,view")]), 1).await;
+    let with_views = assigned_tables(&config(&db.url(), &[("table.types", "TABLE,view")]), 1).await;
     assert_eq!(with_views, quoted(&["articles", "authors", "tags", "recent"]));
 }
 
@@ -78,12 +78,12 @@ async fn a_table_of_another_database_is_found_by_its_qualified_name_or_a_pattern
     ];
     expected.sort();
     assert_eq!(
-        dealt_out(&config(&db.url(), &[("table.whitelist", &entry)]), 1).await,
+        assigned_tables(&config(&db.url(), &[("table.whitelist", &entry)]), 1).await,
         [expected.join(",")]
     );
     let pattern = [("catalog.pattern", other.name.as_str())];
     assert_eq!(
-        dealt_out(&config(&db.url(), &pattern), 1).await,
+        assigned_tables(&config(&db.url(), &pattern), 1).await,
         [format!("`{}`.`orders`", other.name)]
     );
 }
@@ -104,7 +104,7 @@ async fn a_table_that_is_only_in_another_database_is_found_by_its_name() {
         format!("`{}`.`{only}`", other.name),
     ];
     expected.sort();
-    let found = dealt_out(&config(&db.url(), &[("table.whitelist", &entries)]), 1).await;
+    let found = assigned_tables(&config(&db.url(), &[("table.whitelist", &entries)]), 1).await;
     assert_eq!(found, [expected.join(",")]);
 }
 
@@ -113,7 +113,7 @@ async fn an_entry_with_a_schema_is_not_for_a_table_with_such_a_name() {
     let db = Postgres::create().await;
     db.run("CREATE SCHEMA sales; CREATE TABLE sales.orders (id INT); CREATE TABLE sales_orders (id INT)")
         .await;
-    let found = dealt_out(&config(&db.url(), &[("table.blacklist", "sales.orders")]), 1).await;
+    let found = assigned_tables(&config(&db.url(), &[("table.blacklist", "sales.orders")]), 1).await;
     assert_eq!(found, ["\"public\".\"sales_orders\""]);
 }
 
@@ -132,11 +132,11 @@ async fn tables_are_dealt_out_in_even_groups() {
         &[("mode", "incrementing"), ("incrementing.column.name", "id")],
     );
     assert_eq!(
-        dealt_out(&config, 2).await,
+        assigned_tables(&config, 2).await,
         [tables(&["articles", "authors"]), tables(&["tags"])]
     );
-    assert_eq!(dealt_out(&config, 3).await.len(), 3);
-    assert_eq!(dealt_out(&config, 10).await.len(), 3);
+    assert_eq!(assigned_tables(&config, 3).await.len(), 3);
+    assert_eq!(assigned_tables(&config, 10).await.len(), 3);
 
     for table in ["articles", "authors", "tags"] {
         db.run(&format!("INSERT INTO {table} VALUES (1), (2)")).await;
@@ -200,7 +200,7 @@ async fn two_tables_of_one_name_are_refused_at_start_and_when_the_second_appears
     db.run("CREATE SCHEMA a; CREATE SCHEMA b; CREATE TABLE a.t (id INT); CREATE TABLE b.u (id INT)")
         .await;
     let config_with = |entries| config(&db.url(), entries);
-    let found = dealt_out(&config_with(&[("schema.pattern", "a")]), 1).await;
+    let found = assigned_tables(&config_with(&[("schema.pattern", "a")]), 1).await;
     assert_eq!(found, ["\"a\".\"t\""]);
     let watched = config_with(&[("table.poll.interval.ms", "50")]);
     let pipeline = Pipeline::start_connector(CONFLUENT, &watched, &Arc::default())
@@ -222,7 +222,7 @@ async fn two_tables_of_one_name_are_refused_at_start_and_when_the_second_appears
             .to_string()
             .contains("schema.pattern")
     );
-    let found = dealt_out(&config_with(&[("table.whitelist", "a.t,b.u")]), 2).await;
+    let found = assigned_tables(&config_with(&[("table.whitelist", "a.t,b.u")]), 2).await;
     assert_eq!(found, ["\"a\".\"t\"", "\"b\".\"u\""]);
 }
 
@@ -257,7 +257,7 @@ async fn kinds_of_tables_of_postgres_are_told_apart() {
             .iter()
             .map(|name| format!("\"public\".\"{name}\""))
             .collect();
-        let found = dealt_out(&config(&db.url(), &[("table.types", types)]), 1).await;
+        let found = assigned_tables(&config(&db.url(), &[("table.types", types)]), 1).await;
         assert_eq!(found, [quoted.join(",")], "{types}");
     }
 }
@@ -267,7 +267,7 @@ async fn tables_of_sqlite_have_no_schema() {
     let db = Sqlite::create();
     db.run("CREATE TABLE \"odd,`name\" (id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO \"odd,`name\" VALUES (7)");
     db.run("CREATE VIEW v AS SELECT 1 AS id");
-    let found = dealt_out(&config(&db.url(), &[]), 1).await;
+    let found = assigned_tables(&config(&db.url(), &[]), 1).await;
     assert_eq!(found, ["`odd,``name`"]);
     let mut pipeline = Pipeline::start(&config(&db.url(), &[("mode", "incrementing")])).await;
     let records = pipeline.take(1).await;

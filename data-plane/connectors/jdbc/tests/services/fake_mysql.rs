@@ -17,7 +17,7 @@ const SALT: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz012345";
 
 /// The data that the client sent during the handshake.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct Received {
     pub(crate) is_encrypted: bool,
     /// The subject of the client's certificate.
     pub(crate) certificate: Option<String>,
@@ -27,7 +27,7 @@ pub(crate) struct Heard {
 
 pub(crate) struct FakeMySql {
     pub(crate) port: u16,
-    talk: JoinHandle<Option<Heard>>,
+    talk: JoinHandle<Option<Received>>,
 }
 
 impl FakeMySql {
@@ -49,7 +49,7 @@ impl FakeMySql {
     }
 
     /// Returns what the client sent, or `None` if it disconnected before responding.
-    pub(crate) async fn heard(self) -> Option<Heard> {
+    pub(crate) async fn received(self) -> Option<Received> {
         // Do not block this thread: the client may still need it to disconnect.
         let talk = tokio::task::spawn_blocking(|| self.talk.join().unwrap());
         talk.await.unwrap()
@@ -71,7 +71,7 @@ fn talk(
     acceptor: Option<&SslAcceptor>,
     plugin: &str,
     more: &[&[u8]],
-) -> std::io::Result<Heard> {
+) -> std::io::Result<Received> {
     let tls = if acceptor.is_some() { TLS } else { 0 };
     send(&mut stream, 0, &greeting(CAPABILITIES | tls))?;
     let Some(acceptor) = acceptor else {
@@ -82,13 +82,13 @@ fn talk(
     assert_eq!(request.len(), 32, "a request for TLS");
     let mut stream: SslStream<TcpStream> = acceptor.accept(stream).map_err(std::io::Error::other)?;
     let (number, _) = receive(&mut stream)?;
-    let mut heard = log_in(&mut stream, number, plugin, more)?;
-    heard.is_encrypted = true;
-    heard.certificate = stream.ssl().peer_certificate().map(|certificate| {
+    let mut received = log_in(&mut stream, number, plugin, more)?;
+    received.is_encrypted = true;
+    received.certificate = stream.ssl().peer_certificate().map(|certificate| {
         let name = certificate.subject_name().entries().next().unwrap();
         name.data().to_string().unwrap()
     });
-    Ok(heard)
+    Ok(received)
 }
 
 fn greeting(capabilities: u32) -> Vec<u8> {
@@ -107,18 +107,18 @@ fn log_in(
     number: u8,
     plugin: &str,
     more: &[&[u8]],
-) -> std::io::Result<Heard> {
+) -> std::io::Result<Received> {
     let switch = [b"\xfe", plugin.as_bytes(), b"\0", SALT].concat();
-    let mut heard = Heard::default();
+    let mut received = Received::default();
     let mut number = number;
     for packet in std::iter::once(&switch[..]).chain(more.iter().copied()) {
         send(stream, number + 1, packet)?;
         let (next, answer) = receive(stream)?;
         number = next;
-        heard.answers.push(answer);
+        received.answers.push(answer);
     }
     send(stream, number + 1, b"\xff\x15\x04#28000no")?;
-    Ok(heard)
+    Ok(received)
 }
 
 fn send(stream: &mut impl Write, number: u8, packet: &[u8]) -> std::io::Result<()> {

@@ -3,18 +3,18 @@
 use towpath_connect::error::Chain;
 
 use crate::certificates::Identity;
-use crate::fake_mysql::{FakeMySql, Heard};
+use crate::fake_mysql::{FakeMySql, Received};
 use crate::pipeline::{CONFLUENT, Pipeline, config};
 
 /// Returns what the server received and the connector's error.
-async fn log_in(server: FakeMySql, scheme: &str, parameters: &str) -> (Option<Heard>, String) {
+async fn log_in(server: FakeMySql, scheme: &str, parameters: &str) -> (Option<Received>, String) {
     let url = format!(
         "jdbc:{scheme}://localhost:{}/db?user=app&password=secret&{parameters}",
         server.port
     );
     let started = Pipeline::start_connector(CONFLUENT, &config(&url, &[]), &Default::default()).await;
     let error = Chain(&started.err().unwrap()).to_string();
-    (server.heard().await, error)
+    (server.received().await, error)
 }
 
 #[tokio::test]
@@ -26,8 +26,8 @@ async fn accounts_may_have_any_common_plugin() {
         ("mysql_native_password", &[], 20),
     ] {
         let server = FakeMySql::start(Some(&identity), plugin, more);
-        let (heard, error) = log_in(server, "mariadb", "sslMode=trust").await;
-        let answer = heard.and_then(|heard| heard.answers.last().map(Vec::len));
+        let (received, error) = log_in(server, "mariadb", "sslMode=trust").await;
+        let answer = received.and_then(|received| received.answers.last().map(Vec::len));
         assert_eq!(answer, Some(length), "{plugin}: {error}");
         assert!(
             error.contains("does not let user \"app\" in"),
@@ -40,14 +40,14 @@ async fn accounts_may_have_any_common_plugin() {
 async fn a_password_goes_as_it_is_over_tls_only() {
     let identity = Identity::self_signed("localhost");
     let server = FakeMySql::start(Some(&identity), "mysql_clear_password", &[]);
-    let (heard, _) = log_in(server, "mysql", "").await;
-    let heard = heard.unwrap();
-    assert!(heard.is_encrypted);
-    assert_eq!(heard.answers, [b"secret\0"]);
+    let (received, _) = log_in(server, "mysql", "").await;
+    let received = received.unwrap();
+    assert!(received.is_encrypted);
+    assert_eq!(received.answers, [b"secret\0"]);
 
     let server = FakeMySql::start(None, "mysql_clear_password", &[]);
-    let (heard, error) = log_in(server, "mysql", "sslMode=DISABLED").await;
-    let answers = heard.unwrap_or_default().answers;
+    let (received, error) = log_in(server, "mysql", "sslMode=DISABLED").await;
+    let answers = received.unwrap_or_default().answers;
     assert!(
         answers.iter().all(|answer| !answer.starts_with(b"secret")),
         "{answers:?}"
@@ -105,20 +105,23 @@ async fn certificates_of_every_common_kind_are_trusted_from_every_common_store()
     ];
     for (identity, store) in &stores {
         let server = FakeMySql::start(Some(identity), "mysql_native_password", &[]);
-        let (heard, error) = log_in(server, "mysql", &format!("sslMode=VERIFY_IDENTITY&{store}")).await;
-        assert!(heard.is_some_and(|heard| heard.is_encrypted), "{store}: {error}");
+        let (received, error) = log_in(server, "mysql", &format!("sslMode=VERIFY_IDENTITY&{store}")).await;
+        assert!(
+            received.is_some_and(|received| received.is_encrypted),
+            "{store}: {error}"
+        );
     }
     let stranger = Identity::self_signed("localhost");
     let elsewhere = Identity::signed_by(&authority, "elsewhere");
     for identity in [&stranger, &elsewhere] {
         let server = FakeMySql::start(Some(identity), "mysql_native_password", &[]);
-        let (heard, error) = log_in(
+        let (received, error) = log_in(
             server,
             "mysql",
             &format!("sslMode=VERIFY_IDENTITY&{}", stores[0].1),
         )
         .await;
-        assert_eq!(heard, None);
+        assert_eq!(received, None);
         assert!(error.contains("certificate is not trusted"), "{error}");
     }
 }
@@ -143,8 +146,8 @@ async fn a_client_shows_its_certificate_from_every_common_store() {
         ),
     ] {
         let server = FakeMySql::start(Some(&server_identity), "mysql_native_password", &[]);
-        let (heard, error) = log_in(server, "mariadb", &format!("sslMode=trust&{parameters}")).await;
-        let shown = heard.and_then(|heard| heard.certificate);
+        let (received, error) = log_in(server, "mariadb", &format!("sslMode=trust&{parameters}")).await;
+        let shown = received.and_then(|received| received.certificate);
         assert_eq!(shown.as_deref(), Some("towpath"), "{parameters}: {error}");
     }
 }

@@ -79,7 +79,7 @@ impl Literals {
                 .ok();
             }
             Cell::Date(_) | Cell::Time(_) | Cell::Moment(..) | Cell::Array(_) => {
-                self.quote(sql, &text::of_cell(cell).unwrap_or_default());
+                self.quote(sql, &text::format_cell(cell).unwrap_or_default());
             }
         }
         Ok(())

@@ -7,16 +7,16 @@ use crate::error::{DbError, RowError};
 
 /// Classifies an error from a write statement.
 pub(super) fn while_writing(error: Error, database: &str) -> DbError {
-    let Error::Server(told) = &error else {
+    let Error::Server(server_error) = &error else {
         return errors::while_running(error, database);
     };
-    let Some(problem) = problem(told) else {
+    let Some(problem) = problem(server_error) else {
         return errors::while_running(error, database);
     };
     DbError::Row(RowError {
         // Foreign key violations, for both missing parents and remaining children.
-        is_retriable: matches!(told.code, 1216 | 1217 | 1451 | 1452),
-        ..RowError::new(column(&told.message).as_deref(), problem)
+        is_retriable: matches!(server_error.code, 1216 | 1217 | 1451 | 1452),
+        ..RowError::new(column(&server_error.message).as_deref(), problem)
     })
 }
 
@@ -26,9 +26,9 @@ const NON_ROW_CLASSES: [&str; 18] = [
     "XA",
 ];
 
-fn problem(told: &ServerError) -> Option<&'static str> {
-    let is_of_class = |classes: &[&str]| classes.iter().any(|class| told.state.starts_with(class));
-    Some(match told.code {
+fn problem(server_error: &ServerError) -> Option<&'static str> {
+    let is_of_class = |classes: &[&str]| classes.iter().any(|class| server_error.state.starts_with(class));
+    Some(match server_error.code {
         // A `SIGNAL` can set any error number.
         _ if is_of_class(&["45"]) => "a trigger refuses the row",
         1048 | 1263 => "must not be null; make it nullable, or give the field a default",

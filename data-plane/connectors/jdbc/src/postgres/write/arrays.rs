@@ -37,7 +37,7 @@ pub(super) fn is_integer(sql_type: &str) -> bool {
 }
 
 impl Wire {
-    pub(super) fn of(column: &TargetColumn) -> Self {
+    pub(super) fn for_column(column: &TargetColumn) -> Self {
         let sql_type = column.sql_type.as_str();
         let is_text = matches!(sql_type, "text" | "character varying" | "bpchar" | "name");
         let is_number = is_integer(sql_type) || matches!(sql_type, "numeric" | "real" | "double precision");
@@ -151,7 +151,7 @@ impl Column {
             }
             (Wire::Bytea, Cell::Bytes(bytes)) => sized(out, bytes),
             (_, Cell::Text(text)) => sized(out, text.as_bytes()),
-            (_, other) => match text::of_cell(other) {
+            (_, other) => match text::format_cell(other) {
                 Some(text) => sized(out, text.as_bytes()),
                 None => out.put_i32(-1),
             },
