@@ -118,7 +118,7 @@ impl Follower {
                 (file, self.begin)
             }
             (Some(file), None) => {
-                tracing::warn!(file = %path.display(), position = self.begin, "the file does not hold any more what was read of it; reading it from its beginning");
+                tracing::warn!(file = %path.display(), position = self.begin, "the file was truncated or replaced; reading it from the beginning");
                 self.late.extend(self.cut.take());
                 (file, 0)
             }
@@ -141,7 +141,8 @@ impl Follower {
             tracing::warn!(
                 file = ?self.path,
                 position,
-                "the stored position lies inside a character, as one counted in characters does; going on at the next line"
+                "the stored position is inside a character, possibly because it was counted in characters; resuming \
+                 at the next line"
             );
         }
         let lines = Lines::new(position, self.max_line, inside_line);
@@ -177,7 +178,7 @@ impl Follower {
             return Ok(false);
         } else {
             self.late.extend(source.lines.take_rest().map(|line| line.text));
-            tracing::info!(file = %path.display(), "the file was rotated; going on with the new one");
+            tracing::info!(file = %path.display(), "the file was rotated; continuing with the new one");
             0
         };
         if let Some(mut older) = std::mem::replace(&mut self.previous, self.current.take()) {

@@ -186,8 +186,8 @@ impl Lines {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "the line at byte {} is longer than the {} bytes that `{}` allows, so this seems to be no file of \
-                     lines",
+                    "the line at byte {} is longer than the {} bytes that `{}` allows, so the file may not be \
+                     line-delimited text",
                     self.position,
                     self.max_line,
                     crate::source::MAX_LINE_BYTES

@@ -35,14 +35,14 @@ pub(crate) fn config_def() -> ConfigDef {
             ConfigKey::int(BATCH_SIZE)
                 .default("2000")
                 .low()
-                .doc("The most records that are read at once."),
+                .doc("The maximum number of records per batch."),
         )
         .define(
             // 256 MB, far more than Kafka accepts. The limit keeps a file without line breaks from exhausting memory.
             ConfigKey::int(MAX_LINE_BYTES)
                 .default("268435456")
                 .low()
-                .doc("The most bytes that a line may have. A longer one fails the task.")
+                .doc("The maximum line length in bytes. A longer line fails the task.")
                 // Hidden, because clients expect exactly the three keys that Kafka Connect lists.
                 .internal(),
         )

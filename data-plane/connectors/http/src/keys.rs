@@ -91,7 +91,7 @@ fn delivery(flavour: Flavour) -> Vec<ConfigKey> {
             "batch.max.size",
             flavour.pick("1", "500"),
             1,
-            "The most records in one request.",
+            "The maximum number of records per request.",
         ),
         text("batch.prefix", "", "Text before the records of a request."),
         text("batch.suffix", flavour.pick("", "\n"), "Text after the records."),
@@ -104,7 +104,7 @@ fn delivery(flavour: Flavour) -> Vec<ConfigKey> {
             "max.retries",
             flavour.pick("5", "1"),
             0,
-            "How often a failed request is repeated.",
+            "The maximum number of retries for a failed request.",
         ),
         number("retry.backoff.ms", "3000", 0, "The wait before a retry."),
         text(

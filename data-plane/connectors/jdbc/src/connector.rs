@@ -147,7 +147,7 @@ impl SourceConnector for JdbcSourceConnector {
         running.cancel.cancel();
         let ended = async { while running.monitor.join_next().await.is_some() {} };
         if timeout(running.settings.limits.shutdown, ended).await.is_err() {
-            tracing::warn!("the end of the watch over the tables took too long and is not waited for");
+            tracing::warn!("timed out waiting for the table monitor to stop");
             running.monitor.shutdown().await;
         }
     }
@@ -169,7 +169,7 @@ pub(crate) fn warn_of_unknown(connection: &Connection, zone: Zone) {
     if !unknown.is_empty() {
         let properties = unknown.join(", ");
         let database = connection.url.database.name();
-        tracing::warn!(%properties, database, "these connection properties mean nothing here and are ignored");
+        tracing::warn!(%properties, database, "these connection properties are not supported and are ignored");
     }
     if let Some(remark) = session::property_warning(connection, zone) {
         tracing::warn!("{remark}");
@@ -182,8 +182,8 @@ fn warn_of_inner_limit(settings: &Settings) {
     let has_limit = settings.query.as_ref().is_some_and(|query| query.has_inner_limit);
     if has_limit && settings.progress.mode != Mode::Bulk {
         tracing::warn!(
-            "a part of the query in parentheses has a `LIMIT`, which counts rows that were read before as well: if new rows \
-             come from there, they will be missing. Limit a read by `query.suffix` instead"
+            "a subquery has a `LIMIT`, which also counts rows that were already read, so new rows may be missed; use \
+             `query.suffix` to limit each read instead"
         );
     }
 }

@@ -43,7 +43,7 @@ pub(crate) enum DbError {
         #[source]
         source: BoxError,
     },
-    #[error("the database could not run the statement for the moment")]
+    #[error("the database is temporarily unable to run the statement")]
     Busy(#[source] BoxError),
     #[error(
         "the database refused the statement; check that table, columns and query exist and that the user may use them"
@@ -64,7 +64,7 @@ pub(crate) enum DbError {
     Missing(String),
     #[error("{0}")]
     Setting(String),
-    #[error("the schema of the rows cannot be made")]
+    #[error("could not build a schema for the rows")]
     Schema(#[source] ConnectorError),
     /// Not a failure: the task has stopped consuming rows.
     #[error("the task is stopping")]
@@ -162,7 +162,7 @@ impl DbError {
 
     /// Removes the database's own message, which may quote the statement.
     pub(crate) fn without_statement(self) -> Self {
-        let hidden = || BoxError::from("what it says is hidden, as the query is");
+        let hidden = || BoxError::from("the database's message is hidden because the query is masked");
         match self {
             Self::Busy(_) => Self::Busy(hidden()),
             Self::Statement(_) => Self::Statement(hidden()),

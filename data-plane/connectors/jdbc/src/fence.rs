@@ -114,8 +114,8 @@ impl Fence {
             tracing::warn!(
                 source,
                 waited_ms,
-                "a transaction that writes to the same table is still open and not waited for any longer; what it adds \
-                 before rows that are read now will be missing. `open.transactions.wait.ms` says how long to wait"
+                "timed out waiting for an open transaction on this table; rows that it commits before the current \
+                 position will be missed. `open.transactions.wait.ms` sets the timeout"
             );
             self.given_up.append(&mut held.open);
             self.held = None;

@@ -82,7 +82,9 @@ impl Monitor {
             }
             Err(_) => {
                 self.session = None;
-                tracing::warn!("the list of tables takes long; the tasks begin when it is there");
+                tracing::warn!(
+                    "listing the tables is taking a long time; tasks will start reading when it completes"
+                );
                 Ok(())
             }
         }
@@ -113,7 +115,7 @@ impl Monitor {
                     context.request_task_reconfiguration();
                 }
                 Err(error @ DbError::Setting(_)) => {
-                    context.raise_error(error.during("could not go on with these tables"));
+                    context.raise_error(error.during("could not continue with these tables"));
                     return;
                 }
                 Err(error) => self.warn_once(&error),
@@ -176,7 +178,7 @@ impl Monitor {
             let missing = names(missing.clone());
             tracing::warn!(
                 %database, %missing, %found, %types,
-                "no table fits these entries of the filter; waiting for them to appear. Check the names, \
+                "no table matches these filter entries; waiting for them to appear. Check the names, \
                  `schema.pattern`, `catalog.pattern`, `table.types` and the user's rights"
             );
         }

@@ -164,7 +164,7 @@ impl MySqlSession {
         match timeout(CLOSE_TIMEOUT, killed).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::debug!(database = %self.display_url, %error, "a connection in the middle of a read was not ended");
+                tracing::debug!(database = %self.display_url, %error, "could not kill a connection with a read in progress");
             }
             Err(_) => tracing::debug!(database = %self.display_url, "ending a connection took too long"),
         }
@@ -179,7 +179,7 @@ async fn with_socket_timeout<T>(
     let Some(socket_timeout) = socket_timeout else {
         return answer.await;
     };
-    let silent = "it was silent for longer than the connection property `socketTimeout` allows";
+    let silent = "the server did not respond within the connection property `socketTimeout`";
     let answer = timeout(socket_timeout, answer).await;
     answer.unwrap_or_else(|_| Err(std::io::Error::new(std::io::ErrorKind::TimedOut, silent).into()))
 }
@@ -262,7 +262,7 @@ impl Session for MySqlSession {
         };
         let rows = self.rows(clock, Vec::new()).await?;
         let now = rows.first().and_then(|row| row.as_ref(0)).and_then(decode::wall);
-        let now = now.ok_or_else(|| DbError::Statement("CURRENT_TIMESTAMP is no date with time".into()))?;
+        let now = now.ok_or_else(|| DbError::Statement("CURRENT_TIMESTAMP is not a timestamp".into()))?;
         Ok(zone.moment(now))
     }
 

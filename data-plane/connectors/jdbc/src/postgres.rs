@@ -127,7 +127,7 @@ impl PostgresSession {
         };
         timeout(socket_timeout, answer).await.map_err(|_| DbError::Lost {
             database: self.display_url.clone(),
-            source: "it was silent for longer than the connection property `socketTimeout` allows".into(),
+            source: "the server did not respond within the connection property `socketTimeout`".into(),
         })
     }
 
@@ -270,7 +270,7 @@ impl Session for PostgresSession {
     async fn now(&mut self, _: &Temporal, _: &Statement, _: &[String]) -> Result<Moment, DbError> {
         let rows = self.rows("SELECT CURRENT_TIMESTAMP", &[]).await?;
         let now = rows.first().and_then(decode::clock);
-        now.ok_or_else(|| DbError::Statement("CURRENT_TIMESTAMP is no timestamp".into()))
+        now.ok_or_else(|| DbError::Statement("CURRENT_TIMESTAMP is not a timestamp".into()))
     }
 
     async fn ahead(&mut self, upcoming: &Upcoming) -> Result<Ahead, DbError> {

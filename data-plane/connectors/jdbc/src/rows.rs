@@ -198,8 +198,8 @@ impl RowSink {
         let (source, columns) = (&self.route.source, names.join(", "));
         tracing::warn!(
             %source, %columns,
-            "`numeric.mapping` is not for DECIMAL columns, which stay Decimal; set `numeric.mapping.includes.decimal` to \
-             `true` to map them too, or to `false` to leave it at that"
+            "`numeric.mapping` does not apply to DECIMAL columns, which stay Decimal; set \
+             `numeric.mapping.includes.decimal` to `true` to map them too, or to `false` to silence this warning"
         );
     }
 
@@ -310,7 +310,7 @@ impl RowSink {
             return Ok(None);
         }
         Err(DbError::Setting(format!(
-            "a row has no value in the timestamp columns ({}), so nobody can tell whether it is new",
+            "a row has no value in the timestamp columns ({}), so the connector cannot determine whether it is new",
             self.cursor.timestamps.join(", ")
         )))
     }
@@ -339,7 +339,7 @@ impl RowSink {
                 {
                     if self.memory.warned_fields.insert(field.name.clone()) {
                         let (source, column) = (&self.route.source, &field.name);
-                        tracing::warn!(%source, %column, %problem, "values that do not fit their column are left out");
+                        tracing::warn!(%source, %column, %problem, "values that cannot be converted are replaced with null");
                     }
                     values.push(Value::Null);
                 }
@@ -359,7 +359,7 @@ impl RowSink {
                         column,
                         row: number.unwrap_or_else(|| self.place_by_time()),
                         problem,
-                        advice: "leave the column out or cast it, with the key `query`",
+                        advice: "use `query` to omit or cast the column",
                     });
                 }
             }

@@ -152,7 +152,7 @@ fn while_opening(error: rusqlite::Error, display_url: &str) -> DbError {
     match error.sqlite_error_code() {
         Some(ErrorCode::NotADatabase | ErrorCode::DatabaseCorrupt) => DbError::Refused {
             database,
-            advice: "the file is no SQLite database".to_owned(),
+            advice: "the file is not a SQLite database".to_owned(),
             source,
         },
         Some(ErrorCode::PermissionDenied) => DbError::Refused {

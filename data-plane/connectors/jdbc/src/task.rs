@@ -62,7 +62,7 @@ impl SourceTask for JdbcSourceTask {
         let tables = tables(&settings, config)?;
         if settings.query.is_none() && tables.is_empty() {
             let why = if config.get(keys::TABLES_FETCHED) == Some("true") {
-                "no table fits the configuration"
+                "no table matches the configuration"
             } else {
                 "the tables are not known yet"
             };
@@ -127,7 +127,7 @@ impl SourceTask for JdbcSourceTask {
         let ended = async { while running.reader.join_next().await.is_some() {} };
         if timeout(running.shutdown, ended).await.is_err() {
             let waited_ms = u64::try_from(running.shutdown.as_millis()).unwrap_or(u64::MAX);
-            tracing::warn!(waited_ms, "the end of a read took too long and is not waited for");
+            tracing::warn!(waited_ms, "timed out waiting for the current read to stop");
             running.reader.shutdown().await;
         }
     }
@@ -136,7 +136,7 @@ impl SourceTask for JdbcSourceTask {
 impl Running {
     /// The reader reports its errors through the channel, so it can only end silently by panicking.
     async fn unexpected_end(&mut self) -> ConnectorError {
-        let error = ConnectorError::bug("the reader of the tables ended without a word");
+        let error = ConnectorError::bug("the table reader stopped unexpectedly");
         match self.reader.join_next().await {
             Some(Err(panic)) => error.with_source(panic),
             _ => error,
@@ -150,7 +150,7 @@ fn tables(settings: &Settings, config: &ConfigMap) -> Result<Vec<TableId>> {
     }
     let text = config.get(keys::TABLES).unwrap_or_default();
     table::parse_list(text, settings.database())
-        .ok_or_else(|| ConnectorError::config("the task's key `tables` is no list of quoted names"))
+        .ok_or_else(|| ConnectorError::config("the task's key `tables` is not a list of quoted names"))
 }
 
 async fn readings(

@@ -172,7 +172,7 @@ async fn identity(settings: &TlsSettings) -> Result<Option<Identity>, DbError> {
             let property = store.property;
             tracing::warn!(
                 property,
-                "a certificate without its key is not shown to the server"
+                "the client certificate is not used because no key is configured"
             );
         }
         return Ok(None);

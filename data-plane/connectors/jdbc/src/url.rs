@@ -30,10 +30,10 @@ pub(crate) enum UrlError {
     NoHost,
     #[error("`connection.url` describes its hosts by `address=(…)` or `(host=…)`; use `HOST:PORT` instead")]
     HostDescription,
-    #[error("`connection.url` has a port for host `{0}` that is no number from 1 to 65535")]
+    #[error("`connection.url` has a port for host `{0}` that is not a number from 1 to 65535")]
     Port(String),
     #[error(
-        "`connection.url` names no file that others could write to; use the path of a file, as in `jdbc:sqlite:/data/shop.db`"
+        "`connection.url` does not name a database file; use the path of a file, as in `jdbc:sqlite:/data/shop.db`"
     )]
     NoFile,
     #[error(

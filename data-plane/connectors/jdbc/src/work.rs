@@ -255,8 +255,7 @@ impl Work {
         let source = &reading.route.source;
         tracing::warn!(
             %source, error = %Chain(&error),
-            "the database does not tell which transactions are open, so a row that is committed after a later one may be \
-             missed"
+            "could not check for open transactions, so a row that is committed after a later one may be missed"
         );
     }
 

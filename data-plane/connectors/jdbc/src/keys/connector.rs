@@ -22,7 +22,7 @@ fn pace(flavour: Flavour) -> Vec<ConfigKey> {
             ConfigKey::list(TABLE_TYPES).default("TABLE").low(),
             Width::Medium,
             "Table Types",
-            "Which kinds of tables are copied, for example `TABLE`, `VIEW`, `MATERIALIZED VIEW`, `PARTITIONED TABLE`.",
+            "The table types to copy, for example `TABLE`, `VIEW`, `MATERIALIZED VIEW`, `PARTITIONED TABLE`.",
         ),
         titled(
             ConfigKey::int(POLL_INTERVAL).default("5000").high(),
@@ -37,13 +37,13 @@ fn pace(flavour: Flavour) -> Vec<ConfigKey> {
                 .low(),
             Width::Short,
             "Max Rows Per Batch",
-            "The most rows that are handed over at once.",
+            "The maximum number of rows per batch.",
         ),
         titled(
             ConfigKey::long(TABLE_POLL_INTERVAL).default("60000").low(),
             Width::Short,
             "Metadata Change Monitoring Interval (ms)",
-            "Milliseconds between two looks for tables that came or went.",
+            "The interval between checks for added or removed tables, in milliseconds.",
         ),
     ]
 }
@@ -57,13 +57,13 @@ fn limits(flavour: Flavour) -> Vec<ConfigKey> {
             ConfigKey::int(MAX_BUFFER).default("0").low(),
             Width::Short,
             "Max Buffer Size",
-            "The most rows that are read ahead of what was handed over; 0 means four batches.",
+            "The maximum number of rows to read ahead; 0 means four batches.",
         ),
         titled(
             ConfigKey::long(LINGER).default("5000").low(),
             Width::Short,
             "Poll Linger (ms)",
-            "The longest wait for rows, in milliseconds, before an empty batch is handed over.",
+            "The maximum time to wait for rows before returning an empty batch, in milliseconds.",
         ),
         ConfigKey::long(STARTUP_LIMIT)
             .default("10000")
@@ -86,14 +86,14 @@ fn output(flavour: Flavour) -> Vec<ConfigKey> {
             prefix,
             Width::Medium,
             "Topic Prefix",
-            "What comes before the name of the table in the name of its topic. With a query it is the whole name.",
+            "The prefix added to a table name to form its topic name. With a query, it is the full topic name.",
         ),
         titled(
             ConfigKey::long(DELAY).default("0").high(),
             Width::Medium,
             "Delay Interval (ms)",
-            "How long a row with a timestamp is left alone, in milliseconds, so that transactions that began earlier \
-             and end later are not missed.",
+            "How long to wait after a row's timestamp before reading it, in milliseconds, so that transactions that \
+             started earlier but commit later are not missed.",
         ),
         titled(
             ConfigKey::string(TIMEZONE)
@@ -101,7 +101,7 @@ fn output(flavour: Flavour) -> Vec<ConfigKey> {
                 .valid(Validator::Custom(validators::timezone)),
             Width::Medium,
             "DB time zone",
-            "The time zone that dates with times are in where the database stores none.",
+            "The time zone of date-time values that the database stores without a zone.",
         ),
     ];
     if flavour == Flavour::Confluent {
@@ -113,8 +113,8 @@ fn output(flavour: Flavour) -> Vec<ConfigKey> {
                 .low(),
             Width::Medium,
             "Timestamp granularity for timestamp columns",
-            "What timestamps become: `connect_logical` is Connect's Timestamp, to the millisecond; the others are \
-             numbers or text, to the microsecond or nanosecond.",
+            "How timestamps are represented: `connect_logical` is Connect's Timestamp, with millisecond precision; \
+             the others are numbers or strings with microsecond or nanosecond precision.",
         ));
     }
     keys
@@ -133,7 +133,7 @@ fn task_keys() -> Vec<ConfigKey> {
         ConfigKey::long(SHUTDOWN_TIMEOUT)
             .default("10000")
             .low()
-            .doc("How long the end of a read is waited for when the task stops, in milliseconds.")
+            .doc("How long a stopping task waits for its current read to end, in milliseconds.")
             .internal(),
     ]
 }

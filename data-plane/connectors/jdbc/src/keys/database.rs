@@ -64,15 +64,15 @@ pub(super) fn connection(flavour: Flavour) -> Vec<ConfigKey> {
                 .low(),
             Width::Short,
             "JDBC connection attempts",
-            "How often a connection is tried at a start of the connector or of a task before that start is given up. \
-             A database that is away is waited for without a limit: the status says so, and the start is repeated.",
+            "The number of connection attempts when the connector or a task starts. If the database is unavailable, \
+             the status reports it and the start is retried indefinitely.",
         ),
         titled(
             ConfigKey::long(BACKOFF).default("10000").low(),
             Width::Short,
             "JDBC connection backoff (ms)",
-            "Milliseconds between two attempts to connect at start. Later, when a connection was lost, it is the longest \
-             wait between two attempts, but no more than five seconds.",
+            "The delay between connection attempts at startup, in milliseconds. After a lost connection, it is the \
+             maximum backoff, capped at five seconds.",
         ),
     ];
     if flavour == Flavour::Confluent {
@@ -82,7 +82,7 @@ pub(super) fn connection(flavour: Flavour) -> Vec<ConfigKey> {
                 .low(),
             Width::Long,
             "JDBC Credentials Provider Class",
-            "A Java class that gives user and password. Only the default, which reads `connection.user` and \
+            "A Java class that provides the user and password. Only the default, which reads `connection.user` and \
              `connection.password`, works here; use a config provider to fetch secrets from elsewhere.",
         ));
     }
@@ -91,8 +91,8 @@ pub(super) fn connection(flavour: Flavour) -> Vec<ConfigKey> {
 
 fn filters(flavour: Flavour) -> Vec<ConfigKey> {
     let list = |name: &str| ConfigKey::list(name).default("");
-    let names = "An entry is the name of a table, a name with its schema or database, quoted or not, or a regular \
-                 expression for the whole of it.";
+    let names = "Each entry is a table name (optionally qualified or quoted), or a regular expression that matches the whole \
+         name.";
     let mut keys = vec![
         titled(
             list(WHITELIST),
@@ -120,22 +120,22 @@ fn filters(flavour: Flavour) -> Vec<ConfigKey> {
             list(EXCLUDE).valid(Validator::Custom(validators::patterns)),
             Width::Long,
             "Table Exclude List",
-            &format!("Of the tables in `table.include.list`, those not to copy. {names}"),
+            &format!("The tables to exclude from `table.include.list`. {names}"),
         ));
     }
     keys.push(titled(
         ConfigKey::string(CATALOG_PATTERN).default_null(),
         Width::Short,
         "Catalog pattern",
-        "The databases to look for tables in, as a pattern with `%` and `_`. Not set means the database of the URL, \
-         or all when the URL has none; a table that a list names and that is only in one other database is found there. \
-         Only for MySQL and MariaDB.",
+        "The databases to search for tables, as a pattern with `%` and `_`. The default is the URL's database, or all \
+         databases if the URL has none; a listed table that exists in exactly one other database is also found. Only \
+         for MySQL and MariaDB.",
     ));
     keys.push(titled(
         ConfigKey::string(SCHEMA_PATTERN).default_null().high(),
         Width::Short,
         "Schema pattern",
-        "The schemas to look for tables in, as a pattern with `%` and `_`. Not set means all. Only for PostgreSQL.",
+        "The schemas to search for tables, as a pattern with `%` and `_`. Not set means all. Only for PostgreSQL.",
     ));
     keys
 }
@@ -158,16 +158,16 @@ fn numbers() -> Vec<ConfigKey> {
                 .low(),
             Width::Short,
             "Map Numeric Values, Integral or Decimal, By Precision and Scale",
-            "What becomes of NUMERIC columns. `none`: Decimal. `precision_only`: integers where there are no digits \
-             after the point and at most 18 before it. `best_fit`: also FLOAT64 where there are digits after the \
-             point. `best_fit_eager_double`: FLOAT64 even where that loses digits.",
+            "How NUMERIC columns are mapped. `none`: Decimal. `precision_only`: an integer type if the scale is 0 and \
+             the precision is at most 18. `best_fit`: also FLOAT64 if the scale is positive. `best_fit_eager_double`: \
+             FLOAT64 even if that loses precision.",
         ),
         titled(
             ConfigKey::boolean(NUMERIC_MAPPING_DECIMAL).default("false").low(),
             Width::Short,
             "Map DECIMAL like NUMERIC",
-            "Whether `numeric.mapping` is also for DECIMAL columns, which are Decimal otherwise. All decimal columns \
-             of MySQL and MariaDB are DECIMAL.",
+            "Whether `numeric.mapping` also applies to DECIMAL columns, which are Decimal otherwise. All decimal \
+             columns of MySQL and MariaDB are DECIMAL.",
         ),
     ]
 }
@@ -180,7 +180,7 @@ fn dialect(flavour: Flavour) -> Vec<ConfigKey> {
             .low(),
         Width::Long,
         "Database Dialect",
-        "The dialect of SQL. It follows from the URL, so there is no need to set it.",
+        "The SQL dialect. It is detected from the URL, so there is no need to set it.",
     )];
     if flavour == Flavour::Confluent {
         keys.push(titled(
@@ -190,8 +190,8 @@ fn dialect(flavour: Flavour) -> Vec<ConfigKey> {
                 .low(),
             Width::Short,
             "Date Calendar System",
-            "The calendar of dates before 1582-10-15: `LEGACY` is Julian, `PROLEPTIC_GREGORIAN` counts as the \
-             databases do.",
+            "The calendar of dates before 1582-10-15: `LEGACY` is Julian, `PROLEPTIC_GREGORIAN` matches the \
+             databases.",
         ));
     }
     keys

@@ -23,9 +23,9 @@ fn mode(flavour: Flavour) -> Vec<ConfigKey> {
             .recommended(choices::words(choices::MODES.get(1..).unwrap_or_default())),
         Width::Medium,
         "Table Loading Mode",
-        "What is read each time. `bulk`: everything. `incrementing`: rows whose number in a column that only \
-             grows is larger than the last. `timestamp`: rows whose time of change is later than the last. \
-             `timestamp+incrementing`: both, the surest way to see changed rows.",
+        "Which rows each poll reads. `bulk`: all rows. `incrementing`: rows with a larger value in a strictly \
+         increasing column. `timestamp`: rows with a later modification time. `timestamp+incrementing`: uses both \
+         columns, which is the most reliable way to detect changed rows.",
     )]
 }
 
@@ -35,14 +35,15 @@ fn columns(flavour: Flavour) -> Vec<ConfigKey> {
             ConfigKey::string(INCREMENTING).default(""),
             Width::Medium,
             "Incrementing Column Name",
-            "The column that only grows. Empty means the table's auto-increment column. It must not be nullable.",
+            "The strictly increasing column that identifies new rows. Empty means the table's auto-increment column. \
+             It must not be nullable.",
         ),
         titled(
             ConfigKey::list(TIMESTAMP).default(""),
             Width::Medium,
             "Timestamp Column Name",
-            "The column with the time of the last change. Of several the first that is not null counts. At least \
-             one must not be nullable.",
+            "The column with the time of the last change. If several are listed, the first non-null value is used. At \
+             least one must not be nullable.",
         ),
     ];
     if flavour == Flavour::Confluent {
@@ -74,21 +75,23 @@ fn initial(flavour: Flavour) -> Vec<ConfigKey> {
             ConfigKey::long(TIMESTAMP_INITIAL).default_null().low(),
             Width::Medium,
             "Unix time value of initial timestamp",
-            "Where to begin when no offset is stored: milliseconds since 1970; -1 means now; not set means at the \
-             beginning.",
+            "The timestamp to start from if no offset is stored, in milliseconds since 1970; -1 means the current \
+             time. By default, all rows are read.",
         )],
         Flavour::Aiven => vec![
             titled(
                 ConfigKey::long(AIVEN_TIMESTAMP_INITIAL).default("0").low(),
                 Width::Medium,
                 "Unix time value of initial timestamp",
-                "Where to begin when no offset is stored: milliseconds since 1970. Not set means at the beginning.",
+                "The timestamp to start from if no offset is stored, in milliseconds since 1970. If it is not set, \
+                 all rows are read.",
             ),
             titled(
                 ConfigKey::long(AIVEN_INCREMENTING_INITIAL).default("-1").low(),
                 Width::Medium,
                 "Initial incrementing value",
-                "Where to begin when no offset is stored: rows with larger numbers are read. Not set means at the beginning.",
+                "If no offset is stored, only rows with a larger incrementing value are read. If it is not set, all \
+                 rows are read.",
             ),
         ],
     };
@@ -106,9 +109,8 @@ fn initial(flavour: Flavour) -> Vec<ConfigKey> {
             .low(),
         Width::Short,
         "Wait for open transactions (ms)",
-        "Transactions that write to the same table may end in another order than they began in. New rows are held back, \
-         at most this many milliseconds, while an open one may still add rows before them; 0 means never. Not for SQLite, \
-         which has one writer at a time.",
+        "The maximum time, in milliseconds, to hold back new rows while an open transaction may still commit earlier \
+         rows to the same table; 0 disables the wait. Not used for SQLite, which has one writer at a time.",
     ));
     keys
 }
@@ -118,8 +120,8 @@ fn query(flavour: Flavour) -> Vec<ConfigKey> {
         ConfigKey::string(QUERY).default(""),
         Width::Long,
         "Query",
-        "A SELECT whose rows are copied instead of tables. Conditions, joins and an order of its own are fine in \
-         every mode; a limit at its end says how many new rows one read takes. The topic is `topic.prefix`.",
+        "A SELECT statement whose rows are copied instead of tables. It may have its own conditions, joins and order \
+         in every mode; a trailing limit caps the number of new rows per read. The topic is `topic.prefix`.",
     )];
     if flavour == Flavour::Aiven {
         keys.push(titled(
@@ -142,7 +144,7 @@ fn query(flavour: Flavour) -> Vec<ConfigKey> {
             ConfigKey::password(QUERY_MASKED).default(""),
             Width::Long,
             "Query (masked)",
-            "As `query`, but never shown. Cannot be set together with it.",
+            "Like `query`, but hidden like a password. Cannot be set together with `query`.",
         ),
         titled(
             ConfigKey::string(QUOTE).default("ALWAYS").valid(Validator::OneOfIgnoreCase(&["always", "never"])),
@@ -167,8 +169,8 @@ fn query(flavour: Flavour) -> Vec<ConfigKey> {
             ConfigKey::int(RETRY_ATTEMPTS).default("-1").low(),
             Width::Short,
             "Query Retry Attempts",
-            "How often a query that the database could not run for a passing reason is tried again before the task \
-             fails; -1 means without a limit. A lost connection does not count.",
+            "The maximum number of attempts for a query that fails with a transient error before the task fails; -1 \
+             means unlimited. Lost connections do not count.",
         ),
     ]);
     keys

@@ -63,7 +63,7 @@ fn connection(flavour: Flavour) -> Vec<ConfigKey> {
             .low(),
         Width::Long,
         "Database Dialect",
-        "The dialect of SQL. It follows from the URL, so there is no need to set it.",
+        "The SQL dialect. It is detected from the URL, so there is no need to set it.",
     ));
     keys.extend(database::connection(flavour));
     keys
@@ -92,13 +92,13 @@ fn writes(flavour: Flavour) -> Vec<ConfigKey> {
                 .valid(Validator::AtLeast(0)),
             Width::Short,
             "Batch Size",
-            "The most rows of one statement.",
+            "The maximum number of rows per statement.",
         ),
         titled(
             ConfigKey::boolean(DELETE_ENABLED).default("false"),
             Width::Short,
             "Enable deletes",
-            "Whether a record without a value deletes the row that has its key. Needs `pk.mode` `record_key`.",
+            "Whether a tombstone deletes the row with its key. Requires `pk.mode` `record_key`.",
         ),
     ];
     if flavour == Flavour::Confluent {
@@ -109,7 +109,7 @@ fn writes(flavour: Flavour) -> Vec<ConfigKey> {
                 .low(),
             Width::Medium,
             "Table Types",
-            "What may be written to: `TABLE`, `PARTITIONED TABLE`, `VIEW`.",
+            "The table types that may be written to: `TABLE`, `PARTITIONED TABLE`, `VIEW`.",
         ));
     }
     keys.push(titled(
@@ -123,8 +123,8 @@ fn writes(flavour: Flavour) -> Vec<ConfigKey> {
         ConfigKey::string(OFFSETS_TABLE).default("").low(),
         Width::Medium,
         "Table of Offsets",
-        "A table that keeps the offsets of the topics, written in one transaction with the rows: so each record is \
-         written exactly once. It is created if it is not there. Empty: at least once.",
+        "A table that stores the topic offsets in the same transaction as the rows, for exactly-once delivery. It is \
+         created if it does not exist. Empty means at-least-once delivery.",
     ));
     keys
 }
@@ -136,7 +136,8 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
             .valid(Validator::NonEmptyString),
         Width::Long,
         "Table Name Format",
-        "The name of the table, with `${topic}` for that of the topic. A dot stands between schema and table.",
+        "The table name, in which `${topic}` is replaced with the topic name. A dot separates the schema from the \
+         table.",
     )];
     if flavour == Flavour::Aiven {
         keys.push(titled(
@@ -169,14 +170,14 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
             ConfigKey::list(PK_FIELDS).default(""),
             Width::Long,
             "Primary Key Fields",
-            "The columns of the key. Empty means all fields; with `kafka` three names; the name of the column if the \
-             record's key is no struct.",
+            "The primary key columns; empty means all fields. With `pk.mode` `kafka`, give three names. If the record \
+             key is not a struct, give the name of its column.",
         ),
         titled(
             ConfigKey::list(FIELDS).default(""),
             Width::Long,
             "Fields Whitelist",
-            "The fields of the value that are written beside the key; empty means all.",
+            "The fields of the value that are written in addition to the key; empty means all.",
         ),
         titled(
             ConfigKey::string(TIMEZONE)
@@ -184,7 +185,7 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
                 .valid(Validator::Custom(validators::timezone)),
             Width::Medium,
             "DB Time Zone",
-            "The time zone that dates with times are written in where the database stores none.",
+            "The time zone for writing date-time values to columns without a zone.",
         ),
     ]);
     if flavour == Flavour::Confluent {
@@ -213,19 +214,19 @@ fn confluent_mapping() -> Vec<ConfigKey> {
             ConfigKey::list(TIMESTAMP_FIELDS).default("").low(),
             Width::Long,
             "Timestamp Fields",
-            "Fields of numbers, or of text with numbers, that count from 1970 and are written as timestamps.",
+            "Numeric or numeric string fields that hold a time since 1970 and are written as timestamps.",
         ),
         titled(
             one_of(TIMESTAMP_PRECISION, &["microseconds", "nanoseconds"]),
             Width::Medium,
             "Timestamp Precision",
-            "What the fields of `timestamp.fields.list` count.",
+            "The unit of the fields in `timestamp.fields.list`.",
         ),
         titled(
             one_of(CALENDAR, choices::CALENDARS),
             Width::Short,
             "Date Calendar System",
-            "The calendar that the records' dates before 1582-10-15 are of: `LEGACY` is Julian.",
+            "The calendar of record dates before 1582-10-15: `LEGACY` is Julian.",
         ),
         titled(
             ConfigKey::boolean(NULL_DEFAULTS).default("true").low(),
@@ -240,7 +241,7 @@ fn confluent_mapping() -> Vec<ConfigKey> {
                 .low(),
             Width::Medium,
             "String Value Column",
-            "The column for values that are just text.",
+            "The column for plain string record values.",
         ),
     ]
 }
@@ -251,13 +252,13 @@ fn tables() -> Vec<ConfigKey> {
             ConfigKey::boolean(AUTO_CREATE).default("false"),
             Width::Short,
             "Auto-Create",
-            "Whether a table that is not there is created from the schema of its records.",
+            "Whether a missing table is created from the schema of its records.",
         ),
         titled(
             ConfigKey::boolean(AUTO_EVOLVE).default("false"),
             Width::Short,
             "Auto-Evolve",
-            "Whether columns that are missing are added. Nothing else of a table is ever changed.",
+            "Whether missing columns are added. No other table changes are made.",
         ),
     ]
 }
@@ -299,8 +300,8 @@ fn retries() -> Vec<ConfigKey> {
                 .valid(Validator::AtLeast(0)),
             Width::Short,
             "Maximum Retries",
-            "How often a batch is retried after a missing table or column, a foreign key violation or a rejected statement. An \
-             unavailable or busy database is waited for without a limit.",
+            "How often a batch is retried after a missing table or column, a foreign key violation or a rejected \
+             statement. An unavailable or busy database is retried indefinitely.",
         ),
         titled(
             ConfigKey::int(RETRY_BACKOFF)
@@ -308,7 +309,7 @@ fn retries() -> Vec<ConfigKey> {
                 .valid(Validator::AtLeast(0)),
             Width::Short,
             "Retry Backoff (millis)",
-            "The longest wait between two tries, in milliseconds.",
+            "The maximum delay between retries, in milliseconds.",
         ),
         ConfigKey::boolean(TRIM_LOG)
             .default("false")

@@ -64,7 +64,7 @@ fn free(last: i64, has_more: bool) -> Ahead {
 fn number(text: &str) -> Result<i64, DbError> {
     let number = text.parse();
     number.map_err(|_| {
-        DbError::Statement("the incrementing column holds something that is no 64-bit integer".into())
+        DbError::Statement("the incrementing column holds a value that is not a 64-bit integer".into())
     })
 }
 

@@ -42,7 +42,7 @@ impl Row for MySqlRow<'_> {
             Some(value) => match wall(value) {
                 Some(wall) if self.wire(column) == Wire::Moment => Ok(Some(wall.0)),
                 Some(wall) => Ok(Some(temporal.zone.moment(wall))),
-                None => Err(FieldError::Unfit("no date with time")),
+                None => Err(FieldError::Unfit("a value that is not a timestamp")),
             },
         }
     }
@@ -74,7 +74,7 @@ impl Row for MySqlRow<'_> {
             },
             RawValue::Time(negative, days, hours, minutes, seconds, micros) => {
                 if negative {
-                    return Err(FieldError::Unfit("a time that is no time of a day"));
+                    return Err(FieldError::Unfit("a time outside the range of a day"));
                 }
                 let hours = i64::from(days) * 24 + i64::from(hours);
                 let seconds = hours * 3600 + i64::from(minutes) * 60 + i64::from(seconds);
@@ -102,7 +102,7 @@ fn from_bytes(bytes: Vec<u8>, target: &Target) -> Result<Value, FieldError> {
             .map_err(|_| FieldError::Unfit("text that is not UTF-8")),
         Target::Bytes => Ok(Value::Bytes(Bytes::from(bytes))),
         _ => {
-            let number = number::parse(&bytes).ok_or(FieldError::Unfit("no number"))?;
+            let number = number::parse(&bytes).ok_or(FieldError::Unfit("a value that is not a number"))?;
             number::encode(number, target)
         }
     }
@@ -124,7 +124,7 @@ fn zero_date(zero_dates: ZeroDates, target: &Target, temporal: &Temporal) -> Res
             temporal.wall(Wall::from_civil(&first_day), target)
         }
         ZeroDates::Refuse => Err(FieldError::Unfit(
-            "a zero date (the connection property `zeroDateTimeBehavior=CONVERT_TO_NULL` makes nulls of them)",
+            "a zero date (the connection property `zeroDateTimeBehavior=CONVERT_TO_NULL` converts them to null)",
         )),
     }
 }

@@ -13,14 +13,14 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
             // Variants of "access denied", and "password required".
             1044 | 1045 | 1698 | 3118 | 4151 => Some(match user {
                 Some(user) => format!(
-                    "it does not let user \"{user}\" in; check `connection.user` and `connection.password`"
+                    "access was denied for user \"{user}\"; check `connection.user` and `connection.password`"
                 ),
-                None => "it lets nobody in without a name; set `connection.user`".to_owned(),
+                None => "a user name is required; set `connection.user`".to_owned(),
             }),
             1049 => Some("it has no such database; check `connection.url`".to_owned()),
             1298 => Some(
-                "it does not know the time zone that the session is to have; load its time zones \
-                 (`mariadb-tzinfo-to-sql`, `mysql_tzinfo_to_sql`), or give an offset such as `+02:00`"
+                "the server does not know the session time zone; load its time zone tables (`mariadb-tzinfo-to-sql`, \
+                 `mysql_tzinfo_to_sql`), or give an offset such as `+02:00`"
                     .to_owned(),
             ),
             _ if is_transient(server.code, &server.state) => None,
@@ -32,8 +32,8 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
         Error::Driver(DriverError::ConnectionClosed) => None,
         Error::Driver(error) => Some(advice_on_login(error)),
         Error::Io(_) if tls::is_certificate_error(&error) => Some(
-            "its certificate is not trusted; check `sslMode` and the name of the host, and give the authority that \
-             signed it by `serverSslCert`"
+            "its certificate is not trusted; check `sslMode` and the name of the host, and set `serverSslCert` to the \
+             CA that signed it"
                 .to_owned(),
         ),
         Error::Io(_) | Error::Other(_) | Error::Url(_) => None,
@@ -51,23 +51,23 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
 
 /// Explains how to change the account so that this client can authenticate.
 fn advice_on_login(error: &DriverError) -> String {
-    let other = "let it have a password, as with `IDENTIFIED VIA ed25519` in MariaDB or `IDENTIFIED WITH \
-                 caching_sha2_password` in MySQL";
+    let other = "switch it to password authentication, such as `IDENTIFIED VIA ed25519` in MariaDB or `IDENTIFIED WITH \
+         caching_sha2_password` in MySQL";
     match error {
         DriverError::UnknownAuthPlugin { name } if name.contains("gssapi") || name.contains("kerberos") => {
-            format!("the account wants a login by Kerberos (`{name}`), which is not supported; {other}")
+            format!("the account requires Kerberos authentication (`{name}`), which is not supported; {other}")
         }
         DriverError::UnknownAuthPlugin { name } => {
-            format!("the account wants a login by `{name}`, which is not supported; {other}")
+            format!("the account requires the authentication plugin `{name}`, which is not supported; {other}")
         }
         DriverError::CleartextPluginDisabled => {
-            "the account wants the password as it is, which is only sent over TLS; \
-             set the connection property `sslMode` to `REQUIRED`"
+            "the account requires a cleartext password, which is only sent over TLS; set the connection property \
+             `sslMode` to `REQUIRED`"
                 .to_owned()
         }
         DriverError::MysqlOldPasswordDisabled => {
             format!(
-                "the account's password is kept in a form from before MySQL 4.1, which is not safe; {other}"
+                "the account's password uses the insecure hash from before MySQL 4.1; {other}"
             )
         }
         _ => "the login does not work with this client".to_owned(),
@@ -184,7 +184,7 @@ mod tests {
         let message = while_connecting(server(1045, "28000"), "mysql://h:1/d", Some("app")).to_string();
         assert_eq!(
             message,
-            "could not connect to mysql://h:1/d: it does not let user \"app\" in; check `connection.user` and \
+            "could not connect to mysql://h:1/d: access was denied for user \"app\"; check `connection.user` and \
              `connection.password`"
         );
     }

@@ -222,7 +222,7 @@ fn session_statements(connection: &Connection) -> Result<Vec<String>, DbError> {
         Some(Zone::Named(zone)) => zone.name().to_owned(),
         None => {
             return Err(DbError::Setting(format!(
-                "the connection property `{property}` is `{zone}`, which is no time zone; use a name such as \
+                "the connection property `{property}` is `{zone}`, which is not a valid time zone; use a name such as \
                  `Europe/Berlin` or an offset such as `+02:00`"
             )));
         }
@@ -262,8 +262,8 @@ pub(crate) fn property_warning(connection: &Connection, db_timezone: Zone) -> Op
     };
     let (property, zone) = named.find(|(_, zone)| is_idle(zone))?;
     Some(format!(
-        "the connection property `{property}` (`{zone}`) does not change how times are read; `db.timezone` says which zone \
-         the clocks in the database are in"
+        "the connection property `{property}` (`{zone}`) does not change how times are read; use `db.timezone` to set \
+         the database's time zone"
     ))
 }
 

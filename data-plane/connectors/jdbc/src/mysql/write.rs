@@ -194,7 +194,7 @@ impl MySqlStore {
                 .map_err(|error| part.error(error))?;
             let length = shape.begin.len() + text.len() + shape.end.len();
             if length > self.max_bytes {
-                let problem = "the row is larger than the database takes; raise its `max_allowed_packet`";
+                let problem = "the row is larger than the database accepts; raise its `max_allowed_packet`";
                 return Err(part.error(DbError::Row(RowError::new(None, problem))));
             }
             let limit = match request.open_end {

@@ -69,7 +69,7 @@ impl Row for PgRow<'_> {
             Kind::Date => temporal
                 .zone
                 .moment(Wall(Moment::new(days(bytes)? * SECONDS_PER_DAY, 0))),
-            _ => return Err(FieldError::Unfit("no date with time")),
+            _ => return Err(FieldError::Unfit("a value that is not a timestamp")),
         }))
     }
 
@@ -177,7 +177,9 @@ fn is_infinite(moment: Moment) -> bool {
 
 /// Converts a `timetz` to UTC. The zone is lost, as it is with the Java driver.
 fn time_with_zone(bytes: &[u8]) -> Result<Value, FieldError> {
-    let (time, west) = bytes.split_at_checked(8).ok_or(FieldError::Unfit("no time"))?;
+    let (time, west) = bytes
+        .split_at_checked(8)
+        .ok_or(FieldError::Unfit("a value that is not a time"))?;
     let west = i64::from(i32::from_be_bytes(fixed(west)?)) * 1_000_000;
     let micros = (i64::from_be_bytes(fixed(time)?) + west).rem_euclid(MICROS_PER_DAY);
     Ok(Value::Instant(micros / 1000))

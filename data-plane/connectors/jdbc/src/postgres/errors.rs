@@ -11,16 +11,16 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
     let advice = match error.code().map(tokio_postgres::error::SqlState::code) {
         Some(state) if state.starts_with("28") => Some(match user {
             Some(user) => {
-                format!("it does not let user \"{user}\" in; check `connection.user` and `connection.password`")
+                format!("access was denied for user \"{user}\"; check `connection.user` and `connection.password`")
             }
-            None => "it lets nobody in without a name; set `connection.user`".to_owned(),
+            None => "a user name is required; set `connection.user`".to_owned(),
         }),
         Some(state) if state.starts_with("3D") => {
             Some("it has no such database; check `connection.url`".to_owned())
         }
         _ if is_pooler_error(&error) => Some(
-            "a pooler stands before it that does not pass on the connection properties `options` and `currentSchema`; leave \
-             them out, or let the pooler ignore them (PgBouncer's `ignore_startup_parameters`)"
+            "a connection pooler rejects the connection properties `options` and `currentSchema`; remove them, or \
+             configure the pooler to ignore them (PgBouncer's `ignore_startup_parameters`)"
                 .to_owned(),
         ),
         // Connections to this database are not allowed.
@@ -28,7 +28,7 @@ pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>)
         Some(state) if is_disconnected(state) || is_transient(state) => None,
         Some(_) => Some("it refuses the connection".to_owned()),
         None if tls::is_certificate_error(&error) => Some(
-            "its certificate is not trusted; check `sslmode`, and give the authority that signed it by `sslrootcert`"
+            "its certificate is not trusted; check `sslmode`, and set `sslrootcert` to the CA that signed it"
                 .to_owned(),
         ),
         None => advice_on_client(&error),
@@ -70,8 +70,8 @@ fn advice_on_client(error: &Error) -> Option<String> {
     }
     if words.contains("unsupported authentication method") {
         return Some(
-            "it wants a login by Kerberos (GSSAPI) or SSPI, which is not supported; let it ask this user for a password, by \
-             `scram-sha-256` in its `pg_hba.conf`"
+            "the server requires Kerberos (GSSAPI) or SSPI authentication, which is not supported; configure \
+             `scram-sha-256` for this user in `pg_hba.conf`"
                 .to_owned(),
         );
     }

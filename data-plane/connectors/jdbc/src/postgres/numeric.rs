@@ -14,14 +14,14 @@ const GROUP: i32 = 4;
 const MAX_SMALL_GROUPS: usize = 4;
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
-    let broken = FieldError::Unfit("no number");
+    let broken = FieldError::Unfit("a value that is not a number");
     let (header, digits) = bytes.split_at_checked(HEADER).ok_or(broken)?;
     let word = |index: usize| u16::from_be_bytes([header[index * 2], header[index * 2 + 1]]);
     let (count, sign, shown_scale) = (usize::from(word(0)), word(2), i32::from(word(3)));
     let weight = i32::from(i16::from_be_bytes([header[2], header[3]]));
     if sign != POSITIVE && sign != NEGATIVE {
         return Err(FieldError::Unfit(
-            "NaN or infinity, which no decimal number can be",
+            "NaN or infinity, which a decimal cannot represent",
         ));
     }
     if digits.len() != count * 2 {

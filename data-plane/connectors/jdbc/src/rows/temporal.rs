@@ -28,7 +28,7 @@ impl Temporal {
     /// Converts a local time of day, using the zone's offset on 1970-01-01.
     pub(crate) fn time(&self, nanos_of_day: i64) -> Result<Value, FieldError> {
         if !(0..NANOS_PER_DAY).contains(&nanos_of_day) {
-            return Err(FieldError::Unfit("a time that is no time of a day"));
+            return Err(FieldError::Unfit("a time outside the range of a day"));
         }
         let moment = self.zone.moment(Wall(Moment::new(0, nanos_of_day)));
         Ok(Value::Instant(moment.millis().rem_euclid(MILLIS_PER_DAY)))

@@ -217,7 +217,7 @@ fn a_value_that_cannot_be_converted_is_an_error_or_null_by_flavour() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "column \"text\" of the row with \"id\" 1 holds nonsense; leave the column out or cast it, with the key `query`"
+        "column \"text\" of the row with \"id\" 1 holds nonsense; use `query` to omit or cast the column"
     );
     let batch = fixture(Flavour::Aiven, "incrementing", "1")
         .sink

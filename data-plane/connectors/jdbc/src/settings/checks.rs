@@ -83,8 +83,7 @@ fn filters(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
     if is_set(keys::EXCLUDE) && !is_set(keys::INCLUDE) {
         problems.push((
             keys::EXCLUDE,
-            "`table.exclude.list` takes tables out of `table.include.list`, which is not set; use `.*` there for all \
-             tables"
+            "`table.exclude.list` requires `table.include.list`; set that to `.*` to include all tables"
                 .to_owned(),
         ));
     }
@@ -127,8 +126,8 @@ fn query(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
         problems.push((
             key,
             format!(
-                "`{key}` leaves out the first rows by an `OFFSET`, and would do so at each read of new rows; take it out, \
-                 and limit a read by `query.suffix`, for example `LIMIT 1000`"
+                "`{key}` has an `OFFSET`, which would skip new rows on every read; remove it, and limit each read \
+                 with `query.suffix`, for example `LIMIT 1000`"
             ),
         ));
     }
@@ -177,7 +176,7 @@ fn database(parsed: &ParsedConfig, database: Database, problems: &mut Vec<KeyErr
         problems.push((
             keys::DIALECT,
             format!(
-                "`dialect.name` is `{dialect}`, but `connection.url` is for {database}; leave `dialect.name` out"
+                "`dialect.name` is `{dialect}`, but `connection.url` is for {database}; remove `dialect.name`"
             ),
         ));
     }

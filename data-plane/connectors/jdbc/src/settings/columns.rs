@@ -35,10 +35,10 @@ impl ColumnChoice {
                 match fitting[..] {
                     [entry] => Ok(entry.columns.clone()),
                     [] => Err(format!(
-                        "no entry of `{key}` fits the name of table \"{qualified}\"; exactly one must"
+                        "no entry of `{key}` matches the name of table \"{qualified}\"; exactly one must"
                     )),
                     [first, second, ..] => Err(format!(
-                        "table \"{qualified}\" fits the entries `{}` and `{}` of `{key}`; exactly one must fit",
+                        "table \"{qualified}\" matches the entries `{}` and `{}` of `{key}`; exactly one must match",
                         first.text, second.text
                     )),
                 }

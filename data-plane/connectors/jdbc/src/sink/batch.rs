@@ -106,7 +106,7 @@ impl Filling<'_> {
             Operation::Write => (&plan.rows, action_of(settings.mode)),
             Operation::Delete | Operation::Truncate if !settings.deletes => {
                 return Err(
-                    "says that rows are deleted; set `delete.enabled` to `true`, or leave such records out"
+                    "is a delete or truncate event; set `delete.enabled` to `true`, or filter out such records"
                         .into(),
                 );
             }

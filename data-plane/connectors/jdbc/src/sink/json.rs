@@ -70,7 +70,7 @@ fn member(out: &mut String, index: usize, name: &str, value: &Value) -> Result<(
 fn name(key: &Value) -> Result<String, &'static str> {
     match key {
         Value::String(text) => Ok(text.to_string()),
-        Value::Struct(_) | Value::Map(_) | Value::Array(_) => Err("a map whose keys are no single values"),
+        Value::Struct(_) | Value::Map(_) | Value::Array(_) => Err("a map with non-primitive keys"),
         other => {
             let mut out = String::new();
             append(&mut out, other)?;

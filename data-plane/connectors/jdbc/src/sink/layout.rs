@@ -188,7 +188,10 @@ fn key_fields(settings: &Fields, shapes: Shapes<'_>) -> Result<Vec<Field>, Strin
                 );
             };
             if schema.kind() != Type::Struct {
-                return Err("has a value that is no struct, so that it has no fields for a key; use another `pk.mode`".to_owned());
+                return Err(
+                    "has a value that is not a struct, so it has no fields for a key; use another `pk.mode`"
+                        .to_owned(),
+                );
             }
             chosen(settings, schema, Origin::ValueField, "value")
         }
@@ -261,8 +264,8 @@ fn value_fields(settings: &Fields, schema: Option<&SchemaRef>) -> Result<Vec<Fie
         }
         (Type::String, Some(name)) => Ok(vec![Field::new(name, Origin::Value, schema)]),
         _ => Err(format!(
-            "has a value of type {}, but only structs with fields can be written; put it into a field by the transform \
-             `HoistField`",
+            "has a value of type {}, but only structs with fields can be written; wrap it with the `HoistField` \
+             transform",
             schema.kind()
         )),
     }

@@ -71,7 +71,7 @@ pub(crate) fn parse(name: &str, database: Database, current: Option<&str>) -> Re
     let parts = split(name, database);
     if parts.iter().any(|part| part.is_empty()) {
         return Err(format!(
-            "\"{name}\" is no name of a table: a dot stands between two names; set `table.name.format`, or rename the topic \
+            "\"{name}\" is not a valid table name: it has an empty part; set `table.name.format`, or rename the topic \
              with a `RegexRouter`"
         ));
     }
@@ -126,7 +126,7 @@ mod tests {
             ),
             ("${topic}", "a.b.c", Database::MySql, Err("too many parts")),
             ("${topic}", "a.b.c", Database::Sqlite, Ok("a.b.c")),
-            ("${topic}", "a.", Database::MySql, Err("no name")),
+            ("${topic}", "a.", Database::MySql, Err("not a valid table name")),
         ] {
             let found = names(format).table(topic, database, Some("db"));
             match (found, expected) {

@@ -175,7 +175,7 @@ impl FieldType {
         if fits {
             Ok(cell)
         } else {
-            Err("a value of another type than its schema says")
+            Err("a value that does not match its schema")
         }
     }
 
@@ -219,7 +219,7 @@ impl Reading {
             Self::TimeOfDay(unit) => {
                 let nanos = number(value)?.checked_mul(unit.nanos());
                 let nanos = nanos.filter(|nanos| (0..=NANOS_PER_DAY).contains(nanos));
-                nanos.map(Cell::Time).ok_or("a time that is no time of a day")
+                nanos.map(Cell::Time).ok_or("a time outside the range of a day")
             }
             Self::Zoned => zoned(value, clocks),
             Self::ScaledDecimal => scaled(value),
@@ -247,7 +247,7 @@ fn plain(value: &Value) -> Result<Cell, &'static str> {
         Value::Decimal(number) => Cell::Decimal(number.clone()),
         Value::Array(elements) => Cell::Array(elements.iter().map(plain).collect::<Result<_, _>>()?),
         Value::Instant(_) | Value::Map(_) | Value::Struct(_) => {
-            return Err("a value of another type than its schema");
+            return Err("a value that does not match its schema");
         }
     })
 }
@@ -267,13 +267,13 @@ fn hstore(value: &Value) -> Result<Cell, &'static str> {
 fn instant(value: &Value) -> Result<i64, &'static str> {
     match value {
         Value::Instant(millis) => Ok(*millis),
-        _ => Err("something that is no date or time"),
+        _ => Err("a value that is not a date or time"),
     }
 }
 
 fn number(value: &Value) -> Result<i64, &'static str> {
     let number = value.as_integer().or_else(|| value.as_str()?.trim().parse().ok());
-    number.ok_or("something that is no number of a time")
+    number.ok_or("a value that is not a numeric time")
 }
 
 /// Formats a duration as hours, minutes and seconds, because PostgreSQL reads a bare number as seconds.
@@ -289,7 +289,7 @@ fn zoned(value: &Value, clocks: &Clocks) -> Result<Cell, &'static str> {
     let parsed = value
         .as_str()
         .and_then(|text| chrono::DateTime::parse_from_rfc3339(text).ok());
-    let parsed = parsed.ok_or("text that is no time with a zone")?;
+    let parsed = parsed.ok_or("text that is not a timestamp with a time zone")?;
     let moment = Moment::new(parsed.timestamp(), i64::from(parsed.timestamp_subsec_nanos()));
     Ok(Cell::Moment(moment, clocks.zone.wall(moment)))
 }
@@ -305,7 +305,7 @@ fn scaled(value: &Value) -> Result<Cell, &'static str> {
     };
     parts()
         .map(Cell::Decimal)
-        .ok_or("a struct that is no number with a scale")
+        .ok_or("a struct that is not a variable-scale decimal")
 }
 
 fn decimal(bytes: &Bytes, scale: i32) -> Option<Decimal> {

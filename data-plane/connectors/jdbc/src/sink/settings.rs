@@ -198,7 +198,7 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
     if parsed.boolean(keys::DELETE_ENABLED) && keys_from != KeyMode::RecordKey {
         problems.push((
             keys::DELETE_ENABLED,
-            "`delete.enabled` needs `pk.mode` to be `record_key`: a record without a value has nothing but its key".to_owned(),
+            "`delete.enabled` needs `pk.mode` to be `record_key`: a tombstone has only a key".to_owned(),
         ));
     }
     if insert != InsertMode::Insert && keys_from == KeyMode::None {

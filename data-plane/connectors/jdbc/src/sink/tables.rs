@@ -202,7 +202,7 @@ fn check_addition(
     };
     if !settings.evolves {
         return problem(
-            "add them, set `auto.evolve` to `true`, or leave the fields out by `fields.whitelist`",
+            "add them, set `auto.evolve` to `true`, or exclude the fields with `fields.whitelist`",
         );
     }
     if facts.kind == "VIEW" {
@@ -213,8 +213,8 @@ fn check_addition(
         .any(|field| !field.is_optional && field.default.is_none())
     {
         return problem(
-            "one of them is neither optional nor has a default, so that rows which are there would have no value; add the \
-             column by hand, or make the field optional",
+            "one of them is neither optional nor has a default, so existing rows would have no value; add the column \
+             by hand, or make the field optional",
         );
     }
     Ok(())

@@ -176,7 +176,7 @@ impl Started {
                     attempts.next();
                     let opened = store::open(&self.settings.connection).await;
                     self.has_connected |= opened.is_ok();
-                    let attempt = "could not ask where the topics were left";
+                    let attempt = "could not load the stored offsets";
                     match opened {
                         Ok(store) => store,
                         // A host that has never resolved may be a typo, so do not retry.

@@ -95,7 +95,7 @@ fn plain(value: ValueRef<'_>, target: &Target) -> Result<Value, FieldError> {
         }
         (ValueRef::Text(text), _) => {
             let number =
-                number::parse(text.trim_ascii()).ok_or(FieldError::Unfit("text that is no number"))?;
+                number::parse(text.trim_ascii()).ok_or(FieldError::Unfit("text that is not a number"))?;
             number::encode(number, target)
         }
         (ValueRef::Blob(_), _) => Err(FieldError::Unfit("bytes that are neither a number nor text")),
@@ -112,9 +112,7 @@ fn from_real(number: f64, target: &Target) -> Result<Value, FieldError> {
         }
         _ => number.to_string(),
     };
-    let number: Decimal = text
-        .parse()
-        .map_err(|_| FieldError::Unfit("infinity or no number"))?;
+    let number: Decimal = text.parse().map_err(|_| FieldError::Unfit("infinity or NaN"))?;
     number::encode(number, target)
 }
 
@@ -156,7 +154,7 @@ pub(super) fn moment(
 }
 
 fn stamp(value: ValueRef<'_>, precision: Precision) -> Result<Option<Stamp>, FieldError> {
-    let unfit = FieldError::Unfit("something that is no date; use text such as `2024-02-29 12:30:00.123`");
+    let unfit = FieldError::Unfit("a value that is not a date; use text such as `2024-02-29 12:30:00.123`");
     Ok(Some(match value {
         ValueRef::Null => return Ok(None),
         ValueRef::Integer(number) => Stamp::Moment(match precision {

@@ -30,7 +30,7 @@ async fn accounts_may_have_any_common_plugin() {
         let answer = received.and_then(|received| received.answers.last().map(Vec::len));
         assert_eq!(answer, Some(length), "{plugin}: {error}");
         assert!(
-            error.contains("does not let user \"app\" in"),
+            error.contains("access was denied for user \"app\""),
             "{plugin}: {error}"
         );
     }

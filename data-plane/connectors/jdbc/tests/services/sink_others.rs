@@ -83,7 +83,7 @@ async fn mariadb_names_the_column_of_a_bad_record_and_writes_the_others() {
     assert!(
         reported.len() == 2
             && reported[0].1.contains("column \"name\": a text is longer")
-            && reported[1].1.contains("same key is there"),
+            && reported[1].1.contains("same key already exists"),
         "{reported:?}"
     );
     assert!(!format!("{reported:?}").contains("secret"));

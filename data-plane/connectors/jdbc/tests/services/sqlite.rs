@@ -202,7 +202,7 @@ async fn a_time_that_is_no_time_fails_the_task_and_says_so() {
     let error = pipeline.failure().await;
     let text = towpath_connect::error::Chain(&error).to_string();
     assert!(
-        text.contains("is no date") && !text.contains("yesterday"),
+        text.contains("is not a date") && !text.contains("yesterday"),
         "{text}"
     );
     pipeline.stop().await;

@@ -44,7 +44,7 @@ impl Literals {
                 append_number(sql, java_text::float64(*number), column);
             }
             Cell::Float32(_) | Cell::Float64(_) => {
-                let problem = "would hold NaN or infinity, which MySQL and MariaDB have no number for";
+                let problem = "would hold NaN or infinity, which MySQL and MariaDB cannot store";
                 return Err(DbError::Row(RowError::new(Some(&column.name), problem)));
             }
             // The server may compare a quoted number as a float, and then neighboring 64-bit keys match too.

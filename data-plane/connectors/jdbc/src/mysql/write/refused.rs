@@ -32,16 +32,17 @@ fn problem(server_error: &ServerError) -> Option<&'static str> {
         // A `SIGNAL` can set any error number.
         _ if is_of_class(&["45"]) => "a trigger refuses the row",
         1048 | 1263 => "must not be null; make it nullable, or give the field a default",
-        1364 => "has no default, and the record no field for it; add one of the two",
+        1364 => "has no default, and the record has no field for it; add a default or the field",
         1022 | 1062 | 1169 | 1586 => {
-            "a row with the same key is there; use `insert.mode` `upsert` if later records replace earlier ones"
+            "a row with the same key already exists; use `insert.mode` `upsert` if later records replace earlier ones"
         }
         1264 | 1690 => "a number is out of the range of its column; use a wider type",
         1406 => "a text is longer than its column allows; make the column longer",
         1265 | 1292 | 1366 | 1367 | 1411 | 1416 | 3140 | 3141 => {
-            "a value cannot be read as the type of its column; change the column, or the field by a `Cast`"
+            "a value cannot be read as the type of its column; change the column, or convert the field with the \
+             `Cast` transform"
         }
-        1216 | 1452 => "the row that it refers to is not there (foreign key)",
+        1216 | 1452 => "the row that it refers to does not exist (foreign key)",
         1217 | 1451 => "another row refers to it (foreign key)",
         3819 | 4025 => "a check of the table does not allow the row",
         1526 => "no partition of the table takes the row",
@@ -50,7 +51,7 @@ fn problem(server_error: &ServerError) -> Option<&'static str> {
             "a text holds a character that the character set of its column lacks"
         }
         1172 | 1242 | 1329 | 1643 | 1644 => "a trigger refuses the row",
-        _ if is_of_class(&["22", "23"]) => "the database does not take its values",
+        _ if is_of_class(&["22", "23"]) => "the database rejects its values",
         _ if !is_of_class(&NON_ROW_CLASSES) => "a trigger refuses the row",
         _ => return None,
     })

@@ -28,8 +28,8 @@ pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str
     }
     match state {
         "42P10" => DbError::Setting(
-            "the table has no primary key or unique index on just the columns that `pk.mode` and `pk.fields` give, by which \
-             rows are found; create one, or set `insert.mode` to `insert`"
+            "the table has no primary key or unique index on exactly the columns selected by `pk.mode` and \
+             `pk.fields`; create one, or set `insert.mode` to `insert`"
                 .to_owned(),
         ),
         // For a write this is permanent: a deferrable key in an upsert, or a published table without a replica identity.
@@ -51,11 +51,11 @@ fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
     Some(match state {
         "23502" => "must not be null; make it nullable, or give the field a default".to_owned(),
         "23505" => format!(
-            "a row with the same key is there (unique constraint{constraint}); use `insert.mode` `upsert` if later records \
-             replace earlier ones"
+            "a row with the same key already exists (unique constraint{constraint}); use `insert.mode` `upsert` if \
+             later records replace earlier ones"
         ),
         "23503" | "23001" if is_delete => format!("another row refers to it (foreign key{constraint})"),
-        "23503" => format!("the row that it refers to is not there (foreign key{constraint})"),
+        "23503" => format!("the row that it refers to does not exist (foreign key{constraint})"),
         "23514" if routine == "ExecFindPartition" => {
             "no partition of the table takes the row; create one".to_owned()
         }
@@ -76,7 +76,7 @@ fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
         }
         "44000" => "the check option of the view does not allow the row".to_owned(),
         _ if is_of_class(&["21", "22", "23"]) => {
-            format!("the database does not take its values (SQLSTATE {state})")
+            format!("the database rejects its values (SQLSTATE {state})")
         }
         // A function can raise any SQLSTATE, including one that asks for a retry.
         _ if is_of_class(&NON_ROW_CLASSES) && !(routine == "exec_stmt_raise" && is_of_class(&["42"])) => {
@@ -89,8 +89,8 @@ fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
     })
 }
 
-const UNREADABLE: &str =
-    "a value cannot be read as the type of its column; change the column, or the field by a `Cast`";
+const UNREADABLE: &str = "a value cannot be read as the type of its column; change the column, or convert the field with the `Cast` \
+     transform";
 
 fn is_text_parser(source_file: &str) -> bool {
     ["tsvector", "tsquery", "hstore_io", "ltree_io", "jsonpath_"]
