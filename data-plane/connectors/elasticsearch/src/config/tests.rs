@@ -273,7 +273,7 @@ fn with_stores(trust: &str, identity: &str, passwords: [&str; 2]) -> ConfigMap {
 
 #[test]
 fn stores_are_read_as_java_users_have_them() {
-    let trust = |name: &str| format!("../../key-stores/stores/{name}");
+    let trust = |name: &str| format!("../../support/key-stores/stores/{name}");
     for (trusted, identity, passwords) in [
         ("trust.jks", "client.p12", ["secret", ""]),
         ("trust-keytool.p12", "client.p12", ["secret", ""]),
