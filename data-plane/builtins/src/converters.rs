@@ -20,8 +20,8 @@ pub use string::StringConverter;
 use towpath_connect::config_def::Validator;
 use towpath_connect::converter::{NewConverter, NewHeaderConverter};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, Converter, ConverterRole, Decimal, HeaderConverter,
-    KAFKA_CONNECT_VERSION, ParsedConfig, Plugin, PluginFactory, Result, Value,
+    ConfigDef, ConfigKey, ConfigMap, Converter, ConverterRole, HeaderConverter, KAFKA_CONNECT_VERSION,
+    ParsedConfig, Plugin, PluginFactory, Result, Value,
 };
 
 const CONVERTER_TYPE: &str = "converter.type";
@@ -125,14 +125,6 @@ fn boxed(converter: impl Converter + 'static) -> Result<Box<dyn Converter>> {
 
 fn boxed_header(converter: impl Converter + 'static) -> Result<Box<dyn HeaderConverter>> {
     Ok(Box::new(AsHeaderConverter::new(converter)))
-}
-
-/// Matches an integer too large for INT64, which JsonConverter reads as a Decimal when there is no schema.
-pub(crate) fn big_integer(value: &Value) -> Option<&Decimal> {
-    match value {
-        Value::Decimal(number) if number.scale() == 0 && number.to_i64().is_none() => Some(number),
-        _ => None,
-    }
 }
 
 /// Defines `converter.type`. The worker sets this key; users do not.

@@ -7,7 +7,6 @@ mod schema_cache;
 mod schema_reader;
 mod schema_text;
 mod settings;
-mod writer;
 
 pub(super) use settings::config_def;
 
@@ -21,7 +20,6 @@ use towpath_json::Text;
 use envelope::Reader;
 use schema_text::SchemaTexts;
 use settings::Settings;
-use writer::Writer;
 
 /// The hint for the most common converter mix-up: reading Schema Registry messages as JSON.
 const SCHEMA_REGISTRY_HINT: &str = "the message begins with a zero byte, which indicates the Schema Registry wire \
@@ -61,10 +59,10 @@ impl JsonConverter {
             self.text.push(b"{\"schema\":");
             self.schema_texts.append(&mut self.text, schema, &self.settings)?;
             self.text.push(b",\"payload\":");
-            Writer::new(&mut self.text, &self.settings).value(Some(schema), value)?;
+            self.settings.format.write(&mut self.text, Some(schema), value)?;
             self.text.push(b"}");
         } else {
-            Writer::new(&mut self.text, &self.settings).value(Some(schema), value)?;
+            self.settings.format.write(&mut self.text, Some(schema), value)?;
         }
         Ok(())
     }
@@ -72,11 +70,11 @@ impl JsonConverter {
     fn write_schemaless(&mut self, value: &Value) -> Result<()> {
         if self.settings.schemas_enable {
             self.text.push(b"{\"schema\":null,\"payload\":");
-            Writer::new(&mut self.text, &self.settings).value(None, value)?;
+            self.settings.format.write(&mut self.text, None, value)?;
             self.text.push(b"}");
             return Ok(());
         }
-        Writer::new(&mut self.text, &self.settings).value(None, value)
+        self.settings.format.write(&mut self.text, None, value)
     }
 }
 

@@ -8,7 +8,7 @@ use towpath_connect::{
 
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_name, require_struct};
-use crate::converters::big_integer;
+use towpath_json::big_integer;
 
 const DELIMITER: &str = "delimiter";
 const PURPOSE: &str = "flattening";

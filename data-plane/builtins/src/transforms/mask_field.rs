@@ -12,7 +12,7 @@ use towpath_connect::{
 
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_struct};
-use crate::converters::big_integer;
+use towpath_json::big_integer;
 
 const FIELDS: &str = "fields";
 const REPLACEMENT: &str = "replacement";

@@ -4,12 +4,12 @@ use std::hash::{BuildHasher, RandomState};
 
 use towpath_connect::data::{Schema, Value};
 use towpath_connect::{ConnectorError, Result, SinkRecord};
+use towpath_json::{Format, Text};
 
 use crate::bulk::{Action, Entry, Sharing};
 use crate::config::{Documents, IdWithoutKey, NullValues, Routing, WriteMethod};
-use crate::json;
 use crate::naming::Target;
-use crate::payload::{self, Style};
+use crate::payload;
 
 const TIMESTAMP: &str = "@timestamp";
 
@@ -99,19 +99,18 @@ impl Writer {
             (false, false, WriteMethod::Upsert) => Action::Update,
         };
         let version = self.version(record, &id, target)?;
-        self.action_line(
-            out,
-            record,
-            target,
-            &Line {
-                action,
-                id: &id,
-                version,
-            },
-        )?;
-        if !is_delete {
-            self.body_line(out, record, target, action)?;
+        let line = Line {
+            action,
+            id: &id,
+            version,
+        };
+        let mut text = Text::from(std::mem::take(out));
+        let mut written = self.action_line(&mut text, record, target, &line);
+        if written.is_ok() && !is_delete {
+            written = self.body_line(&mut text, record, target, action);
         }
+        *out = text.take();
+        written?;
         Ok(Some(Entry {
             action,
             sharing: self.sharing(&id, version, target),
@@ -137,7 +136,7 @@ impl Writer {
         }
         let value = &record.record.value;
         let schema = record.record.value_schema.as_deref();
-        if !value.is_null() && !payload::is_document(schema, value, self.style(record)) {
+        if !value.is_null() && !self.format(record).is_object(schema, value) {
             return Err(EntryError::Malformed(ConnectorError::data(
                 "the value is not a struct or a map with string keys, so it cannot be a document; check the converter and the transforms",
             )));
@@ -145,13 +144,11 @@ impl Writer {
         Ok(())
     }
 
-    fn style(&self, record: &SinkRecord) -> Style {
+    fn format(&self, record: &SinkRecord) -> Format {
         if self.uses_schema(record) {
-            Style::Prepared {
-                compact_maps: self.rules.compact_maps,
-            }
+            payload::mapped(self.rules.compact_maps)
         } else {
-            Style::Plain
+            payload::PLAIN
         }
     }
 
@@ -215,20 +212,20 @@ impl Writer {
 
     fn action_line(
         &self,
-        out: &mut Vec<u8>,
+        out: &mut Text,
         record: &SinkRecord,
         target: &Target,
         line: &Line<'_>,
     ) -> Result<()> {
-        out.extend_from_slice(b"{\"");
-        out.extend_from_slice(line.action.name().as_bytes());
-        out.extend_from_slice(b"\":{\"_index\":");
-        json::string(out, &target.name);
+        out.push(b"{\"");
+        out.push(line.action.name().as_bytes());
+        out.push(b"\":{\"_index\":");
+        out.string(&target.name);
         match line.id {
             Id::Generated => {}
             Id::Key(key) => {
-                out.extend_from_slice(b",\"_id\":");
-                json::string(out, key);
+                out.push(b",\"_id\":");
+                out.string(key);
             }
             Id::Place => {
                 let (topic, partition, offset) = (
@@ -236,25 +233,25 @@ impl Writer {
                     record.original_partition(),
                     record.original_offset(),
                 );
-                out.extend_from_slice(b",\"_id\":");
-                json::string(out, &format!("{topic}+{partition}+{offset}"));
+                out.push(b",\"_id\":");
+                out.string(&format!("{topic}+{partition}+{offset}"));
             }
         }
         if let Some(version) = line.version {
-            out.extend_from_slice(b",\"version_type\":\"");
-            out.extend_from_slice(self.version_type());
-            out.extend_from_slice(b"\",\"version\":");
-            json::integer(out, version);
+            out.push(b",\"version_type\":\"");
+            out.push(self.version_type());
+            out.push(b"\",\"version\":");
+            out.integer(version);
         }
         if line.action == Action::Update {
-            out.extend_from_slice(b",\"retry_on_conflict\":");
-            json::integer(out, self.rules.retry_on_conflict);
+            out.push(b",\"retry_on_conflict\":");
+            out.integer(self.rules.retry_on_conflict.into());
         }
         if let Some(routing) = self.routing(record)? {
-            out.extend_from_slice(b",\"routing\":");
-            json::string(out, &routing);
+            out.push(b",\"routing\":");
+            out.string(&routing);
         }
-        out.extend_from_slice(b"}}\n");
+        out.push(b"}}\n");
         Ok(())
     }
 
@@ -282,59 +279,53 @@ impl Writer {
         }
     }
 
-    fn body_line(
-        &self,
-        out: &mut Vec<u8>,
-        record: &SinkRecord,
-        target: &Target,
-        action: Action,
-    ) -> Result<()> {
+    fn body_line(&self, out: &mut Text, record: &SinkRecord, target: &Target, action: Action) -> Result<()> {
         if action != Action::Update {
             self.document(out, record, target)?;
-            out.push(b'\n');
+            out.push_byte(b'\n');
             return Ok(());
         }
-        out.extend_from_slice(b"{\"doc\":");
-        let start = out.len();
+        out.push(b"{\"doc\":");
+        let start = out.as_bytes().len();
         self.document(out, record, target)?;
-        let end = out.len();
-        out.extend_from_slice(b",\"upsert\":");
-        out.extend_from_within(start..end);
-        out.extend_from_slice(b"}\n");
+        let end = out.as_bytes().len();
+        out.push(b",\"upsert\":");
+        out.as_mut().extend_from_within(start..end);
+        out.push(b"}\n");
         Ok(())
     }
 
-    fn document(&self, out: &mut Vec<u8>, record: &SinkRecord, target: &Target) -> Result<()> {
+    fn document(&self, out: &mut Text, record: &SinkRecord, target: &Target) -> Result<()> {
         let schema = record.record.value_schema.as_deref();
-        let style = self.style(record);
+        let format = self.format(record);
         let value = &record.record.value;
-        out.push(b'{');
-        let start = out.len();
+        out.push_byte(b'{');
+        let start = out.as_bytes().len();
         if !target.is_data_stream {
-            payload::write_members(out, schema, value, style, None)?;
-            out.push(b'}');
+            format.write_members(out, schema, value, None)?;
+            out.push_byte(b'}');
             return Ok(());
         }
         // Omit the document's own `@timestamp` here. It is written below if the configuration keeps it.
-        payload::write_members(out, schema, value, style, Some(TIMESTAMP))?;
-        if out.len() > start {
-            out.push(b',');
+        format.write_members(out, schema, value, Some(TIMESTAMP))?;
+        if out.as_bytes().len() > start {
+            out.push_byte(b',');
         }
-        json::string(out, TIMESTAMP);
-        out.push(b':');
-        self.timestamp(out, record, style)?;
-        out.push(b'}');
+        out.string(TIMESTAMP);
+        out.push_byte(b':');
+        self.timestamp(out, record, format)?;
+        out.push_byte(b'}');
         Ok(())
     }
 
-    fn timestamp(&self, out: &mut Vec<u8>, record: &SinkRecord, style: Style) -> Result<()> {
+    fn timestamp(&self, out: &mut Text, record: &SinkRecord, format: Format) -> Result<()> {
         let value = &record.record.value;
         if self.rules.timestamp_fields.is_empty() {
             let own = member(value, TIMESTAMP).filter(|own| self.rules.keeps_timestamp && !own.is_null());
             return match (own, record.record.timestamp) {
-                (Some(own), _) => payload::write_time(out, member_schema(value, TIMESTAMP), own, style),
+                (Some(own), _) => payload::write_time(out, member_schema(value, TIMESTAMP), own, format),
                 (None, Some(timestamp)) => {
-                    json::integer(out, timestamp);
+                    out.integer(timestamp);
                     Ok(())
                 }
                 (None, None) => Err(ConnectorError::data(
@@ -344,7 +335,7 @@ impl Writer {
         }
         for name in &self.rules.timestamp_fields {
             if let Some(own) = member(value, name).filter(|own| !own.is_null()) {
-                return payload::write_time(out, member_schema(value, name), own, style);
+                return payload::write_time(out, member_schema(value, name), own, format);
             }
         }
         Err(ConnectorError::data(

@@ -8,7 +8,6 @@ mod connector;
 mod deliver;
 mod document;
 mod flavour;
-mod json;
 mod live;
 mod mapping;
 mod naming;

@@ -4,7 +4,7 @@ use serde_json::{Map as Object, Value as Json, json};
 use towpath_connect::data::{Schema, Type, Value, logical};
 use towpath_connect::{ConnectorError, Result};
 
-use crate::payload::{self, Style};
+use crate::payload;
 
 /// The maximum length, in characters, of text that is also indexed as a keyword for sorting and aggregation.
 const KEYWORD_LENGTH: u32 = 256;
@@ -88,14 +88,9 @@ fn properties<'a>(fields: impl Iterator<Item = (&'a str, &'a std::sync::Arc<Sche
 
 /// Returns the default value as it would be serialized in a document.
 fn null_value(schema: &Schema, default: &Value) -> Result<Json> {
-    let mut text = Vec::new();
-    payload::write(
-        &mut text,
-        Some(schema),
-        default,
-        Style::Prepared { compact_maps: true },
-    )?;
-    serde_json::from_slice(&text).map_err(|cause| {
+    let mut text = towpath_json::Text::default();
+    payload::mapped(true).write(&mut text, Some(schema), default)?;
+    serde_json::from_slice(text.as_bytes()).map_err(|cause| {
         ConnectorError::bug("the default of a field was not written as JSON").with_source(cause)
     })
 }

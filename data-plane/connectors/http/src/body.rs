@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use fancy_regex::{Captures, Regex};
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Value};
+use towpath_json::{DecimalFormat, Format, Text};
 
-use crate::json::Json;
 use crate::keys::Flavour;
 use crate::settings::{KeyError, Values};
 use crate::template::{lookup, plain};
@@ -60,12 +60,20 @@ impl BodyFormat {
                 rewrite(&text, pattern, pieces, record)
             }),
             Style::ByType if matches!(record.value, Value::String(_) | Value::Bytes(_)) => Ok(text()),
-            Style::ByType | Style::Json => serde_json::to_vec(&Json {
-                schema: record.value_schema.as_ref(),
-                value: &record.value,
-                has_numeric_decimals: self.has_numeric_decimals,
-            })
-            .map_err(|cause| ConnectorError::data("the value cannot be written as JSON").with_source(cause)),
+            Style::ByType | Style::Json => {
+                let decimals = if self.has_numeric_decimals {
+                    DecimalFormat::Numeric
+                } else {
+                    DecimalFormat::Base64
+                };
+                let format = Format {
+                    decimals,
+                    ..Format::LENIENT
+                };
+                let mut json = Text::default();
+                format.write(&mut json, record.value_schema.as_deref(), &record.value)?;
+                Ok(json.take())
+            }
         }
     }
 }

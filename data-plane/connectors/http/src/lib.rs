@@ -6,7 +6,6 @@ mod body;
 mod client;
 mod connector;
 mod endpoint;
-mod json;
 mod keys;
 mod message;
 mod oauth;

@@ -4,17 +4,19 @@
 use crate::scan::{Ends, run_length};
 use crate::text::Text;
 
-/// Appends `text` as a quoted JSON string.
-pub(crate) fn append_string(out: &mut Text, text: &str) {
+/// Appends `text` as a quoted JSON string, and escapes the characters in `ends`.
+#[inline]
+pub(crate) fn append_string(out: &mut Text, text: &str, ends: Ends) {
     out.push_byte(b'"');
-    append_escaped(out, text);
+    append_escaped(out, text, ends);
     out.push_byte(b'"');
 }
 
-fn append_escaped(out: &mut Text, text: &str) {
+#[inline]
+fn append_escaped(out: &mut Text, text: &str, ends: Ends) {
     let mut rest = text;
     loop {
-        let plain = run_length(rest.as_bytes(), Ends::ForJackson);
+        let plain = run_length(rest.as_bytes(), ends);
         let Some((start, escaped)) = rest.split_at_checked(plain) else {
             return;
         };

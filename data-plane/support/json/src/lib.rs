@@ -1,5 +1,5 @@
-//! Streaming JSON parsing and writing for converters, compatible with Jackson and without an intermediate value tree.
-//! Each converter handles arrays, maps and structs itself.
+//! Streaming JSON parsing and writing for converters and connectors, compatible with Jackson and without an
+//! intermediate value tree.
 
 mod base64_text;
 mod cursor;
@@ -11,6 +11,7 @@ mod scan;
 pub mod schemaless;
 mod text;
 mod unescape;
+mod value;
 mod write;
 
 pub use cursor::Cursor;
@@ -18,4 +19,5 @@ pub use kind::{Kind, ReadError, SyntaxError};
 pub use number::Number;
 pub use scalar::read_scalar;
 pub use text::Text;
+pub use value::{Format, MapFormat, Notation, big_integer};
 pub use write::DecimalFormat;

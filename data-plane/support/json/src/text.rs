@@ -24,11 +24,13 @@ impl Text {
     }
 
     /// Appends bytes without escaping.
+    #[inline]
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
     /// Appends a byte without escaping.
+    #[inline]
     pub fn push_byte(&mut self, byte: u8) {
         self.bytes.push(byte);
     }

@@ -8,6 +8,7 @@ use towpath_connect::data::{java_text, logical};
 use towpath_connect::{ConnectorError, Decimal, Result, Schema, Value};
 
 use crate::escape::append_string;
+use crate::scan::Ends;
 use crate::text::Text;
 
 /// How the logical type Decimal is written.
@@ -22,7 +23,7 @@ pub enum DecimalFormat {
 impl Text {
     /// Appends a quoted and escaped string.
     pub fn string(&mut self, text: &str) {
-        append_string(self, text);
+        append_string(self, text, Ends::ForJackson);
     }
 
     /// Appends an integer.

@@ -51,7 +51,7 @@ type Read<T> = std::result::Result<T, ReadError>;
 
 impl Reader {
     pub(super) fn new(settings: &Settings) -> Result<Self> {
-        let replace_null_with_default = settings.replace_null_with_default;
+        let replace_null_with_default = settings.format.replace_null_with_default;
         let content = settings.schema_content.as_deref().unwrap_or_default();
         let form = if !settings.schemas_enable {
             Form::Schemaless(MapLayout::default())

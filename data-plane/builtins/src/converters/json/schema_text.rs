@@ -8,7 +8,6 @@ use towpath_connect::{Result, Schema, SchemaRef, Type};
 use towpath_json::Text;
 
 use super::settings::Settings;
-use super::writer::Writer;
 
 /// A cache of serialized schemas.
 #[derive(Debug)]
@@ -90,7 +89,7 @@ fn append_schema(out: &mut Text, schema: &SchemaRef, field: Option<&str>, settin
     append_parameters(out, schema);
     if let Some(default) = schema.default_value() {
         out.push(b",\"default\":");
-        Writer::new(out, settings).value(Some(schema), default)?;
+        settings.format.write(out, Some(schema), default)?;
     }
     if let Some(field) = field {
         out.push(b",\"field\":");

@@ -2,7 +2,7 @@
 
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConverterRole, Result, Width};
-use towpath_json::DecimalFormat;
+use towpath_json::{DecimalFormat, Format};
 
 const SCHEMAS_ENABLE: &str = "schemas.enable";
 const SCHEMAS_CACHE_SIZE: &str = "schemas.cache.size";
@@ -15,8 +15,7 @@ pub(super) struct Settings {
     pub(super) schemas_enable: bool,
     pub(super) schemas_cache_size: usize,
     pub(super) schema_content: Option<String>,
-    pub(super) decimal_format: DecimalFormat,
-    pub(super) replace_null_with_default: bool,
+    pub(super) format: Format,
     pub(super) role: ConverterRole,
 }
 
@@ -72,12 +71,16 @@ impl Settings {
             schemas_enable: parsed.boolean(SCHEMAS_ENABLE),
             schemas_cache_size: parsed.count(SCHEMAS_CACHE_SIZE).max(1),
             schema_content: parsed.optional_string(SCHEMA_CONTENT).map(str::to_owned),
-            decimal_format: if numeric {
-                DecimalFormat::Numeric
-            } else {
-                DecimalFormat::Base64
+            format: Format {
+                decimals: if numeric {
+                    DecimalFormat::Numeric
+                } else {
+                    DecimalFormat::Base64
+                },
+                replace_null_with_default: parsed.boolean(REPLACE_NULL),
+                is_strict: true,
+                ..Format::LENIENT
             },
-            replace_null_with_default: parsed.boolean(REPLACE_NULL),
             role,
         })
     }

@@ -2,21 +2,22 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use towpath_connect::{Decimal, SchemaBuilder, SchemaRef};
+use towpath_connect::data::logical;
+use towpath_connect::{Decimal, SchemaBuilder, SchemaRef, Struct, Type};
 
 use super::*;
 
-const PREPARED: Style = Style::Prepared { compact_maps: true };
-const LISTED: Style = Style::Prepared { compact_maps: false };
+const PREPARED: Format = mapped(true);
+const LISTED: Format = mapped(false);
 
-fn text(schema: Option<&SchemaRef>, value: &Value, style: Style) -> String {
+fn text(schema: Option<&SchemaRef>, value: &Value, style: Format) -> String {
     try_text(schema, value, style).unwrap()
 }
 
-fn try_text(schema: Option<&SchemaRef>, value: &Value, style: Style) -> Result<String> {
-    let mut out = Vec::new();
-    write(&mut out, schema.map(AsRef::as_ref), value, style)?;
-    Ok(String::from_utf8(out).unwrap())
+fn try_text(schema: Option<&SchemaRef>, value: &Value, style: Format) -> Result<String> {
+    let mut out = Text::default();
+    style.write(&mut out, schema.map(AsRef::as_ref), value)?;
+    Ok(String::from_utf8(out.take()).unwrap())
 }
 
 fn map(entries: Vec<(Value, Value)>) -> Value {
@@ -34,7 +35,10 @@ fn values_without_schemas_are_json_as_they_are() {
         (Value::Float64(f64::NAN), "\"NaN\""),
         (Value::Float32(f32::NEG_INFINITY), "\"-Infinity\""),
         (Value::Boolean(true), "true"),
-        (Value::from("a\"\\\n\u{1}ä😀/"), "\"a\\\"\\\\\\n\\u0001ä😀/\""),
+        (
+            Value::from("a\"\\\n\u{1}ä😀/"),
+            "\"a\\\"\\\\\\n\\u0001ä\\uD83D\\uDE00/\"",
+        ),
         (Value::Bytes(Bytes::from_static(&[1, 2, 255])), "\"AQL/\""),
         (Value::Array(vec![Value::Int32(1), Value::Null]), "[1,null]"),
         (
@@ -46,14 +50,14 @@ fn values_without_schemas_are_json_as_they_are() {
     ];
     for (value, json) in cases {
         assert_eq!(text(None, &value, PREPARED), json);
-        assert_eq!(text(None, &value, Style::Plain), json);
+        assert_eq!(text(None, &value, PLAIN), json);
     }
 }
 
 #[test]
 fn a_timestamp_without_a_schema_is_written_in_milliseconds() {
     let value = map(vec![("at".into(), Value::Instant(1500))]);
-    for style in [PREPARED, Style::Plain] {
+    for style in [PREPARED, PLAIN] {
         assert_eq!(text(None, &value, style), r#"{"at":1500}"#);
     }
 }
@@ -61,10 +65,7 @@ fn a_timestamp_without_a_schema_is_written_in_milliseconds() {
 #[test]
 fn a_decimal_keeps_all_its_digits() {
     let large: Decimal = "18446744073709551615".parse().unwrap();
-    assert_eq!(
-        text(None, &Value::Decimal(large), Style::Plain),
-        "18446744073709551615"
-    );
+    assert_eq!(text(None, &Value::Decimal(large), PLAIN), "18446744073709551615");
     let schema = logical::decimal(2).build().unwrap();
     let precise = Value::Decimal("12345678901234567890.12".parse().unwrap());
     assert_eq!(text(Some(&schema), &precise, PREPARED), "12345678901234567890.12");
@@ -75,9 +76,9 @@ fn decimals_are_numbers_unless_the_schema_is_ignored() {
     let schema = logical::decimal(2).build().unwrap();
     let value = Value::Decimal(Decimal::new(1234, 2));
     assert_eq!(text(Some(&schema), &value, PREPARED), "12.34");
-    assert_eq!(text(Some(&schema), &value, Style::Plain), "\"BNI=\"");
+    assert_eq!(text(Some(&schema), &value, PLAIN), "\"BNI=\"");
     let other_scale = Value::Decimal(Decimal::new(1234, 1));
-    assert!(try_text(Some(&schema), &other_scale, Style::Plain).is_err());
+    assert!(try_text(Some(&schema), &other_scale, PLAIN).is_err());
 }
 
 #[test]
@@ -88,18 +89,18 @@ fn dates_and_times_are_milliseconds_where_the_mapping_is_made_of_the_schema() {
     };
     assert_eq!(number(logical::date(), 2 * day, PREPARED), "172800000");
     assert_eq!(
-        number(logical::date(), 2 * day, Style::Plain),
+        number(logical::date(), 2 * day, PLAIN),
         "2",
         "nobody knows what the mapping is, and days are what it has had until now"
     );
-    for style in [PREPARED, Style::Plain] {
+    for style in [PREPARED, PLAIN] {
         assert_eq!(number(logical::time(), 61_000, style), "61000");
         assert_eq!(number(logical::timestamp(), -1, style), "-1");
     }
-    let mut out = Vec::new();
+    let mut out = Text::default();
     let date = logical::date().build().unwrap();
-    write_time(&mut out, Some(&date), &Value::Instant(2 * day), Style::Plain).unwrap();
-    assert_eq!(out, b"172800000", "a timestamp is a point in time");
+    write_time(&mut out, Some(&date), &Value::Instant(2 * day), PLAIN).unwrap();
+    assert_eq!(out.as_bytes(), b"172800000", "a timestamp is a point in time");
 }
 
 #[test]
@@ -111,10 +112,7 @@ fn maps_are_objects_or_lists_of_named_entries() {
     };
     let texts = map(vec![("a".into(), Value::Int32(1))]);
     assert_eq!(text(Some(&schema(Type::String)), &texts, PREPARED), "{\"a\":1}");
-    assert_eq!(
-        text(Some(&schema(Type::String)), &texts, Style::Plain),
-        "{\"a\":1}"
-    );
+    assert_eq!(text(Some(&schema(Type::String)), &texts, PLAIN), "{\"a\":1}");
     assert_eq!(
         text(Some(&schema(Type::String)), &texts, LISTED),
         "[{\"key\":\"a\",\"value\":1}]"
@@ -124,10 +122,7 @@ fn maps_are_objects_or_lists_of_named_entries() {
         text(Some(&schema(Type::Int32)), &numbers, PREPARED),
         "[{\"key\":7,\"value\":null}]"
     );
-    assert_eq!(
-        text(Some(&schema(Type::Int32)), &numbers, Style::Plain),
-        "[[7,null]]"
-    );
+    assert_eq!(text(Some(&schema(Type::Int32)), &numbers, PLAIN), "[[7,null]]");
 }
 
 #[test]
@@ -167,21 +162,19 @@ fn a_field_of_a_document_can_be_skipped() {
         ("@timestamp".into(), Value::Int32(2)),
         ("b".into(), Value::Int32(3)),
     ]);
-    let mut out = Vec::new();
-    write_members(&mut out, None, &value, Style::Plain, Some("@timestamp")).unwrap();
-    assert_eq!(String::from_utf8(out).unwrap(), "\"a\":1,\"b\":3");
+    let mut out = Text::default();
+    PLAIN
+        .write_members(&mut out, None, &value, Some("@timestamp"))
+        .unwrap();
+    assert_eq!(String::from_utf8(out.take()).unwrap(), "\"a\":1,\"b\":3");
 }
 
 #[test]
 fn only_structs_and_maps_with_text_keys_are_documents() {
-    assert!(is_document(None, &map(vec![]), Style::Plain));
-    assert!(!is_document(
-        None,
-        &map(vec![(Value::Int32(1), Value::Null)]),
-        Style::Plain
-    ));
-    assert!(!is_document(None, &"text".into(), Style::Plain));
-    assert!(!is_document(None, &Value::Array(vec![]), PREPARED));
+    assert!(PLAIN.is_object(None, &map(vec![])));
+    assert!(!PLAIN.is_object(None, &map(vec![(Value::Int32(1), Value::Null)])));
+    assert!(!PLAIN.is_object(None, &"text".into()));
+    assert!(!PREPARED.is_object(None, &Value::Array(vec![])));
 }
 
 fn any_value() -> impl Strategy<Value = Value> {
@@ -222,7 +215,7 @@ fn agrees(value: &Value, json: &serde_json::Value) -> bool {
 proptest! {
     #[test]
     fn what_is_written_is_one_line_that_reads_back(value in any_value()) {
-        let json = text(None, &value, Style::Plain);
+        let json = text(None, &value, PLAIN);
         prop_assert!(!json.contains('\n'));
         prop_assert!(agrees(&value, &serde_json::from_str(&json).unwrap()), "{}", json);
     }

@@ -1,0 +1,324 @@
+//! Serializes a Connect value as JSON. JsonConverter and the sinks that write JSON differ only in their [`Format`].
+
+use std::fmt::Write;
+
+use towpath_connect::data::logical;
+use towpath_connect::{ConnectorError, Decimal, Map, Result, Schema, SchemaRef, Struct, Type, Value};
+
+use crate::escape::append_string;
+use crate::scan::Ends;
+use crate::text::Text;
+use crate::write::DecimalFormat;
+
+/// How values are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Format {
+    /// How a decimal with a schema is written. A decimal without a schema is always a number.
+    pub decimals: DecimalFormat,
+    /// Whether a Date is written as epoch milliseconds instead of days.
+    pub dates_as_millis: bool,
+    pub maps: MapFormat,
+    pub notation: Notation,
+    /// Whether a null in an optional field is replaced with the field's default.
+    pub replace_null_with_default: bool,
+    /// Whether a value must match its schema, as in JsonConverter. Otherwise it is written according to its own type,
+    /// so that structs, decimals and timestamps also work without a schema.
+    pub is_strict: bool,
+}
+
+/// How maps are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MapFormat {
+    /// An object if the keys are strings, and `[[key, value]]` otherwise.
+    Pairs,
+    /// `[{"key": key, "value": value}]`, or an object if the keys are strings and `compact` is set. A map without a
+    /// schema is written as for `Pairs`.
+    Entries { compact: bool },
+    /// Always an object. Keys are converted to strings.
+    Object,
+}
+
+/// How numbers and strings are spelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notation {
+    /// As Jackson does: `1.0E7`, and escapes for characters outside the Basic Multilingual Plane.
+    Jackson,
+    /// For text that is stored and searched: `10000000`, only the required escapes, and decimals as strings, which keep
+    /// all their digits in any JSON parser.
+    Plain,
+}
+
+impl Format {
+    /// The output of JsonConverter with `replace.null.with.default=false`, without its type checks.
+    pub const LENIENT: Self = Self {
+        decimals: DecimalFormat::Base64,
+        dates_as_millis: false,
+        maps: MapFormat::Pairs,
+        notation: Notation::Jackson,
+        replace_null_with_default: false,
+        is_strict: false,
+    };
+
+    /// Appends a value.
+    ///
+    /// # Errors
+    /// `Data` if the value has no JSON form in this format.
+    pub fn write(&self, out: &mut Text, schema: Option<&Schema>, value: &Value) -> Result<()> {
+        Writer { out, format: self }.value(schema, value)
+    }
+
+    /// Appends the members of a value that [is an object](Self::is_object), without the braces and without `skip`.
+    ///
+    /// # Errors
+    /// See [`Self::write`].
+    pub fn write_members(
+        &self,
+        out: &mut Text,
+        schema: Option<&Schema>,
+        value: &Value,
+        skip: Option<&str>,
+    ) -> Result<()> {
+        let mut writer = Writer { out, format: self };
+        match value {
+            Value::Struct(inner) => writer.fields(inner, skip),
+            Value::Map(map) => writer.entries(schema, map, skip),
+            _ => Err(ConnectorError::bug("only a struct or a map has members")),
+        }
+    }
+
+    /// Whether the value is written as a JSON object.
+    pub fn is_object(&self, schema: Option<&Schema>, value: &Value) -> bool {
+        match value {
+            Value::Struct(_) => true,
+            Value::Map(map) => self.is_object_map(schema, map),
+            _ => false,
+        }
+    }
+
+    fn is_object_map(&self, schema: Option<&Schema>, map: &Map) -> bool {
+        match (self.maps, schema.and_then(Schema::key_schema)) {
+            (MapFormat::Object, _) => true,
+            (MapFormat::Entries { compact: false }, Some(_)) => false,
+            (_, Some(keys)) => keys.kind() == Type::String,
+            (_, None) => map.iter().all(|(key, _)| key.as_str().is_some()),
+        }
+    }
+}
+
+/// Returns the value if it is an integer too large for 64 bits, which Java holds as a `BigInteger`.
+pub fn big_integer(value: &Value) -> Option<&Decimal> {
+    match value {
+        Value::Decimal(number) if number.scale() == 0 && number.to_i64().is_none() => Some(number),
+        _ => None,
+    }
+}
+
+struct Writer<'a> {
+    out: &'a mut Text,
+    format: &'a Format,
+}
+
+impl Writer<'_> {
+    fn value(&mut self, schema: Option<&Schema>, value: &Value) -> Result<()> {
+        let Some(schema) = schema else {
+            return self.schemaless(value);
+        };
+        if value.is_null() {
+            return self.null(schema);
+        }
+        if let Some(name) = schema.name()
+            && self.checks_logical_type(name, value)
+            && self.out.logical(name, schema, value, self.format.decimals)?
+        {
+            return Ok(());
+        }
+        match (schema.kind(), value) {
+            (Type::Array, Value::Array(elements)) => self.array(part(schema.value_schema()), elements),
+            (Type::Map, Value::Map(map)) => self.map(Some(schema), map),
+            (Type::Struct, Value::Struct(inner)) if is_same(schema, inner.schema()) => self.structure(inner),
+            _ if !self.format.is_strict => self.schemaless(value),
+            (Type::Struct, Value::Struct(_)) => Err(ConnectorError::data("Mismatching schema.")),
+            (kind, value) if value.natural_type() == Some(kind) => self.out.primitive(value),
+            (kind, value) => {
+                let kind = if kind == Type::Bytes {
+                    "bytes type"
+                } else {
+                    kind.name()
+                };
+                Err(ConnectorError::data(format!(
+                    "Invalid type for {kind}: class {}",
+                    value.java_class()
+                )))
+            }
+        }
+    }
+
+    /// Whether a value whose schema has this name is converted as JsonConverter converts logical types.
+    fn checks_logical_type(&self, name: &str, value: &Value) -> bool {
+        self.format.is_strict
+            || match value {
+                Value::Decimal(_) => self.format.notation == Notation::Jackson,
+                Value::Instant(_) => name == logical::DATE && !self.format.dates_as_millis,
+                _ => false,
+            }
+    }
+
+    fn schemaless(&mut self, value: &Value) -> Result<()> {
+        let is_plain = self.format.notation == Notation::Plain;
+        match value {
+            Value::Null => self.out.push(b"null"),
+            Value::Array(elements) => return self.array(None, elements),
+            Value::Map(map) => return self.map(None, map),
+            Value::Struct(_) if self.format.is_strict => {
+                return Err(ConnectorError::data("Mismatching schema."));
+            }
+            Value::Struct(inner) => return self.structure(inner),
+            Value::Decimal(_) | Value::Instant(_)
+                if self.format.is_strict && big_integer(value).is_none() =>
+            {
+                return Err(ConnectorError::data(format!(
+                    "Java class class {} does not have corresponding schema type.",
+                    value.java_class()
+                )));
+            }
+            Value::Decimal(number) if is_plain => self.display(format_args!("\"{number}\"")),
+            Value::Decimal(number) => self.out.number(number),
+            Value::Instant(millis) => self.out.integer(*millis),
+            Value::Float32(number) if is_plain && number.is_finite() => {
+                self.display(format_args!("{number}"))
+            }
+            Value::Float64(number) if is_plain && number.is_finite() => {
+                self.display(format_args!("{number}"))
+            }
+            Value::String(text) => self.string(text),
+            other => return self.out.primitive(other),
+        }
+        Ok(())
+    }
+
+    fn null(&mut self, schema: &Schema) -> Result<()> {
+        let takes_default =
+            self.format.replace_null_with_default || (!self.format.is_strict && !schema.is_optional());
+        match schema.default_value() {
+            Some(default) if takes_default && !default.is_null() => self.value(Some(schema), default),
+            _ if schema.is_optional() => {
+                self.out.push(b"null");
+                Ok(())
+            }
+            _ => Err(ConnectorError::data(
+                "Conversion error: null value for field that is required and has no default value",
+            )),
+        }
+    }
+
+    fn array(&mut self, element_schema: Option<&Schema>, elements: &[Value]) -> Result<()> {
+        self.out.push_byte(b'[');
+        for (index, element) in elements.iter().enumerate() {
+            self.comma(index);
+            self.value(element_schema, element)?;
+        }
+        self.out.push_byte(b']');
+        Ok(())
+    }
+
+    fn map(&mut self, schema: Option<&Schema>, map: &Map) -> Result<()> {
+        if self.format.is_object_map(schema, map) {
+            self.out.push_byte(b'{');
+            self.entries(schema, map, None)?;
+            self.out.push_byte(b'}');
+            return Ok(());
+        }
+        let [open, middle, close]: [&[u8]; 3] = match (self.format.maps, schema) {
+            (MapFormat::Entries { .. }, Some(_)) => [b"{\"key\":", b",\"value\":", b"}"],
+            _ => [b"[", b",", b"]"],
+        };
+        self.out.push_byte(b'[');
+        for (index, (key, value)) in map.iter().enumerate() {
+            self.comma(index);
+            self.out.push(open);
+            self.value(part(schema.and_then(Schema::key_schema)), key)?;
+            self.out.push(middle);
+            self.value(part(schema.and_then(Schema::value_schema)), value)?;
+            self.out.push(close);
+        }
+        self.out.push_byte(b']');
+        Ok(())
+    }
+
+    fn entries(&mut self, schema: Option<&Schema>, map: &Map, skip: Option<&str>) -> Result<()> {
+        let kept = map
+            .iter()
+            .filter(|(key, _)| skip.is_none() || key.as_str() != skip);
+        for (index, (key, value)) in kept.enumerate() {
+            self.comma(index);
+            self.member_name(part(schema.and_then(Schema::key_schema)), key)?;
+            self.out.push_byte(b':');
+            self.value(part(schema.and_then(Schema::value_schema)), value)?;
+        }
+        Ok(())
+    }
+
+    /// Writes a map key, and quotes it if it is a number, a boolean or null.
+    fn member_name(&mut self, schema: Option<&Schema>, key: &Value) -> Result<()> {
+        let start = self.out.as_bytes().len();
+        self.value(schema, key)?;
+        match self.out.as_bytes().get(start) {
+            Some(b'"') => {}
+            Some(b'[' | b'{') => {
+                return Err(ConnectorError::data(
+                    "a map key is an array, a map or a struct, which cannot be the name of a JSON member",
+                ));
+            }
+            _ => {
+                self.out.as_mut().insert(start, b'"');
+                self.out.push_byte(b'"');
+            }
+        }
+        Ok(())
+    }
+
+    fn structure(&mut self, value: &Struct) -> Result<()> {
+        self.out.push_byte(b'{');
+        self.fields(value, None)?;
+        self.out.push_byte(b'}');
+        Ok(())
+    }
+
+    fn fields(&mut self, value: &Struct, skip: Option<&str>) -> Result<()> {
+        let fields = value.schema().fields().iter().zip(value.values());
+        let kept = fields.filter(|(field, _)| skip != Some(&*field.name));
+        for (index, (field, value)) in kept.enumerate() {
+            self.comma(index);
+            self.string(&field.name);
+            self.out.push_byte(b':');
+            self.value(Some(&field.schema), value)?;
+        }
+        Ok(())
+    }
+
+    fn string(&mut self, text: &str) {
+        match self.format.notation {
+            Notation::Jackson => self.out.string(text),
+            Notation::Plain => append_string(self.out, text, Ends::InJson),
+        }
+    }
+
+    fn display(&mut self, text: std::fmt::Arguments<'_>) {
+        let written = self.out.write_fmt(text);
+        debug_assert!(written.is_ok(), "the buffer grows");
+    }
+
+    fn comma(&mut self, index: usize) {
+        if index > 0 {
+            self.out.push_byte(b',');
+        }
+    }
+}
+
+fn part(schema: Option<&SchemaRef>) -> Option<&Schema> {
+    schema.map(AsRef::as_ref)
+}
+
+fn is_same(schema: &Schema, other: &Schema) -> bool {
+    std::ptr::eq(schema, other) || schema == other
+}
