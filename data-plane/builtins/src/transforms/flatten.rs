@@ -5,10 +5,10 @@ use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Map, Result, Schema, SchemaBuilder,
     SchemaRef, Struct, Type, Value,
 };
+use towpath_json::big_integer;
 
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_name, require_struct};
-use towpath_json::big_integer;
 
 const DELIMITER: &str = "delimiter";
 const PURPOSE: &str = "flattening";

@@ -9,10 +9,10 @@ use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Decimal, Map, Result, SchemaRef, Struct,
     Value,
 };
+use towpath_json::big_integer;
 
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_struct};
-use towpath_json::big_integer;
 
 const FIELDS: &str = "fields";
 const REPLACEMENT: &str = "replacement";

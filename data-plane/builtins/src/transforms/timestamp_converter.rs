@@ -11,11 +11,11 @@ use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, ParsedConfig, Result, SchemaBuilder,
     SchemaRef, Struct, Type, Value,
 };
+use towpath_java_time::date_format::DateFormat;
 
 use self::instant::{Conversion, Form, Precision, TargetSchemas};
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_struct};
-use crate::java_date_format::DateFormat;
 
 const FIELD: &str = "field";
 const TARGET_TYPE: &str = "target.type";

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Result, Topic};
-
-use crate::java_date_format::DateFormat;
+use towpath_java_time::date_format::DateFormat;
 
 const TOPIC_FORMAT: &str = "topic.format";
 const TIMESTAMP_FORMAT: &str = "timestamp.format";

@@ -138,7 +138,7 @@ pub(crate) struct Documents {
     /// Whether a document's existing `@timestamp` field is kept.
     pub(crate) keeps_timestamp: bool,
     /// How many times the search engine retries an update that conflicts with a concurrent one.
-    pub(crate) retry_on_conflict: usize,
+    pub(crate) retry_on_conflict: u8,
 }
 
 /// All settings of the connector.

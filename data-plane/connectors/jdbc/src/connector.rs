@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::source::{SourceConnector, SourceTask};
 use towpath_connect::{ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, OffsetMap, Result};
+use towpath_java_time::zone::Zone;
 use tracing::Instrument;
 
 use crate::Flavour;
@@ -20,7 +21,6 @@ use crate::session;
 use crate::settings::{Connection, Settings};
 use crate::table::{self, TableId};
 use crate::task::JdbcSourceTask;
-use crate::zone::Zone;
 use crate::{offset, validation};
 
 /// The modes whose offsets name the last row that was copied.

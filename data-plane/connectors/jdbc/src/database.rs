@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::moment::{Moment, SECONDS_PER_DAY};
+use towpath_java_time::moment::{Moment, SECONDS_PER_DAY};
 
 /// A family of databases that share a protocol and a dialect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

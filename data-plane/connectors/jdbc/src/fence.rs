@@ -140,8 +140,8 @@ impl Fence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::moment::Moment;
     use crate::offset::Position;
+    use towpath_java_time::moment::Moment;
 
     fn up_to(last: i64) -> Range {
         Range {

@@ -10,7 +10,6 @@ mod error;
 mod fence;
 mod filter;
 mod keys;
-mod moment;
 mod monitor;
 mod mysql;
 mod number;
@@ -34,7 +33,6 @@ mod types;
 mod url;
 mod validation;
 mod work;
-mod zone;
 
 use towpath_connect::source::SourceConnector;
 use towpath_connect::{ConfigDef, Plugin, PluginFactory};

@@ -3,9 +3,9 @@
 use std::sync::{Arc, LazyLock};
 
 use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
+use towpath_java_time::moment::Moment;
 
 use crate::keys::choices::Mode;
-use crate::moment::Moment;
 use crate::table::TableId;
 
 const INCREMENTING: &str = "incrementing";

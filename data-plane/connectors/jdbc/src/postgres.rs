@@ -23,11 +23,11 @@ use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, NoTls, Row};
 use towpath_connect::error::Chain;
+use towpath_java_time::moment::Moment;
 
 use crate::error::DbError;
 use crate::fence::{Ahead, Upcoming};
 use crate::keys::choices::Isolation;
-use crate::moment::Moment;
 use crate::rows::RowSink;
 use crate::rows::temporal::Temporal;
 use crate::session::{ColumnFacts, FoundTable, Session};

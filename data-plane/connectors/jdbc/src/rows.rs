@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 use towpath_connect::{ConnectRecord, ConnectorError, SchemaRef, SourceRecord, Struct, Topic, Value};
+use towpath_java_time::moment::Moment;
 
 use crate::error::DbError;
 use crate::keys::choices::Mode;
-use crate::moment::Moment;
 use crate::offset::{Advance, Partition, Position};
 use crate::outages::Outages;
 use crate::schema::{Field, SchemaMemory};

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::timeout;
+use towpath_java_time::moment::Moment;
+use towpath_java_time::zone::Zone;
 
 use crate::database::Database;
 use crate::error::DbError;
 use crate::fence::{Ahead, Upcoming};
-use crate::moment::Moment;
 use crate::rows::RowSink;
 use crate::rows::temporal::Temporal;
 use crate::settings::{Connection, Selection};
 use crate::statement::Statement;
 use crate::table::TableId;
-use crate::zone::Zone;
 use crate::{mysql, postgres, sqlite};
 
 /// Catalog information about a column.

@@ -6,19 +6,19 @@ pub(crate) mod columns;
 use std::time::Duration;
 
 use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Password, Result};
+use towpath_java_time::moment::{Calendar, Moment};
+use towpath_java_time::zone::{UTC, Zone};
 
 use crate::Flavour;
 use crate::database::Database;
 use crate::filter::TableFilter;
 use crate::keys::choices::{Choice, Granularity, Isolation, Mode, NumericMapping};
 use crate::keys::{self};
-use crate::moment::{Calendar, Moment};
 use crate::properties::Properties;
 use crate::query::Query;
 use crate::rows::temporal::Temporal;
 use crate::types::TypeMapping;
 use crate::url::JdbcUrl;
-use crate::zone::{UTC, Zone};
 
 use checks::KeyError;
 pub(crate) use checks::problems;

@@ -18,10 +18,10 @@ use rusqlite::{Connection as Db, ErrorCode};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use towpath_java_time::moment::Moment;
 
 use crate::error::DbError;
 use crate::keys::choices::Isolation;
-use crate::moment::Moment;
 use crate::rows::RowSink;
 use crate::rows::temporal::Temporal;
 use crate::session::{ColumnFacts, FoundTable, Session};

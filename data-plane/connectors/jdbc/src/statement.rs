@@ -1,8 +1,9 @@
 //! Builds the SQL that reads a table or query, either in full or after a position.
 
+use towpath_java_time::moment::Moment;
+
 use crate::database::Database;
 use crate::keys::choices::Mode;
-use crate::moment::Moment;
 use crate::offset::Position;
 use crate::rows::Cursor;
 use crate::settings::{InitialTimestamp, Settings};
@@ -14,7 +15,7 @@ pub(crate) enum Bind {
     Integer(i64),
     Moment(Moment),
     /// The exclusive upper time bound. For a local-time column during a repeated DST hour, it is the start of that hour
-    /// ([`crate::zone::Zone::wall_end`]), because new rows can still sort between existing ones.
+    /// ([`towpath_java_time::zone::Zone::wall_end`]), because new rows can still sort between existing ones.
     End(Moment),
 }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use towpath_connect::error::Chain;
+use towpath_java_time::moment::Moment;
 
 use crate::cursor;
 use crate::database::Database;
 use crate::error::DbError;
 use crate::fence::{Fence, Upcoming, Verdict};
 use crate::keys::choices::Mode;
-use crate::moment::Moment;
 use crate::offset::Position;
 use crate::outages::Outages;
 use crate::reader::within;

@@ -4,12 +4,13 @@
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::data::logical::MILLIS_PER_DAY;
+use towpath_java_time::zone::Zone;
 
 use crate::batch::{Batch, Existing};
 use crate::keys::{Flavour, flag, number};
 use crate::naming::{Name, Timestamps};
 use crate::settings::{SettingError, Values};
-use crate::zone::Zone;
+use crate::zone::read_zone;
 
 pub(crate) struct Rotation {
     max_records: usize,
@@ -88,7 +89,7 @@ impl Rotation {
         };
         let interval_ms = timestamps.and_then(|_| values.positive("rotate.interval.ms"));
         let schedule = match values.positive("rotate.schedule.interval.ms") {
-            Some(period) => Some((period, Zone::read(values, "timezone")?)),
+            Some(period) => Some((period, read_zone(values, "timezone")?)),
             None => None,
         };
         let uses_wall_clock = interval_ms.is_some() && matches!(timestamps, Some(Timestamps::WallClock));
@@ -119,7 +120,7 @@ impl Rotation {
     /// When to close a batch that begins now, even if no more records come.
     pub(crate) fn deadline(&self, now: i64) -> Option<i64> {
         let scheduled = self.schedule.map(|(period, zone)| {
-            let of_day = zone.local(now).rem_euclid(MILLIS_PER_DAY);
+            let of_day = zone.local_millis(now).rem_euclid(MILLIS_PER_DAY);
             (period - of_day % period).min(MILLIS_PER_DAY - of_day)
         });
         let interval = self.interval_ms.filter(|_| self.uses_wall_clock);

@@ -3,27 +3,15 @@
 //! Dates before 15 October 1582 use the Julian calendar, as in Java and in consumers of the Java converter's output.
 
 use towpath_connect::data::logical::MILLIS_PER_DAY;
+pub(crate) use towpath_java_time::calendar::Date;
 
 use crate::value_error::{Result, ValueError};
 
 const NANOS_PER_MILLI: i64 = 1_000_000;
 /// The epoch seconds of the years 1 to 9999, which is the range of a Timestamp.
 const SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
-/// Julian day number of 1970-01-01.
-const EPOCH: i64 = 2_440_588;
-/// Julian day number of 1582-10-15, the first day of the Gregorian calendar.
-const GREGORIAN: i64 = 2_299_161;
 /// The maximum year. Later day counts would overflow an INT32.
 const MAX_YEAR: i64 = 5_800_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Date {
-    pub(crate) year: i64,
-    /// 1 to 12.
-    pub(crate) month: i64,
-    /// Starts at 1.
-    pub(crate) day: i64,
-}
 
 /// Converts an instant at midnight to its date.
 pub(crate) fn date(millis: i64) -> Result<Date> {
@@ -32,7 +20,7 @@ pub(crate) fn date(millis: i64) -> Result<Date> {
             "Kafka Connect Date type should not have any time fields set to non-zero values.",
         ));
     }
-    let date = date_of_day_number(millis.div_euclid(MILLIS_PER_DAY) + EPOCH);
+    let date = Date::from_days(millis.div_euclid(MILLIS_PER_DAY));
     if date.year < 1 {
         return Err(ValueError::new(
             "the date is before the year 1, which google.type.Date cannot hold",
@@ -43,53 +31,17 @@ pub(crate) fn date(millis: i64) -> Result<Date> {
 
 /// Converts a date to the instant at its start.
 pub(crate) fn instant_of_date(date: Date) -> Result<i64> {
-    if (1..=MAX_YEAR).contains(&date.year) && (1..=12).contains(&date.month) && (1..=31).contains(&date.day) {
-        let gregorian = day_number(date, true);
-        let day = if gregorian >= GREGORIAN {
-            gregorian
-        } else {
-            day_number(date, false)
-        };
-        // The round trip rejects dates such as 30 February, which would roll over into March.
-        if date_of_day_number(day) == date {
-            return Ok((day - EPOCH) * MILLIS_PER_DAY);
-        }
+    if (1..=MAX_YEAR).contains(&date.year)
+        && (1..=12).contains(&date.month)
+        && (1..=31).contains(&date.day)
+        && let Some(days) = date.to_days()
+    {
+        return Ok(days * MILLIS_PER_DAY);
     }
     let Date { year, month, day } = date;
     Err(ValueError::new(format!(
         "google.type.Date has year {year}, month {month} and day {day}, which is no date"
     )))
-}
-
-fn day_number(date: Date, gregorian: bool) -> i64 {
-    // Count years from March, so that the leap day is the last day of the year.
-    let before_march = i64::from(date.month < 3);
-    let year = date.year + 4800 - before_march;
-    let month = date.month + 12 * before_march - 3;
-    let days = date.day + (153 * month + 2) / 5 + 365 * year + year.div_euclid(4);
-    if gregorian {
-        days - year.div_euclid(100) + year.div_euclid(400) - 32045
-    } else {
-        days - 32083
-    }
-}
-
-fn date_of_day_number(number: i64) -> Date {
-    let (centuries, days) = if number >= GREGORIAN {
-        let days = number + 32044;
-        let centuries = (4 * days + 3).div_euclid(146_097);
-        (centuries, days - (146_097 * centuries).div_euclid(4))
-    } else {
-        (0, number + 32082)
-    };
-    let years = (4 * days + 3).div_euclid(1461);
-    let day_of_year = days - (1461 * years).div_euclid(4);
-    let month = (5 * day_of_year + 2) / 153;
-    Date {
-        year: 100 * centuries + years - 4800 + month / 10,
-        month: month + 3 - 12 * (month / 10),
-        day: day_of_year - (153 * month + 2) / 5 + 1,
-    }
 }
 
 /// Hours, minutes, seconds and nanoseconds of an instant on 1 January 1970.

@@ -3,7 +3,7 @@
 
 use std::str::Chars;
 
-use towpath_builtins::java_date_format::DateFormat;
+use towpath_java_time::date_format::DateFormat;
 
 /// ISO 8601: a date with an optional time and offset. Before an offset, each `S` reads exactly one digit.
 const ISO_8601: &str = "uuuu-MM-dd['T'HH:mm[:ss[.S[S[S[S[S[S[S[S[S]]]]]]]]]][XXX]]";

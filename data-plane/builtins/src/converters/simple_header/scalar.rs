@@ -4,9 +4,9 @@ use num_bigint::BigInt;
 use num_traits::{ToPrimitive, Zero};
 use towpath_connect::data::logical;
 use towpath_connect::{Decimal, Result, Schema, SchemaRef, Type, Value};
+use towpath_java_time::date_format::{DateFormat, PatternError};
 
 use super::infer::Typed;
-use crate::java_date_format::{DateFormat, PatternError};
 
 /// The number of digits in the largest INT64.
 const LONG_DIGITS: usize = 19;

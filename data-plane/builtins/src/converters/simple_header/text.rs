@@ -5,8 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use towpath_connect::data::java_text;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{Schema, SchemaRef, Value};
-
-use crate::java_date_format::DateFormat;
+use towpath_java_time::date_format::DateFormat;
 
 pub(super) const DATE: &str = "yyyy-MM-dd";
 pub(super) const TIME: &str = "HH:mm:ss.SSS'Z'";

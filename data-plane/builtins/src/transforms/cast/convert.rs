@@ -6,9 +6,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use towpath_connect::data::{java_text, logical};
 use towpath_connect::{ConnectorError, Decimal, Result, Schema, Type, Value};
+use towpath_json::big_integer;
 
 use crate::converters::simple_header::text;
-use towpath_json::big_integer;
 
 /// The maximum capacity that the string buffer keeps between values.
 const KEPT_BYTES: usize = 4096;

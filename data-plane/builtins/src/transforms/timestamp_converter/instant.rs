@@ -3,8 +3,7 @@
 use bytestring::ByteString;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Type, Value};
-
-use crate::java_date_format::DateFormat;
+use towpath_java_time::date_format::DateFormat;
 
 /// A representation of a timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

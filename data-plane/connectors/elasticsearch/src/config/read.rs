@@ -125,7 +125,8 @@ pub(super) fn documents(flavour: Flavour, parsed: &ParsedConfig) -> Documents {
             Flavour::OpenSearch => vec![parsed.string("data.stream.timestamp.field").to_owned()],
         },
         keeps_timestamp: flavour == Flavour::OpenSearch,
-        retry_on_conflict: parsed.count("max.in.flight.requests").min(5),
+        retry_on_conflict: u8::try_from(parsed.count("max.in.flight.requests"))
+            .map_or(5, |count| count.min(5)),
     }
 }
 

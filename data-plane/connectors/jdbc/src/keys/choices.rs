@@ -1,6 +1,6 @@
 //! Keys whose value is one of a few words.
 
-use crate::moment::Calendar;
+use towpath_java_time::moment::Calendar;
 
 /// An enum that is parsed from a configuration value.
 pub(crate) trait Choice: Copy + 'static {

@@ -1,13 +1,13 @@
 //! Keys of the Java connectors and properties of their drivers that have no effect here, as warnings for the user.
 
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConfigWarning, UnsupportedKey};
+use towpath_java_time::zone::{UTC, Zone};
 
 use super::sink::{HOLDLOCK, TRIM_LOG};
 use super::{ATTEMPTS, BACKOFF, CONNECTION_PREFIX, TIMEZONE, URL};
 use crate::database::Database;
 use crate::settings::{self, Connection};
 use crate::sqlite::pragmas;
-use crate::zone::{UTC, Zone};
 use crate::{Flavour, session};
 
 const COMPLEX_TYPES: &str = "sql.complex.types.enable";

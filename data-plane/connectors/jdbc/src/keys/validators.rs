@@ -1,11 +1,11 @@
 //! Custom validators for single values, beyond those built into `ConfigDef`.
 
 use towpath_connect::config_def::{ConfigValue, invalid};
+use towpath_java_time::zone::Zone;
 
 use super::choices::{Choice, NumericMapping};
 use crate::database::Database;
 use crate::url::{JdbcUrl, USE_JAVA};
-use crate::zone::Zone;
 
 /// Kafka's maximum topic name length.
 const MAX_TOPIC_CHARS: usize = 249;

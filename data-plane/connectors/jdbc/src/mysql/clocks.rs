@@ -7,15 +7,15 @@ use std::collections::HashMap;
 use mysql_async::Column;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable;
+use towpath_java_time::moment::{Moment, SECONDS_PER_DAY, days_from_civil};
+use towpath_java_time::zone::{UTC, Zone};
 
 use crate::database::Database;
 use crate::error::DbError;
-use crate::moment::{Moment, SECONDS_PER_DAY, days_from_civil};
 use crate::rows::RowSink;
 use crate::rows::find_name;
 use crate::statement::Statement;
 use crate::table::parse_list;
-use crate::zone::{UTC, Zone};
 
 use super::{MySqlSession, errors};
 

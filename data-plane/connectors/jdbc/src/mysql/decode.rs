@@ -4,8 +4,8 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use mysql_async::Value as RawValue;
 use towpath_connect::Value;
+use towpath_java_time::moment::{Civil, Moment, Wall, days_from_civil};
 
-use crate::moment::{Civil, Moment, Wall, days_from_civil};
 use crate::number;
 use crate::rows::Row;
 use crate::rows::temporal::Temporal;
@@ -170,9 +170,9 @@ pub(super) fn wall_value(wall: Wall) -> RawValue {
 mod tests {
     use super::*;
     use crate::keys::choices::Granularity;
-    use crate::moment::Calendar;
     use crate::types::SqlType;
-    use crate::zone::UTC;
+    use towpath_java_time::moment::Calendar;
+    use towpath_java_time::zone::UTC;
 
     const TEMPORAL: Temporal = Temporal {
         zone: UTC,

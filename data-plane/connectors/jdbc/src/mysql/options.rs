@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use mysql_async::{Compression, Opts, OptsBuilder};
+use towpath_java_time::zone::Zone;
 
 use crate::error::DbError;
 use crate::properties::Properties;
 use crate::settings::Connection;
 use crate::tls::TlsMode;
 use crate::url::Host;
-use crate::zone::Zone;
 
 use super::encryption;
 
@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn a_time_zone_without_effect_is_named_unless_it_changes_nothing() {
-        let property_warning = |url: &str| property_warning(&connection(url), crate::zone::UTC);
+        let property_warning = |url: &str| property_warning(&connection(url), towpath_java_time::zone::UTC);
         for silent in [
             "jdbc:mysql://h/db",
             "jdbc:mysql://h/db?serverTimezone=UTC",

@@ -6,8 +6,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 use towpath_connect::Value;
+use towpath_java_time::moment::{Moment, SECONDS_PER_DAY, Wall};
 
-use crate::moment::{Moment, SECONDS_PER_DAY, Wall};
 use crate::number;
 use crate::rows::Row;
 use crate::rows::temporal::Temporal;
@@ -241,8 +241,8 @@ impl ToSql for Bound {
 mod tests {
     use super::*;
     use crate::keys::choices::Granularity;
-    use crate::moment::Calendar;
-    use crate::zone::Zone;
+    use towpath_java_time::moment::Calendar;
+    use towpath_java_time::zone::Zone;
 
     #[test]
     fn times_count_from_2000_and_may_be_infinite() {

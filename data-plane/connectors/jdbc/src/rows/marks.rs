@@ -1,12 +1,12 @@
 //! Cursor columns: finds them in a result, reads their values, and uses them to identify a row in error messages.
 
 use towpath_connect::Value;
+use towpath_java_time::moment::Moment;
+use towpath_java_time::zone::Zone;
 
 use crate::error::DbError;
-use crate::moment::Moment;
 use crate::schema::Field;
 use crate::types::{FieldError, Target};
-use crate::zone::Zone;
 
 /// Finds an exact match, or else a unique case-insensitive match.
 pub(crate) fn find_name(names: &[&str], wanted: &str) -> Option<usize> {

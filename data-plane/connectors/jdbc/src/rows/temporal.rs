@@ -3,11 +3,11 @@
 
 use towpath_connect::Value;
 use towpath_connect::data::logical::MILLIS_PER_DAY;
+use towpath_java_time::moment::{Calendar, Moment, Wall};
+use towpath_java_time::zone::Zone;
 
 use crate::keys::choices::Granularity;
-use crate::moment::{Calendar, Moment, Wall};
 use crate::types::{FieldError, Target};
-use crate::zone::Zone;
 
 const NANOS_PER_DAY: i64 = MILLIS_PER_DAY * 1_000_000;
 
@@ -74,8 +74,8 @@ impl Temporal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::moment::{Civil, days_from_civil};
-    use crate::zone::UTC;
+    use towpath_java_time::moment::{Civil, days_from_civil};
+    use towpath_java_time::zone::UTC;
 
     fn temporal(zone: &str, granularity: Granularity) -> Temporal {
         Temporal {

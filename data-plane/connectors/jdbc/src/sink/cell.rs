@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use bytestring::ByteString;
 use towpath_connect::Decimal;
-
-use crate::moment::{Moment, Wall};
+use towpath_java_time::moment::{Moment, Wall};
 
 /// A value for a column. Times are already converted to the configured zone and calendar.
 #[derive(Clone, Debug, Default, PartialEq)]

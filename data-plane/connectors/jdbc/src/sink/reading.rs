@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{Decimal, Schema, Type, Value};
+use towpath_java_time::moment::{Calendar, Moment, SECONDS_PER_DAY, Wall};
+use towpath_java_time::zone::Zone;
 
 use super::cell::{Cell, Kind};
 use super::{json, text};
-use crate::moment::{Calendar, Moment, SECONDS_PER_DAY, Wall};
-use crate::zone::Zone;
 
 const NANOS_PER_DAY: i64 = MILLIS_PER_DAY * 1_000_000;
 

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use towpath_connect::{ConfigMap, ParsedConfig, Result};
+use towpath_java_time::moment::Calendar;
+use towpath_java_time::zone::{UTC, Zone};
 
 use super::reading::{Clocks, Unit};
 use crate::Flavour;
@@ -11,11 +13,9 @@ use crate::database::Database;
 use crate::keys::choices::Choice;
 use crate::keys::sink as keys;
 use crate::keys::{self as shared};
-use crate::moment::Calendar;
 use crate::settings::checks::{self, KeyError};
 use crate::settings::{Connection, checked_connection};
 use crate::url::JdbcUrl;
-use crate::zone::{UTC, Zone};
 
 /// `insert.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

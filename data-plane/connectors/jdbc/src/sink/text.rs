@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use towpath_connect::Decimal;
+use towpath_java_time::moment::{Moment, SECONDS_PER_DAY, Wall};
 
 use super::cell::Cell;
-use crate::moment::{Moment, SECONDS_PER_DAY, Wall};
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use towpath_connect::ConnectorError;
+use towpath_java_time::zone::Zone;
 
 use super::batch::Refused;
 use super::store::{Action, Coupling, Part, Step, Store, WriteError};
 use crate::database::Database;
 use crate::error::{DbError, RowError};
-use crate::zone::Zone;
 
 /// The reason that a write was aborted.
 #[derive(Debug)]

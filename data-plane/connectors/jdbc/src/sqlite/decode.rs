@@ -5,8 +5,8 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use rusqlite::types::ValueRef;
 use towpath_connect::{Decimal, Value};
+use towpath_java_time::moment::{Civil, Moment, Wall};
 
-use crate::moment::{Civil, Moment, Wall};
 use crate::number;
 use crate::properties::Properties;
 use crate::rows::Row;
@@ -203,7 +203,7 @@ fn parse(text: &str) -> Option<Stamp> {
     match zone.trim() {
         "" => Some(Stamp::Wall(wall)),
         zone => {
-            let zone = crate::zone::Zone::parse(&zone.to_ascii_uppercase())?;
+            let zone = towpath_java_time::zone::Zone::parse(&zone.to_ascii_uppercase())?;
             Some(Stamp::Moment(zone.moment(wall)))
         }
     }

@@ -131,7 +131,7 @@ fn zero_dates_of_mysql_are_no_beginning() {
     let (sql, binds) = for_table(&settings, &["t"], &range(None, None));
     assert!(sql.contains("WHERE `t` > ? AND `t` < ? ORDER"), "{sql}");
     let civil = |bind: &Bind| match bind {
-        Bind::Moment(moment) => crate::moment::Wall(*moment).civil().year,
+        Bind::Moment(moment) => towpath_java_time::moment::Wall(*moment).civil().year,
         other => panic!("{other:?}"),
     };
     assert_eq!(civil(&binds[0]), 1);

@@ -4,12 +4,13 @@ use towpath_connect::config_def::Validator;
 use towpath_connect::data::java_text;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{ConfigKey, ConnectRecord, Result, SinkRecord, Type, Value};
+use towpath_java_time::zone::{UTC, Zone};
 
 use super::path_format::PathFormat;
 use super::{Name, Timestamps, escaped, field, field_error, usable};
 use crate::keys::{choice, list, number, text};
 use crate::settings::{SettingError, Values};
-use crate::zone::Zone;
+use crate::zone::read_zone;
 
 pub(crate) struct Partitioner {
     root: String,
@@ -202,7 +203,7 @@ impl By {
             _ => return Err(SettingError::unknown_class("partitioner.class", CLASSES)),
         };
         let format = PathFormat::parse(&pattern).map_err(|rest| SettingError::new("path.format", rest))?;
-        match format.format(0, Zone::UTC).unwrap_or_default().as_str() {
+        match format.format(0, UTC).unwrap_or_default().as_str() {
             "" => return Err(missing("path.format")),
             example => usable("path.format", &format!("topic{slash}{example}{slash}object"))?,
         };
@@ -216,7 +217,7 @@ impl By {
         Ok(Self::Time(Box::new(Periods {
             timestamps: Timestamps::read(values)?,
             duration_ms,
-            zone: Zone::read(values, "timezone")?,
+            zone: read_zone(values, "timezone")?,
             format,
             last: (None, String::new()),
         })))
@@ -225,7 +226,7 @@ impl By {
 
 impl Periods {
     fn directory(&mut self, time: i64) -> Result<&str> {
-        let local = self.zone.local(time);
+        let local = self.zone.local_millis(time);
         let start = local.saturating_sub(local.rem_euclid(self.duration_ms));
         if self.last.0 != Some(start) {
             self.last = (Some(start), self.format.format(start, self.zone)?);

@@ -2,8 +2,7 @@
 
 use chrono::{DateTime, Datelike, FixedOffset, Timelike};
 use towpath_connect::{ConnectorError, Result};
-
-use crate::zone::Zone;
+use towpath_java_time::zone::Zone;
 
 pub(super) struct PathFormat {
     parts: Vec<Part>,
@@ -68,7 +67,8 @@ impl PathFormat {
     /// `local` is the reading of a wall clock in `zone`, in milliseconds since 1970.
     pub(super) fn format(&self, local: i64, zone: Zone) -> Result<String> {
         let time = DateTime::from_timestamp_millis(local)
-            .and_then(|time| zone.at_local(time.naive_utc()))
+            .map(|time| time.naive_utc())
+            .and_then(|time| time.and_local_timezone(zone.earlier_offset(time)?).single())
             .ok_or_else(|| {
                 ConnectorError::data(
                     "the record's time is out of range; it must be in milliseconds since 1970",
@@ -108,12 +108,14 @@ mod tests {
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
+    use towpath_java_time::zone::UTC;
+
     use super::{PathFormat, Zone};
 
     #[test]
     fn fields_have_the_text_that_joda_time_documents() {
         let format = PathFormat::parse("DD/DDD/kk/K/SSS/Z/ZZ").unwrap();
-        let paris = Zone::Named(chrono_tz::Europe::Paris);
+        let paris = Zone::parse("Europe/Paris").unwrap();
         // 2024-01-05T00:00:00.007 and 2024-07-01T13:00.
         assert_eq!(
             format.format(1_704_412_800_007, paris).unwrap(),
@@ -131,13 +133,13 @@ mod tests {
         #[test]
         fn quoted_text_stays_as_it_is(text in "[a-zA-Z%][a-zA-Z%'/é-]{0,12}") {
             let format = PathFormat::parse(&format!("'{}'YYYY", text.replace('\'', "''"))).unwrap();
-            prop_assert_eq!(format.format(0, Zone::UTC).unwrap(), text + "1970");
+            prop_assert_eq!(format.format(0, UTC).unwrap(), text + "1970");
         }
 
         #[test]
         fn an_accepted_pattern_formats_any_date(pattern in "[YxMwDdeEaHhkKmsSZ%'/]{0,8}", time in -(1_i64 << 50)..1 << 50) {
             if let Ok(format) = PathFormat::parse(&pattern) {
-                prop_assert!(format.format(time, Zone::UTC).is_ok());
+                prop_assert!(format.format(time, UTC).is_ok());
             }
         }
     }

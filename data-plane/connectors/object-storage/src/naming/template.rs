@@ -1,13 +1,14 @@
 //! Aiven's names: a template such as `{{topic}}-{{partition}}-{{start_offset}}`.
 
 use towpath_connect::{ConfigKey, Result, SinkRecord};
+use towpath_java_time::zone::{UTC, Zone};
 
 use super::path_format::PathFormat;
 use super::{Name, Timestamps, usable};
 use crate::format::Compression;
 use crate::keys::{choice, text};
 use crate::settings::{SettingError, Values};
-use crate::zone::Zone;
+use crate::zone::read_zone;
 
 pub(crate) struct Template {
     pieces: Vec<Piece>,
@@ -110,7 +111,7 @@ impl Template {
                 "wallclock" => Timestamps::WallClock,
                 _ => return Err(SettingError::unknown_value(&source, "`wallclock` or `event`")),
             },
-            zone: Zone::read(values, &zone)?,
+            zone: read_zone(values, &zone)?,
         })
     }
 
@@ -125,9 +126,9 @@ impl Template {
                 }
                 Piece::Time(format) => {
                     let time = self.timestamps.extract(&record.record, now)?;
-                    name.after += &format.format(self.zone.local(time), self.zone)?;
+                    name.after += &format.format(self.zone.local_millis(time), self.zone)?;
                 }
-                Piece::UtcDate(format) => name.after += &format.format(now, Zone::UTC)?,
+                Piece::UtcDate(format) => name.after += &format.format(now, UTC)?,
                 Piece::Offset { digits } => {
                     (name.before, name.digits) = (std::mem::take(&mut name.after), *digits);
                 }

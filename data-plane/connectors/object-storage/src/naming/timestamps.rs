@@ -2,9 +2,9 @@
 
 use chrono::{DateTime, NaiveDate, NaiveTime, Utc};
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Type, Value};
+use towpath_java_time::zone::parse_offset;
 
 use crate::settings::{SettingError, Values};
-use crate::zone::{number_below, parse_offset};
 
 pub(crate) enum Timestamps {
     WallClock,
@@ -77,8 +77,8 @@ fn iso_8601(text: &str) -> Option<i64> {
     let (date, time) = text.split_once(['T', 't']).unwrap_or((text, ""));
     let (clock, offset) = time.split_at(time.find(['Z', 'z', '+', '-']).unwrap_or(time.len()));
     let offset_seconds = match offset {
-        "" => 0,
-        offset => parse_offset(offset)?.local_minus_utc(),
+        "" | "Z" | "z" => 0,
+        offset => parse_offset(offset)?,
     };
     let midnight = parse_date(date)?.and_time(NaiveTime::MIN).and_utc();
     Some(midnight.timestamp_millis() + millis_of_day(clock.trim_end())? - i64::from(offset_seconds) * 1000)
@@ -114,6 +114,12 @@ fn millis_of_day(text: &str) -> Option<i64> {
     }
     let billionths: i64 = format!("{fraction:0<9.9}").parse().ok()?;
     Some(millis + billionths * last_unit / 1_000_000_000)
+}
+
+/// One or two digits, without a sign.
+fn number_below(digits: &str, limit: i32) -> Option<i32> {
+    let is_plain = digits.len() <= 2 && digits.bytes().all(|byte| byte.is_ascii_digit());
+    digits.parse().ok().filter(|number| is_plain && *number < limit)
 }
 
 #[cfg(test)]

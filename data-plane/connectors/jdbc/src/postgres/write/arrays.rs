@@ -4,8 +4,8 @@ use std::error::Error;
 
 use bytes::{BufMut, BytesMut};
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
+use towpath_java_time::moment::Moment;
 
-use crate::moment::Moment;
 use crate::sink::cell::{Cell, Kind};
 use crate::sink::store::TargetColumn;
 use crate::sink::text;

@@ -1,9 +1,10 @@
 //! Tests the conversion of SQLite's stored values to the declared column types.
 
+use towpath_java_time::moment::Calendar;
+use towpath_java_time::zone::Zone;
+
 use super::*;
 use crate::keys::choices::Granularity;
-use crate::moment::Calendar;
-use crate::zone::Zone;
 
 const BERLIN: Temporal = Temporal {
     zone: Zone::Fixed(3600),

@@ -2,7 +2,7 @@
 
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
-use super::calendar::{self, Calendar};
+use crate::calendar::{self, Calendar};
 
 const EPOCH_YEAR: i64 = 1970;
 const SUNDAY: i64 = 0;

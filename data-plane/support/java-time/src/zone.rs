@@ -1,21 +1,21 @@
-//! `db.timezone`: converts between the database's local times and instants, as Java's calendars do.
+//! Parses Java's zone IDs, and converts between local times and instants as Java's calendars do.
 
 use std::str::FromStr;
 
-use chrono::{DateTime, MappedLocalTime, NaiveDateTime, Offset, TimeZone};
+use chrono::{DateTime, FixedOffset, MappedLocalTime, NaiveDateTime, Offset, TimeZone};
 use chrono_tz::Tz;
 
 use crate::moment::{Moment, Wall};
 
 /// A time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Zone {
+pub enum Zone {
     /// A fixed offset in seconds east of UTC.
     Fixed(i32),
     Named(Tz),
 }
 
-pub(crate) const UTC: Zone = Zone::Fixed(0);
+pub const UTC: Zone = Zone::Fixed(0);
 
 /// Java's short zone IDs and their meanings.
 const SHORT_IDS: [(&str, &str); 28] = [
@@ -51,7 +51,7 @@ const SHORT_IDS: [(&str, &str); 28] = [
 
 impl Zone {
     /// Parses a Java zone ID: a region, a short ID, or an offset such as `+02:00`, `UTC+2` or `GMT-03:30`.
-    pub(crate) fn parse(id: &str) -> Option<Self> {
+    pub fn parse(id: &str) -> Option<Self> {
         let id = id.trim();
         let id = SHORT_IDS
             .iter()
@@ -71,7 +71,7 @@ impl Zone {
 
     /// Converts a local time to an instant. A time in a DST gap uses the offset before the gap; an ambiguous time
     /// resolves to the later instant.
-    pub(crate) fn moment(self, wall: Wall) -> Moment {
+    pub fn moment(self, wall: Wall) -> Moment {
         let offset = match self {
             Self::Fixed(offset) => offset,
             Self::Named(zone) => local_offset(zone, wall),
@@ -79,9 +79,30 @@ impl Zone {
         Moment::new(wall.0.seconds() - i64::from(offset), i64::from(wall.0.nanos()))
     }
 
+    /// Returns the offset at a local time. Unlike [`Zone::moment`], an ambiguous time resolves to the earlier instant, as
+    /// in Joda-Time.
+    pub fn earlier_offset(self, local: NaiveDateTime) -> Option<FixedOffset> {
+        match self {
+            Self::Fixed(offset) => FixedOffset::east_opt(offset),
+            Self::Named(zone) => {
+                let offset = zone.offset_from_local_datetime(&local).earliest();
+                Some(
+                    offset
+                        .unwrap_or_else(|| zone.offset_from_utc_datetime(&local))
+                        .fix(),
+                )
+            }
+        }
+    }
+
+    /// Like [`Zone::wall`], in milliseconds since 1970.
+    pub fn local_millis(self, millis: i64) -> i64 {
+        self.wall(Moment::from_millis(millis)).0.millis()
+    }
+
     /// Converts a read's upper bound to local time. During a repeated DST hour, it returns the start of that hour,
     /// because rows from the second pass would otherwise sort among rows already read and be missed.
-    pub(crate) fn wall_end(self, end: Moment) -> Wall {
+    pub fn wall_end(self, end: Moment) -> Wall {
         const MINUTE: i64 = 60;
         let wall = self.wall(end);
         let Self::Named(zone) = self else {
@@ -102,7 +123,7 @@ impl Zone {
     }
 
     /// Converts an instant to local time in this zone.
-    pub(crate) fn wall(self, moment: Moment) -> Wall {
+    pub fn wall(self, moment: Moment) -> Wall {
         let offset = match self {
             Self::Fixed(offset) => offset,
             Self::Named(zone) => naive(moment).map_or(0, |utc| {
@@ -138,8 +159,8 @@ fn local_offset(zone: Tz, wall: Wall) -> i32 {
     offset.fix().local_minus_utc()
 }
 
-/// Parses an offset in the form `+2`, `+02`, `+0200`, `+02:00` or `+02:00:00`.
-fn parse_offset(text: &str) -> Option<i32> {
+/// Parses an offset in the form `+2`, `+02`, `+0200`, `+02:00` or `+02:00:00` into seconds east of UTC.
+pub fn parse_offset(text: &str) -> Option<i32> {
     let (sign, rest) = match text.strip_prefix('-') {
         Some(rest) => (-1, rest),
         None => (1, text.strip_prefix('+')?),
@@ -155,7 +176,7 @@ fn parse_offset(text: &str) -> Option<i32> {
         (false, _) => return None,
     };
     let mut seconds = 0;
-    for (part, (unit, most)) in parts.iter().zip([(3600, 18), (60, 59), (1, 59)]) {
+    for (part, (unit, most)) in parts.iter().zip([(3600, 23), (60, 59), (1, 59)]) {
         seconds += part.parse::<i32>().ok().filter(|n| *n <= most)? * unit;
     }
     (parts.len() <= 3).then_some(sign * seconds)
@@ -163,6 +184,9 @@ fn parse_offset(text: &str) -> Option<i32> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
     use crate::moment::Civil;
 
@@ -252,6 +276,23 @@ mod tests {
             wall(1950, 2, 3, 4, 5),
         ] {
             assert_eq!(zone.wall(zone.moment(wall)), wall);
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn every_spelling_of_an_offset_is_the_same_zone(prefix in "(UTC|GMT|UT)?", hours in -18_i64..=18) {
+            for offset in [format!("{hours:+}"), format!("{hours:+03}"), format!("{hours:+03}00"), format!("{hours:+03}:00")] {
+                let zone = Zone::parse(&format!("{prefix}{offset}")).unwrap();
+                prop_assert_eq!(zone.local_millis(0), hours * 3_600_000);
+            }
+        }
+
+        #[test]
+        fn an_accepted_zone_is_less_than_a_day_from_utc(id in "(UTC)?[-+Zé][0-9:é+]{0,6}") {
+            prop_assert!(Zone::parse(&id).is_none_or(|zone| zone.local_millis(0).abs() < 86_400_000));
         }
     }
 }

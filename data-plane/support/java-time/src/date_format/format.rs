@@ -2,8 +2,8 @@
 
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
-use super::calendar::{self, Date};
 use super::pattern::{Item, Part};
+use crate::calendar::{self, Date};
 
 pub(super) const MONTHS: [&str; 12] = [
     "January",

@@ -1,7 +1,6 @@
 //! Formats and parses dates with Java's `SimpleDateFormat` patterns: UTC output, lenient parsing, English names, and
 //! weeks that start on Sunday. This is not a general date library. Its goal is to match Java, including the quirks.
 
-mod calendar;
 mod fields;
 mod format;
 mod parse;
@@ -9,6 +8,8 @@ mod pattern;
 mod zone;
 
 use pattern::{Item, Part};
+
+use crate::calendar;
 
 /// A compiled pattern.
 #[derive(Clone, Debug)]

@@ -1,10 +1,10 @@
 //! Parses text into instants.
 
-use super::calendar;
 use super::fields::{Field, Fields};
 use super::format::{DAYS, MONTHS, short};
 use super::pattern::{Item, Part};
 use super::zone::{self, strip_ignoring_case};
+use crate::calendar;
 use towpath_connect::data::logical::MILLIS_PER_DAY;
 
 /// Returns the instant and the unparsed rest of the text.
