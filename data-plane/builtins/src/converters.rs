@@ -21,7 +21,7 @@ use towpath_connect::config_def::Validator;
 use towpath_connect::converter::{NewConverter, NewHeaderConverter};
 use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, Converter, ConverterRole, HeaderConverter, KAFKA_CONNECT_VERSION,
-    ParsedConfig, Plugin, PluginFactory, Result, Value,
+    ParsedConfig, Plugin, PluginFactory, Result,
 };
 
 const CONVERTER_TYPE: &str = "converter.type";

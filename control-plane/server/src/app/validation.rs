@@ -242,7 +242,7 @@ impl App {
         loop {
             match self.ask_first(&workers().await?, request).await {
                 Err(ApiError::WorkerGone) if Instant::now() < deadline => {
-                    tokio::time::sleep(POLL_INTERVAL).await
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 answered => return answered,
             }

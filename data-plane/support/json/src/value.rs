@@ -185,10 +185,10 @@ impl Writer<'_> {
             Value::Decimal(number) => self.out.number(number),
             Value::Instant(millis) => self.out.integer(*millis),
             Value::Float32(number) if is_plain && number.is_finite() => {
-                self.display(format_args!("{number}"))
+                self.display(format_args!("{number}"));
             }
             Value::Float64(number) if is_plain && number.is_finite() => {
-                self.display(format_args!("{number}"))
+                self.display(format_args!("{number}"));
             }
             Value::String(text) => self.string(text),
             other => return self.out.primitive(other),
