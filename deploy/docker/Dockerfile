@@ -12,7 +12,7 @@ COPY . .
 # The caches are no part of a layer.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo install --locked --path cli/towpath --features programs --root /programs
+    cargo install --locked --profile dist --path cli/towpath --features programs --root /programs
 RUN --mount=type=cache,target=/root/.m2 deploy/stage /programs/bin /staged
 
 FROM debian:bookworm-slim

@@ -12,6 +12,8 @@ mod planes;
 mod printer;
 mod standalone;
 
+use std::ffi::OsStr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -58,7 +60,28 @@ enum Command {
 /// How long to wait for the final trace export on exit.
 const TRACES_DEADLINE: Duration = Duration::from_secs(2);
 
+/// Runs the program that this executable was invoked as.
 fn main() -> ExitCode {
+    let invoked_as = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    match invoked_as.file_name().and_then(OsStr::to_str) {
+        Some(name @ "towpath-control-plane") => {
+            set_process_name(name);
+            towpath_server::run()
+        }
+        Some(name @ "towpath-worker") => {
+            set_process_name(name);
+            towpath_worker::run(towpath_worker::plugins())
+        }
+        _ => run(),
+    }
+}
+
+/// Sets the name that `ps` and `pkill` use. Only Linux has this file.
+fn set_process_name(name: &str) {
+    let _best_effort = std::fs::write("/proc/self/comm", name);
+}
+
+fn run() -> ExitCode {
     let cli = Cli::parse();
     let mut printer = Printer::new();
     let levels = cli.log.unwrap_or_else(|| {

@@ -1,7 +1,7 @@
 //! `towpath-control-plane`, for `cargo install`.
 
-use std::process::ExitCode;
+mod launcher;
 
-fn main() -> ExitCode {
-    towpath_server::run()
+fn main() -> std::process::ExitCode {
+    launcher::launch("towpath-control-plane")
 }

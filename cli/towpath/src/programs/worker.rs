@@ -1,10 +1,7 @@
 //! `towpath-worker`, for `cargo install`.
 
-use std::process::ExitCode;
+mod launcher;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-fn main() -> ExitCode {
-    towpath_worker::run(towpath_worker::plugins())
+fn main() -> std::process::ExitCode {
+    launcher::launch("towpath-worker")
 }

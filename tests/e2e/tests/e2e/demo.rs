@@ -1,5 +1,6 @@
 //! `towpath dev --demo`: the README's first command.
 
+use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
@@ -91,4 +92,14 @@ async fn a_demo_that_is_stopped_early_says_so_and_fails() {
         "{}",
         towpath.output().unwrap()
     );
+}
+
+#[test]
+fn towpath_runs_the_program_that_it_is_invoked_as() {
+    for name in ["towpath", "towpath-control-plane", "towpath-worker"] {
+        let mut command = Command::new(binary("towpath").expect("tests/run builds the binaries"));
+        command.arg0(format!("/usr/bin/{name}")).arg("--version");
+        let version = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        assert_eq!(version.split(' ').next(), Some(name));
+    }
 }

@@ -10,10 +10,10 @@ use crate::workspace::Workspace;
 fn the_first_command_of_the_readme_installs_every_program() {
     let readme = std::fs::read_to_string(repository_root().join("README.md")).unwrap();
     let (_, commands) = readme.split_once("```sh\n").unwrap();
-    assert_eq!(
-        commands.lines().next(),
-        Some("cargo install --locked --path cli/towpath --features programs")
-    );
+    let script = std::fs::read_to_string(repository_root().join(commands.lines().next().unwrap())).unwrap();
+    for text in [&readme, &script] {
+        assert!(text.contains("\ncargo install --locked --path cli/towpath --features programs\n"));
+    }
     let workspace = Workspace::load();
     let installed = workspace.package("towpath").unwrap();
     assert!(installed.features.contains("programs"));

@@ -1,0 +1,22 @@
+//! Runs `towpath` under another program name. `towpath` contains both planes, so they are installed only once.
+//! `cargo install` cannot create links, which would do the same.
+
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+
+/// Replaces this process with the `towpath` in the same folder. Returns only if that fails.
+pub(crate) fn launch(name: &str) -> ExitCode {
+    let error = match std::env::current_exe() {
+        Ok(launcher) => Command::new(launcher.with_file_name("towpath"))
+            .arg0(name)
+            .args(std::env::args_os().skip(1))
+            .exec(),
+        Err(error) => error,
+    };
+    let _unreported = writeln!(
+        io::stderr(),
+        "error: cannot start `towpath`: {error}\nhint: `{name}` needs the program `towpath` in the same folder"
+    );
+    ExitCode::FAILURE
+}
