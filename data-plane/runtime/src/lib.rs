@@ -1,7 +1,6 @@
 //! Runs connectors and tasks.
 
 pub mod alteration;
-pub mod backoff;
 pub mod clients;
 mod clock;
 pub mod connector_file;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use towpath_backoff::Backoff;
 use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
-use towpath_runtime::backoff::Backoff;
 use towpath_runtime::clients::{ClientError, ClientOwner, KafkaClients, NewTopic};
 use towpath_runtime::secrets::masked;
 use tracing::{info, warn};

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
-use towpath_runtime::backoff::Backoff;
+use towpath_backoff::Backoff;
 use towpath_runtime::plugin::InstalledPlugins;
 use towpath_transport::Dialer;
 use towpath_wire::v1;

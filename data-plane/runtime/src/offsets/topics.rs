@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use towpath_backoff::Backoff;
 use towpath_connect::{ConfigMap, ConnectorError, Result, Topic};
 use tracing::warn;
 
 use super::fences;
 use super::topic_form::{self, TopicOffsets};
-use crate::backoff::Backoff;
 use crate::clients::{ClientError, ClientOwner, KafkaClients, NewTopic, TransactionalProducer};
 use crate::unit::{Environment, FenceOrder, Fences, TaskStart};
 use crate::worker_config::OffsetsInKafka;

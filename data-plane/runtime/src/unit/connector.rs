@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use towpath_backoff::Backoff;
 use towpath_connect::connector::ConnectorEvents;
 use towpath_connect::{ConfigMap, ConnectorContext, ConnectorError, Result};
 use towpath_types::{TargetState, UnitState};
@@ -17,7 +18,6 @@ use self::offsets::ConnectorOffsets;
 use super::TaskConfigsReport;
 use super::supervise::UnitContext;
 use super::task_start::StartRetry;
-use crate::backoff::Backoff;
 use crate::connector_instance::ConnectorInstance;
 use crate::errors::{is_interrupted, should_retry_start};
 use crate::plugin::{InstalledPlugin, JAVA_HOST, JAVA_OPTIONS};

@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use towpath_backoff::Backoff;
 use towpath_connect::{ConnectorError, ErrorKind, Result};
 use tracing::warn;
 
 use super::supervise::UnitContext;
 use super::task_start::StartRetry;
-use crate::backoff::Backoff;
 use crate::errors::is_interrupted;
 use crate::offsets::OffsetCommit;
 use crate::offsets::topics::retry_backoff;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use towpath_backoff::Backoff;
 use towpath_connect::ConfigMap;
 
-use crate::backoff::Backoff;
 use crate::errors::FailureKind;
 
 /// Defaults to `on-failure`. `none` matches Kafka Connect's behaviour.

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_backoff::Backoff;
 use towpath_connect::{ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartitionOffsets};
 use towpath_types::UnitState;
 use tracing::info;
@@ -26,7 +27,6 @@ use super::connection::Connection;
 use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
 use super::task_start::{Activity, TaskStart, start_step};
-use crate::backoff::Backoff;
 use crate::clients::{ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription};
 use crate::dead_letters::DeadLetterTopic;
 use crate::errors::{RecordReporter, Tolerance};

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use towpath_backoff::Backoff;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_types::{TargetState, TaskNumber, UnitState};
 
 use super::rerun::Ended;
 use super::supervise::UnitContext;
-use crate::backoff::Backoff;
 use crate::clients::ClientOwner;
 use crate::errors::{should_retry_start, trace};
 use crate::pipeline::hosted::PipelineOwner;

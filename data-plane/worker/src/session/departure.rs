@@ -2,8 +2,8 @@
 //! later, when nothing runs on the worker any more.
 
 use tonic::transport::Channel;
+use towpath_backoff::Backoff;
 use towpath_connect::error::Chain;
-use towpath_runtime::backoff::Backoff;
 use towpath_wire::v1;
 use towpath_wire::v1::workers_client::WorkersClient;
 use tracing::{info, warn};

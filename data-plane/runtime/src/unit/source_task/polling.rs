@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_backoff::Backoff;
 use towpath_connect::{Result, SourceRecord, SourceTask};
 use tracing::warn;
 
-use crate::backoff::Backoff;
 use crate::errors::{Disposition, Retries, Stage, Tolerance, decide};
 use crate::meter::TaskMeter;
 use crate::unit::supervise::UnitContext;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use towpath_backoff::Backoff;
 use towpath_connect::{ErrorKind, Result, Topic};
 use tracing::warn;
 
-use crate::backoff::Backoff;
 use crate::clients::ClientOwner;
 use crate::topic_creation::TopicCreation;
 use crate::unit::supervise::UnitContext;
