@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
+use towpath_backoff::{Backoff, Jitter};
 use towpath_transport::{DIRECT_ROUTE, ROUTE_HEADER, Route};
 
 use super::Sessions;
@@ -112,14 +113,13 @@ pub(super) async fn find(sessions: &Sessions, session: &LiveSession) -> SessionE
 pub(super) async fn watch(sessions: &Sessions, session: &LiveSession) {
     let Some(port) = session.port() else { return };
     let until = Instant::now() + sessions.directory.lease().duration;
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE).with_jitter(Jitter::None);
     while Instant::now() < until && sessions.directory.is_missing(session) {
         if sessions.ports.is_closed(port).await {
             sessions.directory.note_death(session);
             return;
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(MAX_PAUSE);
+        sleep(backoff.next_wait()).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use towpath_connector_kit::{Backoff, Jitter};
 
 /// The initial backoff while the search engine is unreachable or busy, unless a longer one is configured.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
@@ -72,8 +72,9 @@ impl Retries {
 
 /// Returns a random delay between zero and the exponential backoff, so that tasks do not all retry at once.
 fn full_jitter(first: Duration, attempt: u32, longest: Duration) -> Duration {
-    let step = first.saturating_mul(1 << (attempt - 1).min(20)).min(longest);
-    step.mul_f64(rand::rng().random_range(0.0..=1.0))
+    Backoff::new(first, longest)
+        .with_jitter(Jitter::Full)
+        .wait_after(attempt - 1)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use towpath_connect::{
     ConnectRecord, ConnectorError, OffsetMap, OffsetValue, Result, Schema, SchemaRef, SourceRecord, Topic,
     Type, Value,
 };
+use towpath_connector_kit::{Backoff, Jitter};
 
 use crate::clock::now_ms;
 use crate::follower::Follower;
@@ -86,7 +87,7 @@ pub(crate) struct Reader {
     batch_size: usize,
     shared: Shared,
     follower: Follower,
-    idle_wait: Duration,
+    idle_backoff: Backoff,
 }
 
 impl Reader {
@@ -103,7 +104,7 @@ impl Reader {
             },
             follower: Follower::new(job.file.as_ref().map(PathBuf::from), job.start, job.max_line),
             file: job.file,
-            idle_wait: FIRST_IDLE_WAIT,
+            idle_backoff: Backoff::new(FIRST_IDLE_WAIT, LONGEST_IDLE_WAIT).with_jitter(Jitter::None),
         }
     }
 
@@ -145,7 +146,7 @@ impl Reader {
         if batch.is_empty() && bytes_read == 0 {
             self.idle(deadline).await;
         } else {
-            self.idle_wait = FIRST_IDLE_WAIT;
+            self.idle_backoff.reset();
         }
         Ok(batch)
     }
@@ -170,8 +171,7 @@ impl Reader {
 
     /// Waits at end of file, with exponential backoff while no data arrives.
     async fn idle(&mut self, deadline: Instant) {
-        tokio::time::sleep_until(deadline.min(Instant::now() + self.idle_wait)).await;
-        self.idle_wait = LONGEST_IDLE_WAIT.min(self.idle_wait * 2);
+        tokio::time::sleep_until(deadline.min(Instant::now() + self.idle_backoff.next_wait())).await;
     }
 
     fn error(&self, problem: &str, cause: io::Error) -> ConnectorError {

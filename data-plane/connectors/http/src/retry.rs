@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
 use reqwest::StatusCode;
+use towpath_connector_kit::Backoff;
 
 use crate::client::Response;
 use crate::settings::{KeyError, Values};
@@ -55,10 +56,7 @@ impl RetryPolicy {
         }
         let mut wait = self.backoff;
         if self.is_exponential {
-            let grown = wait
-                .saturating_mul(2_u32.saturating_pow(retries + 1))
-                .min(MAX_BACKOFF);
-            wait = wait.max(grown.mul_f64(rand::random_range(0.5..1.0)));
+            wait = wait.max(Backoff::new(wait, MAX_BACKOFF).wait_after(retries + 1));
         }
         Some(
             wait.max(

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_connector_kit::{Backoff, Jitter};
 
 use crate::statement::Range;
 
@@ -67,7 +68,7 @@ struct Held {
     range: Range,
     open: BTreeSet<String>,
     since: Instant,
-    recheck: Duration,
+    recheck: Backoff,
     has_warned: bool,
 }
 
@@ -99,7 +100,7 @@ impl Fence {
             range,
             open: open.clone(),
             since: Instant::now(),
-            recheck: FIRST_RECHECK,
+            recheck: Backoff::new(FIRST_RECHECK, MAX_RECHECK).with_jitter(Jitter::None),
             has_warned: false,
         });
         held.open.retain(|one| open.contains(one));
@@ -131,9 +132,7 @@ impl Fence {
                  before them"
             );
         }
-        let recheck = held.recheck;
-        held.recheck = (recheck * 2).min(MAX_RECHECK);
-        Verdict::Wait(recheck)
+        Verdict::Wait(held.recheck.next_wait())
     }
 }
 

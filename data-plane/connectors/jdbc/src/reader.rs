@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use towpath_connect::ConnectorError;
 use towpath_connect::error::Chain;
+use towpath_connector_kit::{Backoff, Jitter};
 
 use crate::error::{DbError, Remedy};
 use crate::outages::Outages;
@@ -31,7 +32,7 @@ pub(crate) struct Reader {
     session: Option<Box<dyn Session>>,
     /// When the current outage began.
     outage: Option<Instant>,
-    backoff: Duration,
+    backoff: Backoff,
 }
 
 impl Reader {
@@ -41,11 +42,12 @@ impl Reader {
         readings: Vec<Reading>,
         out: mpsc::Sender<Delivery>,
     ) -> Self {
+        let max_backoff = settings.connection.backoff.clamp(FIRST_BACKOFF, MAX_BACKOFF);
         Self {
             work: Work::new(settings, readings, out),
             session: Some(session),
             outage: None,
-            backoff: FIRST_BACKOFF,
+            backoff: Backoff::new(FIRST_BACKOFF, max_backoff).with_jitter(Jitter::None),
         }
     }
 
@@ -113,7 +115,7 @@ impl Reader {
     }
 
     fn recovered(&mut self, index: usize) {
-        self.backoff = FIRST_BACKOFF;
+        self.backoff.reset();
         let outages = &self.work.outages;
         outages.end(&self.work.readings[index].route.source);
         if outages.is_empty()
@@ -160,9 +162,7 @@ impl Reader {
         self.outage.get_or_insert_with(Instant::now);
         let source = &self.work.readings[index].route.source;
         self.work.outages.note(source, error);
-        sleep(self.backoff).await;
-        let most = settings.connection.backoff.clamp(FIRST_BACKOFF, MAX_BACKOFF);
-        self.backoff = (self.backoff * 2).min(most);
+        sleep(self.backoff.next_wait()).await;
         Ok(())
     }
 }

@@ -15,6 +15,7 @@ use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use reqwest::{Method, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use towpath_connect::Result;
+use towpath_connector_kit::{Backoff, Jitter};
 use url::Url;
 
 use self::authorization::Authorization;
@@ -79,8 +80,8 @@ impl Client {
     /// # Errors
     /// The error from the last attempt.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, RegistryError> {
-        let mut longest_wait = self.connection.first_wait;
-        let mut tries = self.connection.max_retries;
+        let max_wait = self.connection.longest_wait.min(Duration::from_secs(86_400));
+        let mut backoff = Backoff::new(self.connection.first_wait, max_wait).with_jitter(Jitter::Full);
         let mut has_new_token = false;
         loop {
             let error = match self.ask_each(&request).await {
@@ -94,15 +95,10 @@ impl Client {
                 }
                 outcome => return outcome,
             };
-            if tries == 0 {
+            if backoff.attempts() >= self.connection.max_retries {
                 return Err(error);
             }
-            tries -= 1;
-            let limit = longest_wait.min(self.connection.longest_wait);
-            // Add jitter, because many tasks lose the registry at once and should not all retry together.
-            let share = rand::rng().random_range(0.0..=1.0);
-            tokio::time::sleep(limit.mul_f64(share)).await;
-            longest_wait = longest_wait.saturating_mul(2).min(Duration::from_secs(86_400));
+            tokio::time::sleep(backoff.next_wait()).await;
         }
     }
 

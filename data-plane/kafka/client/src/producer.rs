@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use towpath_backoff::{Backoff, Jitter};
 use towpath_connect::Topic;
 use towpath_connect::source::Position;
 use towpath_librdkafka::{Delivery as Report, ErrorCode, RecordRef, SendError, Stop};
@@ -108,8 +109,9 @@ impl TaskProducer {
     async fn topic_exists(&mut self, topic: &Topic) -> Result<bool, ClientError> {
         let started = tokio::time::Instant::now();
         let max_block = self.pooled.local().max_block;
-        let mut backoff = METADATA_BACKOFF;
+        let mut backoff = Backoff::new(METADATA_BACKOFF, METADATA_BACKOFF_MAX).with_jitter(Jitter::None);
         loop {
+            let wait = backoff.next_wait();
             match self
                 .pooled
                 .producer()
@@ -122,7 +124,7 @@ impl TaskProducer {
                     self.known.insert(Topic::clone(topic));
                     return Ok(true);
                 }
-                Ok(_) if backoff == METADATA_BACKOFF_MAX => {
+                Ok(_) if wait == METADATA_BACKOFF_MAX => {
                     tracing::warn!(%topic, "the topic does not exist and brokers do not create it: waiting for it");
                 }
                 Ok(_) => {}
@@ -143,8 +145,7 @@ impl TaskProducer {
                 let text = format!("Topic {topic} not present in metadata after {millis} ms.");
                 return Err(ClientError::Retriable(text));
             }
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(METADATA_BACKOFF_MAX);
+            tokio::time::sleep(wait).await;
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use towpath_backoff::{Backoff, Jitter};
 use towpath_connect::ConfigMap;
 
 use crate::errors::Tolerance;
@@ -68,13 +68,8 @@ impl ErrorPolicy {
             None => Duration::MAX,
             Some(timeout) => timeout.checked_sub(elapsed).filter(|left| !left.is_zero())?,
         };
-        let step = FIRST_RETRY.saturating_mul(1 << attempt.saturating_sub(1).min(20));
-        let wait = if step > self.retry_delay_max {
-            self.retry_delay_max.mul_f64(rand::rng().random_range(0.0..1.0))
-        } else {
-            step
-        };
-        Some(wait.min(left))
+        let backoff = Backoff::new(FIRST_RETRY, self.retry_delay_max).with_jitter(Jitter::FullAboveMax);
+        Some(backoff.wait_after(attempt.saturating_sub(1)).min(left))
     }
 }
 

@@ -1,32 +1,66 @@
-//! Capped exponential backoff with jitter.
+//! Capped exponential backoff with jitter. The caller sleeps, and decides when to give up.
 
 use std::time::Duration;
 
 use rand::Rng;
 
+/// How a delay is randomized, so that clients do not all retry at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Jitter {
+    /// Every delay is exact.
+    None,
+    /// A random 50 to 100% of the step.
+    Half,
+    /// A random 0 to 100% of the step.
+    Full,
+    /// Exact until the step exceeds the maximum, then a random 0 to 100% of the maximum, as in Kafka Connect's
+    /// `errors.retry.*`.
+    FullAboveMax,
+}
+
 /// The delay between retries. Call `reset` after a success.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Backoff {
     first: Duration,
     max: Duration,
+    jitter: Jitter,
     attempt: u32,
 }
 
 impl Backoff {
-    /// The delay starts at about `first` and doubles up to `max`.
+    /// The step starts at `first` and doubles up to `max`, with [`Jitter::Half`].
     pub const fn new(first: Duration, max: Duration) -> Self {
         Self {
             first,
             max,
+            jitter: Jitter::Half,
             attempt: 0,
         }
     }
 
-    /// Returns the next delay: a random 50 to 100% of the current step, so that clients do not all retry at once.
+    #[must_use]
+    pub const fn with_jitter(self, jitter: Jitter) -> Self {
+        Self { jitter, ..self }
+    }
+
+    /// Returns the next delay.
     pub fn next_wait(&mut self) -> Duration {
-        let step = self.first.saturating_mul(1 << self.attempt.min(16)).min(self.max);
+        let wait = self.wait_after(self.attempt);
         self.attempt = self.attempt.saturating_add(1);
-        step.mul_f64(rand::rng().random_range(0.5..=1.0))
+        wait
+    }
+
+    /// Returns the delay that follows `retries` earlier delays, for a caller that keeps its own count.
+    pub fn wait_after(&self, retries: u32) -> Duration {
+        let uncapped = self.first.saturating_mul(2_u32.saturating_pow(retries));
+        let step = uncapped.min(self.max);
+        let least = match self.jitter {
+            Jitter::FullAboveMax if uncapped > self.max => 0.0,
+            Jitter::None | Jitter::FullAboveMax => return step,
+            Jitter::Half => 0.5,
+            Jitter::Full => 0.0,
+        };
+        step.mul_f64(rand::rng().random_range(least..=1.0))
     }
 
     /// The number of delays returned since the last reset.
@@ -44,18 +78,32 @@ impl Backoff {
 mod tests {
     use super::*;
 
+    const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+
     #[test]
-    fn waits_grow_to_the_cap_and_start_over_after_a_reset() {
-        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-        let waits: Vec<Duration> = (0..40).map(|_| backoff.next_wait()).collect();
-        assert!(
-            waits[0] >= Duration::from_millis(50) && waits[0] <= Duration::from_millis(100),
-            "{:?}",
-            waits[0]
-        );
-        assert!(waits.iter().all(|wait| *wait <= Duration::from_secs(1)));
-        assert!(waits[39] >= Duration::from_millis(500));
+    fn waits_double_up_to_the_maximum_and_start_over_after_a_reset() {
+        let mut backoff = BACKOFF.with_jitter(Jitter::None);
+        let waits = [(); 6].map(|()| backoff.next_wait().as_millis());
+        assert_eq!(waits, [100, 200, 400, 800, 1000, 1000]);
+        assert_eq!(backoff.wait_after(u32::MAX).as_millis(), 1000);
         backoff.reset();
-        assert!(backoff.next_wait() <= Duration::from_millis(100));
+        assert_eq!(backoff.next_wait().as_millis(), 100);
+    }
+
+    #[test]
+    fn each_kind_of_jitter_covers_its_range() {
+        for (jitter, retries, least, most) in [
+            (Jitter::Half, 2, 200, 400),
+            (Jitter::Full, 2, 0, 400),
+            (Jitter::FullAboveMax, 3, 800, 800),
+            (Jitter::FullAboveMax, 4, 0, 1000),
+        ] {
+            let backoff = BACKOFF.with_jitter(jitter);
+            let mut waits = [(); 1000].map(|()| backoff.wait_after(retries).as_millis());
+            waits.sort_unstable();
+            let tenth = (most - least) / 10;
+            assert!((least..=least + tenth).contains(&waits[0]), "{jitter:?}");
+            assert!((most - tenth..=most).contains(&waits[999]), "{jitter:?}");
+        }
     }
 }
