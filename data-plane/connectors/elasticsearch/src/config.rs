@@ -204,7 +204,7 @@ pub(crate) fn definition(flavour: Flavour) -> ConfigDef {
 /// Validates each key, both individually and against the other keys.
 pub(crate) fn validate(flavour: Flavour, def: &ConfigDef, config: &ConfigMap) -> Vec<KeyResult> {
     let mut results = def.validate(config);
-    check::add_problems(flavour, &topics(config), &mut results);
+    check::add_problems(flavour, config, &mut results);
     results
 }
 

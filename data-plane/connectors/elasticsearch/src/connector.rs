@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask};
 
-use crate::config::{self, Settings, check};
+use crate::config::{Settings, check};
 use crate::flavour::Flavour;
 use crate::live::{self, ValidationError};
 use crate::task::ElasticsearchSinkTask;
@@ -39,7 +39,7 @@ impl SinkConnector for ElasticsearchSinkConnector {
     }
 
     async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
-        check::add_problems(self.flavour, &config::topics(config), results);
+        check::add_problems(self.flavour, config, results);
         // Skip the live check for an invalid configuration, where it would only add follow-on errors.
         let Ok(settings) = Settings::read(self.flavour, config) else {
             return;

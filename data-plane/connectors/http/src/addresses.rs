@@ -6,8 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use towpath_connector_kit::SettingError;
 
-use crate::settings::{KeyError, Values};
+use crate::settings::Values;
 
 const DISALLOWED_RANGES: &str = "connection.disallow.cidr.ranges";
 const ALLOWED_RANGES: &str = "connection.allow.cidr.ranges";
@@ -40,9 +41,9 @@ pub(crate) struct DisallowedAddressError {
 }
 
 impl AddressFilter {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let mut disallowed = Vec::new();
-        for (key, list) in FLAGS.into_iter().filter(|(key, _)| values.parsed.boolean(key)) {
+        for (key, list) in FLAGS.into_iter().filter(|(key, _)| values.flag(key)) {
             disallowed.extend(list.split(' ').filter_map(network).map(|network| (key, network)));
         }
         let listed = networks(values, DISALLOWED_RANGES)?;
@@ -103,9 +104,9 @@ fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or(text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
-fn networks(values: &Values<'_>, key: &str) -> Result<Vec<IpNet>, KeyError> {
-    let parsed: Option<_> = values.parsed.list(key).iter().map(|text| network(text)).collect();
-    parsed.ok_or_else(|| KeyError::new(key, "must list CIDR ranges, such as `10.0.0.0/8,fd00::/8`"))
+fn networks(values: &Values<'_>, key: &str) -> Result<Vec<IpNet>, SettingError> {
+    let parsed: Option<_> = values.list(key).iter().map(|text| network(text)).collect();
+    parsed.ok_or_else(|| SettingError::new(key, "must list CIDR ranges, such as `10.0.0.0/8,fd00::/8`"))
 }
 
 #[cfg(test)]

@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use fancy_regex::{Captures, Regex};
+use towpath_connect::config_def::Default;
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Value};
+use towpath_connector_kit::{ConnectorClass, SettingError};
 use towpath_json::{DecimalFormat, Format, Text};
 
 use crate::keys::Flavour;
-use crate::settings::{KeyError, Values};
+use crate::settings::{Values, split};
 use crate::template::{lookup, plain};
 
 pub(crate) struct BodyFormat {
@@ -39,7 +41,7 @@ pub(crate) struct Framing {
 }
 
 impl BodyFormat {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let style = match values.flavour {
             Flavour::Aiven => Style::ByType,
             Flavour::Confluent if values.is("request.body.format", "json") => Style::Json,
@@ -80,7 +82,7 @@ impl BodyFormat {
 
 impl Framing {
     pub(crate) fn read(values: &Values<'_>) -> Self {
-        if values.flavour == Flavour::Aiven && !values.parsed.boolean("batching.enabled") {
+        if values.flavour == Flavour::Aiven && !values.flag("batching.enabled") {
             return Self {
                 max_records: 1,
                 ..Self::default()
@@ -93,18 +95,23 @@ impl Framing {
         } else {
             "batch.separator"
         };
+        let keys = values.flavour.keys();
+        let untrimmed = |key| match keys.key(key).map(|key| &key.default) {
+            Some(Default::Text(default)) => values.untrimmed(key).unwrap_or(default).to_owned(),
+            Some(Default::Null | Default::Required) | None => String::new(),
+        };
         let mut framing = Self {
-            max_records: values.parsed.count("batch.max.size"),
-            prefix: values.untrimmed("batch.prefix"),
-            separator: values.untrimmed(separator_key),
-            suffix: values.untrimmed("batch.suffix"),
+            max_records: values.count("batch.max.size"),
+            prefix: untrimmed("batch.prefix"),
+            separator: untrimmed(separator_key),
+            suffix: untrimmed("batch.suffix"),
             frames_single_records: true,
         };
         let is_default = framing.prefix.is_empty() && framing.suffix.is_empty() && framing.separator == ",";
         if is_default && values.is("request.body.format", "json") {
             framing.prefix.push('[');
             framing.suffix.push(']');
-            framing.frames_single_records = values.parsed.boolean("batch.json.as.array");
+            framing.frames_single_records = values.flag("batch.json.as.array");
         }
         framing
     }
@@ -120,24 +127,24 @@ impl Framing {
     }
 }
 
-fn rewrites(values: &Values<'_>) -> Result<Vec<(Regex, Vec<Piece>)>, KeyError> {
+fn rewrites(values: &Values<'_>) -> Result<Vec<(Regex, Vec<Piece>)>, SettingError> {
     const PATTERNS: &str = "regex.patterns";
     const REPLACEMENTS: &str = "regex.replacements";
     if values.optional(PATTERNS).is_none() {
         return Ok(Vec::new());
     }
-    let [patterns, replacements] = [PATTERNS, REPLACEMENTS].map(|key| values.split(key, "regex.separator"));
+    let [patterns, replacements] = [PATTERNS, REPLACEMENTS].map(|key| split(values, key, "regex.separator"));
     if patterns.len() != replacements.len() {
-        return Err(KeyError::new(
+        return Err(SettingError::new(
             REPLACEMENTS,
             "must have one replacement for each pattern",
         ));
     }
     let compile = |(pattern, replacement)| {
-        let pattern =
-            Regex::new(pattern).map_err(|cause| KeyError::new(PATTERNS, format!("is not valid: {cause}")))?;
+        let pattern = Regex::new(pattern)
+            .map_err(|cause| SettingError::new(PATTERNS, format!("is not valid: {cause}")))?;
         let pieces = pieces(replacement, &pattern).ok_or_else(|| {
-            KeyError::new(REPLACEMENTS, r"refers to something other than a group, `${key}` or `${topic}`; write `\$` for `$` and `\\` for `\`")
+            SettingError::new(REPLACEMENTS, r"refers to something other than a group, `${key}` or `${topic}`; write `\$` for `$` and `\\` for `\`")
         })?;
         Ok((pattern, pieces))
     };

@@ -10,11 +10,12 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Proxy, RequestBuilder, StatusCode};
 use towpath_connect::error::Chain;
 use towpath_connect::hosts;
+use towpath_connector_kit::SettingError;
 use towpath_key_stores::{client_identity, trusted_authorities, with_tls};
 
 use crate::addresses::AddressFilter;
 use crate::retry;
-use crate::settings::{KeyError, Values};
+use crate::settings::{Values, split};
 use crate::template::http_url;
 
 /// How much of a body is kept for a report, which has to fit Kafka's default limit of 1 MB even when escaped.
@@ -29,9 +30,9 @@ pub(crate) struct Response {
     pub(crate) body: String,
 }
 
-pub(crate) fn build(values: &Values<'_>) -> Result<Client, KeyError> {
-    let aiven_timeout = Duration::from_secs(values.parsed.long("http.timeout").unsigned_abs());
-    let timeout = |key| values.flavour.pick(values.parsed.duration_ms(key), aiven_timeout);
+pub(crate) fn build(values: &Values<'_>) -> Result<Client, SettingError> {
+    let aiven_timeout = Duration::from_secs(values.long("http.timeout").unsigned_abs());
+    let timeout = |key| values.flavour.pick(values.duration_ms(key), aiven_timeout);
     let mut builder = Client::builder()
         .user_agent(concat!("towpath/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(timeout("http.connect.timeout.ms"))
@@ -58,8 +59,8 @@ pub(crate) fn build(values: &Values<'_>) -> Result<Client, KeyError> {
 
 /// Whether the configuration names headers, and all of them in lower case.
 fn has_only_lowercase_names(values: &Values<'_>) -> bool {
-    let split = ["headers", "sensitive.headers"].map(|key| values.split(key, "header.separator"));
-    let lists = ["http.headers.additional", "headers.from.record"].map(|key| values.parsed.list(key));
+    let split = ["headers", "sensitive.headers"].map(|key| split(values, key, "header.separator"));
+    let lists = ["http.headers.additional", "headers.from.record"].map(|key| values.list(key));
     let entries = split
         .into_iter()
         .flatten()
@@ -90,9 +91,9 @@ pub(crate) async fn exchange(request: RequestBuilder) -> reqwest::Result<Respons
 }
 
 /// Parses the entries of `key`, each `Name: value`.
-pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMap, KeyError> {
+pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMap, SettingError> {
     if entries.len() > MAX_HEADERS {
-        return Err(KeyError::new(
+        return Err(SettingError::new(
             key,
             format!("may have at most {MAX_HEADERS} headers"),
         ));
@@ -105,7 +106,7 @@ pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMa
     {
         let (name, value) = entry
             .split_once(':')
-            .ok_or_else(|| KeyError::new(key, "must have each header as `Name: value`"))?;
+            .ok_or_else(|| SettingError::new(key, "must have each header as `Name: value`"))?;
         let is_persistence = name.trim().eq_ignore_ascii_case(CONNECTION.as_str())
             && ["close", "keep-alive"]
                 .iter()
@@ -120,23 +121,25 @@ pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMa
     Ok(headers)
 }
 
-pub(crate) fn header_name(key: &str, name: &str) -> Result<HeaderName, KeyError> {
+pub(crate) fn header_name(key: &str, name: &str) -> Result<HeaderName, SettingError> {
     match HeaderName::try_from(name.trim()) {
-        Ok(name) if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(&name) => Err(KeyError::new(
-            key,
-            format!("has `{name}`, which the connector sets itself; remove it"),
-        )),
+        Ok(name) if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(&name) => {
+            Err(SettingError::new(
+                key,
+                format!("has `{name}`, which the connector sets itself; remove it"),
+            ))
+        }
         Ok(name) => Ok(name),
-        Err(_) => Err(KeyError::new(
+        Err(_) => Err(SettingError::new(
             key,
             "has a header name that is not valid; use letters, digits and `-`",
         )),
     }
 }
 
-pub(crate) fn header_value(key: &str, value: &str) -> Result<HeaderValue, KeyError> {
+pub(crate) fn header_value(key: &str, value: &str) -> Result<HeaderValue, SettingError> {
     let mut value = HeaderValue::try_from(value.trim())
-        .map_err(|_| KeyError::new(key, "must not have line breaks or other control characters"))?;
+        .map_err(|_| SettingError::new(key, "must not have line breaks or other control characters"))?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -159,26 +162,27 @@ fn same_origin_redirects() -> Policy {
 }
 
 /// Rejects a URL whose host is disallowed by the worker or by the connector's configuration.
-pub(crate) fn check_host(values: &Values<'_>, key: &str, url: &str) -> Result<(), KeyError> {
-    let url = http_url(url).map_err(|rest| KeyError::new(key, rest))?;
+pub(crate) fn check_host(values: &Values<'_>, key: &str, url: &str) -> Result<(), SettingError> {
+    let url = http_url(url).map_err(|rest| SettingError::new(key, rest))?;
     AddressFilter::read(values)?
         .check_literal(url.host_str().unwrap_or_default())
-        .map_err(|error| KeyError::new(key, format!("cannot be used: {error}")))?;
+        .map_err(|error| SettingError::new(key, format!("cannot be used: {error}")))?;
     hosts::check(url.host_str(), url.port_or_known_default())
-        .map_err(|error| KeyError::new(key, error.to_string()))
+        .map_err(|error| SettingError::new(key, error.to_string()))
 }
 
-fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, KeyError> {
+fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, SettingError> {
     let Ok(port @ 1..) = values.text("http.proxy.port").parse::<u16>() else {
-        return Err(KeyError::new(
+        return Err(SettingError::new(
             "http.proxy.port",
             "must be a number from 1 to 65535",
         ));
     };
     let url = format!("http://{host}:{port}");
     let proxy = Proxy::all(&url).ok().filter(|_| !host.contains('/'));
-    let proxy = proxy
-        .ok_or_else(|| KeyError::new("http.proxy.host", "must be a host name without a scheme or port"))?;
+    let proxy = proxy.ok_or_else(|| {
+        SettingError::new("http.proxy.host", "must be a host name without a scheme or port")
+    })?;
     check_host(values, "http.proxy.host", &url)?;
     Ok(match values.optional("http.proxy.user") {
         Some(user) => proxy.basic_auth(user, values.text("http.proxy.password")),
@@ -186,23 +190,24 @@ fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, KeyError> {
     })
 }
 
-fn tls(builder: ClientBuilder, values: &Values<'_>) -> Result<ClientBuilder, KeyError> {
+fn tls(builder: ClientBuilder, values: &Values<'_>) -> Result<ClientBuilder, SettingError> {
     let prefix = values.flavour.tls_prefix();
     let get = |name: &str| values.optional(&format!("{prefix}{name}"));
-    let named =
-        |(name, rest): towpath_key_stores::SslSettingError| KeyError::new(&format!("{prefix}{name}"), rest);
+    let named = |(name, rest): towpath_key_stores::SslSettingError| {
+        SettingError::new(&format!("{prefix}{name}"), rest)
+    };
     let authorities = trusted_authorities(get).map_err(named)?;
     let identity = client_identity(get).map_err(named)?;
     let builder = builder
         .danger_accept_invalid_hostnames(get("ssl.endpoint.identification.algorithm").is_none())
-        .danger_accept_invalid_certs(values.parsed.boolean("http.ssl.trust.all.certs"));
+        .danger_accept_invalid_certs(values.flag("http.ssl.trust.all.certs"));
     with_tls(builder, authorities.as_deref(), identity.as_deref())
         .map_err(|(_, cause)| unusable_tls(values, &cause))
 }
 
-fn unusable_tls(values: &Values<'_>, cause: &reqwest::Error) -> KeyError {
+fn unusable_tls(values: &Values<'_>, cause: &reqwest::Error) -> SettingError {
     let prefix = values.flavour.tls_prefix();
-    KeyError::new(
+    SettingError::new(
         values.flavour.url_key(),
         format!(
             "cannot be used with the stores in `{prefix}ssl.*`: {}",

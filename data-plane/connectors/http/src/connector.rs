@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask};
+use towpath_connector_kit::SettingError;
 
 use crate::keys::Flavour;
 use crate::settings::{Settings, Values};
@@ -38,10 +39,8 @@ impl SinkConnector for HttpSinkConnector {
         let Ok(values) = Values::parse(self.flavour, config) else {
             return;
         };
-        for problem in Settings::read(&values).err().unwrap_or_default() {
-            if let Some(result) = results.iter_mut().find(|result| result.name == problem.key) {
-                result.errors.push(problem.message);
-            }
+        if let Err(errors) = Settings::read(&values) {
+            SettingError::add_to_results(errors, results);
         }
     }
 

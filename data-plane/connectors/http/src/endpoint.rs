@@ -6,11 +6,12 @@ use bytes::Bytes;
 use reqwest::Client;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use towpath_connect::error::Chain;
+use towpath_connector_kit::SettingError;
 
 use crate::client::{self, Response, header_value};
 use crate::message::Target;
 use crate::oauth::OAuth;
-use crate::settings::{KeyError, Values};
+use crate::settings::{Values, credential, split};
 
 pub(crate) struct Endpoint {
     client: Client,
@@ -72,7 +73,7 @@ impl RequestError {
 }
 
 impl Endpoint {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let mut headers = configured_headers(values)?;
         let scheme = values
             .text(values.flavour.pick("auth.type", "http.authorization.type"))
@@ -123,12 +124,12 @@ impl Endpoint {
     }
 }
 
-fn configured_headers(values: &Values<'_>) -> Result<HeaderMap, KeyError> {
+fn configured_headers(values: &Values<'_>) -> Result<HeaderMap, SettingError> {
     const ADDITIONAL: &str = "http.headers.additional";
     const TYPE: &str = "http.headers.content.type";
-    let mut headers = client::headers(ADDITIONAL, values.parsed.list(ADDITIONAL))?;
+    let mut headers = client::headers(ADDITIONAL, values.list(ADDITIONAL))?;
     for key in ["headers", "sensitive.headers"] {
-        headers.extend(client::headers(key, &values.split(key, "header.separator"))?);
+        headers.extend(client::headers(key, &split(values, key, "header.separator"))?);
     }
     let implied = values
         .is("request.body.format", "json")
@@ -141,9 +142,9 @@ fn configured_headers(values: &Values<'_>) -> Result<HeaderMap, KeyError> {
     Ok(headers)
 }
 
-fn authorization(scheme: &str, values: &Values<'_>) -> Result<Option<HeaderValue>, KeyError> {
+fn authorization(scheme: &str, values: &Values<'_>) -> Result<Option<HeaderValue>, SettingError> {
     let header =
-        |key, make: &dyn Fn(&str) -> String| header_value(key, &make(values.credential(key)?)).map(Some);
+        |key, make: &dyn Fn(&str) -> String| header_value(key, &make(credential(values, key)?)).map(Some);
     match scheme {
         "basic" => header("connection.user", &|user| {
             basic(user, values.text("connection.password"))

@@ -2,6 +2,7 @@
 
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigDef, ConfigKey};
+use towpath_connector_kit::ConnectorClass;
 
 /// Which vendor's keys and defaults apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,8 +27,10 @@ impl Flavour {
     pub(crate) fn tls_prefix(self) -> &'static str {
         self.pick("https.", "http.")
     }
+}
 
-    pub(crate) fn keys(self) -> ConfigDef {
+impl ConnectorClass for Flavour {
+    fn keys(self) -> ConfigDef {
         let url = ConfigKey::string(self.url_key()).high().doc(
             "Where to send records. The path and query may use `${topic}`, `${key}` and `${field.name}`.",
         );

@@ -18,6 +18,7 @@ mod template;
 mod unsupported;
 
 use towpath_connect::{Plugin, PluginFactory};
+use towpath_connector_kit::ConnectorClass;
 
 use crate::connector::HttpSinkConnector;
 use crate::keys::Flavour;

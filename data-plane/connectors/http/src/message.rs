@@ -3,11 +3,12 @@
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
 use towpath_connect::{ConnectRecord, ConnectorError, Result, SinkRecord};
+use towpath_connector_kit::SettingError;
 use tracing::info;
 
 use crate::body::BodyFormat;
 use crate::client::header_name;
-use crate::settings::{KeyError, Values};
+use crate::settings::Values;
 use crate::template::{Template, UrlTemplate, plain};
 
 pub(crate) struct Message {
@@ -44,7 +45,7 @@ enum OnTombstone {
 }
 
 impl Encoder {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         const BATCH_KEY: &str = "batch.key.pattern";
         const FORWARDED: &str = "headers.from.record";
         let url_key = values.flavour.url_key();
@@ -52,17 +53,17 @@ impl Encoder {
             .into_iter()
             .find(|method| values.is("request.method", method.as_str()));
         let forwarded = values
-            .parsed
             .list(FORWARDED)
             .iter()
             .map(|name| header_name(FORWARDED, name));
-        let url = UrlTemplate::parse(values.text(url_key)).map_err(|rest| KeyError::new(url_key, rest))?;
+        let url =
+            UrlTemplate::parse(values.text(url_key)).map_err(|rest| SettingError::new(url_key, rest))?;
         crate::client::check_host(values, url_key, values.text(url_key))?;
         Ok(Self {
             method: method.unwrap_or(Method::POST),
             url,
             batch_key: Template::parse(values.text(BATCH_KEY))
-                .map_err(|rest| KeyError::new(BATCH_KEY, rest))?,
+                .map_err(|rest| SettingError::new(BATCH_KEY, rest))?,
             forwarded_headers: forwarded.collect::<Result<_, _>>()?,
             format: BodyFormat::read(values)?,
             on_tombstone: match values.text("behavior.on.null.values").to_lowercase().as_str() {

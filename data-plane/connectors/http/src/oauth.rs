@@ -8,12 +8,13 @@ use serde_json::Value as Json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use towpath_connect::error::Chain;
+use towpath_connector_kit::SettingError;
 
 use crate::client;
 use crate::endpoint::basic;
 use crate::keys::Flavour;
 use crate::retry::Statuses;
-use crate::settings::{KeyError, Values};
+use crate::settings::{Values, credential, split};
 use crate::template::http_url;
 
 pub(crate) struct OAuth {
@@ -34,18 +35,22 @@ struct Token {
 }
 
 impl OAuth {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         const HEADERS: &str = "oauth2.client.headers";
         const RENEW: &str = "oauth2.token.renew.on.status.codes";
         const ID: &str = "oauth2.client.id";
         let flavour = values.flavour;
         let url_key = flavour.pick("oauth2.token.url", "oauth2.access.token.url");
-        let url = http_url(values.credential(url_key)?).map_err(|rest| KeyError::new(url_key, rest))?;
+        let url = http_url(credential(values, url_key)?).map_err(|rest| SettingError::new(url_key, rest))?;
         client::check_host(values, url_key, url.as_str())?;
-        let (id, secret) = (values.credential(ID)?, values.credential("oauth2.client.secret")?);
+        let (id, secret) = (
+            credential(values, ID)?,
+            credential(values, "oauth2.client.secret")?,
+        );
         let or = |key, default| values.optional(key).unwrap_or(default);
 
-        let mut headers = client::headers(HEADERS, &values.split(HEADERS, "oauth2.client.header.separator"))?;
+        let mut headers =
+            client::headers(HEADERS, &split(values, HEADERS, "oauth2.client.header.separator"))?;
         let mut form = vec![(
             or("oauth2.request.grant.type.property", "grant_type"),
             or("oauth2.grant.type", "client_credentials"),

@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
 use reqwest::StatusCode;
-use towpath_connector_kit::Backoff;
+use towpath_connector_kit::{Backoff, SettingError};
 
 use crate::client::Response;
-use crate::settings::{KeyError, Values};
+use crate::settings::Values;
 
 /// The upper limit for exponential backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -25,11 +25,11 @@ pub(crate) struct RetryPolicy {
 pub(crate) struct Statuses(Vec<RangeInclusive<u16>>);
 
 impl Statuses {
-    pub(crate) fn parse(key: &str, text: &str) -> Result<Self, KeyError> {
+    pub(crate) fn parse(key: &str, text: &str) -> Result<Self, SettingError> {
         let ranges: Option<_> = text.split_terminator(',').map(status_range).collect();
-        ranges
-            .map(Self)
-            .ok_or_else(|| KeyError::new(key, "must list statuses and ranges, such as `404-408,429,500-`"))
+        ranges.map(Self).ok_or_else(|| {
+            SettingError::new(key, "must list statuses and ranges, such as `404-408,429,500-`")
+        })
     }
 
     pub(crate) fn contains(&self, status: StatusCode) -> bool {
@@ -38,11 +38,11 @@ impl Statuses {
 }
 
 impl RetryPolicy {
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, KeyError> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         const STATUSES: &str = "retry.on.status.codes";
         Ok(Self {
-            max_retries: values.parsed.long("max.retries"),
-            backoff: values.parsed.duration_ms("retry.backoff.ms"),
+            max_retries: values.long("max.retries"),
+            backoff: values.duration_ms("retry.backoff.ms"),
             is_exponential: values.is("retry.backoff.policy", "exponential_with_jitter"),
             statuses: Statuses::parse(STATUSES, values.text(STATUSES))?,
         })

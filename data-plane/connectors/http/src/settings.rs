@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use towpath_connect::config_def::Default;
-use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Password, Result};
+use towpath_connect::{ConfigMap, Result};
+use towpath_connector_kit::SettingError;
 
 use crate::body::Framing;
 use crate::endpoint::Endpoint;
@@ -20,39 +20,14 @@ pub(crate) struct Settings {
     pub(crate) reporter: Reporter,
 }
 
-/// A configuration whose values are individually valid. Keys that only the other flavour defines read as empty.
-pub(crate) struct Values<'a> {
-    pub(crate) flavour: Flavour,
-    pub(crate) given: &'a ConfigMap,
-    pub(crate) parsed: ParsedConfig,
-}
-
-/// An invalid configuration key. The message never includes the value, because URLs and headers can contain secrets.
-#[derive(Debug, PartialEq)]
-pub(crate) struct KeyError {
-    pub(crate) key: String,
-    pub(crate) message: String,
-}
-
-impl KeyError {
-    /// `rest` continues a sentence that begins with the key.
-    pub(crate) fn new(key: &str, rest: impl std::fmt::Display) -> Self {
-        Self {
-            key: key.to_owned(),
-            message: format!("`{key}` {rest}"),
-        }
-    }
-}
+pub(crate) type Values<'a> = towpath_connector_kit::Values<'a, Flavour>;
 
 impl Settings {
     pub(crate) fn parse(flavour: Flavour, config: &ConfigMap) -> Result<Self> {
-        Self::read(&Values::parse(flavour, config)?).map_err(|problems| {
-            let messages: Vec<String> = problems.into_iter().map(|problem| problem.message).collect();
-            ConnectorError::config(messages.join("\n"))
-        })
+        Self::read(&Values::parse(flavour, config)?).map_err(SettingError::join)
     }
 
-    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Vec<KeyError>> {
+    pub(crate) fn read(values: &Values<'_>) -> Result<Self, Vec<SettingError>> {
         match (
             Encoder::read(values),
             Endpoint::read(values),
@@ -76,49 +51,17 @@ impl Settings {
     }
 }
 
-impl<'a> Values<'a> {
-    pub(crate) fn parse(flavour: Flavour, given: &'a ConfigMap) -> Result<Self> {
-        Ok(Self {
-            flavour,
-            given,
-            parsed: flavour.keys().parse(given)?,
-        })
-    }
+pub(crate) fn credential<'v>(values: &'v Values<'_>, key: &str) -> Result<&'v str, SettingError> {
+    values
+        .optional(key)
+        .ok_or_else(|| SettingError::new(key, "must be set for the chosen type of authentication"))
+}
 
-    /// The value of a string or a password.
-    pub(crate) fn text(&self, key: &str) -> &str {
-        self.parsed
-            .password(key)
-            .map_or(self.parsed.string(key), Password::expose)
-    }
-
-    pub(crate) fn optional(&self, key: &str) -> Option<&str> {
-        Some(self.text(key)).filter(|text| !text.is_empty())
-    }
-
-    pub(crate) fn credential(&self, key: &str) -> Result<&str, KeyError> {
-        self.optional(key)
-            .ok_or_else(|| KeyError::new(key, "must be set for the chosen type of authentication"))
-    }
-
-    pub(crate) fn is(&self, key: &str, word: &str) -> bool {
-        self.text(key).eq_ignore_ascii_case(word)
-    }
-
-    /// The value with its spaces and line breaks, which parsing removes.
-    pub(crate) fn untrimmed(&self, key: &str) -> String {
-        match self.flavour.keys().key(key).map(|key| &key.default) {
-            Some(Default::Text(default)) => self.given.get(key).unwrap_or(default).to_owned(),
-            Some(Default::Null | Default::Required) | None => String::new(),
-        }
-    }
-
-    /// Splits the value of `key` at the separator configured in `separator_key`.
-    pub(crate) fn split(&self, key: &str, separator_key: &str) -> Vec<&str> {
-        // The Java connector's separators are patterns, so people write `\|`.
-        match self.text(separator_key).trim_start_matches('\\') {
-            "" => vec![self.text(key)],
-            separator => self.text(key).split(separator).collect(),
-        }
+/// Splits the value of `key` at the separator configured in `separator_key`.
+pub(crate) fn split<'v>(values: &'v Values<'_>, key: &str, separator_key: &str) -> Vec<&'v str> {
+    // The Java connector's separators are patterns, so people write `\|`.
+    match values.text(separator_key).trim_start_matches('\\') {
+        "" => vec![values.text(key)],
+        separator => values.text(key).split(separator).collect(),
     }
 }

@@ -18,10 +18,11 @@ use object_store::{Attribute, BackoffConfig, Error, GetOptions, ObjectStore, Ret
 use reqwest::Url;
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigKey, ConnectorError, hosts};
+use towpath_connector_kit::SettingError;
 use tracing::warn;
 
 use crate::keys::{Flavour, number, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::{Values, class_name};
 use crate::stamp::{self, Stamp};
 use transport::{RequestError, Transport};
 
@@ -174,7 +175,7 @@ impl Bucket {
             Flavour::Gcs => ("GcsStorage", gcs::store(values, connection)?),
             Flavour::Azure => ("AzureBlobStorage", azure::store(values, connection)?),
         };
-        if !["", class].contains(&values.class("storage.class")) {
+        if !["", class].contains(&class_name(values, "storage.class")) {
             return Err(SettingError::unknown_class(
                 "storage.class",
                 &format!("`{class}`"),

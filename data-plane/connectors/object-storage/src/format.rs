@@ -19,10 +19,11 @@ use towpath_connect::{
     ConfigKey, ConfigMap, ConnectRecord, ConnectorError, HeaderConverter, Result, Schema, SchemaBuilder,
     SchemaRef, SinkRecord, Struct, Type, Value,
 };
+use towpath_connector_kit::SettingError;
 
 use crate::keys::{Flavour, choice, flag, text};
 use crate::projection;
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 use encoder::Encoder;
 use envelope::Envelope;
 

@@ -2,6 +2,7 @@
 
 use towpath_connect::config_def::{UnsupportedKey, Validator};
 use towpath_connect::{ConfigDef, ConfigKey};
+use towpath_connector_kit::ConnectorClass;
 
 use crate::{bucket, format, naming, rotation, warnings};
 
@@ -42,8 +43,8 @@ const AIVEN_ALIASES: &[(&str, &str)] = &[
     ("output_fields", "format.output.fields"),
 ];
 
-impl Flavour {
-    pub(crate) fn keys(self) -> ConfigDef {
+impl ConnectorClass for Flavour {
+    fn keys(self) -> ConfigDef {
         let parts = [bucket::keys, format::keys, naming::keys, rotation::keys];
         let mut keys: Vec<ConfigKey> = parts.iter().flat_map(|keys| keys(self)).collect();
         for (alias, name) in self.aliases() {
@@ -69,6 +70,12 @@ impl Flavour {
             .warn_with(warnings::check(self))
     }
 
+    fn aliases(self) -> &'static [(&'static str, &'static str)] {
+        self.pick(&[], AIVEN_ALIASES)
+    }
+}
+
+impl Flavour {
     fn inert(self) -> &'static [Inert] {
         match self {
             Self::S3 => &[
@@ -123,11 +130,6 @@ impl Flavour {
             ),
             Self::S3 | Self::Aiven => Vec::new(),
         }
-    }
-
-    /// Deprecated keys, each with the key that it stands for.
-    pub(crate) fn aliases(self) -> &'static [(&'static str, &'static str)] {
-        self.pick(&[], AIVEN_ALIASES)
     }
 
     /// Keys that must not be set, each with what to do instead.

@@ -17,6 +17,7 @@ mod warnings;
 mod zone;
 
 use towpath_connect::{Plugin, PluginFactory};
+use towpath_connector_kit::ConnectorClass;
 
 use crate::connector::StorageSinkConnector;
 use crate::keys::Flavour;

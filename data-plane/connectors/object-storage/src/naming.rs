@@ -12,9 +12,10 @@ use std::borrow::Cow;
 
 use object_store::path::Path;
 use towpath_connect::{ConfigKey, ConnectRecord, ConnectorError, Result, Schema, SinkRecord, Type, Value};
+use towpath_connector_kit::SettingError;
 
 use crate::keys::Flavour;
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 use partitioner::Partitioner;
 use template::Template;
 

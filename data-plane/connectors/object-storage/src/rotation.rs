@@ -4,12 +4,13 @@
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::data::logical::MILLIS_PER_DAY;
+use towpath_connector_kit::SettingError;
 use towpath_java_time::zone::Zone;
 
 use crate::batch::{Batch, Existing};
 use crate::keys::{Flavour, flag, number};
 use crate::naming::{Name, Timestamps};
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 use crate::zone::read_zone;
 
 pub(crate) struct Rotation {

@@ -2,12 +2,13 @@
 
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::{ConfigWarning, WarningCheck};
+use towpath_connector_kit::ConnectorClass;
 
 use crate::format::{self, Encoders};
 use crate::keys::Flavour;
 use crate::naming::{self, Naming};
 use crate::rotation::{self, Rotation};
-use crate::settings::Values;
+use crate::settings::{Values, class_name};
 
 pub(crate) fn check(flavour: Flavour) -> WarningCheck {
     match flavour {
@@ -63,7 +64,7 @@ fn unread_keys(values: &Values<'_>) -> Option<Vec<String>> {
 /// Warns about leading or trailing slashes. The Java connectors turn them into empty directory names, which
 /// `object_store` does not support.
 fn removed_slashes(values: &Values<'_>) -> Vec<ConfigWarning> {
-    let has_pattern = values.class("partitioner.class") == "TimeBasedPartitioner";
+    let has_pattern = class_name(values, "partitioner.class") == "TimeBasedPartitioner";
     let has_prefix = values.optional("aws.s3.prefix").is_some();
     let leading = [
         ("path.format", has_pattern),

@@ -3,9 +3,10 @@
 use std::time::SystemTime;
 
 use chrono::{DateTime, Utc};
+use towpath_connector_kit::SettingError;
 use towpath_java_time::zone::Zone;
 
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 
 pub(crate) fn read_zone(values: &Values<'_>, key: &str) -> Result<Zone, SettingError> {
     Zone::parse(values.text(key)).ok_or_else(|| {

@@ -1,3 +1,8 @@
 //! Building blocks that Towpath's own connectors and converters share. Unlike `towpath-connect`, this is not a stable API.
 
+mod setting_error;
+mod values;
+
+pub use setting_error::SettingError;
 pub use towpath_backoff::{Backoff, Jitter};
+pub use values::{ConnectorClass, Values};

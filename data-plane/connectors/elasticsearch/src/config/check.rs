@@ -1,67 +1,21 @@
 //! Validation beyond single values: conflicting keys and unsupported settings.
 
-use towpath_connect::config_def::{ConfigValue, KeyResult};
+use towpath_connect::ConfigMap;
+use towpath_connect::config_def::KeyResult;
+use towpath_connector_kit::SettingError;
 
 use super::tls;
 use crate::flavour::Flavour;
 
-/// A configuration key and its error message.
-type KeyError = (String, String);
+pub(super) type Values<'a> = towpath_connector_kit::Values<'a, Flavour>;
 
 /// Adds cross-key validation errors to the results of the keys involved.
-pub(crate) fn add_problems(flavour: Flavour, topics: &[String], results: &mut [KeyResult]) {
-    let problems = problems(flavour, topics, Values(results));
-    for (key, message) in problems {
-        if let Some(result) = results.iter_mut().find(|result| result.name == key) {
-            result.errors.push(message);
-        }
-    }
+pub(crate) fn add_problems(flavour: Flavour, config: &ConfigMap, results: &mut [KeyResult]) {
+    let values = Values::from_results(flavour, config, results);
+    SettingError::add_to_results(problems(flavour, &super::topics(config), &values), results);
 }
 
-/// The parsed configuration values. A key that failed to parse is treated as unset.
-#[derive(Clone, Copy)]
-pub(crate) struct Values<'a>(pub(crate) &'a [KeyResult]);
-
-impl<'a> Values<'a> {
-    fn get(self, key: &str) -> &'a ConfigValue {
-        let result = self.0.iter().find(|result| result.name == key);
-        result.map_or(&ConfigValue::Null, |result| &result.value)
-    }
-
-    pub(crate) fn text(self, key: &str) -> Option<&'a str> {
-        match self.get(key) {
-            ConfigValue::String(text) => Some(text.as_str()).filter(|text| !text.is_empty()),
-            ConfigValue::Password(secret) => Some(secret.expose()).filter(|text| !text.is_empty()),
-            _ => None,
-        }
-    }
-
-    pub(crate) fn is(self, key: &str, wanted: &str) -> bool {
-        self.text(key)
-            .is_some_and(|text| text.eq_ignore_ascii_case(wanted))
-    }
-
-    fn number(self, key: &str) -> Option<i64> {
-        match self.get(key) {
-            ConfigValue::Int(n) => Some(i64::from(*n)),
-            ConfigValue::Long(n) => Some(*n),
-            _ => None,
-        }
-    }
-
-    fn is_true(self, key: &str) -> bool {
-        matches!(self.get(key), ConfigValue::Boolean(true))
-    }
-
-    pub(crate) fn list(self, key: &str) -> &'a [String] {
-        match self.get(key) {
-            ConfigValue::List(items) => items,
-            _ => &[],
-        }
-    }
-}
-
-fn problems(flavour: Flavour, topics: &[String], values: Values<'_>) -> Vec<KeyError> {
+fn problems(flavour: Flavour, topics: &[String], values: &Values<'_>) -> Vec<SettingError> {
     let mut found = Vec::new();
     credentials(values, &mut found);
     map_of_topics("topic.index.map", values, &mut found);
@@ -92,21 +46,24 @@ fn problems(flavour: Flavour, topics: &[String], values: Values<'_>) -> Vec<KeyE
     found
 }
 
-fn on_each(keys: &[&str], message: &str, found: &mut Vec<KeyError>) {
-    found.extend(keys.iter().map(|&key| (key.to_owned(), message.to_owned())));
+fn on_each(keys: &[&str], message: &str, found: &mut Vec<SettingError>) {
+    found.extend(keys.iter().map(|&key| SettingError {
+        key: key.to_owned(),
+        message: message.to_owned(),
+    }));
 }
 
-fn credentials(values: Values<'_>, found: &mut Vec<KeyError>) {
+fn credentials(values: &Values<'_>, found: &mut Vec<SettingError>) {
     for (user, password) in [
         ("connection.username", "connection.password"),
         ("proxy.username", "proxy.password"),
     ] {
-        if values.text(user).is_some() != values.text(password).is_some() {
+        if values.optional(user).is_some() != values.optional(password).is_some() {
             let message = format!("`{user}` and `{password}` belong together: set both or neither");
             on_each(&[user, password], &message, found);
         }
     }
-    if values.text("proxy.username").is_some() && values.text("proxy.host").is_none() {
+    if values.optional("proxy.username").is_some() && values.optional("proxy.host").is_none() {
         on_each(
             &["proxy.host"],
             "`proxy.username` is set, so `proxy.host` must be set too",
@@ -115,9 +72,9 @@ fn credentials(values: Values<'_>, found: &mut Vec<KeyError>) {
     }
 }
 
-fn sizes(values: Values<'_>, found: &mut Vec<KeyError>) {
+fn sizes(values: &Values<'_>, found: &mut Vec<SettingError>) {
     let numbers =
-        ["batch.size", "max.in.flight.requests", "max.buffered.records"].map(|key| values.number(key));
+        ["batch.size", "max.in.flight.requests", "max.buffered.records"].map(|key| values.optional_long(key));
     if let [Some(batch), Some(in_flight), Some(buffered)] = numbers
         && buffered < batch * in_flight
     {
@@ -130,27 +87,29 @@ fn sizes(values: Values<'_>, found: &mut Vec<KeyError>) {
             found,
         );
     }
-    if let (Some(linger), Some(flush)) = (values.number("linger.ms"), values.number("flush.timeout.ms"))
-        && linger > flush
+    if let (Some(linger), Some(flush)) = (
+        values.optional_long("linger.ms"),
+        values.optional_long("flush.timeout.ms"),
+    ) && linger > flush
     {
         let message = format!("`linger.ms` ({linger}) may not be more than `flush.timeout.ms` ({flush})");
         on_each(&["linger.ms", "flush.timeout.ms"], &message, found);
     }
 }
 
-fn ids(values: Values<'_>, found: &mut Vec<KeyError>) {
+fn ids(values: &Values<'_>, found: &mut Vec<SettingError>) {
     for (all, listed) in [
         ("key.ignore", "topic.key.ignore"),
         ("schema.ignore", "topic.schema.ignore"),
     ] {
-        if values.is_true(all) && !values.list(listed).is_empty() {
+        if values.flag(all) && !values.list(listed).is_empty() {
             let message = format!(
                 "`{listed}` has no meaning when `{all}` is `true`; set `{all}` to `false` or leave `{listed}` out"
             );
             on_each(&[all, listed], &message, found);
         }
     }
-    if values.is_true("use.autogenerated.ids") && values.is("write.method", "upsert") {
+    if values.flag("use.autogenerated.ids") && values.is("write.method", "upsert") {
         on_each(
             &["use.autogenerated.ids", "write.method"],
             "an upsert needs a stable document id: set `use.autogenerated.ids` to `false` or `write.method` to `insert`",
@@ -160,20 +119,27 @@ fn ids(values: Values<'_>, found: &mut Vec<KeyError>) {
 }
 
 /// Checks that every entry of the list has the form `topic:name`.
-fn map_of_topics(key: &str, values: Values<'_>, found: &mut Vec<KeyError>) {
+fn map_of_topics(key: &str, values: &Values<'_>, found: &mut Vec<SettingError>) {
     let is_entry = |entry: &String| matches!(entry.split_once(':'), Some((topic, name)) if !topic.trim().is_empty() && !name.trim().is_empty());
     for entry in values.list(key).iter().filter(|entry| !is_entry(entry)) {
-        found.push((
-            key.to_owned(),
-            format!("`{entry}` must have the form `topic:name`"),
-        ));
+        on_each(
+            &[key],
+            &format!("`{entry}` must have the form `topic:name`"),
+            found,
+        );
     }
 }
 
-fn confluent_security(values: Values<'_>, found: &mut Vec<KeyError>) {
+fn confluent_security(values: &Values<'_>, found: &mut Vec<SettingError>) {
     let kerberos = ["kerberos.user.principal", "kerberos.keytab.path"];
-    for key in kerberos.into_iter().filter(|key| values.text(key).is_some()) {
-        found.push((key.to_owned(), format!("Kerberos is not supported; remove `{key}` and use `connection.username` and `connection.password`")));
+    for key in kerberos.into_iter().filter(|key| values.optional(key).is_some()) {
+        on_each(
+            &[key],
+            &format!(
+                "Kerberos is not supported; remove `{key}` and use `connection.username` and `connection.password`"
+            ),
+            found,
+        );
     }
     let ssl = values.is("elastic.security.protocol", "SSL");
     let plain = |url: &&String| url.starts_with("http:");
@@ -193,9 +159,9 @@ fn confluent_security(values: Values<'_>, found: &mut Vec<KeyError>) {
     }
 }
 
-fn confluent_data_streams(values: Values<'_>, found: &mut Vec<KeyError>) {
-    let has_type = !values.is("data.stream.type", "NONE") && values.text("data.stream.type").is_some();
-    let has_dataset = values.text("data.stream.dataset").is_some();
+fn confluent_data_streams(values: &Values<'_>, found: &mut Vec<SettingError>) {
+    let has_type = !values.is("data.stream.type", "NONE") && values.optional("data.stream.type").is_some();
+    let has_dataset = values.optional("data.stream.dataset").is_some();
     let external = ["DATASTREAM", "ALIAS_DATASTREAM"]
         .iter()
         .any(|usage| values.is("external.resource.usage", usage));
@@ -248,7 +214,12 @@ struct Existing {
     mapping: &'static str,
 }
 
-fn existing_resources(keys: &Existing, topics: &[String], values: Values<'_>, found: &mut Vec<KeyError>) {
+fn existing_resources(
+    keys: &Existing,
+    topics: &[String],
+    values: &Values<'_>,
+    found: &mut Vec<SettingError>,
+) {
     let Existing { usage, off, mapping } = *keys;
     let entries = values.list(mapping);
     if values.is(usage, off) {
@@ -283,10 +254,10 @@ fn existing_resources(keys: &Existing, topics: &[String], values: Values<'_>, fo
     }
 }
 
-fn too_many_mappings(values: Values<'_>, found: &mut Vec<KeyError>) {
+fn too_many_mappings(values: &Values<'_>, found: &mut Vec<SettingError>) {
     let key = "topic.to.external.resource.mapping";
     let count = i64::try_from(values.list(key).len()).unwrap_or(i64::MAX);
-    if let Some(most) = values.number("max.external.resource.mappings")
+    if let Some(most) = values.optional_long("max.external.resource.mappings")
         && count > most
     {
         on_each(
@@ -297,14 +268,14 @@ fn too_many_mappings(values: Values<'_>, found: &mut Vec<KeyError>) {
     }
 }
 
-fn opensearch_only(values: Values<'_>, found: &mut Vec<KeyError>) {
+fn opensearch_only(values: &Values<'_>, found: &mut Vec<SettingError>) {
     for key in [
         "aws.access_key_id",
         "aws.secret_access_key",
         "aws.region",
         "aws.sts.role.arn",
     ] {
-        if values.text(key).is_some() {
+        if values.optional(key).is_some() {
             on_each(
                 &[key],
                 &format!(
@@ -314,7 +285,7 @@ fn opensearch_only(values: Values<'_>, found: &mut Vec<KeyError>) {
             );
         }
     }
-    let streams = values.is_true("data.stream.enabled")
+    let streams = values.flag("data.stream.enabled")
         || ["data_stream", "data_stream_alias"]
             .iter()
             .any(|kind| values.is("existing.resource.type", kind));
@@ -333,7 +304,7 @@ fn opensearch_only(values: Values<'_>, found: &mut Vec<KeyError>) {
         );
     }
     let path = "routing.type.record.value.path";
-    if values.is("routing.type", "value") && values.text(path).is_none_or(|path| !path.starts_with('/')) {
+    if values.is("routing.type", "value") && values.optional(path).is_none_or(|path| !path.starts_with('/')) {
         on_each(
             &[path],
             "`routing.type` is `value`, so it must be a JSON pointer such as `/customer/id`",

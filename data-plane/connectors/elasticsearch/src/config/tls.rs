@@ -2,6 +2,7 @@
 //! Java's store formats or from inline PEM.
 
 use towpath_connect::{ConfigMap, ConnectorError, Password, Result};
+use towpath_connector_kit::SettingError;
 use towpath_key_stores::{SslSettingError, client_identity, trusted_authorities};
 
 use super::check::Values;
@@ -19,9 +20,9 @@ pub(crate) struct Tls {
 }
 
 /// Whether any TLS key has a non-default value.
-pub(crate) fn is_configured(flavour: Flavour, values: Values<'_>) -> bool {
+pub(crate) fn is_configured(flavour: Flavour, values: &Values<'_>) -> bool {
     let prefix = flavour.tls_prefix();
-    let set = |name: &str| values.text(&format!("{prefix}ssl.{name}")).is_some();
+    let set = |name: &str| values.optional(&format!("{prefix}ssl.{name}")).is_some();
     let keys = [
         "truststore.location",
         "truststore.password",
@@ -37,10 +38,10 @@ pub(crate) fn is_configured(flavour: Flavour, values: Values<'_>) -> bool {
 }
 
 /// Checks that the trust store and the key store are readable.
-pub(super) fn check(flavour: Flavour, values: Values<'_>) -> Result<(), (String, String)> {
+pub(super) fn check(flavour: Flavour, values: &Values<'_>) -> Result<(), SettingError> {
     let prefix = flavour.tls_prefix();
-    let get = |name: &str| values.text(&format!("{prefix}{name}")).map(str::trim);
-    let named = |(name, problem): SslSettingError| (format!("{prefix}{name}"), problem);
+    let get = |name: &str| values.optional(&format!("{prefix}{name}")).map(str::trim);
+    let named = |(name, problem): SslSettingError| SettingError::new(&format!("{prefix}{name}"), problem);
     trusted_authorities(get).map_err(named)?;
     client_identity(get).map_err(named)?;
     Ok(())

@@ -19,11 +19,12 @@ use tokio::time::Instant;
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::error::Chain;
+use towpath_connector_kit::SettingError;
 use tracing::warn;
 
 use super::transport::Transport;
 use crate::keys::{Flavour, number, secret, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::{Values, class_name};
 use instance::InstanceRole;
 
 const ID: &str = "aws.access.key.id";
@@ -122,7 +123,7 @@ pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
         unused.extend(["session.name", "external.id", "session.duration"].map(role));
         unused.push(STS_REGION.to_owned());
     }
-    if !is_default_class(values.class(class_key(values.flavour))) {
+    if !is_default_class(class_name(values, class_key(values.flavour))) {
         unused.extend([ID, SECRET].map(str::to_owned));
     }
     unused
@@ -163,7 +164,7 @@ impl Credentials {
                 assumed = assumed.with_external_id(id.to_owned());
             }
             provider = Arc::new(assumed);
-        } else if values.class(class_key(values.flavour)) == ASSUME_ROLE {
+        } else if class_name(values, class_key(values.flavour)) == ASSUME_ROLE {
             return Err(SettingError::new(
                 &role("arn"),
                 format!("must be set for `{ASSUME_ROLE}`"),
@@ -252,7 +253,7 @@ impl ProvideCredential for DefaultChain {
 
 fn source(values: &Values<'_>) -> Result<Provider, SettingError> {
     let key = class_key(values.flavour);
-    Ok(match values.class(key) {
+    Ok(match class_name(values, key) {
         class if is_default_class(class) => match (values.optional(ID), values.optional(SECRET)) {
             (Some(id), Some(secret)) => Arc::new(aws::StaticCredentialProvider::new(id, secret)),
             (None, None) => Arc::new(DefaultChain::new()),

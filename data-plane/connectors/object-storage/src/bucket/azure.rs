@@ -3,10 +3,11 @@
 use object_store::ObjectStore;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use towpath_connect::ConfigKey;
+use towpath_connector_kit::SettingError;
 
 use super::{Connection, allowed, label, needs_own_credentials};
 use crate::keys::secret;
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 
 const ACCOUNT: &str = "azblob.account.name";
 const KEY: &str = "azblob.account.key";

@@ -3,10 +3,11 @@
 use object_store::ObjectStore;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use towpath_connect::ConfigKey;
+use towpath_connector_kit::SettingError;
 
 use super::{Connection, allowed, needs_own_credentials};
 use crate::keys::{secret, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 
 const PATH: &str = "gcs.credentials.path";
 const JSON: &str = "gcs.credentials.json";

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::{ObjectStore, TagSet};
 use towpath_connect::ConfigKey;
+use towpath_connector_kit::SettingError;
 
 use super::aws_credentials::{self, Credentials};
 use super::canned_acl::{self, CannedAcl};
 use super::{Connection, allowed, label};
 use crate::keys::{Flavour, choice, flag, list, secret, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 
 const PATH_STYLE: &str = "s3.path.style.access.enabled";
 const TAGS: &str = "s3.object.tagging.key.value.pairs";

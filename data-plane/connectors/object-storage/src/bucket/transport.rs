@@ -14,10 +14,11 @@ use reqwest::redirect::Policy;
 use reqwest::{Body, Client, Proxy, StatusCode, Url};
 use towpath_connect::ConfigKey;
 use towpath_connect::error::Chain;
+use towpath_connector_kit::SettingError;
 use towpath_key_stores::{trusted_authorities, with_tls};
 
 use crate::keys::{Flavour, number, secret, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(15);

@@ -7,13 +7,14 @@ use bytes::Bytes;
 use towpath_avro::Container;
 use towpath_builtins::converters::JsonConverter;
 use towpath_connect::{ConfigKey, ConfigMap, ConnectorError, Result, Schema, SchemaRef, Value};
+use towpath_connector_kit::SettingError;
 
 use super::lines::{self, Compression, Lines};
 use super::parquet::{self, Table};
 use super::{FileWriter, avro, plain_json};
 use crate::keys::{choice, flag, number, text};
 use crate::naming::usable;
-use crate::settings::{SettingError, Values};
+use crate::settings::{Values, class_name};
 
 pub(super) const CLASSES: &str = "`JsonFormat`, `AvroFormat`, `ParquetFormat` or `ByteArrayFormat`";
 /// How many layouts are remembered. Forgetting one only costs the time to make it again.
@@ -111,7 +112,7 @@ impl Encoder {
                 format!("{extension}{}", compression.extension()),
             ))
         };
-        let (format, extension) = match values.class(&key) {
+        let (format, extension) = match class_name(values, &key) {
             "JsonFormat" => {
                 let converter =
                     lines::json_converter(values.optional("json.decimal.format").unwrap_or("BASE64"));

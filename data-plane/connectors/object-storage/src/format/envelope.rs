@@ -8,11 +8,12 @@ use bytes::Bytes;
 use chrono::{DateTime, SecondsFormat};
 use towpath_builtins::converters::JsonConverter;
 use towpath_connect::{ConfigKey, Result, SinkRecord, Value};
+use towpath_connector_kit::SettingError;
 
 use super::encoder::{File, Layout, Row, raw};
 use super::lines::{Compression, Lines, joined, json, json_converter};
 use crate::keys::{choice, flag, list, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 
 #[derive(Clone, Copy)]
 enum Field {

@@ -7,10 +7,11 @@ use flate2::write::GzEncoder;
 use towpath_builtins::converters::JsonConverter;
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigKey, ConfigMap, Converter, ConverterRole, Result, SchemaRef, Value};
+use towpath_connector_kit::SettingError;
 
 use super::{FileWriter, unwritable};
 use crate::keys::{Flavour, number, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 
 /// Compressors are slow with small writes.
 const BLOCK_BYTES: usize = 64 << 10;

@@ -4,12 +4,13 @@ use towpath_connect::config_def::Validator;
 use towpath_connect::data::java_text;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{ConfigKey, ConnectRecord, Result, SinkRecord, Type, Value};
+use towpath_connector_kit::SettingError;
 use towpath_java_time::zone::{UTC, Zone};
 
 use super::path_format::PathFormat;
 use super::{Name, Timestamps, escaped, field, field_error, usable};
 use crate::keys::{choice, list, number, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::{Values, class_name};
 use crate::zone::read_zone;
 
 pub(crate) struct Partitioner {
@@ -180,7 +181,7 @@ impl By {
     fn read(values: &Values<'_>, slash: &str) -> Result<Self, SettingError> {
         let missing = |key| SettingError::new(key, "must be set for this `partitioner.class`");
         let daily = format!("'year='YYYY'{slash}month='MM'{slash}day='dd");
-        let (duration_ms, pattern) = match values.class("partitioner.class") {
+        let (duration_ms, pattern) = match class_name(values, "partitioner.class") {
             "DefaultPartitioner" => return Ok(Self::Partition),
             "FieldPartitioner" => {
                 return match values.list("partition.field.name") {

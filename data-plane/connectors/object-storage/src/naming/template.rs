@@ -1,13 +1,14 @@
 //! Aiven's names: a template such as `{{topic}}-{{partition}}-{{start_offset}}`.
 
 use towpath_connect::{ConfigKey, Result, SinkRecord};
+use towpath_connector_kit::SettingError;
 use towpath_java_time::zone::{UTC, Zone};
 
 use super::path_format::PathFormat;
 use super::{Name, Timestamps, usable};
 use crate::format::Compression;
 use crate::keys::{choice, text};
-use crate::settings::{SettingError, Values};
+use crate::settings::Values;
 use crate::zone::read_zone;
 
 pub(crate) struct Template {

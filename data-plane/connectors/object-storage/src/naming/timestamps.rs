@@ -2,9 +2,10 @@
 
 use chrono::{DateTime, NaiveDate, NaiveTime, Utc};
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Type, Value};
+use towpath_connector_kit::SettingError;
 use towpath_java_time::zone::parse_offset;
 
-use crate::settings::{SettingError, Values};
+use crate::settings::{Values, class_name};
 
 pub(crate) enum Timestamps {
     WallClock,
@@ -15,7 +16,7 @@ pub(crate) enum Timestamps {
 impl Timestamps {
     pub(super) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let key = "timestamp.extractor";
-        match values.class(key).trim_end_matches("TimestampExtractor") {
+        match class_name(values, key).trim_end_matches("TimestampExtractor") {
             "Wallclock" => Ok(Self::WallClock),
             "Record" => Ok(Self::Record),
             "RecordField" => Ok(Self::Field(values.text("timestamp.field").to_owned())),

@@ -1,0 +1,157 @@
+//! Reads the settings of a connector that implements several Java classes with different keys.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::time::Duration;
+
+use towpath_connect::config_def::{ConfigValue, KeyResult};
+use towpath_connect::{ConfigDef, ConfigMap, Result};
+
+/// One of the Java classes that a connector implements.
+pub trait ConnectorClass: Copy {
+    /// The keys of this class, with their defaults.
+    fn keys(self) -> ConfigDef;
+
+    /// Deprecated keys, each with the key that it stands for and that takes precedence.
+    fn aliases(self) -> &'static [(&'static str, &'static str)] {
+        &[]
+    }
+}
+
+/// The typed values of a configuration. A key that is null, or that only another class defines, reads as empty, zero or
+/// false.
+#[derive(Debug)]
+pub struct Values<'a, F> {
+    /// The connector class whose keys and defaults apply.
+    pub flavour: F,
+    /// The configuration as the user wrote it, without defaults.
+    pub given: &'a ConfigMap,
+    /// Each key's value, and whether it has been read.
+    entries: HashMap<String, (ConfigValue, Cell<bool>)>,
+}
+
+impl<'a, F: ConnectorClass> Values<'a, F> {
+    /// # Errors
+    /// `Config` if a value is invalid on its own, or a required key is missing.
+    pub fn parse(flavour: F, given: &'a ConfigMap) -> Result<Self> {
+        let mut resolved = given.clone();
+        for (alias, name) in flavour.aliases() {
+            if let (Some(value), None) = (given.get(alias), given.get(name)) {
+                resolved.insert(*name, value);
+            }
+        }
+        let definition = flavour.keys();
+        let parsed = definition.parse(&resolved)?;
+        let keys = definition.keys().iter();
+        Ok(Self::new(
+            flavour,
+            given,
+            keys.map(|key| (&key.name, parsed.value(&key.name))),
+        ))
+    }
+}
+
+impl<'a, F> Values<'a, F> {
+    /// For checks across keys that run even if some values are invalid. A value that failed to parse is null.
+    pub fn from_results(flavour: F, given: &'a ConfigMap, results: &[KeyResult]) -> Self {
+        Self::new(
+            flavour,
+            given,
+            results.iter().map(|result| (&result.name, &result.value)),
+        )
+    }
+
+    fn new<'v>(
+        flavour: F,
+        given: &'a ConfigMap,
+        values: impl Iterator<Item = (&'v String, &'v ConfigValue)>,
+    ) -> Self {
+        let entries = values.map(|(key, value)| (key.clone(), (value.clone(), Cell::new(false))));
+        Self {
+            flavour,
+            given,
+            entries: entries.collect(),
+        }
+    }
+
+    fn read(&self, key: &str) -> Option<&ConfigValue> {
+        let (value, was_read) = self.entries.get(key)?;
+        was_read.set(true);
+        Some(value)
+    }
+
+    /// A key that is set but never read has no effect, which deserves a warning.
+    pub fn was_read(&self, key: &str) -> bool {
+        self.entries.get(key).is_some_and(|(_, was_read)| was_read.get())
+    }
+
+    /// The value of a string, a class or a password.
+    pub fn text(&self, key: &str) -> &str {
+        match self.read(key) {
+            Some(ConfigValue::String(text) | ConfigValue::Class(text)) => text,
+            Some(ConfigValue::Password(secret)) => secret.expose(),
+            _ => "",
+        }
+    }
+
+    /// Like [`Self::text`], but `None` if the value is empty.
+    pub fn optional(&self, key: &str) -> Option<&str> {
+        Some(self.text(key)).filter(|text| !text.is_empty())
+    }
+
+    /// The value that the user gave, with the spaces and line breaks that parsing removes.
+    pub fn untrimmed(&self, key: &str) -> Option<&str> {
+        self.read(key);
+        self.given.get(key)
+    }
+
+    /// The value of a choice key, in lower case.
+    pub fn word(&self, key: &str) -> String {
+        self.text(key).to_ascii_lowercase()
+    }
+
+    /// Whether a choice key has this value, ignoring case.
+    pub fn is(&self, key: &str, word: &str) -> bool {
+        self.text(key).eq_ignore_ascii_case(word)
+    }
+
+    pub fn flag(&self, key: &str) -> bool {
+        matches!(self.read(key), Some(ConfigValue::Boolean(true)))
+    }
+
+    /// The value of an integer key of any width, or `None` if it is null.
+    pub fn optional_long(&self, key: &str) -> Option<i64> {
+        match self.read(key)? {
+            ConfigValue::Short(number) => Some(i64::from(*number)),
+            ConfigValue::Int(number) => Some(i64::from(*number)),
+            ConfigValue::Long(number) => Some(*number),
+            _ => None,
+        }
+    }
+
+    pub fn long(&self, key: &str) -> i64 {
+        self.optional_long(key).unwrap_or_default()
+    }
+
+    /// The value of a key for which zero or a negative number means "off".
+    pub fn positive(&self, key: &str) -> Option<i64> {
+        self.optional_long(key).filter(|number| *number > 0)
+    }
+
+    /// A size or count. Negative values become 0.
+    pub fn count(&self, key: &str) -> usize {
+        usize::try_from(self.long(key)).unwrap_or_default()
+    }
+
+    /// A duration in milliseconds. Negative values become zero.
+    pub fn duration_ms(&self, key: &str) -> Duration {
+        Duration::from_millis(u64::try_from(self.long(key)).unwrap_or_default())
+    }
+
+    pub fn list(&self, key: &str) -> &[String] {
+        match self.read(key) {
+            Some(ConfigValue::List(items)) => items,
+            _ => &[],
+        }
+    }
+}
