@@ -31,7 +31,7 @@ pub enum ClientAuth {
 pub struct TlsSettings {
     /// The local certificate chain, leaf first, and its private key.
     pub identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
-    /// The trusted CAs. If empty, the public CAs are trusted for servers, and none for clients.
+    /// The trusted CAs. If empty, the default roots are trusted for servers, and none for clients.
     pub authorities: Vec<CertificateDer<'static>>,
     pub revocations: Vec<CertificateRevocationListDer<'static>>,
     pub client_auth: ClientAuth,
@@ -252,10 +252,12 @@ impl Configs {
             roots.add(authority.clone())?;
         }
         let clients = client_verifier(&settings, roots.clone(), &provider)?;
-        if roots.is_empty() {
-            roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned());
-        }
-        let servers = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider))
+        let roots = if roots.is_empty() {
+            towpath_tls_roots::default_root_store()
+        } else {
+            Arc::new(roots)
+        };
+        let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .with_crls(settings.revocations)
             .build()?;
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))

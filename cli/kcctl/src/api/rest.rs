@@ -83,14 +83,16 @@ impl Rest {
 
     pub(super) fn new(target: &Target, retry_policy: RetryPolicy) -> Result<Self, ApiError> {
         let base = target.url.as_str().trim_end_matches('/').to_owned();
+        let tls = match &target.tls {
+            Some(tls) => tls.client_config(),
+            None => towpath_tls_roots::default_client_config(),
+        };
         // Ignore proxy settings: like the Java kcctl, always connect to the cluster directly.
-        let mut client = Client::builder()
+        let client = Client::builder()
+            .use_preconfigured_tls(tls)
             .no_proxy()
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT);
-        if let Some(tls) = &target.tls {
-            client = client.use_preconfigured_tls(tls.client_config());
-        }
         let client = client.build().map_err(|error| ApiError::Connect {
             url: target.shown.clone(),
             cause: root_cause(&error),

@@ -1,6 +1,6 @@
 //! TLS for database connections: translates driver properties to OpenSSL settings. OpenSSL is used, as in the
 //! databases' own clients, because it accepts certificates that are common in practice: version 1, self-signed, or
-//! without a subject alternative name. The browser root certificates are trusted unless a CA is configured.
+//! without a subject alternative name. The default root certificates are trusted unless a CA is configured.
 
 use std::path::Path;
 
@@ -151,7 +151,7 @@ pub(crate) async fn material(settings: &TlsSettings) -> Result<Material, DbError
             let found = towpath_key_stores::trusted(&store.bytes().await?, store.password.as_deref());
             found.map_err(|error| store.refused(&error))?
         }
-        None => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
+        None => towpath_key_stores::default_roots().to_vec(),
     };
     Ok(Material {
         roots: parsed(&roots).map_err(unusable("the certificate authority"))?,

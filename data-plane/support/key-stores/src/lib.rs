@@ -20,6 +20,7 @@ pub use http_client::with_tls;
 pub use jaas::Login;
 pub use pem::{certificates_to_pem, key_to_pem};
 pub use settings::{SslSettingError, client_identity, trusted_authorities};
+pub use towpath_tls_roots::default_roots;
 
 /// The error from reading a keystore or truststore. The message is meant to be prefixed with the name of the setting or
 /// file, such as `ssl.truststore.location`.
