@@ -1,6 +1,5 @@
 //! The HTTP client for the search engine: URL selection, authentication and error classification.
 
-mod build;
 mod error;
 
 pub(crate) use error::TransportError;
@@ -16,10 +15,11 @@ use reqwest::Method;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, Result};
+use towpath_http_client::{Credentials, check_host};
 use tracing::{info, warn};
 use url::Url;
 
-use crate::config::{Connection, Credentials};
+use crate::config::Connection;
 use crate::reason::EngineError;
 
 #[derive(Clone, Copy, Debug)]
@@ -64,8 +64,17 @@ impl Client {
     /// # Errors
     /// `Config` if the TLS or proxy settings are invalid.
     pub(crate) fn new(connection: &Connection) -> Result<Self> {
+        for url in &connection.urls {
+            check_host("connection.url", url)?;
+        }
+        let http = towpath_http_client::builder(&connection.tls, &connection.proxy)?
+            .connect_timeout(connection.connect_timeout)
+            .pool_idle_timeout(connection.idle_timeout)
+            .gzip(connection.compression)
+            .build()
+            .map_err(|cause| ConnectorError::config("cannot create the HTTP client").with_source(cause))?;
         Ok(Self {
-            http: build::http(connection)?,
+            http,
             urls: connection.urls.clone(),
             credentials: connection.credentials.clone(),
             compression: connection.compression,

@@ -11,32 +11,19 @@ mod valid;
 use std::time::Duration;
 
 use towpath_connect::config_def::KeyResult;
-use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, Password, Result};
+use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, Result};
+use towpath_http_client::{Credentials, Proxy, Tls};
 use url::Url;
 
-use self::tls::Tls;
 use crate::flavour::Flavour;
 use crate::naming::Naming;
-
-#[derive(Clone, Debug)]
-pub(crate) struct Credentials {
-    pub(crate) user: String,
-    pub(crate) password: Password,
-}
-
-/// An HTTP proxy and its credentials.
-#[derive(Clone, Debug)]
-pub(crate) struct Proxy {
-    pub(crate) url: String,
-    pub(crate) credentials: Option<Credentials>,
-}
 
 /// Settings for connecting to the search engine.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     pub(crate) urls: Vec<Url>,
     pub(crate) credentials: Option<Credentials>,
-    pub(crate) proxy: Option<Proxy>,
+    pub(crate) proxy: Proxy,
     pub(crate) tls: Tls,
     pub(crate) compression: bool,
     pub(crate) connect_timeout: Duration,

@@ -1,7 +1,6 @@
 //! The `connection.disallow.*` keys: which IP addresses the sink may connect to. Names are checked each time they are
 //! resolved, so a DNS record that changes later cannot get past the check.
 
-use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
@@ -93,11 +92,6 @@ impl Resolve for AddressFilter {
             }
         })
     }
-}
-
-/// Whether a request failed because its host has only disallowed addresses.
-pub(crate) fn is_disallowed(error: &(dyn Error + 'static)) -> bool {
-    error.is::<DisallowedAddressError>() || error.source().is_some_and(is_disallowed)
 }
 
 fn network(text: &str) -> Option<IpNet> {

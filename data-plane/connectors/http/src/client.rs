@@ -7,11 +7,10 @@ use reqwest::header::{
     CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, TRANSFER_ENCODING,
 };
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Proxy, RequestBuilder, StatusCode};
+use reqwest::{Client, RequestBuilder, StatusCode};
 use towpath_connect::error::Chain;
-use towpath_connect::hosts;
 use towpath_connector_kit::SettingError;
-use towpath_key_stores::{client_identity, trusted_authorities, with_tls};
+use towpath_http_client::{Credentials, Proxy, ProxyServer, Tls, Verification, read_body};
 
 use crate::addresses::AddressFilter;
 use crate::retry;
@@ -33,14 +32,11 @@ pub(crate) struct Response {
 pub(crate) fn build(values: &Values<'_>) -> Result<Client, SettingError> {
     let aiven_timeout = Duration::from_secs(values.long("http.timeout").unsigned_abs());
     let timeout = |key| values.flavour.pick(values.duration_ms(key), aiven_timeout);
-    let mut builder = Client::builder()
-        .user_agent(concat!("towpath/", env!("CARGO_PKG_VERSION")))
+    let mut builder = towpath_http_client::builder(&tls(values)?, &proxy(values)?)?
         .connect_timeout(timeout("http.connect.timeout.ms"))
         .timeout(timeout("http.request.timeout.ms"))
         .redirect(same_origin_redirects())
-        .referer(false)
-        // Ignore proxy environment variables, which are meant for the user's other programs.
-        .no_proxy();
+        .referer(false);
     // The HTTP library cannot preserve the case of header names, and some servers compare them case-sensitively.
     if !has_only_lowercase_names(values) {
         builder = builder.http1_title_case_headers();
@@ -49,12 +45,12 @@ pub(crate) fn build(values: &Values<'_>) -> Result<Client, SettingError> {
     if filter.is_active() {
         builder = builder.dns_resolver(Arc::new(filter));
     }
-    if let Some(host) = values.optional("http.proxy.host") {
-        builder = builder.proxy(proxy(host, values)?);
-    }
-    tls(builder, values)?
-        .build()
-        .map_err(|cause| unusable_tls(values, &cause))
+    builder.build().map_err(|cause| {
+        SettingError::new(
+            values.flavour.url_key(),
+            format!("cannot be used: {}", Chain(&cause)),
+        )
+    })
 }
 
 /// Whether the configuration names headers, and all of them in lower case.
@@ -74,11 +70,7 @@ pub(crate) async fn exchange(request: RequestBuilder) -> reqwest::Result<Respons
     let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
     let mut body = Vec::new();
     // Only the status determines success, so a truncated body is not an error.
-    while body.len() < MAX_KEPT_BYTES
-        && let Ok(Some(chunk)) = response.chunk().await
-    {
-        body.extend_from_slice(&chunk);
-    }
+    read_body(&mut response, &mut body, MAX_KEPT_BYTES).await.ok();
     body.truncate(MAX_KEPT_BYTES);
     Ok(Response {
         status: response.status(),
@@ -167,51 +159,37 @@ pub(crate) fn check_host(values: &Values<'_>, key: &str, url: &str) -> Result<()
     AddressFilter::read(values)?
         .check_literal(url.host_str().unwrap_or_default())
         .map_err(|error| SettingError::new(key, format!("cannot be used: {error}")))?;
-    hosts::check(url.host_str(), url.port_or_known_default())
-        .map_err(|error| SettingError::new(key, error.to_string()))
+    towpath_http_client::check_host(key, &url)
 }
 
-fn proxy(host: &str, values: &Values<'_>) -> Result<Proxy, SettingError> {
-    let Ok(port @ 1..) = values.text("http.proxy.port").parse::<u16>() else {
-        return Err(SettingError::new(
-            "http.proxy.port",
-            "must be a number from 1 to 65535",
-        ));
+fn proxy(values: &Values<'_>) -> Result<Proxy, SettingError> {
+    const HOST: &str = "http.proxy.host";
+    const PORT: &str = "http.proxy.port";
+    let Some(host) = values.optional(HOST) else {
+        return Ok(Proxy::Direct);
     };
-    let url = format!("http://{host}:{port}");
-    let proxy = Proxy::all(&url).ok().filter(|_| !host.contains('/'));
-    let proxy = proxy.ok_or_else(|| {
-        SettingError::new("http.proxy.host", "must be a host name without a scheme or port")
-    })?;
-    check_host(values, "http.proxy.host", &url)?;
-    Ok(match values.optional("http.proxy.user") {
-        Some(user) => proxy.basic_auth(user, values.text("http.proxy.password")),
-        None => proxy,
-    })
-}
-
-fn tls(builder: ClientBuilder, values: &Values<'_>) -> Result<ClientBuilder, SettingError> {
-    let prefix = values.flavour.tls_prefix();
-    let get = |name: &str| values.optional(&format!("{prefix}{name}"));
-    let named = |(name, rest): towpath_key_stores::SslSettingError| {
-        SettingError::new(&format!("{prefix}{name}"), rest)
+    let Ok(port @ 1..) = values.text(PORT).parse::<u16>() else {
+        return Err(SettingError::new(PORT, "must be a number from 1 to 65535"));
     };
-    let authorities = trusted_authorities(get).map_err(named)?;
-    let identity = client_identity(get).map_err(named)?;
-    let builder = builder
-        .danger_accept_invalid_hostnames(get("ssl.endpoint.identification.algorithm").is_none())
-        .danger_accept_invalid_certs(values.flag("http.ssl.trust.all.certs"));
-    with_tls(builder, authorities.as_deref(), identity.as_deref())
-        .map_err(|(_, cause)| unusable_tls(values, &cause))
+    let user = values.optional("http.proxy.user");
+    let server = ProxyServer {
+        host_key: HOST,
+        host: host.to_owned(),
+        port: port.into(),
+        credentials: user.map(|user| Credentials::new(user, values.text("http.proxy.password"))),
+    };
+    check_host(values, HOST, server.url()?.as_str())?;
+    Ok(Proxy::Server(server))
 }
 
-fn unusable_tls(values: &Values<'_>, cause: &reqwest::Error) -> SettingError {
+fn tls(values: &Values<'_>) -> Result<Tls, SettingError> {
     let prefix = values.flavour.tls_prefix();
-    SettingError::new(
-        values.flavour.url_key(),
-        format!(
-            "cannot be used with the stores in `{prefix}ssl.*`: {}",
-            Chain(cause)
-        ),
-    )
+    let verification = if values.flag("http.ssl.trust.all.certs") {
+        Verification::Off
+    } else if values.is(&format!("{prefix}ssl.endpoint.identification.algorithm"), "") {
+        Verification::WithoutHostName
+    } else {
+        Verification::Full
+    };
+    Tls::read(prefix, |key| values.optional(key), verification)
 }

@@ -11,9 +11,10 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use towpath_connect::error::Chain;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::{ConnectorError, Result, SinkRecord, SinkTaskContext};
+use towpath_http_client::find_cause;
 use tracing::debug;
 
-use crate::addresses::is_disallowed;
+use crate::addresses::DisallowedAddressError;
 use crate::client::Response;
 use crate::endpoint::{Request, RequestError};
 use crate::message::Message;
@@ -185,7 +186,8 @@ impl Sender {
             }
             Err(failure) => failure,
         };
-        if matches!(&failure, RequestError::NoResponse(cause) if is_disallowed(cause)) {
+        if matches!(&failure, RequestError::NoResponse(cause) if find_cause::<DisallowedAddressError>(cause).is_some())
+        {
             return Err(ConnectorError::config(failure.describe(&batch.request)));
         }
         let Some(wait) = self.settings.retry.wait(batch.retries, failure.response()) else {

@@ -17,8 +17,9 @@ use object_store::path::Path;
 use object_store::{Attribute, BackoffConfig, Error, GetOptions, ObjectStore, RetryConfig, TagSet};
 use reqwest::Url;
 use towpath_connect::config_def::Validator;
-use towpath_connect::{ConfigKey, ConnectorError, hosts};
+use towpath_connect::{ConfigKey, ConnectorError};
 use towpath_connector_kit::SettingError;
+use towpath_http_client::check_host;
 use tracing::warn;
 
 use crate::keys::{Flavour, number, text};
@@ -299,10 +300,6 @@ fn allowed(values: &Values<'_>, url: &str) -> Result<String, SettingError> {
     let key = values.optional(endpoint).map_or(bucket, |_| endpoint);
     check_host(key, &server(key, url)?)?;
     Ok(url.trim_end_matches('/').to_owned())
-}
-
-fn check_host(key: &str, url: &Url) -> Result<(), SettingError> {
-    hosts::check(url.host_str(), url.port_or_known_default()).map_err(|error| SettingError::new(key, error))
 }
 
 /// Google and Azure tokens are bearer tokens, so the worker's own credentials are only ever sent to the cloud provider.

@@ -16,6 +16,7 @@ use reqwest::{Method, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use towpath_connect::Result;
 use towpath_connector_kit::{Backoff, Jitter};
+use towpath_http_client::read_body;
 use url::Url;
 
 use self::authorization::Authorization;
@@ -158,7 +159,8 @@ impl Client {
         })
     }
 
-    /// Sends a request to the URL at `index` and follows redirects.
+    /// Sends a request to the URL at `index` and follows redirects. reqwest would turn a POST into a GET and forward
+    /// custom headers.
     async fn send(&self, index: usize, request: &Request<'_>) -> Result<Response, RegistryError> {
         let base = &self.connection.urls[index];
         let authorization = self.authorization.header(index, &self.http).await?;
@@ -218,17 +220,13 @@ fn address(base: &Url, request: &Request<'_>) -> Result<Url, RegistryError> {
 /// Reads the response body, failing if it exceeds the size limit.
 async fn read(base: &Url, mut response: Response) -> Result<Vec<u8>, RegistryError> {
     let mut body = Vec::new();
-    while let Some(chunk) = response
-        .chunk()
+    read_body(&mut response, &mut body, MAX_RESPONSE_BYTES)
         .await
-        .map_err(|error| RegistryError::from_reqwest(base, error))?
-    {
-        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-            return Err(RegistryError::Unusable(format!(
-                "returned a response of more than {MAX_RESPONSE_BYTES} bytes"
-            )));
-        }
-        body.extend_from_slice(&chunk);
+        .map_err(|error| RegistryError::from_reqwest(base, error))?;
+    if body.len() > MAX_RESPONSE_BYTES {
+        return Err(RegistryError::Unusable(format!(
+            "returned a response of more than {MAX_RESPONSE_BYTES} bytes"
+        )));
     }
     Ok(body)
 }

@@ -5,7 +5,7 @@ mod login;
 use std::time::Duration;
 
 use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, ConverterRole, ParsedConfig, Password, Result};
-use towpath_key_stores::{client_identity, trusted_authorities};
+use towpath_http_client::{Proxy, ProxyServer, Tls, Verification};
 use url::Url;
 use uuid::Uuid;
 
@@ -26,23 +26,13 @@ pub(crate) struct Connection {
     /// Additional request headers, whose values may be secrets.
     pub(crate) headers: Vec<(String, Password)>,
     pub(crate) randomize_urls: bool,
-    pub(crate) proxy: Option<String>,
+    pub(crate) proxy: Proxy,
     pub(crate) tls: Tls,
     pub(crate) connect_timeout: Duration,
     pub(crate) read_timeout: Duration,
     pub(crate) max_retries: u32,
     pub(crate) first_wait: Duration,
     pub(crate) longest_wait: Duration,
-}
-
-/// Settings for server verification and client authentication.
-#[derive(Clone, Debug)]
-pub(crate) struct Tls {
-    /// DER-encoded CA certificates to trust instead of the default roots.
-    pub(crate) authorities: Option<Vec<Vec<u8>>>,
-    /// The client's private key and certificate chain, in PEM.
-    pub(crate) identity: Option<Password>,
-    pub(crate) check_host_name: bool,
 }
 
 /// Which schema a value is written with.
@@ -263,7 +253,16 @@ fn connection(config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
             .collect(),
         login,
         randomize_urls: parsed.boolean("schema.registry.url.randomize"),
-        proxy: (!host.is_empty() && port > 0).then(|| format!("http://{host}:{port}")),
+        proxy: if host.is_empty() || port <= 0 {
+            Proxy::Direct
+        } else {
+            Proxy::Server(ProxyServer {
+                host_key: "proxy.host",
+                host: host.to_owned(),
+                port,
+                credentials: None,
+            })
+        },
         tls: tls(config)?,
         connect_timeout: parsed.duration_ms("http.connect.timeout.ms"),
         read_timeout: parsed.duration_ms("http.read.timeout.ms"),
@@ -274,17 +273,16 @@ fn connection(config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
 }
 
 fn tls(config: &ConfigMap) -> Result<Tls> {
-    let keys = config.with_prefix(CLIENT_PREFIX);
-    let get = |name: &str| keys.get(name).map(str::trim).filter(|text| !text.is_empty());
-    let refused = |(name, problem)| ConnectorError::config(format!("`{CLIENT_PREFIX}{name}` {problem}"));
-    let algorithm = keys
-        .get("ssl.endpoint.identification.algorithm")
-        .unwrap_or("https");
-    Ok(Tls {
-        authorities: trusted_authorities(get).map_err(refused)?,
-        identity: client_identity(get).map_err(refused)?.map(Password::new),
-        check_host_name: !matches!(algorithm.trim(), "" | "none"),
-    })
+    let get = |key: &str| config.get(key).map(str::trim);
+    let verification = match get(&format!("{CLIENT_PREFIX}ssl.endpoint.identification.algorithm")) {
+        Some("" | "none") => Verification::WithoutHostName,
+        _ => Verification::Full,
+    };
+    Ok(Tls::read(
+        CLIENT_PREFIX,
+        |key| get(key).filter(|text| !text.is_empty()),
+        verification,
+    )?)
 }
 
 #[cfg(test)]

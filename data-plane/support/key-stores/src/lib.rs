@@ -1,11 +1,9 @@
 //! Reads certificates and private keys in the formats that Java programs use: JKS and PKCS#12 stores, PEM with any
 //! indentation, DER, and encrypted keys. The output is plain DER, which any TLS library accepts.
 //!
-//! This crate also interprets the `ssl.*` settings of Kafka clients, applies them to HTTP clients, and parses JAAS
-//! login entries.
+//! This crate also interprets the `ssl.*` settings of Kafka clients, and parses JAAS login entries.
 
 mod encrypted;
-mod http_client;
 mod jaas;
 mod jks;
 mod pem;
@@ -16,7 +14,6 @@ use std::fmt;
 
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-pub use http_client::with_tls;
 pub use jaas::Login;
 pub use pem::{certificates_to_pem, key_to_pem};
 pub use settings::{SslSettingError, client_identity, trusted_authorities};

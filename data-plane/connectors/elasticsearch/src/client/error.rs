@@ -1,8 +1,7 @@
 //! Errors for requests that get no response.
 
-use std::error::Error as StdError;
-
 use towpath_connect::ConnectorError;
+use towpath_http_client::FailureKind;
 
 /// The reason a request got no response.
 #[derive(Debug, thiserror::Error)]
@@ -10,38 +9,17 @@ use towpath_connect::ConnectorError;
 pub(crate) struct TransportError {
     address: String,
     problem: &'static str,
-    kind: Kind,
+    kind: FailureKind,
     #[source]
     source: Option<reqwest::Error>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    /// The search engine is unreachable but may recover.
-    Unreachable,
-    TimedOut,
-    /// The server certificate is not trusted. An operator has to fix this.
-    Untrusted,
-    /// The request could not be built.
-    Unusable,
-}
-
 impl TransportError {
     pub(super) fn from_reqwest(address: String, error: reqwest::Error) -> Self {
-        let (kind, problem) = if is_untrusted(&error) {
-            (Kind::Untrusted, "shows a certificate that is not trusted")
-        } else if error.is_builder() {
-            (Kind::Unusable, "cannot be sent this request")
-        } else if error.is_timeout() && !error.is_connect() {
-            (Kind::TimedOut, "timed out")
-        } else if error.is_connect() {
-            (Kind::Unreachable, "cannot be connected to")
-        } else {
-            (Kind::Unreachable, "closed the connection unexpectedly")
-        };
+        let kind = FailureKind::from_error(&error);
         Self {
             address,
-            problem,
+            problem: kind.description(),
             kind,
             // The URL may contain a password.
             source: Some(error.without_url()),
@@ -52,24 +30,24 @@ impl TransportError {
         Self {
             address: String::new(),
             problem: "has no address",
-            kind: Kind::Unusable,
+            kind: FailureKind::InvalidRequest,
             source: None,
         }
     }
 
     /// Whether the error is transient, so the request should be retried.
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self.kind, Kind::Unreachable | Kind::TimedOut)
+        self.kind.is_transient()
     }
 
     /// Whether the request was sent but timed out, so a retry needs a longer timeout.
     pub(crate) fn is_timeout(&self) -> bool {
-        self.kind == Kind::TimedOut
+        self.kind == FailureKind::TimedOut
     }
 
     /// Whether the server certificate was rejected.
     pub(crate) fn is_untrusted(&self) -> bool {
-        self.kind == Kind::Untrusted
+        self.kind == FailureKind::Untrusted
     }
 
     /// Converts the error for callers that do not retry on their own.
@@ -83,15 +61,4 @@ impl TransportError {
         };
         ConnectorError::external(message).with_source(self)
     }
-}
-
-fn is_untrusted(error: &(dyn StdError + 'static)) -> bool {
-    if let Some(tls) = error.downcast_ref::<rustls::Error>() {
-        return matches!(tls, rustls::Error::InvalidCertificate(_));
-    }
-    // `io::Error::source` skips the wrapped error and returns that error's source, so unwrap it explicitly.
-    let hidden = error
-        .downcast_ref::<std::io::Error>()
-        .and_then(std::io::Error::get_ref);
-    hidden.is_some_and(|hidden| is_untrusted(hidden)) || error.source().is_some_and(is_untrusted)
 }

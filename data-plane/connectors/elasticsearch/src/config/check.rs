@@ -42,7 +42,7 @@ fn problems(flavour: Flavour, topics: &[String], values: &Values<'_>) -> Vec<Set
         }
     };
     existing_resources(&existing, topics, values, &mut found);
-    found.extend(tls::check(flavour, values).err());
+    found.extend(tls::read(flavour, values.given).err());
     found
 }
 

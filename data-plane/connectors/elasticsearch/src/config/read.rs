@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Result};
+use towpath_http_client::{Credentials, Proxy, ProxyServer};
 use url::Url;
 
 use super::{
-    Batching, Connection, Credentials, Documents, IdWithoutKey, Ignored, NullValues, OnRejection, Proxy,
-    Routing, WriteMethod, tls,
+    Batching, Connection, Documents, IdWithoutKey, Ignored, NullValues, OnRejection, Routing, WriteMethod,
+    tls,
 };
 use crate::flavour::Flavour;
 use crate::naming::{DataStreams, Existing, Naming};
@@ -19,11 +20,15 @@ pub(super) fn connection(flavour: Flavour, config: &ConfigMap, parsed: &ParsedCo
             ConnectorError::config("`connection.url` contains an invalid URL").with_source(cause)
         })
     };
-    let host = parsed.string("proxy.host");
-    let proxy = (!host.is_empty()).then(|| Proxy {
-        url: format!("http://{host}:{}", parsed.long("proxy.port")),
-        credentials: credentials(parsed, "proxy.username", "proxy.password"),
-    });
+    let proxy = match parsed.string("proxy.host") {
+        "" => Proxy::Direct,
+        host => Proxy::Server(ProxyServer {
+            host_key: "proxy.host",
+            host: host.to_owned(),
+            port: parsed.long("proxy.port"),
+            credentials: credentials(parsed, "proxy.username", "proxy.password"),
+        }),
+    };
     let milliseconds = |key: &str| parsed.duration_ms(key);
     // In Java, 0 means no timeout. This connector uses the flush timeout instead.
     let or_flush_timeout = |key: &str| match milliseconds(key) {

@@ -8,3 +8,5 @@ mod failures;
 mod harness;
 #[cfg(test)]
 mod requests;
+#[cfg(test)]
+mod tls;

@@ -1,7 +1,6 @@
 //! Sends the HTTP requests of `object_store` and `reqsign`. It follows no redirects, so that records and credentials go
 //! only where the configuration says.
 
-use std::error::Error;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,12 +9,11 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use reqwest::redirect::Policy;
 use reqwest::{Body, Client, Proxy, StatusCode, Url};
 use towpath_connect::ConfigKey;
 use towpath_connect::error::Chain;
 use towpath_connector_kit::SettingError;
-use towpath_key_stores::{trusted_authorities, with_tls};
+use towpath_http_client::{FailureKind, Tls, Verification, check_host, find_cause, read_body};
 
 use crate::keys::{Flavour, number, secret, text};
 use crate::settings::Values;
@@ -61,15 +59,6 @@ impl RequestError {
             _ => None,
         }
     }
-}
-
-fn find_cause<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
-    // `io::Error::source` skips the error that it wraps.
-    let next = |error: &&'a (dyn Error + 'static)| match error.downcast_ref::<std::io::Error>() {
-        Some(wrapper) => wrapper.get_ref().map(|inner| inner as &(dyn Error + 'static)),
-        None => (*error).source(),
-    };
-    std::iter::successors(Some(error), next).find_map(|error| error.downcast_ref())
 }
 
 fn key(flavour: Flavour, name: &str) -> String {
@@ -120,27 +109,21 @@ pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
 
 impl Transport {
     pub(super) fn read(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Self, SettingError> {
-        let timeout = values.long(&key(values.flavour, "connection.timeout.ms"));
-        let mut builder = Client::builder()
-            .redirect(Policy::none())
+        let tls = Tls::read("", |key| values.optional(key), Verification::Full)?;
+        // The clouds' SDKs obey the proxy variables too.
+        let mut builder = towpath_http_client::builder(&tls, &towpath_http_client::Proxy::Environment)?
             .no_gzip()
             .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(Duration::from_millis(timeout.unsigned_abs()));
+            .timeout(values.duration_ms(&key(values.flavour, "connection.timeout.ms")));
         if let Some(proxy) = proxy(values, endpoint)? {
             builder = builder.proxy(proxy);
         }
-        let authorities = trusted_authorities(|key| values.optional(key))
-            .map_err(|(key, rest)| SettingError::new(key, rest))?;
-        with_tls(builder, authorities.as_deref(), None)
-            .map_err(|(_, cause)| cause)
-            .and_then(reqwest::ClientBuilder::build)
-            .map(Self)
-            .map_err(|cause| {
-                SettingError::new(
-                    "ssl.truststore.location",
-                    format!("cannot be used: {}", Chain(&cause)),
-                )
-            })
+        builder.build().map(Self).map_err(|cause| {
+            SettingError::new(
+                "ssl.truststore.location",
+                format!("cannot be used: {}", Chain(&cause)),
+            )
+        })
     }
 
     async fn send(
@@ -152,11 +135,7 @@ impl Transport {
         *request.timeout_mut() = timeout;
         let mut answer = self.0.execute(request).await?;
         let mut body = Vec::new();
-        while body.len() < MAX_ANSWER_BYTES
-            && let Some(chunk) = answer.chunk().await?
-        {
-            body.extend_from_slice(&chunk);
-        }
+        read_body(&mut answer, &mut body, MAX_ANSWER_BYTES).await?;
         Ok(http::Response::<Body>::from(answer).map(|_| body.into()))
     }
 }
@@ -179,7 +158,7 @@ impl HttpService for Transport {
                 Some(error) => Err(classified(error)),
                 None => Ok(answer.map(|body| summary(&body).into())),
             },
-            Err(cause) if matches!(find_cause(&cause), Some(rustls::Error::InvalidCertificate(_))) => {
+            Err(cause) if FailureKind::from_error(&cause) == FailureKind::Untrusted => {
                 Err(classified(RequestError::Certificate(describe_without_url(cause))))
             }
             Err(cause) => {
@@ -234,7 +213,7 @@ fn proxy(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Option<Proxy>, S
         .ok()
         .filter(|url| matches!(url.scheme(), "http" | "https"))
         .ok_or_else(|| SettingError::new(&key("proxy.url"), "must be an http or https URL"))?;
-    super::check_host(&key("proxy.url"), &url)?;
+    check_host(&key("proxy.url"), &url)?;
     if let Some(user) = values.optional(&key("proxy.user")) {
         let password = values.text(&key("proxy.password"));
         url.set_username(&user.replace('%', "%25"))

@@ -203,14 +203,47 @@ async fn a_skewed_clock_makes_the_task_wait() {
     run.flush().await.unwrap();
 }
 
-#[tokio::test]
-async fn a_refused_certificate_fails_the_task() {
-    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
+/// Returns a certificate like that of `openssl req -x509`, which is marked as a CA, and an acceptor that presents it.
+fn self_signed() -> (rcgen::Certificate, tokio_rustls::TlsAcceptor) {
+    let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = params.self_signed(&key).unwrap();
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der());
     let tls = rustls::ServerConfig::builder()
         .with_no_client_auth()
-        .with_single_cert(vec![identity.cert.der().clone()], key.into());
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls.unwrap()));
+        .with_single_cert(vec![certificate.der().clone()], key.into());
+    (certificate, Arc::new(tls.unwrap()).into())
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_in_the_trust_store_is_accepted() {
+    let (certificate, acceptor) = self_signed();
+    let store = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&store, certificate.der()).unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let sink = Sink::s3(&format!("ssl.truststore.location={}", store.path().display())).await;
+    let backend = sink.directory.url.trim_start_matches("http://").to_owned();
+    let sink = sink.with(&format!("store.url=https://{}", listener.local_addr().unwrap()));
+    let mut serving = JoinSet::new();
+    serving.spawn(async move {
+        let mut connections = JoinSet::new();
+        while let Ok((stream, _)) = listener.accept().await {
+            let mut client = acceptor.accept(stream).await.unwrap();
+            let mut server = tokio::net::TcpStream::connect(&backend).await.unwrap();
+            connections.spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        }
+    });
+
+    let mut run = sink.start().await;
+    run.put(&schemaless(&json!([0]))).await.unwrap();
+    run.flush().await.unwrap();
+    assert_eq!(sink.directory.read(None).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_refused_certificate_fails_the_task() {
+    let (_, acceptor) = self_signed();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let sink = Sink::s3(&format!("store.url=https://{}", listener.local_addr().unwrap())).await;
     let mut serving = JoinSet::new();

@@ -2,42 +2,26 @@
 
 use std::time::Duration;
 
-use reqwest::Proxy;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
-use towpath_connect::{ConnectorError, Password, Result, hosts};
-use towpath_key_stores::with_tls;
-use url::Url;
+use towpath_connect::{ConnectorError, Result};
+use towpath_http_client::check_host;
 
 use crate::settings::{Connection, Login};
 
 pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
-    check_hosts(connection)?;
-    let mut builder = reqwest::Client::builder()
-        .user_agent(concat!("towpath/", env!("CARGO_PKG_VERSION")))
-        .default_headers(headers(connection)?)
-        // The client follows redirects itself: reqwest would turn a POST into a GET and forward custom headers.
-        .redirect(reqwest::redirect::Policy::none())
-        // Ignore proxy environment variables, which are meant for the user's other programs.
-        .no_proxy();
+    for url in &connection.urls {
+        check_host("schema.registry.url", url)?;
+    }
+    if let Login::OAuth(login) = &connection.login {
+        check_host("bearer.auth.issuer.endpoint.url", &login.endpoint)?;
+    }
+    let mut builder = towpath_http_client::builder(&connection.tls, &connection.proxy)?
+        .default_headers(headers(connection)?);
     // As in Java, 0 means no limit.
     if connection.connect_timeout > Duration::ZERO {
         builder = builder.connect_timeout(connection.connect_timeout);
     }
-    if let Some(url) = &connection.proxy {
-        builder = builder.proxy(Proxy::all(url).map_err(|cause| {
-            ConnectorError::config("`proxy.host` and `proxy.port` do not form a valid proxy address")
-                .with_source(cause)
-        })?);
-    }
-    let tls = &connection.tls;
-    with_tls(
-        builder.danger_accept_invalid_hostnames(!tls.check_host_name),
-        tls.authorities.as_deref(),
-        tls.identity.as_ref().map(Password::expose),
-    )
-    .map_err(|(what, cause)| ConnectorError::config(what).with_source(cause))?
-    .build()
-    .map_err(|cause| {
+    builder.build().map_err(|cause| {
         ConnectorError::config("cannot create the HTTP client from the schema registry settings")
             .with_source(cause)
     })
@@ -61,24 +45,4 @@ fn headers(connection: &Connection) -> Result<HeaderMap> {
         headers.insert(header, value);
     }
     Ok(headers)
-}
-
-fn check_hosts(connection: &Connection) -> Result<()> {
-    let check = |key, url: &Url| {
-        hosts::check(url.host_str(), url.port_or_known_default()).map_err(|error| error.for_key(key))
-    };
-    if let Some(proxy) = &connection.proxy {
-        let url = Url::parse(proxy).map_err(|cause| {
-            ConnectorError::config("`proxy.host` and `proxy.port` do not form a valid proxy address")
-                .with_source(cause)
-        })?;
-        check("proxy.host", &url)?;
-    }
-    if let Login::OAuth(login) = &connection.login {
-        check("bearer.auth.issuer.endpoint.url", &login.endpoint)?;
-    }
-    connection
-        .urls
-        .iter()
-        .try_for_each(|url| check("schema.registry.url", url))
 }

@@ -1,10 +1,9 @@
 //! Errors from schema registry requests.
 
-use std::error::Error as StdError;
-
 use reqwest::StatusCode;
 use serde::Deserialize;
 use towpath_connect::ErrorKind;
+use towpath_http_client::FailureKind;
 use url::Url;
 
 /// The maximum number of characters of a response body to quote in an error.
@@ -53,23 +52,20 @@ struct ErrorBody {
 impl RegistryError {
     /// Classifies a request that got no response.
     pub(super) fn from_reqwest(base: &Url, error: reqwest::Error) -> Self {
-        let problem = if is_untrusted(&error) {
-            return Self::Unusable(format!(
-                "at {base} shows a certificate that is not trusted; check it and `schema.registry.ssl.truststore.*`"
-            ));
-        } else if error.is_builder() {
-            return Self::Unusable(format!("request for {base} could not be built"));
-        } else if error.is_timeout() && !error.is_connect() {
-            "timed out"
-        } else if error.is_connect() {
-            "cannot be connected to"
-        } else {
-            "closed the connection unexpectedly"
-        };
-        Self::Unavailable {
-            address: base.to_string(),
-            problem: problem.to_owned(),
-            source: Some(error.without_url()),
+        let kind = FailureKind::from_error(&error);
+        let problem = kind.description();
+        match kind {
+            FailureKind::Untrusted => Self::Unusable(format!(
+                "at {base} {problem}; check it and `schema.registry.ssl.truststore.*`"
+            )),
+            FailureKind::InvalidRequest => Self::Unusable(format!("at {base} {problem}")),
+            FailureKind::NotConnected | FailureKind::TimedOut | FailureKind::Interrupted => {
+                Self::Unavailable {
+                    address: base.to_string(),
+                    problem: problem.to_owned(),
+                    source: Some(error.without_url()),
+                }
+            }
         }
     }
 
@@ -171,15 +167,4 @@ fn is_schema_error(status: StatusCode, code: Option<i64>) -> bool {
         400 | 409 | 413 | 422 => true,
         _ => !LOGIN.contains(&status) && code.is_some_and(|code| code >= 10_000),
     }
-}
-
-fn is_untrusted(error: &(dyn StdError + 'static)) -> bool {
-    if let Some(tls) = error.downcast_ref::<rustls::Error>() {
-        return matches!(tls, rustls::Error::InvalidCertificate(_));
-    }
-    // `io::Error::source` skips the wrapped error and returns that error's source, so unwrap it explicitly.
-    let hidden = error
-        .downcast_ref::<std::io::Error>()
-        .and_then(std::io::Error::get_ref);
-    hidden.is_some_and(|hidden| is_untrusted(hidden)) || error.source().is_some_and(is_untrusted)
 }

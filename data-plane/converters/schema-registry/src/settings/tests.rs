@@ -158,7 +158,9 @@ fn client_keys_may_have_the_prefix_of_the_registry() {
         ("max.retries", "1"),
     ])
     .unwrap();
-    assert_eq!(connection.proxy.as_deref(), Some("http://proxy:3128"));
+    assert!(
+        matches!(&connection.proxy, Proxy::Server(server) if server.url().unwrap().as_str() == "http://proxy:3128/")
+    );
     assert_eq!(connection.max_retries, 1);
 }
 

@@ -1,0 +1,81 @@
+//! The TLS keys of both classes, against a server with a self-signed certificate.
+
+use std::sync::Arc;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use crate::harness::{Server, aiven, confluent, failure, records};
+
+/// Forwards TLS connections to `server`. The certificate is like that of `openssl req -x509 -subj /CN=localhost`: marked
+/// as a CA, and without alternative names.
+async fn serve_tls(server: &Server, certificate_file: &std::path::Path) -> (u16, JoinSet<()>) {
+    let mut params = rcgen::CertificateParams::default();
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "localhost");
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = params.self_signed(&key).unwrap();
+    std::fs::write(certificate_file, certificate.der()).unwrap();
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der());
+    let config = rustls::ServerConfig::builder()
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate.der().clone()], key.into());
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let backend = server.url.trim_start_matches("http://").to_owned();
+    let mut serving = JoinSet::new();
+    serving.spawn(async move {
+        let mut connections = JoinSet::new();
+        while let Ok((stream, _)) = listener.accept().await {
+            if let Ok(mut client) = acceptor.accept(stream).await {
+                let mut server = TcpStream::connect(&backend).await.unwrap();
+                connections
+                    .spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+            }
+        }
+    });
+    (port, serving)
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_needs_the_trust_store_and_the_right_host_name() {
+    let (server, store) = (Server::accepting().await, tempfile::NamedTempFile::new().unwrap());
+    let (port, _serving) = serve_tls(&server, store.path()).await;
+    let store = store.path().to_str().unwrap();
+    for (plugin, url_key, prefix) in [
+        (confluent(), "http.api.url", "https"),
+        (aiven(), "http.url", "http"),
+    ] {
+        for (host, store, algorithm, is_accepted) in [
+            ("localhost", store, "https", true),
+            ("127.0.0.1", store, "", true),
+            ("127.0.0.1", store, "https", false),
+            ("localhost", "", "", false),
+        ] {
+            let url = format!("https://{host}:{port}");
+            let store_key = format!("{prefix}.ssl.truststore.location");
+            let algorithm_key = format!("{prefix}.ssl.endpoint.identification.algorithm");
+            let keys = [
+                (url_key, url.as_str()),
+                (&store_key, store),
+                (&algorithm_key, algorithm),
+            ];
+            let mut run = server
+                .sink(
+                    plugin,
+                    &[&keys[..], &[("max.retries", "0")]].concat(),
+                    &records(&["a"]),
+                )
+                .await;
+            if is_accepted {
+                run.flush().await.unwrap();
+            } else {
+                assert!(failure(&mut run).await.contains("could not deliver"));
+            }
+        }
+    }
+    assert_eq!(server.bodies(), ["a"; 4]);
+}

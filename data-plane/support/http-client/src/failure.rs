@@ -1,0 +1,58 @@
+//! Classifies requests that got no response.
+
+use std::error::Error;
+
+/// Why a request got no response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The server's certificate was rejected. An operator has to fix this.
+    Untrusted,
+    /// The request could not be built.
+    InvalidRequest,
+    /// No connection was established, so the server has not seen the request.
+    NotConnected,
+    TimedOut,
+    Interrupted,
+}
+
+impl FailureKind {
+    pub fn from_error(error: &reqwest::Error) -> Self {
+        if matches!(find_cause(error), Some(rustls::Error::InvalidCertificate(_))) {
+            Self::Untrusted
+        } else if error.is_builder() {
+            Self::InvalidRequest
+        } else if error.is_connect() {
+            Self::NotConnected
+        } else if error.is_timeout() {
+            Self::TimedOut
+        } else {
+            Self::Interrupted
+        }
+    }
+
+    /// Whether a retry can succeed without a change of configuration.
+    pub fn is_transient(self) -> bool {
+        !matches!(self, Self::Untrusted | Self::InvalidRequest)
+    }
+
+    /// Continues a sentence that begins with the server's address.
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Untrusted => "shows a certificate that is not trusted",
+            Self::InvalidRequest => "cannot be sent this request",
+            Self::NotConnected => "cannot be connected to",
+            Self::TimedOut => "timed out",
+            Self::Interrupted => "closed the connection unexpectedly",
+        }
+    }
+}
+
+/// Returns the first error of type `E` in a chain of causes.
+pub fn find_cause<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
+    // `io::Error::source` skips the error that it wraps.
+    let next = |error: &&'a (dyn Error + 'static)| match error.downcast_ref::<std::io::Error>() {
+        Some(wrapper) => wrapper.get_ref().map(|inner| inner as &(dyn Error + 'static)),
+        None => (*error).source(),
+    };
+    std::iter::successors(Some(error), next).find_map(|error| error.downcast_ref())
+}

@@ -1,0 +1,59 @@
+//! Chooses whether a client's requests go through an HTTP proxy.
+
+use reqwest::{ClientBuilder, Url};
+use towpath_connector_kit::SettingError;
+
+use crate::{Credentials, check_host};
+
+/// How a client reaches its servers.
+#[derive(Clone, Debug)]
+pub enum Proxy {
+    /// No proxy. Like Java's HTTP clients, this ignores the environment, which is meant for the user's other programs.
+    Direct,
+    /// As `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` say, unless the caller adds a proxy to the builder.
+    Environment,
+    Server(ProxyServer),
+}
+
+/// An HTTP proxy from a connector's configuration.
+#[derive(Clone, Debug)]
+pub struct ProxyServer {
+    /// The setting that holds `host`, for errors.
+    pub host_key: &'static str,
+    pub host: String,
+    pub port: i64,
+    pub credentials: Option<Credentials>,
+}
+
+impl Proxy {
+    pub(crate) fn apply(&self, builder: ClientBuilder) -> Result<ClientBuilder, SettingError> {
+        let server = match self {
+            Self::Direct => return Ok(builder.no_proxy()),
+            Self::Environment => return Ok(builder),
+            Self::Server(server) => server,
+        };
+        let url = server.url()?;
+        check_host(server.host_key, &url)?;
+        let proxy = reqwest::Proxy::all(url).map_err(|_| server.invalid_address())?;
+        Ok(builder.proxy(match &server.credentials {
+            Some(Credentials { user, password }) => proxy.basic_auth(user, password.expose()),
+            None => proxy,
+        }))
+    }
+}
+
+impl ProxyServer {
+    /// # Errors
+    /// If the host and port do not form an address.
+    pub fn url(&self) -> Result<Url, SettingError> {
+        let url = Url::parse(&format!("http://{}:{}", self.host, self.port)).ok();
+        url.filter(|_| !self.host.contains('/'))
+            .ok_or_else(|| self.invalid_address())
+    }
+
+    fn invalid_address(&self) -> SettingError {
+        let rest =
+            "must be a host name without a scheme or port, and the proxy's port must be from 1 to 65535";
+        SettingError::new(self.host_key, rest)
+    }
+}

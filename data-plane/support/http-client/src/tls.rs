@@ -1,0 +1,89 @@
+//! Turns the `ssl.*` settings of a Kafka client into the TLS configuration of an HTTP client.
+
+use std::fmt;
+use std::sync::Arc;
+
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
+use towpath_connector_kit::SettingError;
+use towpath_key_stores::{Passwords, SslSettingError, client_identity, identity, trusted_authorities};
+
+use crate::verifier::Verifier;
+
+/// How much of a server's certificate is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verification {
+    Full,
+    /// For an empty `ssl.endpoint.identification.algorithm`.
+    WithoutHostName,
+    /// Any certificate is accepted.
+    Off,
+}
+
+/// The servers that a client trusts, and the client's own certificate.
+#[derive(Clone)]
+pub struct Tls(ClientConfig);
+
+impl Tls {
+    /// Loads the stores that `{prefix}ssl.truststore.*` and `{prefix}ssl.keystore.*` name. `get` looks up a full key, and
+    /// must return `None` for an empty value. As in Java, a trust store replaces the default roots.
+    ///
+    /// # Errors
+    /// If a store cannot be read, or holds an unusable certificate or key.
+    pub fn read<'a>(
+        prefix: &str,
+        get: impl Fn(&str) -> Option<&'a str>,
+        verification: Verification,
+    ) -> Result<Self, SettingError> {
+        Self::load(|name| get(&format!("{prefix}{name}")), verification)
+            .map_err(|(name, rest)| SettingError::new(&format!("{prefix}{name}"), rest))
+    }
+
+    fn load<'a>(
+        get: impl Fn(&str) -> Option<&'a str>,
+        verification: Verification,
+    ) -> Result<Self, SslSettingError> {
+        let unusable = |inline: &'static str, location: &'static str, cause: &dyn fmt::Display| {
+            let key = if get(inline).is_some() { inline } else { location };
+            (key, format!("cannot be used for TLS: {cause}"))
+        };
+        let unusable_key =
+            |cause: &dyn fmt::Display| unusable("ssl.keystore.key", "ssl.keystore.location", cause);
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let trust_store = trusted_authorities(&get)?;
+        let trust_store = trust_store.map(|store| store.into_iter().map(CertificateDer::from).collect());
+        let verifier = Verifier::new(
+            trust_store,
+            verification,
+            provider.signature_verification_algorithms,
+        )
+        .map_err(|cause| unusable("ssl.truststore.certificates", "ssl.truststore.location", &cause))?;
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match client_identity(&get)? {
+            None => builder.with_no_client_auth(),
+            Some(pem) => {
+                let own =
+                    identity(pem.as_bytes(), Passwords::default()).map_err(|cause| unusable_key(&cause))?;
+                builder
+                    .with_client_auth_cert(own.chain, own.key)
+                    .map_err(|cause| unusable_key(&cause))?
+            }
+        };
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Self(config))
+    }
+
+    pub(crate) fn client_config(&self) -> ClientConfig {
+        self.0.clone()
+    }
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls").finish_non_exhaustive()
+    }
+}

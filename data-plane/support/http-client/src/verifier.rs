@@ -1,0 +1,203 @@
+//! Verifies server certificates with rustls, and also accepts two kinds that Java accepts and private servers often have:
+//! a certificate that is itself trusted, and one that names its host only in the common name.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+use x509_parser::x509::X509Version;
+
+use crate::Verification;
+
+#[derive(Debug)]
+pub(crate) struct Verifier {
+    /// The certificates of the trust store, or the default roots.
+    trusted: Cow<'static, [CertificateDer<'static>]>,
+    roots: Arc<RootCertStore>,
+    has_trust_store: bool,
+    verification: Verification,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    pub(crate) fn new(
+        trust_store: Option<Vec<CertificateDer<'static>>>,
+        verification: Verification,
+        algorithms: WebPkiSupportedAlgorithms,
+    ) -> Result<Self, Error> {
+        let has_trust_store = trust_store.is_some();
+        let (trusted, roots) = match trust_store {
+            None => (
+                Cow::Borrowed(towpath_tls_roots::default_roots()),
+                towpath_tls_roots::default_root_store(),
+            ),
+            Some(certificates) => {
+                let mut roots = RootCertStore::empty();
+                for certificate in &certificates {
+                    roots.add(certificate.clone())?;
+                }
+                (Cow::Owned(certificates), Arc::new(roots))
+            }
+        };
+        Ok(Self {
+            trusted,
+            roots,
+            has_trust_store,
+            verification,
+            algorithms,
+        })
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if self.verification == Verification::Off {
+            return Ok(ServerCertVerified::assertion());
+        }
+        let parsed = ParsedCertificate::try_from(certificate);
+        // Path validation would reject the certificate of a plain `openssl req -x509`, which is marked as a CA.
+        let is_trusted_itself = self.trusted.iter().any(|trusted| trusted[..] == certificate[..]);
+        if is_trusted_itself {
+            check_validity(certificate, now)?;
+        } else {
+            let parsed = parsed.as_ref().map_err(Error::clone)?;
+            verify_server_cert_signed_by_trust_anchor(
+                parsed,
+                &self.roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+        }
+        // A CA's name constraints do not cover the common name, so it counts only where the user chose whom to trust.
+        let is_named = (is_trusted_itself || self.has_trust_store) && has_common_name(certificate, host);
+        if self.verification == Verification::Full && !is_named {
+            verify_server_name(&parsed.map_err(|_| CertificateError::NotValidForName)?, host)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if self.verification == Verification::Off {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        let Some(old) = version_1(certificate) else {
+            return crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms);
+        };
+        // rustls can check a signature against a bare key only for TLS 1.3.
+        let key = &old.public_key().subject_public_key.data;
+        let mapping = self.algorithms.mapping.iter();
+        let is_valid = mapping
+            .filter(|(scheme, _)| *scheme == signed.scheme)
+            .flat_map(|(_, algorithms)| algorithms.iter())
+            .any(|algorithm| {
+                algorithm
+                    .verify_signature(key, message, signed.signature())
+                    .is_ok()
+            });
+        is_valid
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or(CertificateError::BadSignature.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        if self.verification == Verification::Off {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        let Some(old) = version_1(certificate) else {
+            return crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms);
+        };
+        crypto::verify_tls13_signature_with_raw_key(
+            message,
+            &old.public_key().raw.into(),
+            signed,
+            &self.algorithms,
+        )
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = self.algorithms.supported_schemes();
+        if self.verification == Verification::Off {
+            // No signature is checked, so the server may also use those that ring does not implement.
+            schemes.extend([
+                SignatureScheme::ECDSA_NISTP521_SHA512,
+                SignatureScheme::ED448,
+                SignatureScheme::RSA_PKCS1_SHA1,
+                SignatureScheme::ECDSA_SHA1_Legacy,
+            ]);
+        }
+        schemes
+    }
+}
+
+fn parse(certificate: &[u8]) -> Option<X509Certificate<'_>> {
+    Some(x509_parser::parse_x509_certificate(certificate).ok()?.1)
+}
+
+/// Parses an X.509 version 1 certificate, which rustls cannot. It passes verification only if it is itself trusted.
+fn version_1(certificate: &[u8]) -> Option<X509Certificate<'_>> {
+    parse(certificate).filter(|parsed| parsed.version() == X509Version::V1)
+}
+
+fn check_validity(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
+    let parsed = parse(certificate).ok_or(CertificateError::BadEncoding)?;
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if now < parsed.validity().not_before.timestamp() {
+        Err(CertificateError::NotValidYet)
+    } else if now > parsed.validity().not_after.timestamp() {
+        Err(CertificateError::Expired)
+    } else {
+        Ok(())
+    }
+}
+
+/// Whether the common name matches the host. As in Java and RFC 2818, it is used only if the certificate has no DNS name
+/// among its subject alternative names, and never for an IP address.
+fn has_common_name(certificate: &[u8], host: &ServerName<'_>) -> bool {
+    let (Some(parsed), ServerName::DnsName(host)) = (parse(certificate), host) else {
+        return false;
+    };
+    let Ok(extension) = parsed.subject_alternative_name() else {
+        return false;
+    };
+    let mut alternatives = extension
+        .iter()
+        .flat_map(|extension| &extension.value.general_names);
+    if alternatives.any(|name| matches!(name, GeneralName::DNSName(_))) {
+        return false;
+    }
+    let host: &str = host.as_ref();
+    let name = parsed
+        .subject()
+        .iter_common_name()
+        .last()
+        .and_then(|name| name.as_str().ok());
+    name.is_some_and(|name| match (name.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((_, host_domain))) => domain.eq_ignore_ascii_case(host_domain),
+        _ => name.eq_ignore_ascii_case(host),
+    })
+}

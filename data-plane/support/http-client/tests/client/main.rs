@@ -1,0 +1,8 @@
+//! Clients against servers that the tests start on the loopback interface.
+
+#[cfg(test)]
+mod certificates;
+#[cfg(test)]
+mod environment;
+#[cfg(test)]
+mod server;
