@@ -1,12 +1,11 @@
 //! Makes one authenticated request attempt. `sender` decides how to handle the outcome.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use reqwest::Client;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use towpath_connect::error::Chain;
 use towpath_connector_kit::SettingError;
+use towpath_http_client::Credentials;
 
 use crate::client::{self, Response, header_value};
 use crate::message::Target;
@@ -146,15 +145,14 @@ fn authorization(scheme: &str, values: &Values<'_>) -> Result<Option<HeaderValue
     let header =
         |key, make: &dyn Fn(&str) -> String| header_value(key, &make(credential(values, key)?)).map(Some);
     match scheme {
-        "basic" => header("connection.user", &|user| {
-            basic(user, values.text("connection.password"))
-        }),
+        "basic" => {
+            let user = credential(values, "connection.user")?;
+            Ok(Some(
+                Credentials::new(user, values.text("connection.password")).basic_header(),
+            ))
+        }
         "bearer" => header("bearer.token", &|token| format!("Bearer {token}")),
         "static" => header("http.headers.authorization", &str::to_owned),
         _ => Ok(None),
     }
-}
-
-pub(crate) fn basic(user: &str, password: &str) -> String {
-    format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }

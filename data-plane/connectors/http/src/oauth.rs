@@ -1,37 +1,22 @@
-//! The OAuth2 client credentials flow: fetches a token on demand and caches it until it expires or is rejected.
+//! Reads the `oauth2.*` keys of both classes, and words the errors of the token endpoint.
 
-use std::time::Duration;
-
-use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
-use reqwest::{Client, StatusCode, Url};
-use serde_json::Value as Json;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use reqwest::header::{AUTHORIZATION, HeaderValue};
+use reqwest::{Client, StatusCode};
+use towpath_connect::Password;
 use towpath_connect::error::Chain;
 use towpath_connector_kit::SettingError;
+use towpath_http_client::Credentials;
+use towpath_http_client::oauth::{Refresh, TokenError, TokenRequest, TokenSource};
 
 use crate::client;
-use crate::endpoint::basic;
 use crate::keys::Flavour;
 use crate::retry::Statuses;
 use crate::settings::{Values, credential, split};
 use crate::template::http_url;
 
 pub(crate) struct OAuth {
-    url: Url,
-    headers: HeaderMap,
-    form: Vec<(String, String)>,
-    token_field: String,
-    /// Whether the response's `token_type` is the authentication scheme, as in Aiven's connector.
-    uses_token_type: bool,
+    tokens: TokenSource,
     renewing_statuses: Statuses,
-    /// An async mutex: held while a token is fetched.
-    token: Mutex<Option<Token>>,
-}
-
-struct Token {
-    header: HeaderValue,
-    renew_at: Option<Instant>,
 }
 
 impl OAuth {
@@ -70,30 +55,41 @@ impl OAuth {
                 secret,
             ));
         } else {
-            headers.insert(AUTHORIZATION, client::header_value(ID, &basic(id, secret))?);
+            headers.insert(AUTHORIZATION, Credentials::new(id, secret).basic_header());
         }
-        Ok(Self {
+        let request = TokenRequest {
             url,
             headers,
             form: form
                 .into_iter()
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .map(|(name, value)| (name.to_owned(), Password::new(value)))
                 .collect(),
             token_field: values
                 .text(flavour.pick("oauth2.token.property", "oauth2.response.token.property"))
                 .to_owned(),
             uses_token_type: flavour == Flavour::Aiven,
+            refresh: Refresh::NearExpiry,
+            timeout: None,
+        };
+        Ok(Self {
+            tokens: TokenSource::new(request),
             renewing_statuses: Statuses::parse(RENEW, flavour.pick("401", values.text(RENEW)))?,
-            token: Mutex::default(),
         })
     }
 
     pub(crate) async fn authorization(&self, client: &Client) -> Result<HeaderValue, String> {
-        let mut kept = self.token.lock().await;
-        match &*kept {
-            Some(token) if token.renew_at.is_none_or(|at| Instant::now() < at) => Ok(token.header.clone()),
-            _ => Ok(kept.insert(self.fetch(client).await?).header.clone()),
-        }
+        let token = self.tokens.token(client).await;
+        token.map(|token| token.header).map_err(|error| {
+            let TokenRequest { url, token_field, .. } = self.tokens.request();
+            let server = url.origin().ascii_serialization();
+            match error {
+                TokenError::NoResponse(cause) => format!("{server} did not answer: {}", Chain(&cause)),
+                TokenError::Refused { status, .. } => format!("{server} answered {status}"),
+                TokenError::NoToken => {
+                    format!("the response of {server} has no token in the JSON field `{token_field}`")
+                }
+            }
+        })
     }
 
     pub(crate) fn renews_token_after(&self, status: StatusCode) -> bool {
@@ -101,42 +97,6 @@ impl OAuth {
     }
 
     pub(crate) async fn forget_token(&self) {
-        *self.token.lock().await = None;
-    }
-
-    async fn fetch(&self, client: &Client) -> Result<Token, String> {
-        let server = self.url.origin().ascii_serialization();
-        let request = client
-            .post(self.url.clone())
-            .form(&self.form)
-            .headers(self.headers.clone());
-        let response = client::exchange(request)
-            .await
-            .map_err(|cause| format!("{server} did not answer: {}", Chain(&cause)))?;
-        if !response.status.is_success() {
-            return Err(format!("{server} answered {}", response.status));
-        }
-        let json: Json = serde_json::from_str(&response.body).unwrap_or_default();
-        let field = &self.token_field;
-        // Some servers issue `bearer` tokens, but accept only `Bearer`.
-        let scheme = json["token_type"]
-            .as_str()
-            .filter(|scheme| {
-                self.uses_token_type && !scheme.is_empty() && !scheme.eq_ignore_ascii_case("bearer")
-            })
-            .unwrap_or("Bearer");
-        let header = json[field]
-            .as_str()
-            .and_then(|token| client::header_value(field, &format!("{scheme} {token}")).ok());
-        // Renew at 90% of the lifetime, so that the token does not expire during a request.
-        let lifetime = json["expires_in"]
-            .as_u64()
-            .map(|seconds| Duration::from_secs(seconds) / 10 * 9);
-        Ok(Token {
-            header: header.ok_or_else(|| {
-                format!("the response of {server} has no token in the JSON field `{field}`")
-            })?,
-            renew_at: lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime)),
-        })
+        self.tokens.invalidate().await;
     }
 }

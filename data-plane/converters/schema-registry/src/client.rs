@@ -19,7 +19,6 @@ use towpath_connector_kit::{Backoff, Jitter};
 use towpath_http_client::read_body;
 use url::Url;
 
-use self::authorization::Authorization;
 use crate::settings::Connection;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -53,7 +52,6 @@ impl<'a> Request<'a> {
 pub(crate) struct Client {
     http: reqwest::Client,
     connection: Connection,
-    authorization: Authorization,
     /// The index of the URL that responded most recently.
     current: AtomicUsize,
 }
@@ -69,7 +67,6 @@ impl Client {
         };
         Ok(Self {
             http: build::http(&connection)?,
-            authorization: Authorization::new(connection.login.clone()),
             connection,
             current: AtomicUsize::new(first),
         })
@@ -89,7 +86,7 @@ impl Client {
                 Err(error) if error.is_transient() => error,
                 // The token may have just expired, or the registry's clock may be ahead.
                 Err(error)
-                    if error.is_unauthorized() && self.authorization.is_renewable() && !has_new_token =>
+                    if error.is_unauthorized() && self.connection.login.is_renewable() && !has_new_token =>
                 {
                     has_new_token = true;
                     continue;
@@ -147,7 +144,7 @@ impl Client {
         let status = response.status();
         let body = read(base, response).await?;
         if status == StatusCode::UNAUTHORIZED {
-            self.authorization.forget().await;
+            self.connection.login.forget_token().await;
         }
         if !status.is_success() || status == StatusCode::NO_CONTENT {
             return Err(RegistryError::from_response(base, status, &body).with_url_hint(base));
@@ -163,7 +160,7 @@ impl Client {
     /// custom headers.
     async fn send(&self, index: usize, request: &Request<'_>) -> Result<Response, RegistryError> {
         let base = &self.connection.urls[index];
-        let authorization = self.authorization.header(index, &self.http).await?;
+        let authorization = self.connection.login.header(index, &self.http).await?;
         let has_secrets = authorization.is_some() || !self.connection.headers.is_empty();
         let mut url = address(base, request)?;
         for _ in 0..=redirect::MAX_REDIRECTS {

@@ -9,7 +9,7 @@ use towpath_http_client::{Proxy, ProxyServer, Tls, Verification};
 use url::Url;
 use uuid::Uuid;
 
-pub(crate) use login::{Login, OAuth};
+pub(crate) use login::Login;
 
 use crate::keys::{CLIENT_PREFIX, NO_CONTEXT, config_keys, without_prefixes};
 use crate::subject::{Strategy, side};

@@ -2,6 +2,7 @@
 //! left to each caller, because they follow the Java connector that it imitates.
 
 mod failure;
+pub mod oauth;
 mod proxy;
 mod tls;
 mod verifier;

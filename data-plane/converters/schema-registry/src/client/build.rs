@@ -13,7 +13,7 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
         check_host("schema.registry.url", url)?;
     }
     if let Login::OAuth(login) = &connection.login {
-        check_host("bearer.auth.issuer.endpoint.url", &login.endpoint)?;
+        check_host("bearer.auth.issuer.endpoint.url", &login.tokens.request().url)?;
     }
     let mut builder = towpath_http_client::builder(&connection.tls, &connection.proxy)?
         .default_headers(headers(connection)?);

@@ -1,10 +1,13 @@
 //! Authentication settings for the registry.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Password, Result};
+use towpath_http_client::Credentials;
+use towpath_http_client::oauth::{Refresh, TokenRequest, TokenSource};
 use towpath_key_stores::Login as Jaas;
 use url::Url;
 
@@ -28,12 +31,7 @@ pub(crate) enum Login {
 /// The client credentials grant of OAuth 2.
 #[derive(Clone, Debug)]
 pub(crate) struct OAuth {
-    pub(crate) endpoint: Url,
-    /// The `Authorization` header for token requests.
-    pub(crate) client: Password,
-    pub(crate) scope: Option<String>,
-    /// A token is refreshed this long before it expires.
-    pub(crate) expiry_buffer: Duration,
+    pub(crate) tokens: Arc<TokenSource>,
     /// The identity pool of an inherited Kafka login.
     identity_pool: Option<String>,
 }
@@ -144,16 +142,17 @@ impl OAuth {
         let secret = secret(parsed, SECRET).or(option("clientSecret"));
         let secret = secret.ok_or_else(|| missing(SECRET, "clientSecret"))?;
         let scope = parsed.optional_string("bearer.auth.scope").or(option("scope"));
+        let url = Url::parse(endpoint).map_err(|cause| {
+            ConnectorError::config(format!("the token endpoint (`{ENDPOINT}`) is not a URL"))
+                .with_source(cause)
+        })?;
+        let buffer =
+            u64::try_from(parsed.long("bearer.auth.cache.expiry.buffer.seconds")).unwrap_or_default();
         Ok(Self {
-            endpoint: Url::parse(endpoint).map_err(|cause| {
-                ConnectorError::config(format!("the token endpoint (`{ENDPOINT}`) is not a URL"))
-                    .with_source(cause)
-            })?,
-            client: basic(&format!("{client}:{secret}")),
-            scope: scope.map(str::to_owned),
-            expiry_buffer: Duration::from_secs(
-                u64::try_from(parsed.long("bearer.auth.cache.expiry.buffer.seconds")).unwrap_or_default(),
-            ),
+            tokens: Arc::new(TokenSource::new(TokenRequest {
+                refresh: Refresh::Ahead(Duration::from_secs(buffer)),
+                ..TokenRequest::new(url, &Credentials::new(client, secret), scope)
+            })),
             identity_pool: option("extension_identityPoolId").map(str::to_owned),
         })
     }

@@ -23,7 +23,10 @@ fn authorization(entries: &[(&str, &str)]) -> Option<String> {
     match read_value(entries).unwrap().0.login {
         Login::Urls(mut users) => users.swap_remove(0).map(|header| header.expose().to_owned()),
         Login::Fixed(header) => Some(header.expose().to_owned()),
-        Login::OAuth(oauth) => Some(format!("{} {}", oauth.endpoint, oauth.client.expose())),
+        Login::OAuth(oauth) => {
+            let client = oauth.tokens.request().headers["authorization"].to_str().unwrap();
+            Some(format!("{} {client}", oauth.tokens.request().url))
+        }
     }
 }
 

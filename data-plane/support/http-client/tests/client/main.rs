@@ -5,4 +5,6 @@ mod certificates;
 #[cfg(test)]
 mod environment;
 #[cfg(test)]
+mod oauth;
+#[cfg(test)]
 mod server;

@@ -1,0 +1,187 @@
+//! The OAuth 2 client credentials grant (RFC 6749, section 4.4): fetches a token on demand, and caches it until shortly
+//! before it expires.
+
+use std::time::Duration;
+
+use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue};
+use reqwest::{Client, StatusCode, Url};
+use serde_json::Value as Json;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use towpath_connect::Password;
+
+use crate::{Credentials, read_body};
+
+/// Far more than any token response needs.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// How to ask for a token.
+#[derive(Clone, Debug)]
+pub struct TokenRequest {
+    pub url: Url,
+    pub headers: HeaderMap,
+    /// The form fields, which may include the client secret.
+    pub form: Vec<(String, Password)>,
+    /// The field of the JSON response that holds the token.
+    pub token_field: String,
+    /// Whether the response's `token_type` is the authentication scheme, instead of always `Bearer`.
+    pub uses_token_type: bool,
+    pub refresh: Refresh,
+    /// Overrides the client's timeout.
+    pub timeout: Option<Duration>,
+}
+
+/// When a cached token is replaced.
+#[derive(Clone, Copy, Debug)]
+pub enum Refresh {
+    /// After 90% of its lifetime. A token without `expires_in` is kept until it is rejected.
+    NearExpiry,
+    /// This long before it expires, or after 80% of a lifetime that is not longer than that. A token without
+    /// `expires_in` is taken to last a minute, and none longer than a day.
+    Ahead(Duration),
+}
+
+#[derive(Clone, Debug)]
+pub struct Token {
+    pub value: Password,
+    /// The value of the `Authorization` header.
+    pub header: HeaderValue,
+    refresh_at: Option<Instant>,
+}
+
+/// Why no token was issued. Callers word the message, because it names their own settings.
+#[derive(Debug)]
+pub enum TokenError {
+    /// The URL, which may contain a secret, is removed from the error.
+    NoResponse(reqwest::Error),
+    Refused {
+        status: StatusCode,
+        body: Vec<u8>,
+    },
+    /// The response is not JSON, or has no usable token in [`TokenRequest::token_field`].
+    NoToken,
+}
+
+/// Provides the current token of one client.
+#[derive(Debug)]
+pub struct TokenSource {
+    request: TokenRequest,
+    /// An async mutex: it is held while a token is fetched, so concurrent callers share one fetch.
+    cached: Mutex<Option<Token>>,
+}
+
+impl TokenRequest {
+    /// The request that RFC 6749 describes, with the client's ID and secret in a Basic `Authorization` header.
+    pub fn new(url: Url, client: &Credentials, scope: Option<&str>) -> Self {
+        let form = [("grant_type", "client_credentials")]
+            .into_iter()
+            .chain(scope.map(|scope| ("scope", scope)));
+        Self {
+            url,
+            headers: HeaderMap::from_iter([
+                (ACCEPT, HeaderValue::from_static("application/json")),
+                (AUTHORIZATION, client.basic_header()),
+            ]),
+            form: form
+                .map(|(name, value)| (name.to_owned(), Password::new(value)))
+                .collect(),
+            token_field: "access_token".to_owned(),
+            uses_token_type: false,
+            refresh: Refresh::NearExpiry,
+            timeout: Some(Duration::from_secs(30)),
+        }
+    }
+
+    async fn send(&self, client: &Client) -> reqwest::Result<(StatusCode, Vec<u8>)> {
+        let form = self.form.iter().map(|(name, value)| (name, value.expose()));
+        let mut request = client
+            .post(self.url.clone())
+            .form(&Vec::from_iter(form))
+            .headers(self.headers.clone());
+        if let Some(timeout) = self.timeout {
+            request = request.timeout(timeout);
+        }
+        let mut response = request.send().await?;
+        let mut body = Vec::new();
+        read_body(&mut response, &mut body, MAX_RESPONSE_BYTES).await?;
+        Ok((response.status(), body))
+    }
+
+    fn parse_response(&self, body: &[u8]) -> Option<Token> {
+        let json: Json = serde_json::from_slice(body).ok()?;
+        let value = json[&self.token_field].as_str()?.trim_end();
+        // Some servers issue `bearer` tokens, but accept only `Bearer`.
+        let scheme = json["token_type"]
+            .as_str()
+            .filter(|scheme| {
+                self.uses_token_type && !scheme.is_empty() && !scheme.eq_ignore_ascii_case("bearer")
+            })
+            .unwrap_or("Bearer");
+        let mut header = HeaderValue::try_from(format!("{scheme} {value}")).ok()?;
+        header.set_sensitive(true);
+        // The lifetime should be a number, but some servers send a string.
+        let seconds = &json["expires_in"];
+        let seconds = seconds.as_u64().or_else(|| seconds.as_str()?.parse().ok());
+        let used_for = self.refresh.used_for(seconds.map(Duration::from_secs));
+        Some(Token {
+            value: Password::new(value),
+            header,
+            refresh_at: used_for.and_then(|used_for| Instant::now().checked_add(used_for)),
+        })
+    }
+}
+
+impl Refresh {
+    fn used_for(self, lifetime: Option<Duration>) -> Option<Duration> {
+        match self {
+            Self::NearExpiry => lifetime.map(|lifetime| lifetime / 10 * 9),
+            Self::Ahead(margin) => {
+                let lifetime = lifetime.unwrap_or(Duration::from_secs(60)).min(DAY);
+                Some(if lifetime > margin {
+                    lifetime - margin
+                } else {
+                    lifetime / 10 * 8
+                })
+            }
+        }
+    }
+}
+
+impl TokenSource {
+    pub fn new(request: TokenRequest) -> Self {
+        Self {
+            request,
+            cached: Mutex::default(),
+        }
+    }
+
+    pub fn request(&self) -> &TokenRequest {
+        &self.request
+    }
+
+    /// Returns the cached token, or fetches one with `client` if there is none or it is due to be refreshed.
+    ///
+    /// # Errors
+    /// If the fetch fails. It is not retried.
+    pub async fn token(&self, client: &Client) -> Result<Token, TokenError> {
+        let mut cached = self.cached.lock().await;
+        if let Some(token) = &*cached
+            && token.refresh_at.is_none_or(|at| Instant::now() < at)
+        {
+            return Ok(token.clone());
+        }
+        let response = self.request.send(client).await;
+        let (status, body) = response.map_err(|error| TokenError::NoResponse(error.without_url()))?;
+        if !status.is_success() {
+            return Err(TokenError::Refused { status, body });
+        }
+        let token = self.request.parse_response(&body).ok_or(TokenError::NoToken)?;
+        Ok(cached.insert(token).clone())
+    }
+
+    /// Discards the cached token, after a server has rejected it.
+    pub async fn invalidate(&self) {
+        *self.cached.lock().await = None;
+    }
+}
