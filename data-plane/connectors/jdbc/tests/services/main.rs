@@ -46,6 +46,8 @@ mod sink_outages;
 #[cfg(test)]
 mod sink_postgres;
 #[cfg(test)]
+mod sink_rollback;
+#[cfg(test)]
 mod sink_values;
 #[cfg(test)]
 mod sinks;
