@@ -174,7 +174,8 @@ impl Filling<'_> {
         if let Some(Last::Pair(first)) = self.last.get(&target.number) {
             let index = first + offset;
             let step = &mut self.steps[index];
-            if step.records.is_empty() {
+            // The two steps are matched by their encoded keys, which are comparable only for the same key columns.
+            if step.records.is_empty() && step.target.key_names().eq(target.key_names()) {
                 step.target = Arc::clone(target);
             }
             if Arc::ptr_eq(&step.target, target) {

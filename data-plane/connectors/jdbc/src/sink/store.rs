@@ -101,6 +101,11 @@ impl Target {
         self.keys.contains(&index)
     }
 
+    /// The names of the key's columns, in the order of the key.
+    pub(crate) fn key_names(&self) -> impl Iterator<Item = &str> {
+        self.keys.iter().map(|key| self.columns[*key].name.as_str())
+    }
+
     /// Returns a copy without the given columns, which must not be key columns.
     pub(crate) fn without(&self, left_out: &[usize]) -> Self {
         let kept = (0..self.columns.len()).filter(|index| !left_out.contains(index));

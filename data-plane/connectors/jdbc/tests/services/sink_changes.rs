@@ -40,6 +40,34 @@ async fn a_delete_does_not_cascade_to_rows_that_were_moved_away_before() {
 }
 
 #[tokio::test]
+async fn a_delete_finds_its_row_whatever_the_order_of_its_key_fields() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int, part int, name text, PRIMARY KEY (id, part))")
+        .await;
+    let mut sink = Sink::start(&db.url(), &UPSERT).await;
+    let mut records = sink.rows("t", &names(), &[name(1, "deleted"), name(4, "kept")]);
+    records.extend(sink.tombstones("t", &[1, 3]));
+    let keys = [
+        [("id", 1), ("part", 2)],
+        [("id", 4), ("part", 3)],
+        [("part", 2), ("id", 1)],
+        [("part", 4), ("id", 3)],
+    ];
+    for (record, fields) in records.iter_mut().zip(keys) {
+        let schema = SchemaBuilder::new_struct()
+            .field(fields[0].0, Schema::required(Type::Int32))
+            .field(fields[1].0, Schema::required(Type::Int32))
+            .build()
+            .unwrap();
+        let values = fields.map(|(_, value)| Value::Int32(value)).to_vec();
+        record.record.key = Value::Struct(Struct::of(Arc::clone(&schema), values).unwrap());
+        record.record.key_schema = Some(schema);
+    }
+    sink.put(&records).await;
+    assert_eq!(db.text(POSTGRES_ROWS).await.unwrap(), "(4,3,kept)");
+}
+
+#[tokio::test]
 async fn a_key_that_fits_only_since_its_column_was_widened_is_deleted() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id smallint PRIMARY KEY, name text)")
