@@ -96,7 +96,8 @@ impl Store for PostgresSession {
             let asked = self
                 .with_socket_timeout(self.client.execute_typed(&sql, &parameters))
                 .await?;
-            self.run("ROLLBACK TO SAVEPOINT value").await?;
+            self.run("ROLLBACK TO SAVEPOINT value; RELEASE SAVEPOINT value")
+                .await?;
             if asked.is_err_and(|error| error.code().is_some()) {
                 return Ok(Some(target.name.clone()));
             }

@@ -186,7 +186,10 @@ async fn try_part(store: &mut dyn Store, part: &Part) -> Result<Option<RowError>
         ))));
     }
     if has_savepoint {
-        store.run("ROLLBACK TO SAVEPOINT part").await?;
+        // PostgreSQL nests savepoints that are not released, and each one takes an entry of its shared lock table.
+        store
+            .run("ROLLBACK TO SAVEPOINT part; RELEASE SAVEPOINT part")
+            .await?;
     }
     Ok(Some(error))
 }

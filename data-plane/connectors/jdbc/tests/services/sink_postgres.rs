@@ -247,3 +247,25 @@ async fn change_events_are_understood_as_they_are() {
     assert_eq!(db.text(rows).await.unwrap(), "2 1970-01-01 00:00:00.000006");
     sink.stop().await;
 }
+
+#[tokio::test]
+async fn rejected_rows_do_not_fill_the_lock_table() {
+    let db = Postgres::create().await;
+    db.run(
+        "CREATE TABLE t (id int CHECK (id >= 50), name text, locks bigint); \
+         CREATE FUNCTION count_locks() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN \
+         NEW.locks := count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid'; \
+         RETURN NEW; END$$; \
+         CREATE TRIGGER locks BEFORE INSERT ON t FOR EACH ROW WHEN (NEW.id = 51) EXECUTE FUNCTION count_locks()",
+    )
+    .await;
+    let mut sink = Sink::start(&db.url(), &[]).await;
+    let rows: Vec<_> = (0..52).map(|id| name(id, "x")).collect();
+    let records = sink.rows("t", &names(), &rows);
+    sink.put_once(&records).await.unwrap();
+    assert_eq!(sink.reported().len(), 50);
+    // One lock for the transaction, and at most one for the current savepoint.
+    let locks = db.text("SELECT locks::text FROM t WHERE id = 51").await.unwrap();
+    assert!(locks.parse::<u32>().unwrap() <= 2, "{locks} locks");
+    sink.stop().await;
+}
