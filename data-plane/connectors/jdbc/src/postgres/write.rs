@@ -257,6 +257,8 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
 fn equals(column: &str, value: &str, sql_type: &str, wire: Wire) -> String {
     match wire {
         Wire::Cast => format!("t.{column} = {value}"),
+        // An index compares integers of any width. A cast would reject a key that simply matches no row.
+        Wire::Int8 if arrays::is_integer(sql_type) => format!("t.{column} = {value}"),
         // The cast rounds, and 12.5 must not match the key 13.
         Wire::Numeric | Wire::Float4 | Wire::Float8 if arrays::is_integer(sql_type) => {
             format!("t.{column} = {value}::{sql_type} AND t.{column} = {value}")

@@ -68,6 +68,16 @@ async fn a_delete_finds_its_row_whatever_the_order_of_its_key_fields() {
 }
 
 #[tokio::test]
+async fn a_key_that_is_too_large_for_its_column_deletes_nothing() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id smallint PRIMARY KEY, name text)")
+        .await;
+    let sink = Sink::start(&db.url(), &UPSERT).await;
+    assert_eq!(put(sink, &[(1, "a"), (2, "b")], &[70_000, 2]).await, 0);
+    assert_eq!(db.text(POSTGRES_ROWS).await.unwrap(), "(1,a)");
+}
+
+#[tokio::test]
 async fn a_key_that_fits_only_since_its_column_was_widened_is_deleted() {
     let db = Postgres::create().await;
     db.run("CREATE TABLE t (id smallint PRIMARY KEY, name text)")
