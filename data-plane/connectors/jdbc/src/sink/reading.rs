@@ -1,6 +1,7 @@
 //! Converts record values to cells, using Kafka Connect's logical types and, where requested, Debezium's.
 
 use bytes::Bytes;
+use num_bigint::BigUint;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{Decimal, Schema, Type, Value};
 use towpath_java_time::moment::{Calendar, Moment, SECONDS_PER_DAY, Wall};
@@ -71,6 +72,8 @@ pub(crate) enum Reading {
     Duration,
     /// Little-endian bytes, for MySQL's `BIT`.
     Bits,
+    /// Little-endian bytes, for PostgreSQL's `bit(n)` of this width.
+    BitString(usize),
 }
 
 /// A cell type and the conversion that produces it.
@@ -93,6 +96,11 @@ impl FieldType {
     /// The type that writes a map as `hstore` text.
     pub(crate) fn hstore() -> Self {
         Self::new(Kind::Text, Reading::Hstore)
+    }
+
+    /// The type that writes Debezium's bits as `width` binary digits.
+    pub(crate) fn bit_string(width: usize) -> Self {
+        Self::new(Kind::Text, Reading::BitString(width))
     }
 
     /// Maps a Connect type or logical type. Unknown logical types are treated as their underlying type.
@@ -224,6 +232,10 @@ impl Reading {
             Self::Zoned => zoned(value, clocks),
             Self::ScaledDecimal => scaled(value),
             Self::Duration => number(value).map(interval),
+            Self::BitString(width) => match value {
+                Value::Bytes(bytes) => Ok(bit_string(bytes, width)),
+                other => plain(other),
+            },
             Self::Bits => match value {
                 Value::Bytes(bytes) => Ok(Cell::Bytes(bytes.iter().rev().copied().collect())),
                 other => plain(other),
@@ -250,6 +262,13 @@ fn plain(value: &Value) -> Result<Cell, &'static str> {
             return Err("a value that does not match its schema");
         }
     })
+}
+
+/// Pads the digits to `width`. A wider value keeps its digits, so that the database rejects it.
+fn bit_string(bytes: &[u8], width: usize) -> Cell {
+    let number = BigUint::from_bytes_le(bytes);
+    let digits = number.to_str_radix(2);
+    Cell::Text(("0".repeat(width.saturating_sub(digits.len())) + &digits).into())
 }
 
 fn hstore(value: &Value) -> Result<Cell, &'static str> {
@@ -288,7 +307,7 @@ fn interval(micros: i64) -> Cell {
 fn zoned(value: &Value, clocks: &Clocks) -> Result<Cell, &'static str> {
     let parsed = value
         .as_str()
-        .and_then(|text| chrono::DateTime::parse_from_rfc3339(text).ok());
+        .and_then(|text| text.parse::<chrono::DateTime<chrono::FixedOffset>>().ok());
     let parsed = parsed.ok_or("text that is not a timestamp with a time zone")?;
     let moment = Moment::new(parsed.timestamp(), i64::from(parsed.timestamp_subsec_nanos()));
     Ok(Cell::Moment(moment, clocks.zone.wall(moment)))

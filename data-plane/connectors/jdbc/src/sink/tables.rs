@@ -310,8 +310,16 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
         return FieldType::hstore();
     }
     let is_array = matches!(field.field_type.kind, Kind::Array(_));
-    if is_array && sql_type.starts_with("json") {
+    if is_array && matches!(sql_type.as_str(), "json" | "jsonb") {
         return FieldType::json();
+    }
+    if field
+        .semantic
+        .as_ref()
+        .is_some_and(|semantic| semantic.reading == Reading::Bits)
+        && let Some(width) = bit_width(&column.declared)
+    {
+        return FieldType::bit_string(width);
     }
     let counts = |semantic: &&FieldType| match semantic.reading {
         Reading::ScaledDecimal => !holds_json,
@@ -326,6 +334,11 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
         .filter(counts)
         .unwrap_or(&field.field_type)
         .clone()
+}
+
+/// The width of a PostgreSQL `bit(n)` column.
+fn bit_width(declared: &str) -> Option<usize> {
+    declared.strip_prefix("bit(")?.strip_suffix(')')?.parse().ok()
 }
 
 /// Whether PostgreSQL considers two values of this column equal exactly when their cells are equal. Nullable columns do

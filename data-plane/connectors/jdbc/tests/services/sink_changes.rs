@@ -203,6 +203,43 @@ async fn bits_keep_their_order() {
 }
 
 #[tokio::test]
+async fn bits_fill_a_bit_string() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, name bit(12))").await;
+    let bits = Value::Bytes(vec![3, 2].into());
+    put_typed(&db.url(), Type::Bytes, "io.debezium.data.Bits", bits).await;
+    assert_eq!(db.text(POSTGRES_ROWS).await.unwrap(), "(1,001000000011)");
+}
+
+#[tokio::test]
+async fn a_zoned_timestamp_may_have_a_year_of_five_digits() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, name timestamptz)")
+        .await;
+    let at = Value::from("+12024-07-01T08:00:00.000000Z");
+    put_typed(&db.url(), Type::String, "io.debezium.time.ZonedTimestamp", at).await;
+    let found = db.text("SELECT (name AT TIME ZONE 'UTC')::text FROM t").await;
+    assert_eq!(found.unwrap(), "12024-07-01 08:00:00");
+}
+
+#[tokio::test]
+async fn an_array_of_json_texts_fills_an_array_column() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, name jsonb[])").await;
+    let texts = SchemaBuilder::array(Schema::required(Type::String));
+    let schema = SchemaBuilder::new_struct()
+        .field("id", Schema::required(Type::Int32))
+        .field("name", texts.build().unwrap())
+        .build()
+        .unwrap();
+    let mut sink = Sink::start(&db.url(), &UPSERT).await;
+    let row = vec![Value::Int32(1), Value::Array(vec![r#"{"a": 7}"#.into()])];
+    let records = sink.rows("t", &schema, &[row]);
+    sink.put(&records).await;
+    assert_eq!(db.text("SELECT name[1]->>'a' FROM t").await.unwrap(), "7");
+}
+
+#[tokio::test]
 async fn a_unique_value_can_move_from_one_row_to_another() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (id INT PRIMARY KEY, name CHAR(1) UNIQUE); INSERT INTO t VALUES (2, 'b')")
