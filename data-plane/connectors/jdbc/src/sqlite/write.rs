@@ -204,7 +204,16 @@ impl Store for SqliteStore {
             numbered.try_for_each(|(index, part)| write_part(db, part, dates).map_err(|error| (index, error)))
         });
         let written = written.await?;
-        written.map_err(|(index, error)| parts[index].error(while_writing(error, &self.display_url)))
+        written.map_err(|(index, error)| {
+            let is_rolled_back = self.db.as_ref().is_some_and(Db::is_autocommit);
+            parts[index].error(match while_writing(error, &self.display_url) {
+                DbError::Row(error) if is_rolled_back => DbError::Setting(format!(
+                    "a trigger or constraint rolled back the whole batch, so the record cannot be skipped; change its \
+                     `ROLLBACK` to `ABORT` ({error})"
+                )),
+                other => other,
+            })
+        })
     }
 
     async fn close(mut self: Box<Self>) {

@@ -167,3 +167,24 @@ async fn aivens_keys_name_the_tables() {
     assert!(Chain(&error).to_string().contains("topic \"b\" has no table"));
     sink.stop().await;
 }
+
+#[tokio::test]
+async fn a_trigger_that_rolls_back_the_batch_is_named_as_the_cause() {
+    let db = Sqlite::create();
+    db.run(
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, name TEXT); \
+         CREATE TRIGGER guard BEFORE INSERT ON t WHEN NEW.id = 2 BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
+    );
+    let mut sink = Sink::start(&db.url(), &UPSERT).await;
+    let records = sink.rows("t", &names(), &[name(1, "a"), name(2, "b"), name(3, "c")]);
+    let error = sink.put_once(&records).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Config);
+    let text = Chain(&error).to_string();
+    assert!(text.contains("`ROLLBACK` to `ABORT`"), "{text}");
+    let count: i64 = db
+        .db
+        .query_row("SELECT count(*) FROM t", [], |row| row.get(0))
+        .unwrap();
+    assert_eq!(count, 0);
+    sink.stop().await;
+}
