@@ -65,7 +65,7 @@ impl MySqlSession {
                     let mut session = Self {
                         conn: Some(conn),
                         opts,
-                        behaviour: Behaviour::from_properties(&connection.properties),
+                        behaviour: Behaviour::from_connection(connection),
                         display_url,
                         database: connection.url.name.clone(),
                         socket_timeout: options::socket_timeout(connection),

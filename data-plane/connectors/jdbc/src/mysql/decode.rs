@@ -70,7 +70,7 @@ impl Row for MySqlRow<'_> {
             RawValue::Date(..) => match wall(&value) {
                 Some(wall) if wire == Wire::Moment => temporal.timestamp(wall.0),
                 Some(wall) => temporal.wall(wall, target),
-                None => zero_date(self.behaviour.zero_dates, target, temporal),
+                None => zero_date(&value, self.behaviour.zero_dates, target, temporal),
             },
             RawValue::Time(negative, days, hours, minutes, seconds, micros) => {
                 if negative {
@@ -108,9 +108,15 @@ fn from_bytes(bytes: Vec<u8>, target: &Target) -> Result<Value, FieldError> {
     }
 }
 
-fn zero_date(zero_dates: ZeroDates, target: &Target, temporal: &Temporal) -> Result<Value, FieldError> {
+fn zero_date(
+    value: &RawValue,
+    zero_dates: ZeroDates,
+    target: &Target,
+    temporal: &Temporal,
+) -> Result<Value, FieldError> {
     match zero_dates {
         ZeroDates::Null => Ok(Value::Null),
+        ZeroDates::NullIfAllZero if *value == RawValue::Date(0, 0, 0, 0, 0, 0, 0) => Ok(Value::Null),
         ZeroDates::Round => {
             let first_day = Civil {
                 year: 1,
@@ -123,7 +129,7 @@ fn zero_date(zero_dates: ZeroDates, target: &Target, temporal: &Temporal) -> Res
             };
             temporal.wall(Wall::from_civil(&first_day), target)
         }
-        ZeroDates::Refuse => Err(FieldError::Unfit(
+        ZeroDates::Refuse | ZeroDates::NullIfAllZero => Err(FieldError::Unfit(
             "a zero date (the connection property `zeroDateTimeBehavior=CONVERT_TO_NULL` converts them to null)",
         )),
     }

@@ -6,7 +6,6 @@ use mysql_async::{Compression, Opts, OptsBuilder};
 use towpath_java_time::zone::Zone;
 
 use crate::error::DbError;
-use crate::properties::Properties;
 use crate::settings::Connection;
 use crate::tls::TlsMode;
 use crate::url::Host;
@@ -108,6 +107,8 @@ pub(crate) const KNOWN: [&[&str]; 2] = [
 pub(crate) enum ZeroDates {
     Refuse,
     Null,
+    /// The MariaDB driver's default. A date that is only partly zero is rejected, because null would lose the rest.
+    NullIfAllZero,
     /// Convert it to 0001-01-01.
     Round,
 }
@@ -124,11 +125,13 @@ pub(crate) struct Behaviour {
 }
 
 impl Behaviour {
-    pub(crate) fn from_properties(properties: &Properties) -> Self {
+    pub(crate) fn from_connection(connection: &Connection) -> Self {
+        let properties = &connection.properties;
         let zero_dates = properties.get("zeroDateTimeBehavior").unwrap_or_default();
         let zero_dates = match zero_dates.to_ascii_lowercase().replace('_', "").as_str() {
             "converttonull" => ZeroDates::Null,
             "round" => ZeroDates::Round,
+            "" if connection.url.is_mariadb => ZeroDates::NullIfAllZero,
             _ => ZeroDates::Refuse,
         };
         let current = properties.any_flag(&["nullDatabaseMeansCurrent", "nullCatalogMeansCurrent"]);
@@ -366,7 +369,7 @@ mod tests {
     #[test]
     fn types_and_zero_dates_follow_the_properties() {
         let behaviour =
-            |query| Behaviour::from_properties(&connection(&format!("jdbc:mysql://h/db?{query}")).properties);
+            |query| Behaviour::from_connection(&connection(&format!("jdbc:mysql://h/db?{query}")));
         let default = behaviour("");
         assert!(default.tiny_int_1_is_bit && default.year_is_date && !default.transformed_bit_is_boolean);
         assert_eq!(default.zero_dates, ZeroDates::Refuse);

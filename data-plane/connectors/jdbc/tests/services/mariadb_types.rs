@@ -224,6 +224,26 @@ async fn properties_of_the_driver_change_types_and_zero_dates() {
 }
 
 #[tokio::test]
+async fn a_mariadb_url_reads_a_zero_date_as_null_but_not_a_partly_zero_date() {
+    let db = MariaDb::create().await;
+    db.run("CREATE TABLE t (day DATE, at DATETIME)").await;
+    db.run("SET SESSION sql_mode = ''; INSERT INTO t VALUES ('0000-00-00', '0000-00-00')")
+        .await;
+    let url = db.url().replace("jdbc:mysql:", "jdbc:mariadb:");
+    let mut pipeline = Pipeline::start(&config(&url, &[])).await;
+    let record = &pipeline.take(1).await[0];
+    assert_eq!([field(record, "day"), field(record, "at")], [&Value::Null; 2]);
+    pipeline.stop().await;
+
+    db.run("SET SESSION sql_mode = ''; UPDATE t SET day = '2024-00-00'")
+        .await;
+    let mut pipeline = Pipeline::start(&config(&url, &[])).await;
+    let text = towpath_connect::error::Chain(&pipeline.failure().await).to_string();
+    assert!(text.contains("\"day\"") && text.contains("zero date"), "{text}");
+    pipeline.stop().await;
+}
+
+#[tokio::test]
 async fn timestamps_keep_their_microseconds_if_asked() {
     let db = MariaDb::create().await;
     db.run("CREATE TABLE t (at DATETIME(6))").await;
