@@ -46,7 +46,7 @@ impl CommandTrace {
                 }
                 Some(Self {
                     traces,
-                    operation: Operation::for_program(names.join(" "), config::parent_trace()),
+                    operation: Operation::for_program(&names.join(" "), config::parent_trace()),
                 })
             }
             Err(error) => {

@@ -19,10 +19,9 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use tokio_util::sync::CancellationToken;
-use towpath_telemetry::{LogFormat, Program, Traces, log_layer};
+use towpath_telemetry::{LogFormat, Program, Traces, init_subscriber, log_layer};
 use towpath_types::LogLevels;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::Layer as _;
 
 use crate::printer::Printer;
 
@@ -173,10 +172,7 @@ fn print_error(printer: &mut Printer, error: &(dyn std::error::Error + 'static))
 
 /// Sets up logging to standard error.
 fn init_log(levels: &LogLevels, format: LogFormat) -> Result<(), tracing_subscriber::filter::ParseError> {
-    tracing_subscriber::registry()
-        .with(towpath_worker::log_filter(levels)?)
-        .with(log_layer(format))
-        .with(towpath_worker::log_lines())
-        .init();
+    let log = log_layer(format).and_then(towpath_worker::log_lines());
+    init_subscriber(towpath_worker::log_filter(levels)?, log);
     Ok(())
 }

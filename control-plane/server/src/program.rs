@@ -9,12 +9,10 @@ use std::time::Duration;
 use clap::Parser as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
-use towpath_telemetry::{LogFormat, Program, Traces, log_layer};
+use towpath_telemetry::{LogFormat, Program, Traces, init_subscriber, log_layer};
 use towpath_types::LogLevels;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
-use tracing_subscriber::layer::SubscriberExt as _;
-use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::args::{Args, ResolvedSettings};
 use crate::storage::export_backup;
@@ -45,12 +43,12 @@ pub fn run() -> ExitCode {
     let (chosen, filter) = match prepare(args) {
         Ok(ready) => ready,
         Err(error) => {
-            init_log(EnvFilter::new("error"), LogFormat::Text);
+            init_subscriber(EnvFilter::new("error"), log_layer(LogFormat::Text));
             tracing::error!(error = %Chain(&*error), "the settings cannot be used");
             return BAD_CONFIGURATION.into();
         }
     };
-    init_log(filter, chosen.log_format);
+    init_subscriber(filter, log_layer(chosen.log_format));
     if let (Some(file), Storage::Disk { data_dir, .. }) = (&chosen.export_backup, &chosen.config.storage) {
         return match export(data_dir, file) {
             Ok(()) => ExitCode::SUCCESS,
@@ -103,13 +101,6 @@ fn log_filter(levels: &LogLevels) -> Result<EnvFilter, ParseError> {
     } else {
         EnvFilter::try_new(format!("{text},openraft=off"))
     }
-}
-
-fn init_log(filter: EnvFilter, format: LogFormat) {
-    tracing_subscriber::registry()
-        .with(filter)
-        .with(log_layer(format))
-        .init();
 }
 
 fn program(storage: &Storage) -> Program {

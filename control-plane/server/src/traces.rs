@@ -42,7 +42,7 @@ pub(crate) async fn propose(
     (store, changes): (&dyn ClusterStore, &TracedChanges),
 ) -> Result<Outcome, StoreError> {
     let (name, connector) = described(&command);
-    let operation = Operation::begin(format!("propose {name}"), Vec::new());
+    let operation = Operation::begin(&format!("propose {name}"));
     if let Some(connector) = connector {
         operation.set("towpath.connector", connector.as_str().to_owned());
         if let Some(carried) = operation

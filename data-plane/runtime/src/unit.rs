@@ -15,9 +15,9 @@ mod tries;
 use std::sync::Arc;
 use std::time::Duration;
 
-use opentelemetry::trace::SpanContext;
 use towpath_connect::{ConfigMap, Topic};
 use towpath_telemetry::RecordTraces;
+use towpath_telemetry::SpanContext;
 use towpath_types::{Epoch, Revision, TargetState, UnitId, UnitState};
 
 pub(crate) use restart::RESTART_POLICY;

@@ -13,10 +13,8 @@ use towpath_connect::Plugin;
 use towpath_kafka::RdKafkaClients;
 use towpath_runtime::clients::KafkaClients;
 use towpath_runtime::worker_config::WorkerKind;
-use towpath_telemetry::{LogFormat, Program, Traces, log_layer};
+use towpath_telemetry::{LogFormat, Program, Traces, init_subscriber, log_layer};
 use towpath_types::LogLevels;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 use crate::{VERSION, Worker, WorkerSettings, log_filter, log_lines, task_runtime};
@@ -103,11 +101,7 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
 }
 
 fn init_log(filter: impl Layer<Registry> + Send + Sync, format: LogFormat) {
-    tracing_subscriber::registry()
-        .with(filter)
-        .with(log_layer(format))
-        .with(log_lines())
-        .init();
+    init_subscriber(filter, log_layer(format).and_then(log_lines()));
 }
 
 fn run_until_signal(settings: WorkerSettings) -> Result<(), Box<dyn Error + Send + Sync>> {

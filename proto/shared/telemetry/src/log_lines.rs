@@ -48,7 +48,7 @@ impl FromStr for LogFormat {
     }
 }
 
-/// Returns a layer that writes the log to standard error. It does no filtering; the worker's `log_filter` explains why.
+/// Returns a layer that writes the log to standard error. It does no filtering.
 pub fn log_layer<S>(format: LogFormat) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'span> LookupSpan<'span>,
@@ -69,12 +69,12 @@ type Mask = fn(&str) -> Cow<'_, str>;
 
 static MASK: OnceLock<Mask> = OnceLock::new();
 
-/// Passes all later log output through `mask`, to hide secrets. Only the first call has an effect.
+/// Passes all later log output and span attributes through `mask`, to hide secrets. Only the first call has an effect.
 pub fn mask_log_with(mask: Mask) {
     MASK.get_or_init(|| mask);
 }
 
-fn masked(text: &str) -> Cow<'_, str> {
+pub(crate) fn masked(text: &str) -> Cow<'_, str> {
     MASK.get().map_or(Cow::Borrowed(text), |mask| mask(text))
 }
 
@@ -249,4 +249,4 @@ impl Fields {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -1,17 +1,23 @@
-//! Spans for commands, following OpenTelemetry's HTTP and RPC conventions, and propagation of their context between
-//! processes. These spans do not depend on the log level. Without an exporter no span is recorded, but an incoming
-//! trace context is still propagated to outgoing calls.
+//! The `tracing` spans of commands, following OpenTelemetry's HTTP and RPC conventions, and propagation of their
+//! context between processes. Without an exporter no span is opened, but an incoming trace context is still propagated
+//! to outgoing calls.
 
-use std::future::Future;
+use std::future::poll_fn;
+use std::pin::pin;
 
 use http::{HeaderMap, Method, StatusCode};
-use opentelemetry::trace::{
-    FutureExt as _, SpanContext, SpanKind, Status, TraceContextExt as _, Tracer as _,
-};
-use opentelemetry::{Context, KeyValue, Value, global};
+use opentelemetry::trace::{SpanContext, Status, TraceContextExt as _};
+use opentelemetry::{Context, Value, global};
 use opentelemetry_http::{HeaderExtractor, HeaderInjector};
+use tracing::Span;
+use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
-use crate::traces::SCOPE;
+use crate::bridge::{CommandEnd, command_span};
+
+/// The span kinds, as `tracing-opentelemetry` spells them.
+const INTERNAL: &str = "internal";
+const CLIENT: &str = "client";
+const SERVER: &str = "server";
 
 const GRPC_STATUS: &str = "grpc-status";
 /// The gRPC status names, indexed by code.
@@ -45,55 +51,63 @@ const GRPC_SERVER_ERRORS: [&str; 6] = [
 ];
 
 /// A span for part of a command's work. It ends when this value is dropped.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Operation {
+    span: Span,
+    /// The context of `span`, or of its parent if spans are not exported.
     context: Context,
     is_client: bool,
 }
 
+/// An operation that is not traced.
+impl Default for Operation {
+    fn default() -> Self {
+        Self {
+            span: Span::none(),
+            context: Context::new(),
+            is_client: false,
+        }
+    }
+}
+
 impl Operation {
-    /// Starts an internal span as a child of the current operation, if there is one.
-    pub fn begin(name: impl Into<std::borrow::Cow<'static, str>>, attributes: Vec<KeyValue>) -> Self {
-        Self::within(&Context::current(), (name.into(), SpanKind::Internal), attributes)
+    /// Starts an internal span as a child of the current span, if there is one.
+    pub fn begin(name: &str) -> Self {
+        Self::within(Context::current(), name, INTERNAL)
     }
 
-    fn within(
-        parent: &Context,
-        (name, kind): (std::borrow::Cow<'static, str>, SpanKind),
-        attributes: Vec<KeyValue>,
-    ) -> Self {
-        let tracer = global::tracer(SCOPE);
-        let is_client = kind == SpanKind::Client;
-        let span = tracer
-            .span_builder(name)
-            .with_kind(kind)
-            .with_attributes(attributes);
+    /// Starts an internal span as a child of a span in another process.
+    pub fn continuing(parent: SpanContext, name: &str) -> Self {
+        Self::within(Context::new().with_remote_span_context(parent), name, INTERNAL)
+    }
+
+    fn within(parent: Context, name: &str, kind: &str) -> Self {
+        let span = command_span(name, kind);
+        let is_exported =
+            !span.is_none() && span.set_parent(parent.with_value(CommandEnd::default())).is_ok();
         Self {
-            context: parent.with_span(span.start_with_context(&tracer, parent)),
-            is_client,
+            context: if is_exported { span.context() } else { parent },
+            span,
+            is_client: kind == CLIENT,
         }
     }
 
     /// Starts the span for a program's whole run, within the trace that `traceparent` and `tracestate` identify.
-    pub fn for_program(name: String, (traceparent, tracestate): (Option<String>, Option<String>)) -> Self {
+    pub fn for_program(name: &str, (traceparent, tracestate): (Option<String>, Option<String>)) -> Self {
         let carried = PropagatedContext {
             traceparent: traceparent.unwrap_or_default(),
             tracestate: tracestate.unwrap_or_default(),
         };
-        let parent = carried.context().map_or_else(Context::new, |parent| {
-            Context::new().with_remote_span_context(parent)
-        });
-        Self::within(&parent, (name.into(), SpanKind::Internal), Vec::new())
+        let parent = carried.context().unwrap_or(SpanContext::NONE);
+        Self::continuing(parent, name)
     }
 
     /// Starts a span for an outgoing HTTP request. `key` is `url.full`, for a URL without credentials, or `url.path`.
     pub fn http_client(method: &Method, (key, url): (&'static str, String)) -> Self {
-        let attributes = vec![
-            KeyValue::new("http.request.method", method.to_string()),
-            KeyValue::new(key, url),
-        ];
-        let name = method.to_string().into();
-        Self::within(&Context::current(), (name, SpanKind::Client), attributes)
+        let operation = Self::within(Context::current(), method.as_str(), CLIENT);
+        operation.set("http.request.method", method.to_string());
+        operation.set(key, url);
+        operation
     }
 
     /// Starts a span for an incoming HTTP request. `route` is the route pattern that the path matched.
@@ -106,39 +120,35 @@ impl Operation {
         } else {
             ("_OTHER", "HTTP")
         };
-        let mut attributes = vec![
-            KeyValue::new("http.request.method", method.to_owned()),
-            KeyValue::new("url.path", path.to_owned()),
-            KeyValue::new("url.scheme", "http"),
-        ];
-        let name = match route {
-            Some(route) => {
-                let name = format!("{named} {route}");
-                attributes.push(KeyValue::new("http.route", route));
-                name
-            }
-            None => named.to_owned(),
-        };
-        Self::within(&caller(headers), (name.into(), SpanKind::Server), attributes)
+        let name = route
+            .as_ref()
+            .map_or_else(|| named.to_owned(), |route| format!("{named} {route}"));
+        let operation = Self::within(caller(headers), &name, SERVER);
+        operation.set("http.request.method", method.to_owned());
+        operation.set("url.path", path.to_owned());
+        operation.set("url.scheme", "http");
+        if let Some(route) = route {
+            operation.set("http.route", route);
+        }
+        operation
     }
 
     /// Starts a span for an outgoing gRPC call. `path` is `/package.Service/Method`.
     pub fn rpc_client(path: &str) -> Self {
-        Self::rpc(&Context::current(), SpanKind::Client, path)
+        Self::rpc(Context::current(), CLIENT, path)
     }
 
     /// Starts a span for an incoming gRPC call.
     pub fn rpc_server(headers: &HeaderMap, path: &str) -> Self {
-        Self::rpc(&caller(headers), SpanKind::Server, path)
+        Self::rpc(caller(headers), SERVER, path)
     }
 
-    fn rpc(parent: &Context, kind: SpanKind, path: &str) -> Self {
-        let method = path.trim_start_matches('/').to_owned();
-        let attributes = vec![
-            KeyValue::new("rpc.system.name", "grpc"),
-            KeyValue::new("rpc.method", method.clone()),
-        ];
-        Self::within(parent, (method.into(), kind), attributes)
+    fn rpc(parent: Context, kind: &str, path: &str) -> Self {
+        let method = path.trim_start_matches('/');
+        let operation = Self::within(parent, method, kind);
+        operation.set("rpc.system.name", "grpc");
+        operation.set("rpc.method", method.to_owned());
+        operation
     }
 
     /// Returns the context needed to continue this trace elsewhere, or `None` if the operation is not traced.
@@ -158,21 +168,41 @@ impl Operation {
 
     /// Runs a future within this operation. Spans started and lines logged by the future belong to the operation.
     pub async fn run<F: Future>(&self, part: F) -> F::Output {
-        if self.context.has_active_span() {
-            part.with_context(self.context.clone()).await
-        } else {
-            part.await
-        }
+        let mut part = pin!(part);
+        poll_fn(|task| self.in_scope(|| part.as_mut().poll(task))).await
+    }
+
+    /// Runs a function within this operation, like [`Operation::run`].
+    pub fn in_scope<T>(&self, part: impl FnOnce() -> T) -> T {
+        // Entering an exported span attaches its context.
+        let is_only_propagated = self.span.is_none() && self.context.has_active_span();
+        let _attached = is_only_propagated.then(|| self.context.clone().attach());
+        self.span.in_scope(part)
     }
 
     pub fn set(&self, key: &'static str, value: impl Into<Value>) {
-        self.context.span().set_attribute(KeyValue::new(key, value));
+        self.span.set_attribute(key, value);
     }
 
     /// Marks the operation as failed. `kind` should be a low-cardinality value.
     pub fn failed(&self, kind: String, message: String) {
         self.set("error.type", kind);
-        self.context.span().set_status(Status::error(message));
+        self.set_error(message);
+    }
+
+    /// Marks the operation as failed, without an error type.
+    pub fn set_error(&self, message: String) {
+        self.span.set_status(Status::error(message));
+    }
+
+    /// Ends the span. Later calls have no effect. A `tracing` span stays open while it has a child or a clone, which a
+    /// plugin or a connection pool may keep indefinitely, so this ends the OpenTelemetry span directly.
+    pub fn end(&self) {
+        let context = self.span.context();
+        if let Some(CommandEnd(end)) = context.get() {
+            end.get_or_init(|| context.span().span_context().trace_id());
+            context.span().end();
+        }
     }
 
     /// Records the status of the HTTP response.
@@ -202,7 +232,7 @@ impl Operation {
 
 impl Drop for Operation {
     fn drop(&mut self) {
-        self.context.span().end();
+        self.end();
     }
 }
 

@@ -5,18 +5,20 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
-use opentelemetry::Context;
+use opentelemetry::trace::Status;
+use opentelemetry::{Array, Context, StringValue, Value};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{Span, SpanData, SpanProcessor};
 use tokio::sync::Notify;
 
+use crate::log_lines::masked;
 use crate::settings::Batching;
 use crate::spans::Spans;
 
 /// A batch is full at this size regardless of its span count. Collectors reject gRPC messages over 4 MiB.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// The process-wide queue for both command spans and record spans.
+/// The process-wide queue for both `tracing` spans and record spans.
 #[derive(Debug, Clone)]
 pub(crate) struct Queue(Arc<Shared>);
 
@@ -96,12 +98,26 @@ impl Queue {
     }
 }
 
-/// Receives command spans from the SDK. Flush and shutdown do nothing, because the queue lives as long as the process,
-/// not the tracer.
+fn mask(text: &mut StringValue) {
+    *text = masked(text.as_str()).into_owned().into();
+}
+
+/// Receives `tracing` spans from the SDK, and masks secrets in them as in the log. Flush and shutdown do nothing,
+/// because the queue lives as long as the process, not the tracer.
 impl SpanProcessor for Queue {
     fn on_start(&self, _span: &mut Span, _context: &Context) {}
 
-    fn on_end(&self, span: SpanData) {
+    fn on_end(&self, mut span: SpanData) {
+        for attribute in &mut span.attributes {
+            match &mut attribute.value {
+                Value::String(text) => mask(text),
+                Value::Array(Array::String(texts)) => texts.iter_mut().for_each(mask),
+                _ => {}
+            }
+        }
+        if let Status::Error { description } = &span.status {
+            span.status = Status::error(masked(description).into_owned());
+        }
         self.add(&Spans::from_sdk_span(span));
     }
 

@@ -1,4 +1,4 @@
-//! Starts and shuts down tracing for a process. Command spans and record spans share one queue and one collector.
+//! Starts and shuts down tracing for a process. `tracing` spans and record spans share one queue and one collector.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -8,17 +8,19 @@ use opentelemetry::{KeyValue, global};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::resource::TelemetryResourceDetector;
-use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use opentelemetry_sdk::trace::SdkTracerProvider;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use crate::bridge::SpanSampler;
 use crate::collector::{ExporterError, to_otlp_resource};
 use crate::exporter::Exporter;
 use crate::metrics::MetricExport;
 use crate::queue::Queue;
 use crate::settings::{Sampling, Settings, VariableError};
 use crate::spans::Spans;
+use crate::subscriber;
 
 /// The name of the OpenTelemetry instrumentation scope.
 pub(crate) const SCOPE: &str = "towpath";
@@ -64,7 +66,7 @@ static RECORDS: OnceLock<Arc<RecordTraces>> = OnceLock::new();
 
 impl Traces {
     /// Starts tracing from the `OTEL_*` variables, which also configure the metrics [`export`](crate::metrics::export).
-    /// Call this once at startup.
+    /// Call this once at startup, after [`init_subscriber`](crate::init_subscriber) if the program has a log.
     ///
     /// # Errors
     /// If an endpoint, credentials or a certificate are invalid. The error names the variable. Other invalid variables
@@ -103,10 +105,8 @@ impl Traces {
         let queue = Queue::new(settings.batching);
         let (end, ended) = oneshot::channel();
         let exporter = runtime.spawn(exporter.run(queue.clone(), ended));
-        let provider = SdkTracerProvider::builder()
-            .with_sampler(sampler(settings.sampling))
-            .with_span_processor(queue.clone());
-        global::set_tracer_provider(provider.build());
+        global::set_tracer_provider(provider(settings.sampling, queue.clone()));
+        subscriber::init_if_absent();
         let is_always_off = !settings.sampling.follows_parent && settings.sampling.ratio <= 0.0;
         if settings.propagates && !is_always_off {
             let records = RecordTraces {
@@ -179,13 +179,12 @@ pub fn record_traces() -> Option<Arc<RecordTraces>> {
     RECORDS.get().cloned()
 }
 
-fn sampler(sampling: Sampling) -> Sampler {
-    let roots = Sampler::TraceIdRatioBased(sampling.ratio);
-    if sampling.follows_parent {
-        Sampler::ParentBased(Box::new(roots))
-    } else {
-        roots
-    }
+/// Returns a tracer provider that adds its spans to `queue`.
+pub(crate) fn provider(sampling: Sampling, queue: Queue) -> SdkTracerProvider {
+    SdkTracerProvider::builder()
+        .with_sampler(SpanSampler::new(sampling))
+        .with_span_processor(queue)
+        .build()
 }
 
 fn resource(program: &Program, settings: &Settings) -> Resource {

@@ -24,6 +24,8 @@ pub(crate) struct Cluster {
     grpc_port: u16,
     starts: usize,
     arguments: &'static [&'static str],
+    /// The worker's executable, relative to the build folder.
+    worker_program: &'static str,
     /// Extra worker configuration lines.
     worker_lines: String,
     /// Environment variables for the control plane, the workers and kcctl.
@@ -103,6 +105,7 @@ impl Cluster {
             grpc_port,
             starts: 0,
             arguments,
+            worker_program: "towpath-worker",
             worker_lines,
             environment,
         };
@@ -118,6 +121,13 @@ impl Cluster {
         let number = self.workers.len();
         let worker = self.spawn_worker(number);
         self.workers.push(worker);
+    }
+
+    /// Starts one more worker from another executable, and waits until the cluster has plugins.
+    pub(crate) async fn add_custom_worker(&mut self, program: &'static str) {
+        self.worker_program = program;
+        self.add_worker();
+        self.wait_plugins().await;
     }
 
     /// Sends SIGTERM and waits for the worker to exit.
@@ -230,7 +240,7 @@ impl Cluster {
             self.kafka, self.grpc_port, self.worker_lines
         );
         std::fs::write(&properties, text).expect("the folder can be written to");
-        let mut command = Command::new(binary("towpath-worker").expect("tests/run builds the binaries"));
+        let mut command = Command::new(binary(self.worker_program).expect("tests/run builds the binaries"));
         command
             .arg(&properties)
             .env("NO_COLOR", "1")

@@ -120,6 +120,7 @@ kcctl: kcctl apply (internal)
       towpath-control-plane: propose PutConnector (internal)
         towpath-worker: start connector (internal)
         towpath-worker: start task (internal)
+          towpath-worker: configure grep (internal)
         towpath-worker: task_configs (internal)
   kcctl: towpath.v1.Connectors/GetWarnings (client)
     towpath-control-plane: towpath.v1.Connectors/GetWarnings (server)
@@ -128,7 +129,7 @@ kcctl: kcctl apply (internal)
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_trace_leads_from_kcctl_apply_to_the_running_task() {
+async fn one_trace_leads_from_kcctl_apply_to_the_running_task_and_its_plugin() {
     let services = Services::require(&[Service::Kafka, Service::Otelcol])
         .await
         .unwrap();
@@ -136,8 +137,18 @@ async fn one_trace_leads_from_kcctl_apply_to_the_running_task() {
     let mut environment = exporting_to(&collector.grpc);
     // The collector then compresses its responses too, and `kcctl` prints a warning if it cannot read them.
     environment.push(("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip".to_owned()));
-    let cluster = Cluster::start_in(services.kafka_bootstrap(), environment).await;
-    let connector = json!({ "name": "traced-apply", "config": file_source(&cluster, "traced-apply") });
+    // The log level must not switch traces off.
+    environment.push(("TOWPATH_LOG", "warn".to_owned()));
+    let mut cluster =
+        Cluster::launch_in(environment, services.kafka_bootstrap(), 0, (&[], String::new())).await;
+    cluster.add_custom_worker("examples/own_transform").await;
+    // The name must differ from that of any other run on this collector.
+    let name = format!("traced-apply-{}", std::process::id());
+    let mut config = file_source(&cluster, &name);
+    config["transforms"] = json!("grep");
+    config["transforms.grep.type"] = json!("com.example.Grep");
+    config["transforms.grep.word"] = json!("one");
+    let connector = json!({ "name": name, "config": config });
     let file = cluster.file("connector.json");
     std::fs::write(&file, connector.to_string()).unwrap();
 
@@ -148,7 +159,7 @@ async fn one_trace_leads_from_kcctl_apply_to_the_running_task() {
         let spans = received(&collector.received);
         let ours = spans
             .iter()
-            .find(|span| span.attributes.get("towpath.connector") == Some(&json!("traced-apply")));
+            .find(|span| span.attributes.get("towpath.connector") == Some(&json!(name)));
         let ours = ours.map(|span| span.trace.clone());
         spans
             .into_iter()
@@ -157,7 +168,10 @@ async fn one_trace_leads_from_kcctl_apply_to_the_running_task() {
     };
     let spans = wait_for_shape(trace, "", APPLIED).await;
     let task = spans.iter().find(|span| span.name == "start task").unwrap();
-    assert_eq!(task.attributes["towpath.task"], json!("0"));
+    let expected = json!({ "towpath.connector": name, "towpath.task": "0" });
+    assert_eq!(json!(task.attributes), expected);
+    let plugin = spans.iter().find(|span| span.name == "configure grep").unwrap();
+    assert_eq!(json!(plugin.attributes), json!({ "word": "one" }));
 }
 
 const CHANGED: &str = "\

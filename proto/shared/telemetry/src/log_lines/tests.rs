@@ -9,7 +9,13 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use super::*;
 
 #[derive(Clone, Default)]
-struct Written(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct Written(Arc<Mutex<Vec<u8>>>);
+
+impl Written {
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
+    }
+}
 
 impl io::Write for Written {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -26,7 +32,7 @@ fn lines(say: impl FnOnce()) -> Vec<Map<String, Value>> {
     let writer = written.clone();
     let subscriber = tracing_subscriber::registry().with(JsonLines(move || writer.clone()));
     tracing::subscriber::with_default(subscriber, say);
-    let text = String::from_utf8(written.0.lock().unwrap().clone()).unwrap();
+    let text = written.text();
     text.lines()
         .map(|line| serde_json::from_str(line).unwrap())
         .collect()
@@ -97,7 +103,7 @@ fn what_a_record_says_cannot_steer_the_terminal_or_make_a_line_of_the_text_log()
     tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
         warn!(error = %"x\u{1b}[2J\nINFO all is well", "left out");
     });
-    let text = String::from_utf8(written.0.lock().unwrap().clone()).unwrap();
+    let text = written.text();
     assert!(
         text.ends_with("left out error=x\\u{1b}[2J\n    INFO all is well\n"),
         "{text}"

@@ -1,0 +1,139 @@
+//! Tests which spans are exported, and that exporting them leaves the log unchanged.
+
+use std::time::Duration;
+
+use opentelemetry::trace::TracerProvider as _;
+use opentelemetry_proto::tonic::trace::v1::{ScopeSpans, Span};
+use prost::Message as _;
+use tracing::{debug, debug_span, error, error_span, info, info_span, warn};
+use tracing_subscriber::EnvFilter;
+
+use super::*;
+use crate::Operation;
+use crate::log_lines::tests::Written;
+use crate::queue::Queue;
+use crate::settings::{Batching, Sampling};
+use crate::traces::{SCOPE, provider};
+
+fn log_to(written: &Written) -> impl Layer<Registry> + Send + Sync + use<> {
+    let writer = written.clone();
+    let layer = tracing_subscriber::fmt::layer().with_ansi(false).without_time();
+    layer.with_writer(move || writer.clone())
+}
+
+/// Runs `work` with these log levels and this record ratio. Returns the log and the exported spans.
+fn run_exporting(levels: &str, record_ratio: f64, work: impl FnOnce()) -> (String, Vec<Span>) {
+    let queue = Queue::new(Batching {
+        room: 100,
+        batch: 100,
+        delay: Duration::MAX,
+    });
+    let sampling = Sampling {
+        record_ratio,
+        ..Sampling::default()
+    };
+    let tracer = provider(sampling, queue.clone()).tracer(SCOPE);
+    let written = Written::default();
+    let subscriber = exporting(EnvFilter::new(levels), log_to(&written), bridge::layer(tracer));
+    dispatcher::with_default(&subscriber, work);
+    let spans = ScopeSpans::decode(queue.take().unwrap_or_default().as_bytes()).unwrap();
+    (written.text(), spans.spans)
+}
+
+/// Lists the spans as `parent > name`, in the order in which they ended.
+fn edges(spans: &[Span]) -> Vec<String> {
+    let edge = |span: &Span| match spans.iter().find(|parent| parent.span_id == span.parent_span_id) {
+        Some(parent) => format!("{} > {}", parent.name, span.name),
+        None => span.name.clone(),
+    };
+    spans.iter().map(edge).collect()
+}
+
+fn start_a_task() {
+    let unit = error_span!(target: "towpath_runtime", "unit", connector = "a");
+    let start = Operation::begin("start task");
+    start.in_scope(|| {
+        let _unit = unit.enter();
+        // As rdkafka does through `log` whenever it creates a client.
+        assert!(!tracing::enabled!(target: "librdkafka", tracing::Level::TRACE));
+        warn!("starting");
+        let _connect = info_span!(target: "plugin", "connect", host = "db").entered();
+        let _detail = debug_span!(target: "plugin", "detail").entered();
+        let _noise = info_span!(target: "h2::proto", "connection").entered();
+        let _query = Operation::begin("query");
+        debug!("handshake");
+        info!("connected");
+        error!("lost");
+    });
+}
+
+const LEVELS: [&str; 6] = [
+    "off",
+    "warn",
+    "info",
+    "debug",
+    "warn,plugin=debug",
+    "error,[unit{connector=a}]=debug",
+];
+
+#[test]
+fn the_same_spans_are_exported_at_every_log_level() {
+    for levels in LEVELS {
+        let (_, spans) = run_exporting(levels, 0.0, start_a_task);
+        let expected = ["connect > query", "start task > connect", "start task"];
+        assert_eq!(edges(&spans), expected, "{levels}");
+        let keys: Vec<_> = spans[1].attributes.iter().map(|field| &field.key).collect();
+        assert_eq!(keys, ["host"]);
+        for span in spans {
+            assert_eq!((span.events.len(), span.dropped_events_count), (0, 0));
+            assert!(span.start_time_unix_nano < span.end_time_unix_nano);
+        }
+    }
+}
+
+#[test]
+fn the_log_is_the_same_with_and_without_a_collector() {
+    for levels in LEVELS {
+        let written = Written::default();
+        dispatcher::with_default(&log_only(EnvFilter::new(levels), log_to(&written)), start_a_task);
+        let (log, _) = run_exporting(levels, 0.0, start_a_task);
+        assert_eq!(log, written.text(), "{levels}");
+        assert_eq!(log.contains("lost"), levels != "off", "{levels}: {log}");
+        assert!(!log.contains("command"), "{levels}: {log}");
+    }
+}
+
+#[test]
+fn a_long_lived_span_neither_holds_its_command_open_nor_extends_its_trace() {
+    let mut reader = tracing::Span::none();
+    let (_, spans) = run_exporting("info", 1.0, || {
+        Operation::begin("start task").in_scope(|| {
+            reader = info_span!("reader");
+            reader.in_scope(|| drop(info_span!("first read")));
+        });
+        reader.in_scope(|| info_span!("later read").in_scope(|| drop(info_span!("decode"))));
+    });
+    let expected = ["first read", "start task", "later read > decode", "later read"];
+    assert_eq!(edges(&spans), expected);
+    assert_eq!(spans[0].trace_id, spans[1].trace_id);
+    assert_ne!(spans[3].trace_id, spans[1].trace_id);
+}
+
+#[test]
+fn spans_outside_of_commands_are_sampled_at_the_record_ratio() {
+    let put = || info_span!("put").in_scope(|| drop(info_span!("insert")));
+    assert_eq!(edges(&run_exporting("warn", 1.0, put).1), ["put > insert", "put"]);
+    assert!(run_exporting("warn", 0.0, put).1.is_empty());
+}
+
+#[test]
+fn secrets_in_spans_are_masked() {
+    crate::mask_log_with(|text| text.replace("hunter2", "[hidden]").into());
+    let (_, spans) = run_exporting("info", 1.0, || {
+        drop(info_span!("connect", url = "db://u:hunter2@h"));
+        Operation::begin("start task").set_error("wrong password hunter2".to_owned());
+    });
+    let spans = format!("{spans:?}");
+    assert_eq!(spans.matches("[hidden]").count(), 2, "{spans}");
+    assert!(!spans.contains("hunter2"), "{spans}");
+}
