@@ -43,7 +43,7 @@ pub(crate) enum CommandError {
     #[error(transparent)]
     Documents(#[from] DocumentError),
     #[error("The provided client configuration is not valid!")]
-    ClientConfig(#[source] towpath_config_files::properties::PropertiesError),
+    ClientConfig(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("the properties file `{}` cannot be read", .path.display())]
     PropertiesFile {
         path: std::path::PathBuf,

@@ -71,16 +71,23 @@ fn set_context(
 }
 
 fn client_config(args: &SetContextArgs) -> Result<Vec<(String, String)>, CommandError> {
+    let parse =
+        |text: &str| properties::parse(text).map_err(|cause| CommandError::ClientConfig(cause.into()));
     let mut entries = Vec::new();
     if let Some(path) = &args.client_config_file {
         let text = text::read(path).map_err(|source| CommandError::PropertiesFile {
             path: path.clone(),
             source,
         })?;
-        entries.extend(properties::parse(&text).map_err(CommandError::ClientConfig)?);
+        entries.extend(parse(&text)?);
     }
     for setting in &args.client_config {
-        entries.extend(properties::parse(&setting.replace(',', "\n")).map_err(CommandError::ClientConfig)?);
+        // A key without a value is valid in a file. Here it is usually the rest of a value that contains a comma.
+        let is_bare = |entry: &str| !entry.trim().is_empty() && !entry.contains(['=', ':']);
+        if setting.split(',').any(is_bare) {
+            return Err(CommandError::ClientConfig("an entry has no `=`".into()));
+        }
+        entries.extend(parse(&setting.replace(',', "\n"))?);
     }
     Ok(entries)
 }

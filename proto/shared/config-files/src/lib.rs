@@ -1,4 +1,4 @@
-//! Reads the user-written text files of kcctl and the control plane.
+//! Reads text and properties files that users write.
 
 pub mod properties;
 pub mod text;

@@ -1,95 +1,112 @@
-//! Parses the subset of Java's properties format that configuration files use.
+//! Parses Java properties files as `java.util.Properties` does.
 
-/// A line that is not a valid `key=value` entry.
-#[derive(Debug, thiserror::Error)]
-#[error("line {line}: {wrong}; write KEY=VALUE")]
-pub struct PropertiesError {
-    line: usize,
-    wrong: &'static str,
+/// The error for a malformed properties file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PropertiesError {
+    /// `\u` without four hexadecimal digits.
+    #[error(
+        "Malformed \\uxxxx encoding in line {line}: write four hexadecimal digits after \\u, or \\\\ for a backslash"
+    )]
+    Unicode {
+        /// The line number, starting at 1.
+        line: usize,
+    },
 }
 
-/// Returns the entries in file order.
+/// Returns the entries in file order, including those of repeated keys.
 ///
 /// # Errors
-/// Fails if a line has no separator or an incomplete escape sequence.
+/// If an escape sequence is malformed.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, PropertiesError> {
-    logical_lines(text)
-        .into_iter()
-        .map(|(number, line)| entry(number, &line))
-        .collect()
+    let entries = logical_lines(text).into_iter().map(|(line, logical)| {
+        let (key, value) = split(&logical);
+        Ok((unescape(key, line)?, unescape(value, line)?))
+    });
+    entries.collect()
 }
 
-/// Removes comments and joins continuation lines, which end in a backslash. Returns each logical line with the number
-/// of its first line.
+/// Returns the logical lines, each with its starting line number. Drops blank lines, comments and leading whitespace,
+/// and joins lines that end in a backslash.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let mut lines: Vec<(usize, String)> = Vec::new();
-    let mut goes_on = false;
-    for (index, line) in text.lines().enumerate() {
-        let line = line.trim_start();
-        if !goes_on && (line.is_empty() || line.starts_with(['#', '!'])) {
+    let unified = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut lines = unified.split('\n').zip(1..);
+    let mut found = Vec::new();
+    while let Some((line, number)) = lines.next() {
+        let line = line.trim_start_matches(BLANKS);
+        if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
-        if !goes_on {
-            lines.push((index + 1, String::new()));
+        let mut logical = line.to_owned();
+        let mut continues = ends_in_a_backslash(line);
+        while continues {
+            logical.pop();
+            let next = lines
+                .next()
+                .map_or("", |(next, _)| next.trim_start_matches(BLANKS));
+            logical.push_str(next);
+            // Check only the new line. Rescanning the joined line would take quadratic time.
+            continues = ends_in_a_backslash(next);
         }
-        let backslashes = line.len() - line.trim_end_matches('\\').len();
-        goes_on = backslashes % 2 == 1;
-        let content = if goes_on {
-            line.strip_suffix('\\').unwrap_or(line)
-        } else {
-            line
-        };
-        if let Some((_, whole)) = lines.last_mut() {
-            whole.push_str(content);
-        }
+        found.push((number, logical));
     }
-    lines
+    found
 }
 
-fn entry(number: usize, line: &str) -> Result<(String, String), PropertiesError> {
-    let error = |wrong| PropertiesError { line: number, wrong };
+const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
+
+/// Whether the line ends in an unescaped backslash.
+fn ends_in_a_backslash(line: &str) -> bool {
+    line.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1
+}
+
+/// Splits a line into key and value. The key ends at the first unescaped `=`, `:` or whitespace. Whitespace and one `=`
+/// or `:` are skipped before the value.
+fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
-    let separator = line.char_indices().find(|&(_, c)| {
-        let separates = !escaped && matches!(c, '=' | ':');
+    let end = line.find(|c| {
+        let ends = !escaped && (BLANKS.contains(&c) || matches!(c, '=' | ':'));
         escaped = !escaped && c == '\\';
-        separates
+        ends
     });
-    let (key, value) = separator
-        .and_then(|(at, _)| line.split_at_checked(at))
-        .ok_or(error("it has no separator"))?;
-    let value = value.get(1..).unwrap_or_default().trim_start();
-    let cut = || error("an escape sequence is incomplete");
-    let key = unescape(key.trim_end()).ok_or_else(cut)?;
-    if key.is_empty() {
-        return Err(error("its key is empty"));
-    }
-    Ok((key, unescape(value).ok_or_else(cut)?))
+    let (key, rest) = line.split_at(end.unwrap_or(line.len()));
+    let rest = rest.trim_start_matches(BLANKS);
+    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest);
+    (key, value.trim_start_matches(BLANKS))
 }
 
-fn unescape(text: &str) -> Option<String> {
-    let mut out = String::with_capacity(text.len());
+fn unescape(text: &str, line: usize) -> Result<String, PropertiesError> {
+    // Collect UTF-16 code units, because a character above U+FFFF is written as two escapes.
+    let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
-        if c != '\\' {
-            out.push(c);
-            continue;
-        }
-        out.push(match chars.next()? {
-            'n' => '\n',
-            't' => '\t',
-            'r' => '\r',
-            'f' => '\u{c}',
-            'u' => {
-                let digits: String = chars.by_ref().take(4).collect();
-                let code = u32::from_str_radix(&digits, 16)
-                    .ok()
-                    .filter(|_| digits.len() == 4)?;
-                char::from_u32(code)?
-            }
+        let c = match c {
+            '\\' => match chars.next() {
+                Some('u') => {
+                    units.push(code_unit(&mut chars).ok_or(PropertiesError::Unicode { line })?);
+                    continue;
+                }
+                Some('t') => '\t',
+                Some('n') => '\n',
+                Some('r') => '\r',
+                Some('f') => '\u{c}',
+                Some(other) => other,
+                None => break,
+            },
             other => other,
-        });
+        };
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
     }
-    Some(out)
+    Ok(String::from_utf16_lossy(&units))
+}
+
+/// Parses the four hexadecimal digits of a Unicode escape.
+fn code_unit(chars: &mut std::str::Chars<'_>) -> Option<u16> {
+    let mut unit = 0_u16;
+    for _ in 0..4 {
+        let digit = chars.next()?.to_digit(16)?;
+        unit = unit << 4 | u16::try_from(digit).ok()?;
+    }
+    Some(unit)
 }
 
 #[cfg(test)]
@@ -98,13 +115,17 @@ mod tests {
 
     #[test]
     fn a_properties_file_is_read_as_java_reads_it() {
-        let text = "# comment\n! too\n\na=1\n b : two words \nc=x=y\nd=first,\\\n   second\nwith\\ blank=\\u00fc\\t\\\\\n";
+        let text = "# comment\n! too\n\na=1\n b : two words \nc=x=y\nd=first,\\\n   second\nwith\\ blank=\\u00fc\\t\\\\\n\
+            key value\nalone\nsmile=\\uD83D\\uDE00";
         let expected = [
             ("a", "1"),
             ("b", "two words "),
             ("c", "x=y"),
             ("d", "first,second"),
             ("with blank", "ü\t\\"),
+            ("key", "value"),
+            ("alone", ""),
+            ("smile", "😀"),
         ];
         let expected: Vec<_> = expected
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -113,12 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_entry_is_named_by_its_line() {
-        assert_eq!(
-            parse("a=1\nnonsense").unwrap_err().to_string(),
-            "line 2: it has no separator; write KEY=VALUE"
-        );
-        assert!(parse("=1").is_err());
-        assert!(parse("a=\\u12").is_err());
+    fn a_malformed_escape_is_reported_with_its_line() {
+        assert_eq!(parse("a=1\nb=\\u12"), Err(PropertiesError::Unicode { line: 2 }));
     }
 }
