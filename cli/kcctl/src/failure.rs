@@ -189,13 +189,7 @@ impl CommandError {
 
     /// The message with all its causes.
     pub(crate) fn message(&self) -> String {
-        let mut text = self.to_string();
-        let mut next = std::error::Error::source(self);
-        while let Some(cause) = next {
-            text = format!("{text}: {cause}");
-            next = cause.source();
-        }
-        text
+        towpath_types::Chain(self).to_string()
     }
 
     /// Returns the lines to print below the message: the available alternatives, or which connectors were processed.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use towpath_telemetry::{Operation, Program, Traces};
+use towpath_types::Chain;
 
 use crate::config;
 use crate::failure::Exit;
@@ -50,8 +51,7 @@ impl CommandTrace {
                 })
             }
             Err(error) => {
-                let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
-                printer.warning(&format!("{error}{}", cause.unwrap_or_default()));
+                printer.warning(&Chain(&error).to_string());
                 None
             }
         }

@@ -161,13 +161,7 @@ async fn stop_on_signal(stop: CancellationToken) {
 
 /// Prints an error followed by its causes.
 fn print_error(printer: &mut Printer, error: &(dyn std::error::Error + 'static)) {
-    let mut text = format!("error: {error}");
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text.push_str(&format!(": {error}"));
-        cause = error.source();
-    }
-    printer.error(&text);
+    printer.error(&format!("error: {}", towpath_types::Chain(error)));
 }
 
 /// Sets up logging to standard error.

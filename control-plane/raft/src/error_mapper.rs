@@ -4,7 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use openraft::error::{CheckIsLeaderError, ClientWriteError, Fatal, ForwardToLeader, RaftError};
-use towpath_types::NodeId;
+use towpath_types::{Chain, NodeId};
 
 use crate::types::Member;
 use crate::{Leader, StoreError};
@@ -20,7 +20,7 @@ impl ErrorMapper {
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => self.not_leader(forward),
             RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => StoreError::Membership {
-                reason: chain(&error),
+                reason: Chain(&error).without_repeats(),
             },
             RaftError::Fatal(fatal) => self.stopped(&fatal),
         }
@@ -54,7 +54,7 @@ impl ErrorMapper {
     pub(crate) fn stopped(&self, error: &dyn Error) -> StoreError {
         StoreError::Stopped {
             node: self.node,
-            reason: chain(error),
+            reason: Chain(error).without_repeats(),
         }
     }
 
@@ -70,21 +70,6 @@ impl ErrorMapper {
 pub(crate) fn failure(fatal: &Fatal<u64>) -> Option<String> {
     match fatal {
         Fatal::Stopped => None,
-        Fatal::StorageError(_) | Fatal::Panicked => Some(chain(fatal)),
+        Fatal::StorageError(_) | Fatal::Panicked => Some(Chain(fatal).without_repeats()),
     }
-}
-
-/// Formats the error and its causes as one string. Skips causes that are already included, as openraft's errors repeat
-/// theirs.
-fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let more = cause.to_string();
-        if !text.contains(&more) {
-            text = format!("{text}: {more}");
-        }
-        source = cause.source();
-    }
-    text
 }

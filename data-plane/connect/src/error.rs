@@ -4,6 +4,8 @@
 use std::error::Error as StdError;
 use std::fmt;
 
+pub use towpath_types::Chain;
+
 /// The result type of all plugin operations.
 pub type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
@@ -122,20 +124,3 @@ impl StdError for ConnectorError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Interruption(pub String);
-
-/// Displays an error with all its causes, as `a: b: c`. Use it only for final output, such as a log line, a REST
-/// response or the CLI.
-#[derive(Debug)]
-pub struct Chain<'a>(pub &'a (dyn StdError + Send + Sync + 'static));
-
-impl fmt::Display for Chain<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)?;
-        let mut next = self.0.source();
-        while let Some(cause) = next {
-            write!(f, ": {cause}")?;
-            next = cause.source();
-        }
-        Ok(())
-    }
-}

@@ -1,6 +1,7 @@
 //! Names, IDs and states shared by all parts of Towpath. They are validated once, when parsed. This crate does no I/O
 //! and reads no clock.
 
+mod chain;
 mod config;
 mod ids;
 mod labels;
@@ -11,6 +12,7 @@ mod states;
 mod trace;
 mod versions;
 
+pub use chain::Chain;
 pub use config::ConnectorConfig;
 pub use ids::{Epoch, NodeId, ProcessId, Revision, SessionId, TaskNumber, UnitId, WorkerId};
 pub use labels::{LabelError, Labels, Requirement, Selector, SelectorError, parse_labels};

@@ -127,11 +127,5 @@ pub(crate) fn note(text: &str) {
 
 /// Prints an error with its causes.
 pub(crate) fn print_error(error: &dyn std::error::Error) {
-    let mut text = format!("error: {error}");
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text.push_str(&format!(": {error}"));
-        cause = error.source();
-    }
-    eprintln!("{text}");
+    eprintln!("error: {}", towpath_types::Chain(error));
 }

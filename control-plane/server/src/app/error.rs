@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use towpath_raft::StoreError;
+use towpath_types::Chain;
 
 /// The `Retry-After` delay of a 503 response.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -218,22 +219,6 @@ fn code_of(status: StatusCode) -> tonic::Code {
         StatusCode::CONFLICT => tonic::Code::AlreadyExists,
         StatusCode::SERVICE_UNAVAILABLE => tonic::Code::Unavailable,
         _ => tonic::Code::Internal,
-    }
-}
-
-/// Displays an error with its whole chain of causes, for logging.
-#[derive(Debug)]
-pub struct Chain<'a>(pub &'a (dyn std::error::Error + 'static));
-
-impl std::fmt::Display for Chain<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.0)?;
-        let mut next = self.0.source();
-        while let Some(cause) = next {
-            write!(f, ": {cause}")?;
-            next = cause.source();
-        }
-        Ok(())
     }
 }
 

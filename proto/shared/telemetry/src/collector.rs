@@ -18,6 +18,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic_prost::ProstCodec;
+use towpath_types::Chain;
 
 use crate::settings::{Protocol, Target};
 
@@ -176,14 +177,8 @@ impl Collector {
 
 impl SendError {
     fn new(error: &dyn std::error::Error, is_retryable: bool) -> Self {
-        let mut cause = error.to_string();
-        let mut next = error.source();
-        while let Some(source) = next {
-            cause = format!("{cause}: {source}");
-            next = source.source();
-        }
         Self {
-            cause,
+            cause: Chain(error).to_string(),
             retry_after: is_retryable.then_some(Duration::ZERO),
         }
     }

@@ -59,12 +59,7 @@ fn is_pooler_error(error: &Error) -> bool {
 
 /// Returns advice for client-side errors. They have no error code, so the message is matched.
 fn advice_on_client(error: &Error) -> Option<String> {
-    let mut words = error.to_string();
-    let mut next = std::error::Error::source(error);
-    while let Some(cause) = next {
-        words.push_str(&cause.to_string());
-        next = cause.source();
-    }
+    let words = towpath_connect::error::Chain(error).to_string();
     if words.contains("password missing") {
         return Some("it asks for a password; set `connection.password`".to_owned());
     }
