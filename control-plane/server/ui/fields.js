@@ -1,9 +1,9 @@
 // The keys of a configuration, each with its plugin's documentation.
 
 import { h } from "./dom.js";
+import { SECRET } from "./secrets.js";
 import { button, empty } from "./widgets.js";
 
-const SECRET = /passw|passphrase|secret|token$|jaas|api\.?key|private\.key|keystore\.key|user\.info/i;
 // A single-line input would drop the line breaks of these.
 const MULTILINE = /(private|keystore)\.key$|certificate|query$|schema\.string$/;
 const IMPORTANCE = ["HIGH", "MEDIUM", "LOW"];

@@ -3,34 +3,91 @@
 /// The placeholder for a masked value.
 pub const HIDDEN: &str = "[hidden]";
 
-/// A value is always masked if its key contains one of these.
-const SECRET_WORDS: &[&str] = &[
-    "password",
+/// Words that name a secret in a key.
+const NAMES: [&str; 13] = [
+    "passw",
     "passwd",
+    "password",
     "passphrase",
     "secret",
-    "token",
-    "credential",
     "jaas",
+    "jaas.config",
     "apikey",
     "api.key",
+    "private.key",
+    "keystore.key",
+    "key.pem",
+    "user.info",
+];
+/// This word names a secret only at the end of a key, unlike in `oauth2.token.url`.
+const TOKEN: &str = "token";
+/// Words that occur in the keys of secrets, but also in those of harmless settings.
+const HINTS: [&str; 7] = [
+    TOKEN,
+    "credential",
     "access.key",
     "private",
-    "keystore.key",
     "certificate",
-    "user.info",
     "authorization",
     "request.header.",
 ];
 
-/// Whether a value may be a secret. Errs toward masking (invariant 8), and also checks the value, because URLs often
-/// contain passwords.
+/// Whether a key's value is almost certainly a secret. This is the narrowest test, for values that are masked wherever
+/// they occur in a message.
+pub fn is_password_key(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    key.ends_with(TOKEN) || NAMES.iter().any(|name| key.ends_with(name))
+}
+
+/// Returns a regular expression for the lower-case keys that the web UI edits in a password field. It omits the hints,
+/// because users could not read what they type into a harmless setting.
+pub fn password_field_pattern() -> String {
+    format!("{}|{TOKEN}$", NAMES.join("|").replace('.', "\\."))
+}
+
+/// Whether a value may be a secret. This is the widest test, for configurations that are shown or stored. It errs
+/// toward masking (invariant 8), and also checks the value, because URLs often contain passwords.
 pub fn is_secret(key: &str, value: &str) -> bool {
     let (key, lower_case) = (key.to_ascii_lowercase(), value.to_ascii_lowercase());
-    SECRET_WORDS.iter().any(|word| key.contains(word))
+    NAMES.iter().chain(&HINTS).any(|word| key.contains(word))
         || (key.contains("headers") && value.contains(':'))
         || ["password", "bearer ", "token=", "secret=", "key=", "sig="]
             .iter()
             .any(|word| lower_case.contains(word))
         || (value.contains([':', '/']) && value.contains('@'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_key_is_also_hidden_in_a_configuration() {
+        for key in [
+            "connection.PASSWORD",
+            "client.secret",
+            "bearer.auth.token",
+            "basic.auth.user.info",
+            "sasl.jaas.config",
+            "ssl.keystore.key",
+            "ssh.passphrase",
+            "datadog.api.key",
+            "snowflake.private.key",
+            "tls.key.pem",
+        ] {
+            assert!(is_password_key(key) && is_secret(key, "x"), "{key}");
+        }
+    }
+
+    #[test]
+    fn the_value_of_a_related_setting_is_not_masked_in_messages() {
+        for key in [
+            "oauth2.token.url",
+            "basic.auth.credentials.source",
+            "password.file",
+        ] {
+            assert!(!is_password_key(key) && is_secret(key, "x"), "{key}");
+        }
+        assert!(!is_secret("key.converter", "x"));
+    }
 }

@@ -1,9 +1,10 @@
 //! Serves the web UI at `/ui`. The files in the `ui` folder are embedded in the binary.
 
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
+use towpath_types::secrets::password_field_pattern;
 
 use super::reply::RestError;
 
@@ -39,12 +40,17 @@ pub(super) fn file(path: &str, name: &str) -> Result<Response, RestError> {
         }
         return Ok(serve("text/html; charset=utf-8", INDEX));
     }
+    if name == "secrets.js" {
+        // Generated, so that the UI has no list of its own.
+        let module = format!("export const SECRET = /{}/i;\n", password_field_pattern());
+        return Ok(serve("text/javascript; charset=utf-8", module));
+    }
     let found = FILES.iter().find(|(known, ..)| *known == name);
     let (_, media_type, content) = found.ok_or(RestError::NoSuchPath)?;
-    Ok(serve(media_type, content))
+    Ok(serve(media_type, *content))
 }
 
-fn serve(media_type: &'static str, content: &'static str) -> Response {
+fn serve(media_type: &'static str, content: impl IntoResponse) -> Response {
     let headers = [
         (CONTENT_TYPE, media_type),
         (CONTENT_SECURITY_POLICY, POLICY),

@@ -2,27 +2,17 @@
 
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::ConfigType;
+use towpath_types::secrets::is_password_key;
 
 use crate::plugin::{InstalledPlugins, find_connector};
 use crate::validation::framework::CONNECTOR_CLASS;
-
-/// Suffixes that mark a key as a password. They cover keys that a plugin passes to a driver or Kafka client without
-/// defining them.
-const KEY_ENDINGS: [&str; 6] = [
-    "password",
-    "secret",
-    ".token",
-    ".user.info",
-    ".jaas.config",
-    ".keystore.key",
-];
 
 pub(super) fn find_all<'c>(config: &'c ConfigMap, plugins: &InstalledPlugins) -> Vec<&'c str> {
     let mut found = Vec::new();
     for (key, value) in config.iter() {
         let Some(value) = value else { continue };
-        let name = key.to_ascii_lowercase();
-        if KEY_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
+        // This covers keys that a plugin passes to a driver or Kafka client without defining them.
+        if is_password_key(key) {
             found.push(value);
         }
         found.extend(in_urls(value).chain(in_options(value)));

@@ -2,6 +2,7 @@
 //! configuration that is printed in full has its passwords hidden.
 
 use towpath_connect::ConfigMap;
+use towpath_types::secrets::is_secret;
 
 use super::infos::{ConfigInfos, ConfigValueInfo};
 use super::java_hash::{copied, in_map_order};
@@ -14,36 +15,19 @@ const FOR_CONFIGURATION: &str = " for configuration ";
 /// Shorter secrets are not searched for in the rest of a message, because they occur in ordinary words.
 const SHORTEST_SECRET: usize = 4;
 
-/// Words that mark a key as secret. A configuration is printed only when its connector, and hence its PASSWORD keys,
-/// are unknown.
-const SECRET_WORDS: [&str; 8] = [
-    "password",
-    "passwd",
-    "secret",
-    "token",
-    "credential",
-    "jaas",
-    "private",
-    "key.pem",
-];
-
-/// Formats the configuration as Java prints a map.
+/// Formats the configuration as Java prints a map. It is printed only when its connector, and hence its PASSWORD
+/// keys, are unknown.
 pub(super) fn printed(config: &ConfigMap) -> String {
     let entries = in_map_order(config.iter().collect(), copied(config.len()), |(key, _)| key);
     let entries: Vec<String> = entries
         .into_iter()
         .map(|(key, value)| match value {
-            Some(_) if is_secret(key) => format!("{key}={HIDDEN}"),
+            Some(value) if is_secret(key, value) => format!("{key}={HIDDEN}"),
             Some(value) => format!("{key}={value}"),
             None => format!("{key}=null"),
         })
         .collect();
     format!("{{{}}}", entries.join(", "))
-}
-
-fn is_secret(key: &str) -> bool {
-    let key = key.to_lowercase();
-    SECRET_WORDS.iter().any(|word| key.contains(word))
 }
 
 /// Replaces each resolved value with the submitted text.

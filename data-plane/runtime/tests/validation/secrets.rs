@@ -61,6 +61,7 @@ fn what_is_wrong_with_a_resolved_value_is_still_said() {
 fn a_printed_configuration_has_no_passwords() {
     let config = config(&json!({
         "name": "x", "connection.password": SECRET, "a.secret": SECRET, "sasl.jaas.config": SECRET, "file": "f",
+        "basic.auth.user.info": SECRET, "http.authorization": SECRET, "url": format!("db://u:{SECRET}@h"),
     }));
     let message = run(&config, &config, &worker()).unwrap_err().to_string();
     assert!(!message.contains(SECRET), "{message}");

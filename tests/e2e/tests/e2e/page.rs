@@ -88,6 +88,11 @@ async fn create_with_a_typo(cluster: &Cluster, browser: &Browser) {
         .await;
     browser.fill("batch.size", "100").await;
     browser.sees("footer", "is valid").await;
+    for (key, kind) in [("db.apiKey", "[type=password]"), ("db.token.url", ":not([type])")] {
+        browser.fill("Find or name a key", key).await;
+        browser.press(&format!("Add {key}"), ENTER).await;
+        browser.sees(&format!(".field:has(input{kind})"), key).await;
+    }
     browser.fill("Find or name a key", "task.max").await;
     browser.press("Add task.max", ENTER).await;
     browser.fill("task.max", "2").await;
