@@ -1,4 +1,8 @@
 //! The gRPC or HTTP connection to an OpenTelemetry collector, used for both traces and metrics.
+//!
+//! `opentelemetry-otlp` cannot replace it. That exporter accepts only the SDK's own spans and metrics: record spans are
+//! already encoded, and the SDK's metric data has no public constructor. It also ignores
+//! `OTEL_EXPORTER_OTLP_CERTIFICATE`.
 
 use std::io::Write as _;
 use std::time::Duration;
