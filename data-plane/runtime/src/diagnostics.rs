@@ -9,12 +9,12 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use towpath_clock::now;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::{ConnectorError, OffsetMap, Topic};
 use towpath_types::{ConnectorName, UnitId, UnitState};
 
 pub(crate) use self::skips::SkipStreak;
-use crate::clock::now;
 use crate::errors::{Stage, trace};
 use crate::meter::{Starts, TaskMeter};
 use crate::plugin::InstalledPlugin;

@@ -2,7 +2,6 @@
 
 pub mod alteration;
 pub mod clients;
-mod clock;
 pub mod connector_file;
 mod connector_instance;
 mod dead_letters;

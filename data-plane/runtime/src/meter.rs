@@ -8,8 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_clock::now;
 
-use crate::clock::now;
 pub use window::{Window, WindowStats};
 
 /// The measurements of one task since it started on this worker. They survive restarts after failures.

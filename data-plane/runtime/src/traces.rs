@@ -9,12 +9,12 @@ mod sampling;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use towpath_clock::now;
 use towpath_connect::{ConfigMap, Headers, Topic};
 use towpath_telemetry::RecordTraces;
 use towpath_telemetry::spans::{Attribute, CommonAttributes, Failure, Span, SpanKind, Spans, TraceContext};
 use towpath_types::{ConnectorName, TaskNumber, UnitId};
 
-use crate::clock::now;
 pub(crate) use headers::HeaderReader;
 use sampling::Sampling;
 

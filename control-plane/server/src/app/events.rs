@@ -6,7 +6,7 @@ mod caller;
 mod difference;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use http::{Extensions, HeaderMap};
 use tokio::time::Instant;
@@ -45,13 +45,8 @@ pub(crate) fn automatic_origin() -> Origin {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "this is the clock of what is written into the log"
-)]
 pub(crate) fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+    towpath_clock::now_ms().cast_unsigned()
 }
 
 impl App {

@@ -1,7 +1,6 @@
 //! FileStreamSource copies the lines of one file (or standard input) to a topic. FileStreamSink writes records as lines
 //! to one file (or standard output). Multiple files and multi-line records are not supported.
 
-mod clock;
 mod follower;
 mod input;
 mod lines;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use tokio::time::Instant;
+use towpath_clock::now_ms;
 use towpath_connect::{
     ConnectRecord, ConnectorError, OffsetMap, OffsetValue, Result, Schema, SchemaRef, SourceRecord, Topic,
     Type, Value,
 };
 use towpath_connector_kit::{Backoff, Jitter};
 
-use crate::clock::now_ms;
 use crate::follower::Follower;
 use crate::text_file::Place;
 

@@ -1,7 +1,7 @@
 //! The retry policy: whether and when a failed request is retried.
 
 use std::ops::RangeInclusive;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use reqwest::StatusCode;
 use towpath_connector_kit::{Backoff, SettingError};
@@ -69,13 +69,12 @@ impl RetryPolicy {
 }
 
 /// Reads a `Retry-After` header: seconds or a date.
-#[expect(clippy::disallowed_methods, reason = "the crate's only use of the wall clock")]
 pub(crate) fn after(header: &str) -> Option<Duration> {
     let wait = match header.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => httpdate::parse_http_date(header)
             .ok()?
-            .duration_since(SystemTime::now())
+            .duration_since(towpath_clock::now())
             .ok()?,
     };
     Some(wait.min(MAX_RETRY_AFTER))

@@ -15,7 +15,6 @@ use crate::batch::{Batch, Existing, Group};
 use crate::format::Tombstones;
 use crate::keys::Flavour;
 use crate::settings::{Settings, Values};
-use crate::zone;
 
 /// Rows beyond this total spill to temporary files, regardless of the number of partitions and objects.
 const MAX_BYTES_IN_MEMORY: usize = 8 << 20;
@@ -110,7 +109,7 @@ impl SinkTask for StorageSinkTask {
         task.failure.take().map_or(Ok(()), Err)?;
         // The steps before `take` may return a retriable error, in which case all of these records are redelivered.
         task.take_waiting().await?;
-        let now = zone::now();
+        let now = towpath_clock::now_ms();
         task.close_batches(|batch| batch.deadline.is_some_and(|deadline| deadline <= now));
         task.upload(UPLOAD_TIME_SLICE).await?;
         task.spill().await?;
@@ -160,7 +159,7 @@ impl Running {
     /// Accepts all records. If a lookup fails, the remaining records wait for the next `put`, which reports the
     /// failure.
     async fn take(&mut self, records: &[SinkRecord]) -> Result<()> {
-        let now = zone::now();
+        let now = towpath_clock::now_ms();
         for (index, record) in records.iter().enumerate() {
             if self.unchecked.is_some() && self.check_new_batch().await.is_err() {
                 self.waiting.extend(records[index..].iter().cloned());
@@ -175,7 +174,7 @@ impl Running {
     }
 
     async fn take_waiting(&mut self) -> Result<()> {
-        let now = zone::now();
+        let now = towpath_clock::now_ms();
         loop {
             self.check_new_batch().await?;
             let Some(record) = self.waiting.pop_front() else {

@@ -1,8 +1,5 @@
-//! Time zone settings and the clock. Times are milliseconds since 1970.
+//! Reads time zone settings.
 
-use std::time::SystemTime;
-
-use chrono::{DateTime, Utc};
 use towpath_connector_kit::SettingError;
 use towpath_java_time::zone::Zone;
 
@@ -15,9 +12,4 @@ pub(crate) fn read_zone(values: &Values<'_>, key: &str) -> Result<Zone, SettingE
             "must be set to a zone such as `UTC`, `Europe/Paris` or `+02:00`",
         )
     })
-}
-
-#[expect(clippy::disallowed_methods, reason = "this is the crate's clock")]
-pub(crate) fn now() -> i64 {
-    DateTime::<Utc>::from(SystemTime::now()).timestamp_millis()
 }

@@ -26,7 +26,6 @@ use self::convert::{
 };
 use self::group::TaskGroup;
 use self::paused::Paused;
-use crate::clock;
 use crate::config::{LocalSettings, Translated};
 use crate::coverage::GroupCheck;
 use crate::errors::{client_error, is_unrecoverable, kafka_error};
@@ -178,7 +177,7 @@ impl TaskConsumer {
             return Ok(());
         }
         let ago = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-        let since = clock::now_ms().saturating_sub(ago).max(0);
+        let since = towpath_clock::now_ms().saturating_sub(ago).max(0);
         let timeout = self.local.api_timeout.min(COMMITTED_TIMEOUT);
         let found = self.consumer()?.offsets_since(&new, since, timeout).await;
         start.extend(found.map_err(|error| self.cause_of(error))?);

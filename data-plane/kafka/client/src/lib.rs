@@ -6,7 +6,6 @@
 pub mod admin;
 mod batches;
 mod clients;
-mod clock;
 mod compacted;
 pub mod config;
 mod consumer;

@@ -7,10 +7,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use towpath_clock::now_ms;
 use towpath_connect::Topic;
 use towpath_runtime::clients::OutgoingRecord;
-
-use crate::clock::now_ms;
 
 /// Screening stops after the broker has accepted this many suspect records in a row. It equals librdkafka's largest
 /// batch, so the replay of a rejected batch reaches the invalid record.

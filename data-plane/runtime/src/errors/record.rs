@@ -5,12 +5,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use towpath_clock::now;
 use towpath_connect::error::{Chain, Interruption};
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap};
 use tracing::error;
 
 use super::{Stage, is_interrupted};
-use crate::clock::now;
 use crate::diagnostics::{RecordError, RecordOutcome, RecordSource, UnitHistory};
 use crate::pipeline::ErrorPolicy;
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use towpath_clock::now;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{ConnectRecord, Converter, HeaderConverter, Headers, Lookup, SinkRecord, SinkTask};
@@ -10,7 +11,6 @@ use super::lookup::lookup_for;
 use super::staged::{Outcome, Staged, WorkerStages};
 use super::{Failure, Reached, TransformChain, serialized};
 use crate::clients::{ConsumedRecord, RawHeader};
-use crate::clock::now;
 use crate::errors::Stage;
 use crate::traces::{Period, StageTimes};
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use towpath_clock::now;
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{
     ConnectRecord, ConnectorError, Converter, HeaderConverter, Headers, Lookup, SinkRecord, SourceRecord,
@@ -14,7 +15,6 @@ use super::lookup::lookup_for;
 use super::staged::{Staged, WorkerStages};
 use super::{Failure, Reached, TransformChain, serialized};
 use crate::clients::{OutgoingRecord, RawHeader};
-use crate::clock::now;
 use crate::errors::Stage;
 use crate::traces::{Period, StageTimes};
 

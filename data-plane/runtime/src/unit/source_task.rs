@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use towpath_clock::now;
 use towpath_connect::{Result, SourceRecord, SourceTask, SourceTaskContext};
 use towpath_types::UnitState;
 use tracing::{debug, info, warn};
@@ -36,7 +37,6 @@ use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
 use super::task_start::{Activity, TaskStart, start_step};
 use crate::clients::RecordProducer;
-use crate::clock::now;
 use crate::plugin::NewSource;
 
 struct SourceLoop {

@@ -33,7 +33,7 @@ impl DateFormat {
     /// # Errors
     /// If the pattern has an unknown letter or an unterminated quote.
     pub fn new(pattern: &str) -> Result<Self, PatternError> {
-        Self::at(pattern, crate::clock::now_ms())
+        Self::at(pattern, towpath_clock::now_ms())
     }
 
     /// Like [`DateFormat::new`], with an explicit current time. Two-digit years fall between 80 years before and 20

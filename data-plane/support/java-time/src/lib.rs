@@ -2,7 +2,6 @@
 //! produce the same values as their Java originals.
 
 pub mod calendar;
-mod clock;
 pub mod date_format;
 pub mod moment;
 pub mod zone;

@@ -1,7 +1,6 @@
 //! Reports diagnostics for a connector's units on this worker.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use towpath_clock::unix_ms;
 use towpath_runtime::diagnostics::{RecordError, RecordOutcome, RecordSource, UnitDiagnostics};
 use towpath_types::{ConnectorName, TaskNumber};
 use towpath_wire::diagnostics::shorten;
@@ -24,15 +23,15 @@ impl Answering {
 
 fn unit(unit: &UnitDiagnostics) -> v1::UnitDiagnostics {
     let failures = unit.failures.iter().map(|failure| v1::Failure {
-        time_ms: millis(failure.time),
+        time_ms: unix_ms(failure.time),
         message: failure.message.clone(),
     });
     v1::UnitDiagnostics {
         task: unit.unit.task_number().map(TaskNumber::get),
         failures: failures.collect(),
-        next_start_ms: unit.next_start.map(millis),
+        next_start_ms: unit.next_start.map(unix_ms),
         stall: unit.stall.as_ref().map(|stall| v1::Stall {
-            since_ms: millis(stall.since),
+            since_ms: unix_ms(stall.since),
             reason: stall.reason.clone(),
         }),
         record_errors: unit.record_errors.iter().map(record_error).collect(),
@@ -42,7 +41,7 @@ fn unit(unit: &UnitDiagnostics) -> v1::UnitDiagnostics {
 
 fn record_error(error: &RecordError) -> v1::RecordError {
     let message = v1::RecordError {
-        time_ms: millis(error.time),
+        time_ms: unix_ms(error.time),
         stage: error.stage.name().to_owned(),
         class: error.class.clone(),
         message: error.message.clone(),
@@ -72,10 +71,4 @@ fn record_error(error: &RecordError) -> v1::RecordError {
             ..message
         },
     }
-}
-
-/// Converts to milliseconds since the Unix epoch.
-pub(super) fn millis(time: SystemTime) -> i64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

@@ -1,12 +1,12 @@
 //! Returns this process's buffered log lines for a connector.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use towpath_clock::now_ms;
 use towpath_types::{ConnectorName, TaskNumber};
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 
-use super::descriptions::millis;
 use super::error;
 use crate::log_lines::{Begin, Wanted, kept};
 
@@ -28,7 +28,7 @@ pub(super) async fn read(question: v1::ReadLog, deadline: Duration) -> Answer {
             .max_age_ms
             .map(|age| i64::try_from(age).unwrap_or(i64::MAX));
         Begin::Newest {
-            since_ms: age.map_or(i64::MIN, |age| now().saturating_sub(age)),
+            since_ms: age.map_or(i64::MIN, |age| now_ms().saturating_sub(age)),
             tail: question
                 .tail
                 .map_or(usize::MAX, |tail| usize::try_from(tail).unwrap_or(usize::MAX)),
@@ -41,9 +41,4 @@ pub(super) async fn read(question: v1::ReadLog, deadline: Duration) -> Answer {
     };
     let wait = Duration::from_millis(u64::from(question.wait_ms)).min(deadline);
     Answer::LogRead(lines.read(&wanted, wait).await)
-}
-
-#[expect(clippy::disallowed_methods, reason = "lines have this time")]
-fn now() -> i64 {
-    millis(SystemTime::now())
 }

@@ -1,13 +1,12 @@
 //! Lists and sets the log levels of this process.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
+use towpath_clock::now_ms;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use tracing::level_filters::LevelFilter;
 
-use super::descriptions::millis;
 use super::error;
 use crate::levels::Logger;
 use crate::logging::log_control;
@@ -29,7 +28,7 @@ pub(super) fn set(change: &v1::SetLogLevel) -> Answer {
     let Ok(level) = change.level.parse::<LevelFilter>() else {
         return error(404, format!("invalid log level '{}'.", change.level));
     };
-    match control.set(&change.logger, level, now()) {
+    match control.set(&change.logger, level, now_ms()) {
         Ok(Some(changed)) => {
             tracing::info!(logger = change.logger, %level, "log level changed");
             answer(changed)
@@ -37,11 +36,6 @@ pub(super) fn set(change: &v1::SetLogLevel) -> Answer {
         Ok(None) => error(404, format!("Logger {} not found.", change.logger)),
         Err(cause) => error(500, format!("The levels cannot be changed: {cause}")),
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "when a person has changed a level")]
-fn now() -> i64 {
-    millis(SystemTime::now())
 }
 
 fn answer(loggers: BTreeMap<String, Logger>) -> Answer {

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use towpath_clock::now_ms;
 use towpath_runtime::secrets::{SecretScope, masked};
 use towpath_types::{ConnectorName, TaskNumber, UnitId};
 use tracing::field::{Field, Visit};
@@ -73,12 +73,6 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LogLinesLayer {
         };
         self.0.add(unit, line);
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "when a line is logged")]
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// The collected fields of a span or event.

@@ -1,7 +1,6 @@
 //! Compares the outcomes of a case in the two systems.
 
 use std::fmt;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value as Json;
 
@@ -12,7 +11,7 @@ use crate::answers::same_text;
 use crate::differences::wanted_outcome;
 
 /// Timestamps within an hour of the current time count as "now".
-const NOW_MS: u128 = 3_600_000;
+const NOW_MS: u64 = 3_600_000;
 
 /// One thing that differs.
 #[derive(Clone, Debug)]
@@ -166,18 +165,11 @@ fn same_in_any_order(java: &str, towpath: &str) -> bool {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "records without a timestamp get the time at which they are sent"
-)]
 fn is_now(timestamp: &Json) -> bool {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis();
+    let now = towpath_clock::now_ms().cast_unsigned();
     timestamp
         .as_u64()
-        .is_some_and(|timestamp| u128::from(timestamp).abs_diff(now) < NOW_MS)
+        .is_some_and(|timestamp| timestamp.abs_diff(now) < NOW_MS)
 }
 
 #[cfg(test)]

@@ -73,7 +73,7 @@ fn plugins_know_connect_only(workspace: &Workspace) -> Vec<String> {
             continue;
         };
         let is_allowed = |used: &Package| {
-            used.name == "towpath-connect"
+            ["towpath-connect", "towpath-clock"].contains(&used.name.as_str())
                 || used.is_in("data-plane/support")
                 || (kind == "converter" && used.name == SCHEMA_REGISTRY)
                 || borrows_a_format(package, &used.name)

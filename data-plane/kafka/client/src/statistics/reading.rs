@@ -11,7 +11,6 @@ use towpath_runtime::clients::{
 };
 
 use super::ClientInfo;
-use crate::clock;
 
 static LIBRARY: LazyLock<Arc<str>> = LazyLock::new(|| rdkafka::util::get_rdkafka_version().1.into());
 
@@ -127,7 +126,7 @@ pub(super) fn read(
 ) -> Result<ClientStatistics, ReadError> {
     let (_, numbers) = json.split_once(BEGIN).ok_or(ReadError::NoBegin)?;
     let client: Client = serde_json::from_str(&format!("{{{BEGIN}{numbers}"))?;
-    let now = clock::now_ms();
+    let now = towpath_clock::now_ms();
     let reader = Reader {
         client: &client,
         info,

@@ -38,7 +38,7 @@ async fn large_records_come_in_batches_of_limited_bytes() {
 async fn a_group_without_offsets_begins_as_long_ago_as_it_is_told() {
     let kafka = kafka().await;
     let (topic, old) = (topic(&kafka, "ago", 1).await, topic(&kafka, "long-ago", 1).await);
-    let now = i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    let now = towpath_clock::now_ms();
     for (topic, hours) in [(&topic, [3, 2, 0]), (&old, [9, 8, 7])] {
         let mut records = numbered(topic, 0..3);
         for (record, hours) in records.iter_mut().zip(hours) {

@@ -1,13 +1,13 @@
 //! Commits a sink task's offsets: those that the task reports as written, but never beyond the records it was given.
 
 use tokio::time::{Instant, timeout};
+use towpath_clock::now;
 use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
 use tracing::{debug, warn};
 
 use super::super::client_error;
 use super::SinkLoop;
 use super::slow_call::with_keepalive;
-use crate::clock::now;
 
 impl SinkLoop {
     /// The periodic commit. If `pre_commit` fails, the error is logged and the uncommitted records are redelivered.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::vec::Drain;
 
 use tokio::time::Instant;
+use towpath_clock::now;
 use towpath_connect::{Result, SinkRecord, TopicPartition};
 use tracing::{info, warn};
 
@@ -15,7 +16,6 @@ use super::SinkLoop;
 use super::rejected::original_of;
 use super::slow_call::with_keepalive;
 use crate::clients::ConsumedRecord;
-use crate::clock::now;
 use crate::diagnostics::{RecordOutcome, RecordSource};
 use crate::errors::{Disposition, RecordFailure, Retries, Stage, decide};
 use crate::pipeline::{Failure, Reached, SinkPipeline, place_of};

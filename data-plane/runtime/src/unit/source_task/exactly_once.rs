@@ -13,6 +13,7 @@ mod transaction;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
+use towpath_clock::now;
 use towpath_connect::{ConnectorError, Result, SourceRecord, SourceTaskContext, TransactionEnd};
 use towpath_types::UnitState;
 use tracing::{info, warn};
@@ -27,7 +28,6 @@ use super::processing::{Processed, Processing, Recovered};
 use super::topics::TaskTopics;
 use super::traced::{self, SourceTraces, TraceHooks, Untraced};
 use crate::clients::ClientError;
-use crate::clock::now;
 use crate::plugin::NewSource;
 use crate::unit::rerun::{Ended, run_with_restarts};
 use crate::unit::supervise::UnitContext;

@@ -5,7 +5,7 @@
 mod tests;
 
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use tokio::sync::mpsc;
@@ -105,9 +105,10 @@ impl MetricExport {
 }
 
 /// Returns the timestamps for data points. Counters start at the process start time.
-#[expect(clippy::disallowed_methods, reason = "data points need wall-clock times")]
 fn times() -> Times {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = towpath_clock::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     let nanos = |since_epoch: Duration| u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX);
     let began = Process::now().began_seconds;
     let began = began.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
