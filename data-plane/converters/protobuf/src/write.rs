@@ -273,7 +273,12 @@ fn chosen(union: &Value, ignore_defaults: bool) -> Result<Option<(usize, &Value)
 fn integer(out: &mut Vec<u8>, scalar: Scalar, number: i64) -> Result<()> {
     let bytes = number.to_le_bytes();
     let [a, b, c, d, ..] = bytes;
-    if matches!(scalar, Scalar::Fixed32 | Scalar::Uint32) && u32::try_from(number).is_err() {
+    let fits = match scalar {
+        Scalar::Fixed32 | Scalar::Uint32 => u32::try_from(number).is_ok(),
+        Scalar::Int32 | Scalar::Sint32 | Scalar::Sfixed32 => i32::try_from(number).is_ok(),
+        _ => true,
+    };
+    if !fits {
         return Err(ValueError::new(format!(
             "the number does not fit {}",
             scalar.name()

@@ -11,6 +11,8 @@ use crate::proto_file::{FieldDef, FieldKind, Label, MessageDef, ProtoFile, WellK
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 
+pub(crate) use registered::root_scalar;
+
 /// The plan for writing a struct as a message.
 #[derive(Clone, Debug)]
 pub(crate) struct MessageWriter {

@@ -13,7 +13,7 @@ use crate::scalar::{Scalar, WRAPPERS};
 use crate::settings::Settings;
 use crate::value_error;
 use crate::write::Writer;
-use crate::write_plan::{MessageWriter, message_writer};
+use crate::write_plan::{MessageWriter, message_writer, root_scalar};
 
 /// The wrappers file used for non-struct values, exactly as the Java converter registers it.
 static WRAPPERS_FILE: LazyLock<Arc<SchemaText>> = LazyLock::new(|| {
@@ -42,8 +42,8 @@ struct Fitted {
     schema: Arc<KnownSchema>,
     /// The message indexes in the registered schema.
     path: Vec<i32>,
-    /// The adapted writer. It is set only for structs whose own schema differs from the registered one.
-    writer: Option<MessageWriter>,
+    /// The adapted plan. It is set only if the registered schema differs from the generated one.
+    root: Option<Root>,
 }
 
 #[derive(Debug)]
@@ -109,7 +109,7 @@ impl Written {
         let mut fitted = Fitted {
             schema: Arc::clone(known),
             path: self.path.clone(),
-            writer: None,
+            root: None,
         };
         if known.schema.text != self.text.text {
             let files = Files::from_known(known)?;
@@ -124,8 +124,13 @@ impl Written {
                     )));
                 }
             };
-            if let (Root::Struct(writer), Some(name)) = (&self.root, files.message_at(&fitted.path)) {
-                fitted.writer = Some(writer.clone().renumbered(&files.symbols(), &name)?);
+            if let Some(name) = files.message_at(&fitted.path) {
+                let symbols = files.symbols();
+                fitted.root = Some(match &self.root {
+                    Root::Struct(writer) => Root::Struct(writer.clone().renumbered(&symbols, &name)?),
+                    Root::Wrapper(scalar) => Root::Wrapper(root_scalar(*scalar, &symbols, &name)?),
+                    Root::WellKnown(known) => Root::WellKnown(*known),
+                });
             }
         }
         Ok(fitted)
@@ -142,9 +147,9 @@ impl Written {
             out,
             ignore_defaults: settings.ignore_defaults,
         };
-        let fitted = self.fitted.as_ref().and_then(|fitted| fitted.writer.as_ref());
-        match &self.root {
-            Root::Struct(own) => writer.message(fitted.unwrap_or(own), value),
+        let fitted = self.fitted.as_ref().and_then(|fitted| fitted.root.as_ref());
+        match fitted.unwrap_or(&self.root) {
+            Root::Struct(plan) => writer.message(plan, value),
             Root::Wrapper(scalar) => writer.wrapper(*scalar, value),
             Root::WellKnown(known) => writer.known(*known, value),
         }

@@ -1,5 +1,7 @@
 //! Tests for writing with a registered schema that differs from the record's, as with `use.latest.version`.
 
+use towpath_connect::data::logical;
+
 use super::*;
 
 /// Writes a struct with these optional fields as a message whose body is `registered`, then reads it back.
@@ -15,17 +17,36 @@ fn round_trip(fields: &[(&str, Value)], registered: &str) -> Result<String, Stri
     let schema = builder.build().unwrap();
     let values = fields.iter().map(|(_, value)| value.clone()).collect();
     let value = Value::Struct(Struct::of(SchemaRef::clone(&schema), values).unwrap());
-    let text = format!("syntax = \"proto3\"; message A {{ {registered} }}");
+    write_and_read(
+        &schema,
+        &value,
+        &format!("syntax = \"proto3\"; message A {{ {registered} }}"),
+    )
+}
+
+/// Writes a struct with the single field `a` as a message whose body is `registered`, then reads it back.
+fn field_round_trip(schema: &SchemaRef, value: Value, registered: &str) -> Result<String, String> {
+    let builder = SchemaBuilder::new_struct().name("A");
+    let schema = builder.field("a", SchemaRef::clone(schema)).build().unwrap();
+    let value = Value::Struct(Struct::of(SchemaRef::clone(&schema), vec![value]).unwrap());
+    let text = format!(
+        "syntax = \"proto3\"; import \"google/protobuf/wrappers.proto\"; import \"google/protobuf/timestamp.proto\"; \
+         message A {{ {registered} }}"
+    );
+    write_and_read(&schema, &value, &text)
+}
+
+fn write_and_read(schema: &SchemaRef, value: &Value, text: &str) -> Result<String, String> {
     let known = Arc::new(Case(serde_json::json!({ "text": text })).registered());
 
     let settings = Settings::parse(&ConfigMap::new(), ConverterRole::Value).unwrap();
-    let mut written = Written::new(&schema, &settings).unwrap();
+    let mut written = Written::new(schema, &settings).unwrap();
     let path = written
         .path_in(&known)
         .map_err(|error| error.to_string())?
         .to_vec();
     let mut out = Vec::new();
-    let outcome = written.write(&value, &mut out, &settings);
+    let outcome = written.write(value, &mut out, &settings);
     outcome.map_err(|error| error.into_error("A").to_string())?;
 
     let payload = Payload {
@@ -86,4 +107,86 @@ fn a_number_is_encoded_as_its_registered_type() {
     }
     let error = round_trip(&record, "string n = 1;").unwrap_err();
     assert!(error.contains("cannot hold the int32 values"), "{error}");
+}
+
+#[test]
+fn an_integer_outside_the_registered_range_is_not_truncated() {
+    let write = |number, registered| round_trip(&[("n", Value::Int64(number))], registered);
+    assert_eq!(write(-7, "int32 n = 1;").unwrap(), "Struct{n=-7}");
+    for (number, registered) in [
+        (1 << 40, "int32 n = 1;"),
+        (1 << 31, "sint32 n = 1;"),
+        (-5, "uint32 n = 1;"),
+    ] {
+        let error = write(number, registered).unwrap_err();
+        assert!(error.contains("does not fit"), "{error}");
+    }
+}
+
+#[test]
+fn enum_symbols_match_by_name() {
+    let parameter = "io.confluent.connect.protobuf.Enum";
+    let mut own = SchemaBuilder::new(Type::String)
+        .name("E")
+        .parameter(parameter, "E");
+    for (number, symbol) in ["OPEN", "PAID", "LOST"].into_iter().enumerate() {
+        own = own.parameter(format!("{parameter}.{symbol}"), number.to_string());
+    }
+    let registered = "E a = 1; enum E { PAID = 0; OPEN = 1; SENT = 2; }";
+    for schema in [own.build().unwrap(), Schema::required(Type::String)] {
+        let write = |symbol: &str| field_round_trip(&schema, Value::string(symbol), registered);
+        assert_eq!(write("OPEN").unwrap(), "Struct{a=OPEN}");
+        assert_eq!(write("PAID").unwrap(), "Struct{a=PAID}");
+        assert!(write("LOST").unwrap_err().contains("no value of enum"));
+    }
+}
+
+#[test]
+fn a_scalar_is_wrapped_as_its_registered_field_is() {
+    let registered = "google.protobuf.Int64Value a = 1;";
+    let read = field_round_trip(&Schema::optional(Type::Int32), Value::Int32(5), registered);
+    assert_eq!(read.unwrap(), "Struct{a=5}");
+}
+
+#[test]
+fn values_are_not_written_to_a_field_of_another_type() {
+    let timestamp = logical::timestamp().build().unwrap();
+    let date = logical::date().build().unwrap();
+    let list = SchemaBuilder::array(Schema::required(Type::String))
+        .build()
+        .unwrap();
+    let inner = SchemaBuilder::new_struct().name("B").build().unwrap();
+    for (schema, registered) in [
+        (&timestamp, "int64 a = 1;"),
+        (&date, "google.protobuf.Timestamp a = 1;"),
+        (&list, "string a = 1;"),
+        (&inner, "string a = 1;"),
+    ] {
+        let error = field_round_trip(schema, Value::Null, registered).unwrap_err();
+        assert!(error.contains("cannot hold"), "{registered}: {error}");
+    }
+    let read = field_round_trip(&timestamp, Value::Instant(0), "google.protobuf.Timestamp a = 4;");
+    assert!(read.unwrap().contains("1970"));
+}
+
+#[test]
+fn a_required_field_that_the_records_lack_is_refused() {
+    let schema = SchemaBuilder::new_struct().name("A").build().unwrap();
+    let text = "syntax = \"proto2\"; message A { required int32 id = 1; }";
+    let error = write_and_read(&schema, &Value::Null, text).unwrap_err();
+    assert!(error.contains("requires the field \"id\""), "{error}");
+}
+
+#[test]
+fn a_value_that_is_not_a_struct_needs_a_first_field_of_its_type() {
+    let write = |body: &str| {
+        let text = format!("syntax = \"proto3\"; message Key {{ {body} }}");
+        write_and_read(&Schema::required(Type::Int32), &Value::Int32(5), &text)
+    };
+    assert_eq!(write("sint64 id = 1;").unwrap(), "Struct{id=5}");
+    assert!(
+        write("string name = 1; int32 id = 2;")
+            .unwrap_err()
+            .contains("HoistField")
+    );
 }

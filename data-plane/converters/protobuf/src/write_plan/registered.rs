@@ -1,11 +1,15 @@
 //! Adapts a write plan to a registered message that differs from the record's schema. Readers rely on that message's
 //! field numbers, types and labels, which need not match the struct.
 
-use prost_types::{DescriptorProto, FieldDescriptorProto};
+use std::collections::HashMap;
+
+use prost_types::field_descriptor_proto::Label;
+use prost_types::{DescriptorProto, EnumDescriptorProto, EnumValueDescriptorProto, FieldDescriptorProto};
 use towpath_connect::{ConnectorError, Result, Type};
 
-use super::{FieldWriter, MessageWriter, Source, ValueWriter};
+use super::{EnumWriter, FieldWriter, MessageWriter, Source, ValueWriter};
 use crate::files::{Symbol, Symbols, resolve};
+use crate::names::unqualified;
 use crate::read_plan::{real_oneof, scalar_of};
 use crate::scalar::Scalar;
 
@@ -20,6 +24,7 @@ impl MessageWriter {
             return Ok(self);
         };
         let counterparts = self.counterparts(message);
+        check_required_fields(message, &counterparts, name)?;
         let oneofs = self.fields.iter().zip(&counterparts);
         let oneofs: Vec<(usize, usize)> = oneofs
             .filter_map(|(field, known)| match field.source {
@@ -42,7 +47,7 @@ impl MessageWriter {
                     .filter(|(index, oneof)| *index != own && real_oneof(known) == Some(*oneof));
                 field.oneof_siblings = oneof_siblings.map(|(index, _)| *index).collect();
             }
-            field.kind.adapt(symbols, name, known)?;
+            field.adapt(symbols, name, known)?;
         }
         self.fields.sort_by_key(|field| field.number);
         Ok(self)
@@ -68,9 +73,33 @@ impl MessageWriter {
     }
 }
 
+fn with_number(message: &DescriptorProto, number: u32) -> Option<&FieldDescriptorProto> {
+    let mut fields = message.field.iter();
+    fields.find(|known| u32::try_from(known.number()) == Ok(number))
+}
+
+/// Readers reject a message that lacks a `required` field.
+fn check_required_fields(
+    message: &DescriptorProto,
+    written: &[Option<&FieldDescriptorProto>],
+    name: &str,
+) -> Result<()> {
+    let mut required = message
+        .field
+        .iter()
+        .filter(|known| known.label() == Label::Required);
+    match required.find(|known| !written.contains(&Some(known))) {
+        None => Ok(()),
+        Some(missing) => Err(ConnectorError::data(format!(
+            "the registered message {name} requires the field \"{}\", which the records do not have; add it with the \
+             InsertField transform",
+            missing.name()
+        ))),
+    }
+}
+
 fn check_number_is_free(field: &FieldWriter, message: &DescriptorProto, name: &str) -> Result<()> {
-    let has_number = |known: &&FieldDescriptorProto| u32::try_from(known.number()) == Ok(field.number);
-    match message.field.iter().find(has_number) {
+    match with_number(message, field.number) {
         None => Ok(()),
         Some(other) => Err(ConnectorError::data(format!(
             "the registered message {name} has no field \"{}\", and readers would take its values for \"{}\"; add it \
@@ -81,47 +110,138 @@ fn check_number_is_free(field: &FieldWriter, message: &DescriptorProto, name: &s
     }
 }
 
-impl ValueWriter {
+/// Returns the scalar type for writing a non-struct value as field 1 of the registered message `name`.
+///
+/// # Errors
+/// `Data` if the message has no such field, or if the field cannot hold the values.
+pub(crate) fn root_scalar(own: Scalar, symbols: &Symbols<'_>, name: &str) -> Result<Scalar> {
+    let Some(Symbol::Message(message, _)) = symbols.get(name) else {
+        return Ok(own);
+    };
+    let first = message.field.iter().find(|field| field.number() == 1);
+    let fitted = first.and_then(|field| encoding(own, scalar_of(field)?));
+    fitted.ok_or_else(|| {
+        ConnectorError::data(format!(
+            "the registered message {name} has no field with the number 1 for the {} values of the records; wrap them \
+             in a struct with the HoistField transform",
+            own.name()
+        ))
+    })
+}
+
+impl FieldWriter {
+    /// Adapts the field to the label and type of the field `known` in the registered message `scope`.
     fn adapt(&mut self, symbols: &Symbols<'_>, scope: &str, known: &FieldDescriptorProto) -> Result<()> {
-        let named = resolve(symbols, scope, known.type_name());
-        match (self, named) {
-            (Self::Scalar(own), named) => {
-                let is_enum = matches!(named, Some((_, Symbol::Enum(..))));
-                let registered = scalar_of(known).or(is_enum.then_some(Scalar::Int32));
-                *own = registered.and_then(|registered| encoding(*own, registered)).ok_or_else(|| {
-                    ConnectorError::data(format!(
-                        "field \"{}\" of the registered message {scope} cannot hold the {} values of the records",
-                        known.name(),
-                        own.name()
-                    ))
-                })?;
-            }
-            (Self::Message(writer), Some((name, _))) => *writer = writer.clone().renumbered(symbols, name)?,
-            (Self::Entry(parts), Some((name, Symbol::Message(entry, _)))) => {
-                for part in parts.iter_mut() {
-                    if let Some(known) = entry.field.iter().find(|known| known.name() == part.name) {
-                        part.kind.adapt(symbols, name, known)?;
-                    }
-                }
-            }
-            (
-                Self::Message(_) | Self::Entry(_) | Self::Wrapper(_) | Self::WellKnown(_) | Self::Enum(_),
-                _,
-            ) => {}
+        let mismatch = |values: &str| {
+            ConnectorError::data(format!(
+                "field \"{}\" of the registered message {scope} cannot hold the {values} values of the records; change \
+                 its type in the schema, or convert the values with a transform",
+                known.name()
+            ))
+        };
+        let is_repeated = known.label() == Label::Repeated;
+        if self.repeated && !is_repeated {
+            return Err(mismatch("repeated"));
         }
+        self.omits_zero &= !is_repeated;
+        let adapted = self.kind.adapted(symbols, scope, known)?;
+        self.kind = adapted.ok_or_else(|| mismatch(self.kind.type_name()))?;
         Ok(())
     }
 }
 
-/// Returns the type to encode a value as, so that readers of the registered type decode it correctly.
+impl ValueWriter {
+    /// Returns the plan for the type of the registered field, or `None` if that type cannot hold the values.
+    fn adapted(
+        &self,
+        symbols: &Symbols<'_>,
+        scope: &str,
+        known: &FieldDescriptorProto,
+    ) -> Result<Option<Self>> {
+        Ok(match (self, resolve(symbols, scope, known.type_name())) {
+            (Self::Scalar(own) | Self::Wrapper(own), None) => {
+                let fitted = scalar_of(known).and_then(|registered| encoding(*own, registered));
+                fitted.map(Self::Scalar)
+            }
+            (Self::Scalar(own) | Self::Wrapper(own), Some((name, Symbol::Enum(def, _)))) => match own {
+                Scalar::String => Some(Self::Enum(enumeration(name, def, &HashMap::new()))),
+                _ => encoding(*own, Scalar::Int32).map(Self::Scalar),
+            },
+            (Self::Scalar(own) | Self::Wrapper(own), Some((name, Symbol::Message(..)))) => {
+                let fitted = Scalar::in_wrapper(name).and_then(|registered| encoding(*own, registered));
+                fitted.map(Self::Wrapper)
+            }
+            (Self::Enum(own), Some((name, Symbol::Enum(def, _)))) => {
+                Some(Self::Enum(enumeration(name, def, &own.numbers)))
+            }
+            (Self::Enum(_), None) => match scalar_of(known) {
+                Some(Scalar::String) => Some(Self::Scalar(Scalar::String)),
+                Some(Scalar::Int32 | Scalar::Int64 | Scalar::Uint32 | Scalar::Uint64) => Some(self.clone()),
+                _ => None,
+            },
+            // The message may be a copy of the well-known type in another package.
+            (Self::WellKnown(own), Some((name, Symbol::Message(..)))) => {
+                (unqualified(name) == unqualified(own.name())).then_some(Self::WellKnown(*own))
+            }
+            (Self::Message(own), Some((name, Symbol::Message(..)))) => {
+                Some(Self::Message(own.clone().renumbered(symbols, name)?))
+            }
+            (Self::Entry(own), Some((name, Symbol::Message(entry, _)))) => {
+                let mut parts = own.clone();
+                for part in parts.iter_mut() {
+                    let by_name = entry.field.iter().find(|known| known.name() == part.name);
+                    let Some(known) = by_name.or_else(|| with_number(entry, part.number)) else {
+                        return Ok(None);
+                    };
+                    part.number = u32::try_from(known.number()).unwrap_or(part.number);
+                    part.adapt(symbols, name, known)?;
+                }
+                Some(Self::Entry(parts))
+            }
+            (Self::Enum(_) | Self::WellKnown(_) | Self::Message(_) | Self::Entry(_), _) => None,
+        })
+    }
+
+    fn type_name(&self) -> &'static str {
+        match self {
+            Self::Scalar(scalar) | Self::Wrapper(scalar) => scalar.name(),
+            Self::WellKnown(known) => known.name(),
+            Self::Enum(_) => "enum",
+            Self::Message(_) => "struct",
+            Self::Entry(_) => "map",
+        }
+    }
+}
+
+/// Builds the plan for a registered enum. Symbols match by name. One that only the records have keeps its number from
+/// `own`, unless readers would take that number for another symbol.
+fn enumeration(name: &str, def: &EnumDescriptorProto, own: &HashMap<String, i32>) -> EnumWriter {
+    let is_free = |number: i32| def.value.iter().all(|value| value.number() != number);
+    let mut numbers = own.clone();
+    numbers.retain(|_, number| is_free(*number));
+    numbers.extend(
+        def.value
+            .iter()
+            .map(|value| (value.name().to_owned(), value.number())),
+    );
+    EnumWriter {
+        name: name.to_owned(),
+        numbers,
+        first: def.value.first().map_or(0, EnumValueDescriptorProto::number),
+    }
+}
+
+/// Returns the type to encode a value as, so that readers of the registered type decode it correctly. The writer checks
+/// that each integer is in the range of that type.
 fn encoding(own: Scalar, registered: Scalar) -> Option<Scalar> {
     use Scalar::{Bool, Bytes, Int32, Int64, String, Uint32, Uint64};
     match (own, registered) {
         // Protobuf declares these compatible.
-        (Int32 | Int64 | Uint32 | Uint64 | Bool, Int32 | Int64 | Uint32 | Uint64 | Bool)
+        (Bool, Int32 | Int64 | Uint32 | Uint64)
+        | (Int32 | Int64 | Uint32 | Uint64, Bool)
         | (String | Bytes, String | Bytes) => Some(own),
         _ => match (own.connect_type(), registered.connect_type()) {
-            (Type::Int32, Type::Int64) => Some(registered),
+            (Type::Int32 | Type::Int64, Type::Int32 | Type::Int64) => Some(registered),
             (own, other) => (own == other).then_some(registered),
         },
     }
