@@ -75,3 +75,25 @@ fn an_integer_is_promoted_to_a_floating_point_type_if_it_stays_exact() {
     let timestamp = logical::timestamp().build().unwrap();
     assert!(write(&timestamp, &Value::Instant(1), r#""double""#).is_err());
 }
+
+#[test]
+fn days_and_milliseconds_are_not_written_as_each_other() {
+    let (date, time) = (logical::date().build().unwrap(), logical::time().build().unwrap());
+    for (schema, registered) in [
+        (&date, r#"{"type":"long","logicalType":"timestamp-millis"}"#),
+        (
+            &date,
+            r#"["null",{"type":"long","logicalType":"timestamp-micros"}]"#,
+        ),
+        (&time, r#"{"type":"int","logicalType":"date"}"#),
+    ] {
+        let error = write(schema, &Value::Instant(0), registered).unwrap_err();
+        assert!(error.contains("another unit"), "{registered}: {error}");
+    }
+    let written = write(
+        &date,
+        &Value::Instant(86_400_000),
+        r#"{"type":"int","logicalType":"date"}"#,
+    );
+    assert_eq!(written.unwrap(), "02");
+}

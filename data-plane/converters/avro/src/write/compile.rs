@@ -126,9 +126,9 @@ impl Compiler<'_> {
         if !fits {
             return Err(self.mismatch(connect, node));
         }
-        if let Some(unit) = finer_unit(connect, node) {
+        if let Some(unit) = other_unit(connect, node) {
             return Err(ConnectorError::data(format!(
-                "values of {connect} are in milliseconds and would be misread as the Avro type {unit}"
+                "values of {connect} have another unit and would be misread as the Avro type {unit}"
             )));
         }
         Ok(match (connect.name(), connect.kind()) {
@@ -400,11 +400,17 @@ impl Compiler<'_> {
     }
 }
 
-/// Returns the node's logical type if its unit is finer than the milliseconds that Connect's times use.
-fn finer_unit<'n>(connect: &Schema, node: &'n Node) -> Option<&'n str> {
-    let is_time = matches!(connect.name(), Some(logical::TIME | logical::TIMESTAMP));
-    node.text_property(property::LOGICAL_TYPE)
-        .filter(|unit| is_time && (unit.ends_with("-micros") || unit.ends_with("-nanos")))
+/// Returns the node's logical type if it counts time in another unit than the Connect type, which uses days for dates and
+/// milliseconds otherwise.
+fn other_unit<'n>(connect: &Schema, node: &'n Node) -> Option<&'n str> {
+    let unit = node.text_property(property::LOGICAL_TYPE)?;
+    let is_finer = unit.ends_with("-micros") || unit.ends_with("-nanos");
+    let differs = match connect.name()? {
+        logical::DATE => is_finer || unit.ends_with("-millis"),
+        logical::TIME | logical::TIMESTAMP => is_finer || unit == "date",
+        _ => false,
+    };
+    differs.then_some(unit)
 }
 
 fn place(index: usize) -> i64 {
