@@ -5,6 +5,7 @@ mod golden;
 mod recursive;
 mod refused;
 mod round_trip;
+mod unions;
 
 use bytestring::ByteString;
 use towpath_builtins::converters::JsonConverter;

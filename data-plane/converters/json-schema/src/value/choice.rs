@@ -1,24 +1,60 @@
 //! Determines which union branch a JSON value belongs to. JSON has no branch tag, so the value's type decides, and for
-//! objects their property names.
+//! objects and arrays their property names and the types of their contents.
+
+use std::cmp::Reverse;
 
 use towpath_connect::{Field, Schema, Type};
 use towpath_json::{Cursor, Kind, SyntaxError};
 use towpath_schema_registry::recursion;
 
+use crate::{names, variant};
+
 type Found<T> = Result<T, SyntaxError>;
+
+/// How well a value fits a branch. The branch that keeps the most properties is best, and among those the one with the
+/// fewest values of another type.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Score {
+    members: usize,
+    mismatches: Reverse<usize>,
+}
 
 /// Returns the union field that matches the value at `cursor`.
 pub(super) fn field<'s>(schema: &'s Schema, cursor: &Cursor<'_>, kind: Kind) -> Found<Option<&'s Field>> {
-    let mut best = None;
-    let mut most = 0;
+    let of_type = |wanted| {
+        schema
+            .fields()
+            .iter()
+            .filter(move |field| field.schema.kind() == wanted)
+    };
     for field in schema.fields() {
         if can_match(&field.schema, cursor, kind)? {
+            if field.schema.kind() == Type::Array && of_type(Type::Array).nth(1).is_some() {
+                return Ok(best(of_type(Type::Array), cursor)?.map(|(field, _)| field));
+            }
             return Ok(Some(field));
         }
-        let matching = matching_members(&field.schema, &mut cursor.clone(), kind)?;
-        if matching > most {
-            most = matching;
-            best = Some(field);
+    }
+    if kind != Kind::Object {
+        return Ok(None);
+    }
+    let best = best(of_type(Type::Struct), cursor)?;
+    Ok(best
+        .filter(|(_, score)| score.members > 0)
+        .map(|(field, _)| field))
+}
+
+/// Returns the first of the branches with the highest score.
+fn best<'s>(
+    branches: impl Iterator<Item = &'s Field>,
+    cursor: &Cursor<'_>,
+) -> Found<Option<(&'s Field, Score)>> {
+    let mut best: Option<(&Field, Score)> = None;
+    for branch in branches {
+        let mut score = Score::default();
+        score.add(&branch.schema, &mut cursor.clone())?;
+        if best.is_none_or(|(_, highest)| score > highest) {
+            best = Some((branch, score));
         }
     }
     Ok(best)
@@ -42,23 +78,29 @@ fn can_match(schema: &Schema, cursor: &Cursor<'_>, kind: Kind) -> Found<bool> {
     })
 }
 
-/// Counts the object's properties, including nested ones, that match fields of the struct schema. Consumes the value.
-fn matching_members(schema: &Schema, cursor: &mut Cursor<'_>, kind: Kind) -> Found<usize> {
-    if schema.kind() != Type::Struct || kind != Kind::Object {
-        return Ok(0);
-    }
-    let mut matching = 0;
-    cursor.object::<SyntaxError>(|cursor, name| {
-        let Some(field) = schema.field(&name) else {
-            return cursor.skip();
-        };
-        let kind = cursor.kind()?;
-        matching += 1;
-        if field.schema.kind() == Type::Struct && kind == Kind::Object {
-            matching += matching_members(&field.schema, cursor, kind)?;
-            return Ok(());
+impl Score {
+    /// Compares a value, including its nested values, with a schema. Consumes the value.
+    fn add(&mut self, schema: &Schema, cursor: &mut Cursor<'_>) -> Found<()> {
+        match (schema.kind(), cursor.kind()?, schema.value_schema()) {
+            (Type::Struct, Kind::Object, _) => cursor.object(|cursor, name| match schema.field(&name) {
+                Some(field) => {
+                    self.members += 1;
+                    self.add(&field.schema, cursor)
+                }
+                None => cursor.skip(),
+            }),
+            (Type::Array, Kind::Array, Some(element)) => cursor.array(|cursor| self.add(element, cursor)),
+            (Type::Map, Kind::Object, Some(value)) => cursor.object(|cursor, _| self.add(value, cursor)),
+            (wanted, kind, _) => {
+                let fits = match (wanted, kind) {
+                    (_, Kind::Null) => schema.is_optional() || schema.default_value().is_some(),
+                    (Type::Bytes, Kind::String | Kind::Number) => true,
+                    (Type::Struct, _) => names::is_union(schema) || variant::is_variant(schema),
+                    _ => can_match(schema, cursor, kind)?,
+                };
+                self.mismatches.0 += usize::from(!fits);
+                cursor.skip()
+            }
         }
-        cursor.skip()
-    })?;
-    Ok(matching)
+    }
 }
