@@ -190,3 +190,21 @@ fn a_value_that_is_not_a_struct_needs_a_first_field_of_its_type() {
             .contains("HoistField")
     );
 }
+
+/// With `normalize.schemas`, the registry returns the record's own schema with another text.
+#[test]
+fn the_own_schema_with_another_text_does_not_change_the_bytes() {
+    for mut case in Case::all(include_str!("../../testdata/written.jsonl")) {
+        let (mut written, expected) = write(&case).unwrap();
+        case.0["text"] = format!("{}\n", case.text("text")).into();
+        let name = case.text("name");
+        if let Err(error) = written.path_in(&Arc::new(case.registered())) {
+            panic!("{name}: {error}");
+        }
+        let settings = Settings::parse(&case.config(), ConverterRole::Value).unwrap();
+        let mut out = Vec::new();
+        let outcome = written.write(&case.connect("write").value, &mut out, &settings);
+        assert!(outcome.is_ok(), "{name}");
+        assert_eq!(out, expected, "{name}");
+    }
+}
