@@ -29,6 +29,7 @@ pub(crate) struct Batch {
     pub(crate) deadline: Option<i64>,
     /// The last offset of a stored batch that began with the same record. This batch ends there, whatever the clock says.
     pub(crate) stored_end: Option<i64>,
+    pub(crate) ends_with_tombstone: bool,
     pub(crate) records: usize,
     pub(crate) bytes: usize,
     pub(crate) bytes_in_memory: usize,
@@ -65,6 +66,7 @@ impl Batch {
             first_time,
             deadline,
             stored_end: None,
+            ends_with_tombstone: false,
             records: 0,
             bytes: 0,
             bytes_in_memory: 0,
@@ -97,6 +99,13 @@ impl Batch {
         if let Some(content) = &mut group.content {
             content.end_record(offset);
         }
+    }
+
+    /// Whether the batch's last record has this name.
+    pub(crate) fn ends_with(&self, name: &Name) -> bool {
+        self.groups
+            .get(name)
+            .is_some_and(|group| group.offsets.last == self.last_offset)
     }
 
     pub(crate) async fn spill(&mut self) -> Result<()> {

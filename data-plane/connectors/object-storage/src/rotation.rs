@@ -1,9 +1,9 @@
 //! When a batch is closed. Apart from deadlines, that depends only on the records from the batch's first one on, so a task
 //! that starts at a committed offset makes the same batches again.
 
-use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::data::logical::MILLIS_PER_DAY;
+use towpath_connect::{ConfigKey, SinkRecord};
 use towpath_connector_kit::SettingError;
 use towpath_java_time::zone::Zone;
 
@@ -132,15 +132,20 @@ impl Rotation {
             .map(|wait| now.saturating_add(wait))
     }
 
-    /// Whether a record with this name, time and offset has to begin a new batch.
-    pub(crate) fn ends_before(&self, batch: &Batch, name: &Name, time: i64, offset: i64) -> bool {
-        let takes_no_new_name = self.on_directory_change || batch.groups.len() >= self.max_groups;
+    /// Whether the record, which has this object name and time, must begin a new batch.
+    pub(crate) fn ends_before(&self, batch: &Batch, record: &SinkRecord, name: &Name, time: i64) -> bool {
+        // Tombstones have their own directory. Rotating around each would create an object for almost every record.
+        let changes_directory = self.on_directory_change
+            && !record.record.value.is_null()
+            && !batch.ends_with_tombstone
+            && !batch.ends_with(name);
         let interval_ms = self
             .interval_ms
             .filter(|_| !self.uses_wall_clock || batch.stored_end.is_none());
         interval_ms.is_some_and(|span| time.saturating_sub(batch.first_time) >= span)
-            || batch.stored_end.is_some_and(|end| offset > end)
-            || (takes_no_new_name && !batch.groups.contains_key(name))
+            || batch.stored_end.is_some_and(|end| record.original_offset() > end)
+            || changes_directory
+            || (batch.groups.len() >= self.max_groups && !batch.groups.contains_key(name))
     }
 
     pub(crate) fn is_full(&self, batch: &Batch) -> bool {

@@ -231,7 +231,7 @@ impl Running {
         let batch = self
             .open
             .get(&partition)
-            .filter(|batch| !rotation.ends_before(batch, &name, time, offset));
+            .filter(|batch| !rotation.ends_before(batch, record, &name, time));
         let group = batch.and_then(|batch| batch.groups.get(&name));
         let mut rows = encoders.encode(record, group.map(Group::first_layout))?;
         let is_schema_change = group.is_some_and(|group| !group.accepts(&rows));
@@ -258,6 +258,7 @@ impl Running {
             )
         });
         batch.add(name, offset, &rows);
+        batch.ends_with_tombstone = record.record.value.is_null();
         if batch.stored_end.is_some() {
             self.replay_progress_at = Instant::now();
         }

@@ -1,7 +1,7 @@
 //! Which object a record goes to: partitioners and rotation.
 
 use serde_json::json;
-use towpath_connect::{SinkRecord, TimestampType};
+use towpath_connect::{SinkRecord, TimestampType, Value};
 
 use crate::harness::{STORES, Sink, schemaless};
 
@@ -104,4 +104,26 @@ async fn aivens_prefix_has_its_own_zone_and_takes_the_deprecated_keys() {
         panic!("{parts:?}");
     };
     assert!(today.parse::<chrono::NaiveDate>().unwrap() > "2024-01-01".parse().unwrap());
+}
+
+#[tokio::test]
+async fn a_tombstone_is_not_a_change_of_directory() {
+    let keys = "flush.size=4 partitioner.class=TimeBasedPartitioner partition.duration.ms=3600000 path.format=HH \
+                timezone=UTC timestamp.extractor=Record rotate.interval.ms=86400000 behavior.on.null.values=write \
+                store.kafka.keys=true keys.format.class=JsonFormat";
+    let mut records = schemaless(&json!([0, null, 2, 3, null, 5, null]));
+    for ((record, hour), key) in records.iter_mut().zip([1, 1, 2, 1, 1, 1, 1]).zip(0..) {
+        record.record.timestamp = Some(hour * 3_600_000);
+        record.record.key = Value::Int32(key);
+    }
+    let sink = Sink::s3(keys).await;
+    sink.deliver(&records).await;
+    let expected = json!({
+        "t/01/t+0+0000000000.json": [0], "t/01/t+0+0000000000.keys.json": [0],
+        "t/tombstone/t+0+0000000001.keys.json": [1],
+        "t/02/t+0+0000000002.json": [2], "t/02/t+0+0000000002.keys.json": [2],
+        "t/01/t+0+0000000003.json": [3, 5], "t/01/t+0+0000000003.keys.json": [3, 5],
+        "t/tombstone/t+0+0000000004.keys.json": [4, 6],
+    });
+    assert_eq!(sink.rows(None).await, expected);
 }
