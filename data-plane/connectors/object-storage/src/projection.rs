@@ -51,9 +51,19 @@ fn project(value: &Value, from: &SchemaRef, to: &SchemaRef) -> Option<Value> {
         (_, Type::Int32) => Value::Int32(value.as_integer()?.try_into().ok()?),
         (_, Type::Int64) => Value::Int64(value.as_integer()?),
         (Value::Float32(number), Type::Float64) => Value::Float64((*number).into()),
-        (Value::Int32(number), Type::Float64) => Value::Float64((*number).into()),
-        _ => return None,
+        (_, kind) => exact_float(value.as_integer()?, kind)?,
     })
+}
+
+/// Converts an integer to a floating-point type, unless that could round it.
+#[expect(clippy::cast_precision_loss, reason = "the number fits the mantissa")]
+fn exact_float(number: i64, kind: Type) -> Option<Value> {
+    let fits = |digits: u32| number.unsigned_abs() <= 1 << digits;
+    match kind {
+        Type::Float32 if fits(f32::MANTISSA_DIGITS) => Some(Value::Float32(number as f32)),
+        Type::Float64 if fits(f64::MANTISSA_DIGITS) => Some(Value::Float64(number as f64)),
+        _ => None,
+    }
 }
 
 /// A struct's parameters hold documentation. Those of other types, such as a scale, say what the value means.

@@ -269,3 +269,21 @@ async fn avro_scrubs_field_names_on_request() {
         json!([{"a_b": 1}])
     );
 }
+
+#[tokio::test]
+async fn an_integer_is_projected_to_a_float_unless_that_rounds_it() {
+    let schema = |version: i32, kind: &str| json!({"type": "struct", "version": version, "fields": [{"field": "n", "type": kind}]});
+    for (kind, inexact) in [("float", (1_i64 << 24) + 1), ("double", (1 << 53) + 1)] {
+        let (old, new) = (schema(1, "int64"), schema(2, kind));
+        let sink = Sink::s3("flush.size=3 schema.compatibility=BACKWARD").await;
+        let mut records = vec![record(&new, &json!({"n": 1.5}), 0)];
+        let older = [-2, inexact, 3, 4].into_iter().zip(1..);
+        records.extend(older.map(|(n, offset)| record(&old, &json!({"n": n}), offset)));
+        sink.deliver(&records).await;
+        let expected = json!({
+            "t/partition=0/t+0+0000000000.json": [1.5, -2.0],
+            "t/partition=0/t+0+0000000002.json": [inexact, 3, 4],
+        });
+        assert_eq!(sink.rows(Some("n")).await, expected, "{kind}");
+    }
+}
