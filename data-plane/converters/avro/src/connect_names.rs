@@ -13,7 +13,7 @@ pub(crate) const MAP_ENTRY_TYPE: &str = "MapEntry";
 pub(crate) const KEY: &str = "key";
 pub(crate) const VALUE: &str = "value";
 /// The name of the struct that represents a union, with one field per branch.
-pub(crate) const UNION: &str = "io.confluent.connect.avro.Union";
+pub const UNION: &str = "io.confluent.connect.avro.Union";
 
 /// Properties of Avro types.
 pub(crate) mod property {

@@ -18,6 +18,7 @@ mod value_error;
 mod write;
 mod written;
 
+pub use connect_names::UNION;
 pub use container::Container;
 #[doc(hidden)]
 pub use converter::read_payload;

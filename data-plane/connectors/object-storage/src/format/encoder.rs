@@ -19,10 +19,10 @@ use crate::settings::{Values, class_name};
 pub(super) const CLASSES: &str = "`JsonFormat`, `AvroFormat`, `ParquetFormat` or `ByteArrayFormat`";
 /// How many layouts are remembered. Forgetting one only costs the time to make it again.
 const MAX_LAYOUTS: usize = 64;
-const AVRO_KEYS: [(&str, &str); 4] = [
+const OPTIONAL_MAP_KEYS: &str = "allow.optional.map.keys";
+const AVRO_KEYS: [(&str, &str); 3] = [
     ("enhanced.avro.schema.support", "true"),
     ("connect.meta.data", "true"),
-    ("allow.optional.map.keys", "false"),
     ("scrub.invalid.names", "false"),
 ];
 
@@ -94,6 +94,11 @@ pub(super) fn keys() -> Vec<ConfigKey> {
             &["snappy", "none", "uncompressed", "gzip", "lz4", "zstd"],
             "The compression of `ParquetFormat`.",
         ),
+        flag(
+            OPTIONAL_MAP_KEYS,
+            "false",
+            "Whether Avro and Parquet store a map with optional string keys as a map, not as a list of entries.",
+        ),
     ];
     keys.extend(
         AVRO_KEYS.map(|(name, default)| flag(name, default, "For `AvroFormat`, as in the Avro converter.")),
@@ -137,6 +142,7 @@ impl Encoder {
             "AvroFormat" => {
                 let mut mapping =
                     ConfigMap::from_iter(AVRO_KEYS.map(|(key, _)| (key, values.flag(key).to_string())));
+                mapping.insert(OPTIONAL_MAP_KEYS, values.flag(OPTIONAL_MAP_KEYS).to_string());
                 mapping.insert("ignore.default.for.nullables", "true");
                 let codec = avro::Codec::named(&values.word("avro.codec")).ok_or_else(|| {
                     SettingError::unknown_value("avro.codec", "`null`, `deflate` or `snappy`")
@@ -152,7 +158,11 @@ impl Encoder {
                 (
                     Format::Parquet(
                         part.map(|part| if part == "keys" { "key" } else { part }),
-                        parquet::Options { codec, precision },
+                        parquet::Options {
+                            codec,
+                            precision,
+                            allows_optional_map_keys: values.flag(OPTIONAL_MAP_KEYS),
+                        },
                     ),
                     format!("{extension}.parquet"),
                 )

@@ -32,6 +32,7 @@ pub(crate) struct Options {
     pub(super) codec: Compression,
     /// The precision of decimals whose schema does not declare one.
     pub(super) precision: i32,
+    pub(super) allows_optional_map_keys: bool,
 }
 
 struct Writer {
@@ -223,6 +224,7 @@ mod tests {
         let options = Options {
             codec: Compression::UNCOMPRESSED,
             precision: 38,
+            allows_optional_map_keys: false,
         };
         let table = Table::new(Some(&schema), None, options).unwrap();
         let mut writer = writer(&table).unwrap();

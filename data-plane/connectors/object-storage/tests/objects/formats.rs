@@ -287,3 +287,33 @@ async fn an_integer_is_projected_to_a_float_unless_that_rounds_it() {
         assert_eq!(sink.rows(Some("n")).await, expected, "{kind}");
     }
 }
+
+#[tokio::test]
+async fn parquet_has_confluents_columns_for_unions_and_for_maps_that_avro_cannot_hold() {
+    let map = |name: &str, keys: Json| json!({"field": name, "type": "map", "keys": keys, "values": {"type": "int32"}});
+    let schema = json!({"type": "struct", "fields": [
+        {"field": "union", "type": "struct", "name": "io.confluent.connect.avro.Union", "fields": [
+            {"field": "int", "type": "int32", "optional": true},
+            {"field": "string", "type": "string", "optional": true},
+        ]},
+        map("numbered", json!({"type": "int32"})),
+        map("named", json!({"type": "string", "optional": true})),
+    ]});
+    let row = json!({"union": {"int": null, "string": "s"}, "numbered": [[1, 2], [3, 4]], "named": {"a": 1}});
+    for (allows, named) in [
+        (false, json!([{"key": "a", "value": 1}])),
+        (true, json!([["a", 1]])),
+    ] {
+        let sink = Sink::s3(&format!(
+            "format.class=ParquetFormat allow.optional.map.keys={allows}"
+        ))
+        .await;
+        sink.deliver(&[record(&schema, &row, 0)]).await;
+        let expected = json!({"t/partition=0/t+0+0000000000.snappy.parquet": [{
+            "union": {"member0": null, "member1": "s"},
+            "numbered": [{"key": 1, "value": 2}, {"key": 3, "value": 4}],
+            "named": named,
+        }]});
+        assert_eq!(sink.rows(None).await, expected);
+    }
+}

@@ -108,7 +108,14 @@ impl Node {
             .transpose()?;
         let mut columns = first_column..first_column + u16::from(scalar.is_some());
         let mut children = Vec::new();
-        for member in members(schema).ok_or_else(|| unsupported("has no schema for its items"))? {
+        let is_union = schema.name() == Some(towpath_avro::UNION);
+        let is_parquet_map = is_parquet_map(schema, options);
+        let members =
+            members(schema, is_parquet_map).ok_or_else(|| unsupported("has no schema for its items"))?;
+        for (index, (name, schema, repetition)) in members.into_iter().enumerate() {
+            // Parquet's Avro binding, which Confluent's sink uses, numbers the branches of a union.
+            let numbered = is_union.then(|| format!("member{index}"));
+            let member = (numbered.as_deref().unwrap_or(name), schema, repetition);
             let child = Self::new(member, columns.end, depth + 1, options)?;
             columns.end = child.columns.end;
             children.push(child);
@@ -118,10 +125,10 @@ impl Node {
         }
         let fields = || children.iter().map(|child| Arc::clone(&child.parquet)).collect();
         let group = || GroupTypeBuilder::new(name).with_repetition(repetition);
-        let repeated = |name, logical| {
+        let repeated = |name, logical, fields| {
             let entry = GroupTypeBuilder::new(name)
                 .with_repetition(Repetition::REPEATED)
-                .with_fields(fields())
+                .with_fields(fields)
                 .build()?;
             group()
                 .with_logical_type(Some(logical))
@@ -130,8 +137,13 @@ impl Node {
         };
         let parquet = match (scalar, schema.kind()) {
             (Some(scalar), _) => scalar.column(name).with_repetition(repetition).build(),
-            (None, Type::Array) => repeated("list", LogicalType::List),
-            (None, Type::Map) => repeated("key_value", LogicalType::Map),
+            (None, Type::Array) => repeated("list", LogicalType::List, fields()),
+            (None, Type::Map) if is_parquet_map => repeated("key_value", LogicalType::Map, fields()),
+            (None, Type::Map) => GroupTypeBuilder::new("element")
+                .with_repetition(Repetition::REQUIRED)
+                .with_fields(fields())
+                .build()
+                .and_then(|entry| repeated("list", LogicalType::List, vec![Arc::new(entry)])),
             (None, _) => group().with_fields(fields()).build(),
         };
         Ok(Self {
@@ -255,12 +267,23 @@ impl Cells<'_> {
     }
 }
 
-fn members<'a>(schema: &'a Schema) -> Option<Vec<Member<'a>>> {
+/// Whether the schema is a map that Avro can hold. Confluent's sink writes any other map as a list of entries.
+fn is_parquet_map(schema: &Schema, options: Options) -> bool {
+    schema.key_schema().is_some_and(|key| {
+        key.kind() == Type::String && (!key.is_optional() || options.allows_optional_map_keys)
+    })
+}
+
+fn members<'a>(schema: &'a Schema, has_required_keys: bool) -> Option<Vec<Member<'a>>> {
     let member = |name: &'a str, schema: &'a SchemaRef| (name, schema, repetition_of(schema));
     Some(match schema.kind() {
         Type::Array => vec![member("element", schema.value_schema()?)],
-        Type::Map => vec![
+        Type::Map if has_required_keys => vec![
             ("key", schema.key_schema()?, Repetition::REQUIRED),
+            member("value", schema.value_schema()?),
+        ],
+        Type::Map => vec![
+            member("key", schema.key_schema()?),
             member("value", schema.value_schema()?),
         ],
         _ => schema
