@@ -72,6 +72,33 @@ const AIVEN_LISTED: &[Group] = &[(
     &[],
 )];
 
+/// Keys, and the key and value that turn them on. None of these values is a default.
+type Switch = (&'static str, &'static str, &'static str);
+
+const CONFLUENT_SWITCHES: &[Switch] = &[
+    ("connection.user connection.password", "auth.type", "BASIC"),
+    ("bearer.token", "auth.type", "BEARER"),
+    (
+        "oauth2.token.url oauth2.client.id oauth2.client.secret",
+        "auth.type",
+        "OAUTH2",
+    ),
+];
+
+const AIVEN_SWITCHES: &[Switch] = &[
+    ("http.headers.authorization", "http.authorization.type", "static"),
+    (
+        "oauth2.access.token.url oauth2.client.id oauth2.client.secret",
+        "http.authorization.type",
+        "oauth2",
+    ),
+    (
+        "batch.max.size batch.prefix batch.separator batch.suffix",
+        "batching.enabled",
+        "true",
+    ),
+];
+
 pub(crate) fn declare(mut def: ConfigDef, flavour: Flavour) -> ConfigDef {
     let listed = flavour.pick(CONFLUENT_LISTED, AIVEN_LISTED);
     for (names, reason, _) in listed {
@@ -86,7 +113,7 @@ pub(crate) fn declare(mut def: ConfigDef, flavour: Flavour) -> ConfigDef {
         }
     }
     if flavour == Flavour::Aiven {
-        return def;
+        return def.warn_with(|config| switched_off(Flavour::Aiven, config));
     }
     let encryption = "encrypted fields would be sent without being decrypted; use Confluent's jar";
     def.unsupported(UnsupportedKey::blocking("csfle.enabled", encryption).unless(&["false"]))
@@ -95,6 +122,21 @@ pub(crate) fn declare(mut def: ConfigDef, flavour: Flavour) -> ConfigDef {
             "use `https.ssl.truststore.*` and `https.ssl.keystore.*`",
         ))
         .warn_with(confluent_warnings)
+        .warn_with(|config| switched_off(Flavour::Confluent, config))
+}
+
+/// Warns about keys that are set, but that another key has to turn on.
+fn switched_off(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
+    let given = |key| config.get(key).map_or("", str::trim);
+    let mut warnings = Vec::new();
+    for &(names, switch, value) in flavour.pick(CONFLUENT_SWITCHES, AIVEN_SWITCHES) {
+        if !given(switch).eq_ignore_ascii_case(value) {
+            let message = format!("this key has no effect without `{switch}={value}`");
+            let set = names.split(' ').filter(|name| !given(name).is_empty());
+            warnings.extend(set.map(|name| ConfigWarning::new(name, &message)));
+        }
+    }
+    warnings
 }
 
 fn confluent_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {

@@ -103,3 +103,28 @@ fn settings_without_effect_give_warnings() {
         );
     }
 }
+
+#[test]
+fn credentials_and_batch_keys_that_are_not_turned_on_give_warnings() {
+    for (plugin, key, switch, value) in [
+        (confluent(), "connection.user", "auth.type", "BASIC"),
+        (confluent(), "bearer.token", "auth.type", "BEARER"),
+        (
+            aiven(),
+            "http.headers.authorization",
+            "http.authorization.type",
+            "static",
+        ),
+        (aiven(), "batch.max.size", "batching.enabled", "true"),
+    ] {
+        let warnings =
+            |entries: &[(&str, &str)]| (plugin.config_def)().warnings(&entries.iter().copied().collect());
+        let found = warnings(&[(key, "5")]);
+        assert!(
+            matches!(&found[..], [only] if only.key == key && only.message.contains(&format!("`{switch}={value}`"))),
+            "{found:?}"
+        );
+        let found = warnings(&[(key, "5"), (switch, &value.to_lowercase())]);
+        assert!(found.is_empty(), "{found:?}");
+    }
+}
