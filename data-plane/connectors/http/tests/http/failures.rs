@@ -286,3 +286,32 @@ async fn a_name_with_only_disallowed_addresses_gets_no_request_and_skips_no_reco
     server.deliver(confluent(), &keys, &records(&["a"])).await;
     assert_eq!(server.bodies(), ["a"]);
 }
+
+#[tokio::test]
+async fn every_skipped_record_is_logged_with_log_and_none_with_ignore() {
+    // With only one subscriber, tracing lets the threads of other tests disable call sites globally.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    for (behavior, offsets) in [("log", &[0, 2][..]), ("ignore", &[])] {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .with_writer(log.reopen().unwrap());
+        let _guard = tracing::subscriber::set_default(subscriber.finish());
+        let server = scripted_server().await;
+        let keys = [("behavior.on.error", behavior), ("max.retries", "0")];
+        server
+            .deliver(confluent(), &keys, &records(&["bad", "good", "bad"]))
+            .await;
+
+        let text = std::fs::read_to_string(log.path()).unwrap();
+        let lines = Vec::from_iter(text.lines().filter(|line| line.contains("record skipped")));
+        assert_eq!(lines.len(), offsets.len(), "{text}");
+        for (line, offset) in lines.iter().zip(offsets) {
+            let place = format!("topic=events partition=0 offset={offset}");
+            for part in ["WARN", &place, "400 Bad Request"] {
+                assert!(line.contains(part), "{line}");
+            }
+        }
+        assert!(!text.contains("no such customer"), "{text}");
+    }
+}
