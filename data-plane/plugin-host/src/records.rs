@@ -117,6 +117,18 @@ mod tests {
     }
 
     #[test]
+    fn a_record_count_that_the_frame_cannot_hold_is_an_error() {
+        let read = |count: i32| {
+            // No flags or schemas, the count, and the smallest possible record.
+            let frame = [&[0; 5][..], &count.to_be_bytes(), &[0; 32]].concat();
+            SourceRecordReader::default().read(frame.into())
+        };
+        assert_eq!(read(1).unwrap().len(), 1);
+        let error = read(i32::MAX).unwrap_err();
+        assert!(error.to_string().contains("malformed"), "{error}");
+    }
+
+    #[test]
     fn a_frame_that_ends_early_is_an_error() {
         for length in 0..LINES.len() {
             let frame = Bytes::from_static(&LINES[..length]);

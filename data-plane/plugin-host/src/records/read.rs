@@ -17,6 +17,8 @@ use super::{FORGET_SCHEMAS, HAS_HELD_NUMBERS, NO_TIMESTAMP, TYPES, tag};
 const MAX_PARTITIONS: usize = 1 << 16;
 /// The maximum nesting depth of values.
 const MAX_DEPTH: usize = 100;
+/// The encoded size of a record whose topic is empty and whose other parts are all null.
+const MIN_RECORD_BYTES: usize = 32;
 
 /// Reads the frames of one connection, in order.
 #[derive(Debug, Default)]
@@ -43,6 +45,10 @@ impl SourceRecordReader {
             self.schemas.push(schema);
         }
         let count = input.count()?;
+        // A wrong count must not decide the allocation: a failed one aborts the worker.
+        if count > input.bytes.len() / MIN_RECORD_BYTES {
+            return Err(malformed());
+        }
         let mut records = Vec::with_capacity(count);
         for _ in 0..count {
             let mut source = self.record(&mut input)?;
