@@ -4,14 +4,13 @@
 //! Each scan gets its own side processes, so no JVM has to unload a class. Running units keep the old process, which
 //! exits when the last of them stops.
 
-use std::path::Path;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use towpath_connect::ConfigMap;
 use tracing::{info, warn};
 
-use crate::plugin_path::{self, Contents, PLUGIN_PATH};
+use crate::plugin_path::{Contents, PLUGIN_PATH};
 use crate::{Hosted, java};
 
 /// Files must be unchanged for this long before a scan, so that a plugin is not loaded while it is being copied.
@@ -31,9 +30,6 @@ impl PluginWatch {
     /// Finds the plugins of a worker configuration. Blocks until their host programs have listed them.
     pub fn scan(file: &ConfigMap) -> (Self, Hosted) {
         let path = file.get(PLUGIN_PATH).unwrap_or_default();
-        for entry in plugin_path::entries(path).filter(|entry| !Path::new(entry).exists()) {
-            warn!(entry, "this entry of `{PLUGIN_PATH}` does not exist");
-        }
         let scanned = Contents::scan(path);
         let hosted = java::hosted(file, &scanned);
         let watch = Self {

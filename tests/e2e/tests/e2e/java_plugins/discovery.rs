@@ -140,6 +140,9 @@ async fn conflicting_libraries_and_two_versions_run_side_by_side_and_new_plugins
         .await;
     let versions = || listed(&cluster, GREETER, "version");
     assert_eq!(versions().await, json!(["1.9"]));
+    let (logs, missing) = (cluster.logs(), shop.at("missing").display().to_string());
+    let is_warning = |line: &&str| line.contains("does not exist") && line.contains(&missing);
+    assert_eq!(logs.lines().filter(is_warning).count(), 1, "{logs}");
 
     // The source needs the old library and its transform the new one.
     let (topic, output) = (unique_name("java-greetings"), cluster.file("out.txt"));
