@@ -137,6 +137,35 @@ fn a_key_that_nothing_reads_is_named_with_what_was_probably_meant() {
 }
 
 #[test]
+fn an_error_key_with_a_word_more_or_less_is_named_for_java_connectors_too() {
+    for (key, meant) in [
+        (
+            "errors.deadletterqueue.topic",
+            "errors.deadletterqueue.topic.name",
+        ),
+        ("errors.retry.timeout.ms", "errors.retry.timeout"),
+    ] {
+        let found = warnings(&json!({"connector.class": "Jar", key: "1", "errors.max.retries": "1"}));
+        assert_eq!(kinds(&found), [(key, WarningKind::Unknown)]);
+        assert!(
+            found[0].message.ends_with(&format!("did you mean `{meant}`?")),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn java_options_get_a_warning_unless_the_connector_has_its_own_jvm() {
+    let mut config = json!({"connector.class": "Jar", "java.options": "-Xmx2g"});
+    assert_eq!(
+        kinds(&warnings(&config)),
+        [("java.options", WarningKind::Advisory)]
+    );
+    config["java.host"] = json!("own");
+    assert_eq!(warnings(&config), []);
+}
+
+#[test]
 fn a_correct_configuration_has_no_warning() {
     let found = warnings(&json!({
         "file": "in", "errors.deadletterqueue.topic.name": "dead", "restart.policy": "none",

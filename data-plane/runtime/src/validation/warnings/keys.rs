@@ -4,7 +4,7 @@ use towpath_connect::{ConfigDef, ConfigMap, PluginKind};
 
 use super::clients::CLIENTS;
 use super::{CONVERTERS, Warning, WarningKind, spelling};
-use crate::plugin::{InstalledPlugin, InstalledPlugins};
+use crate::plugin::{InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS};
 use crate::validation::framework::{self, PREDICATES, TOPIC_CREATION_PREFIX, TRANSFORMS};
 use crate::validation::own_keys;
 use crate::validation::versions::{self, PLUGIN_VERSION};
@@ -100,6 +100,14 @@ impl Scope {
         warnings
     }
 
+    /// Finds the `errors.*` key that has one word more or less at its end. Without a suggestion, a Java connector gets
+    /// no warning, and `errors.deadletterqueue.topic` would silently discard its bad records.
+    fn similar_error_key(&self, name: &str) -> Option<&str> {
+        let extends = |long: &str, short: &str| below(long, short).is_some_and(|word| !word.contains('.'));
+        let mut keys = self.framework_keys.iter().map(String::as_str);
+        keys.find(|key| name.starts_with("errors.") && (extends(key, name) || extends(name, key)))
+    }
+
     /// Returns a warning message if nothing reads `key`. The key must start with the scope's prefix.
     fn unknown(&self, key: &str, config: &ConfigMap) -> Option<String> {
         let (prefix, name) = (&self.prefix, key.strip_prefix(&self.prefix)?);
@@ -110,7 +118,8 @@ impl Scope {
         let candidates = declared
             .map(|key| key.name.as_str())
             .chain(self.framework_keys.iter().map(String::as_str));
-        let meant = spelling::closest(name, candidates).map(|meant| format!("{prefix}{meant}"));
+        let meant = spelling::closest(name, candidates).or_else(|| self.similar_error_key(name));
+        let meant = meant.map(|meant| format!("{prefix}{meant}"));
         let plugin = self.class.rsplit('.').next().unwrap_or(self.class);
         if self.reads_undeclared_keys || self.def.passes_through(name) {
             // If both keys are set, the user knows the right spelling and means something else.
@@ -222,8 +231,19 @@ pub(super) fn check_connector(
         }
     });
     warnings.extend(connector.declared_warnings(config));
+    warnings.extend(unused_java_options(config));
     warnings.extend(pipeline.declared_warnings());
     warnings
+}
+
+fn unused_java_options(config: &ConfigMap) -> Option<Warning> {
+    let has_options = config
+        .get(JAVA_OPTIONS)
+        .is_some_and(|options| !options.trim().is_empty());
+    (has_options && config.get(JAVA_HOST).map(str::trim) != Some("own")).then(|| {
+        let message = "has no effect without `java.host=own`; the shared JVM has the worker's `java.options`";
+        Warning::new(JAVA_OPTIONS, message, WarningKind::Advisory)
+    })
 }
 
 pub(super) fn check_pipeline(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
