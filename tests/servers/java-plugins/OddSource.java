@@ -4,14 +4,18 @@ import jakarta.ws.rs.client.ClientBuilder;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.sql.Timestamp;
+import java.util.AbstractMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.UUID;
 import javax.xml.bind.DatatypeConverter;
 import net.sourceforge.argparse4j.ArgumentParsers;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.connect.connector.Task;
+import org.apache.kafka.connect.data.ConnectSchema;
+import org.apache.kafka.connect.data.Field;
 import org.apache.kafka.connect.data.Schema;
 import org.apache.kafka.connect.data.SchemaAndValue;
 import org.apache.kafka.connect.data.SchemaBuilder;
@@ -55,6 +59,19 @@ public final class OddSource extends SourceConnector {
         return "1";
     }
 
+    /** A map that prints itself as JSON, as the objects of several JSON libraries do. */
+    private static final class JsonObject extends AbstractMap<String, Integer> {
+        @Override
+        public Set<Entry<String, Integer>> entrySet() {
+            return Set.of(Map.entry("a", 1));
+        }
+
+        @Override
+        public String toString() {
+            return "{\"a\":1}";
+        }
+    }
+
     public static final class Sender extends SourceTask {
         private final SchemaBuilder growing = SchemaBuilder.struct();
         private final StringBuilder reused = new StringBuilder();
@@ -75,8 +92,11 @@ public final class OddSource extends SourceConnector {
         }
 
         private SourceRecord record(String name) {
+            if (name.equals("no-record")) {
+                return null;
+            }
             SchemaAndValue odd = value(name);
-            Map<String, ?> offset = Map.of("name", name.getBytes(StandardCharsets.UTF_8));
+            Map<String, ?> offset = Map.of("name", name.getBytes(StandardCharsets.UTF_8), "share", 0.1f);
             return new SourceRecord(Map.of("odd", 1), offset, name.equals("no-topic") ? null : topic, 0, odd.schema(), odd.value());
         }
 
@@ -89,6 +109,9 @@ public final class OddSource extends SourceConnector {
                         Schema.BYTES_SCHEMA, ByteBuffer.allocate(4).put("ABCD".getBytes(StandardCharsets.UTF_8)));
                 case "map" -> new SchemaAndValue(null, descendingMap());
                 case "reused" -> new SchemaAndValue(null, reused.append('x'));
+                case "json" -> new SchemaAndValue(null, new JsonObject());
+                case "bad-default" -> new SchemaAndValue(new ConnectSchema(Schema.Type.INT64, true, "none", null, null, null), 7L);
+                case "unnamed-field" -> unnamedField();
                 case "tree" -> tree();
                 case "growing" -> grown();
                 case "libraries" -> new SchemaAndValue(null, useLibrariesOfKafka());
@@ -101,6 +124,12 @@ public final class OddSource extends SourceConnector {
             map.put("b", 2);
             map.put("a", 1);
             return map;
+        }
+
+        private static SchemaAndValue unnamedField() {
+            List<Field> fields = List.of(new Field("", 0, Schema.INT32_SCHEMA));
+            Schema schema = new ConnectSchema(Schema.Type.STRUCT, false, null, null, null, null, null, fields, null, null);
+            return new SchemaAndValue(schema, new Struct(schema).put("", 1));
         }
 
         private static SchemaAndValue tree() {

@@ -2,6 +2,7 @@ package towpath.tests;
 
 import java.io.IOException;
 import java.nio.file.Path;
+import java.util.List;
 import java.util.Map;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.common.config.ConfigException;
@@ -13,6 +14,8 @@ import org.apache.kafka.connect.transforms.Transformation;
 /** Notes each value, appends its `stamp` and returns a {@link Parcel}. Some values make it throw or do something else. */
 public final class Stamp<R extends ConnectRecord<R>> implements Transformation<R> {
     private static final int MAX_CHARS = 40;
+    /** The value `nested-2` becomes `[[stamp]]`. */
+    private static final String NESTED = "nested-";
 
     private Probe probe;
     private String stamp;
@@ -36,9 +39,15 @@ public final class Stamp<R extends ConnectRecord<R>> implements Transformation<R
             return null;
         }
         misbehave(text);
-        Parcel stamped = new Parcel(describe(text, record) + "+" + stamp);
+        Object stamped = text.startsWith(NESTED)
+                ? nested(Integer.parseInt(text.substring(NESTED.length())))
+                : new Parcel(describe(text, record) + "+" + stamp);
         String topic = record.topic() == null ? defaultTopic : record.topic();
         return record.newRecord(topic, record.kafkaPartition(), null, null, null, stamped, record.timestamp());
+    }
+
+    private Object nested(int depth) {
+        return depth == 0 ? stamp : List.of(nested(depth - 1));
     }
 
     private void misbehave(String text) {

@@ -164,10 +164,48 @@ async fn what_is_not_a_record_s_fault_fails_the_task_with_nothing_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_record_nested_too_deep_for_a_native_sink_is_a_bad_record() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = start_with(&services, &["picky"], "").await;
+    let topic = topic_with(&cluster, "java-deep", &["nested-100", "nested-101", "nested-1"]).await;
+    let probe = Probe::new(&cluster, "java-deep-stamp");
+    let sink = |file: &str| {
+        let config = connector("FileStreamSink", &cluster.file(file), ("topics", &topic));
+        stamps(&probe, &["a"], config)
+    };
+    let [strict, skipping, letters] =
+        ["java-deep-strict", "java-deep-skipping", "java-deep-letters"].map(unique_name);
+    cluster.rest.create(&strict, sink("strict")).await;
+    cluster
+        .rest
+        .create(&skipping, tolerant(&letters, sink("skipping")))
+        .await;
+
+    expect_failure(&cluster, &strict, "nested more than 100 deep").await;
+    wait_offset(&cluster, &skipping, json!({ "kafka_offset": 3 })).await;
+    let written = std::fs::read_to_string(cluster.file("skipping")).unwrap();
+    assert_eq!(written, format!("{}a{}\n[a]\n", "[".repeat(100), "]".repeat(100)));
+    expect_values(&cluster, &letters, &["nested-101"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_java_transform_gets_a_map_in_the_order_of_kafka_s_json_converter() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = start_with(&services, &["picky"], "").await;
+    let topic = topic_with(&cluster, "java-order", &[r#"{"z":1,"b":2,"aa":3}"#]).await;
+    let sink = Probe::new(&cluster, "java-order-sink");
+    let config = json!({
+        "topics": topic, "value.converter": "JsonConverter", "value.converter.schemas.enable": "false",
+    });
+    sink.create_sink(stamps(&sink, &["a"], config)).await;
+    sink.wait_for("put <{aa=3, b=2, z=1}+a>").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unusual_values_of_a_source_are_written_as_kafka_connect_writes_them() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;
-    let values = "first,uuid,timestamp,libraries,last";
+    let values = "first,uuid,timestamp,no-record,json,bad-default,unnamed-field,libraries,last";
     let printed = odd_source(&cluster, "java-printed", values, json!({})).await;
     let config = json!({
         "value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": "false",
@@ -180,14 +218,11 @@ async fn unusual_values_of_a_source_are_written_as_kafka_connect_writes_them() {
         "00000000-0000-0000-0000-000000000001",
         "2024-01-02 03:04:05.123456",
     );
-    expect_values(
-        &cluster,
-        &printed,
-        &["first", uuid, time, "usage: odd [-h] 2A", "last"],
-    )
-    .await;
+    let (json, usage) = (r#"{"a":1}"#, "usage: odd [-h] 2A");
+    let wanted = ["first", uuid, time, json, "7", "Struct{=1}", usage, "last"];
+    expect_values(&cluster, &printed, &wanted).await;
     // `last` in Base64.
-    wait_offset(&cluster, &printed, json!({ "name": "bGFzdA==" })).await;
+    wait_offset(&cluster, &printed, json!({ "name": "bGFzdA==", "share": 0.1 })).await;
     assert!(cluster.logs().contains("logged through Log4j"));
     let tree = r#"{"name":"a","child":{"name":"b","child":null}}"#;
     let wanted = [r#""QUJDRA==""#, tree, r#"{"f0":1}"#, r#"{"f0":null,"f1":1}"#];

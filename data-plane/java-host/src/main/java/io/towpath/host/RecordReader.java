@@ -61,6 +61,10 @@ final class RecordReader {
         return reader;
     }
 
+    void setKeepsMapOrder(boolean keepsMapOrder) {
+        this.keepsMapOrder = keepsMapOrder;
+    }
+
     List<SinkRecord> read(byte[] frame) {
         return readEntries(frame).stream().map(Entry::validRecord).toList();
     }

@@ -8,6 +8,7 @@ import java.util.Collection;
 import java.util.Collections;
 import java.util.Date;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
@@ -15,6 +16,7 @@ import java.util.Objects;
 import java.util.Set;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.connect.connector.ConnectRecord;
+import org.apache.kafka.connect.data.ConnectSchema;
 import org.apache.kafka.connect.data.Field;
 import org.apache.kafka.connect.data.Schema;
 import org.apache.kafka.connect.data.Struct;
@@ -60,7 +62,8 @@ final class RecordWriter {
     private boolean isUnfinished;
     private boolean hasStaleSchema;
     private boolean needsExactBuffers;
-    private boolean needsExactDates;
+    /** The part that is being written goes to `StringConverter`, which writes its `toString()`. */
+    private boolean isPrinted;
 
     RecordWriter(PipelineLink link) {
         this.link = link;
@@ -127,7 +130,7 @@ final class RecordWriter {
     /** As {@link #appendHeld}, with what the worker needs for offsets, traces and dead letters. */
     void appendHeldPolled(SourceRecord record, long number) {
         needsExactBuffers = false;
-        needsExactDates = false;
+        isPrinted = false;
         writePlace(record);
         if (link.sendsPolledValues()) {
             writeOrPrint(record.keySchema(), record.key());
@@ -160,11 +163,11 @@ final class RecordWriter {
         needsExactBuffers = isExact;
         atomically(() -> {
             writePlace(record);
-            needsExactDates = isExact && link.printsKeys();
+            isPrinted = isExact && link.printsKeys();
             writeWithSchema(record.keySchema(), record.key());
-            needsExactDates = isExact && link.printsValues();
+            isPrinted = isExact && link.printsValues();
             writeWithSchema(record.valueSchema(), record.value());
-            needsExactDates = false;
+            isPrinted = false;
             records.putInt(record.headers().size());
             for (Header header : record.headers()) {
                 records.putString(header.key());
@@ -217,10 +220,17 @@ final class RecordWriter {
         records.putByte(Tag.MAP).putInt(offset.size());
         for (Map.Entry<?, ?> entry : offset.entrySet()) {
             write(records, entry.getKey(), 1);
-            Object value = entry.getValue() instanceof ByteBuffer buffer ? Utils.toArray(buffer) : entry.getValue();
-            // Kafka Connect stores bytes as Base64, and the task reads that text back.
-            write(records, value instanceof byte[] bytes ? Base64.getEncoder().encodeToString(bytes) : value, 1);
+            write(records, asStored(entry.getValue()), 1);
         }
+    }
+
+    /** Kafka Connect stores offsets as JSON, so the task reads bytes back as Base64, and a float as its decimal digits. */
+    private static Object asStored(Object value) {
+        if (value instanceof Float number) {
+            return Double.valueOf(number.toString());
+        }
+        Object plain = value instanceof ByteBuffer buffer ? Utils.toArray(buffer) : value;
+        return plain instanceof byte[] bytes ? Base64.getEncoder().encodeToString(bytes) : plain;
     }
 
     private void writeWithSchema(Schema schema, Object value) {
@@ -269,6 +279,7 @@ final class RecordWriter {
             // Defines the schemas of structs in the default before this definition begins.
             write(new Output(), schema.defaultValue(), 0);
         }
+        checkDefinition(schema);
         int start = schemas.length();
         try {
             writeDefinition(schema, inner);
@@ -279,6 +290,21 @@ final class RecordWriter {
         newSchemas++;
         fieldCounts.add(inner.length);
         return fieldCounts.size();
+    }
+
+    /** The worker applies the checks of `SchemaBuilder`, which the constructor of `ConnectSchema` does not make. */
+    private static void checkDefinition(Schema schema) {
+        if (schema.defaultValue() != null) {
+            ConnectSchema.validateValue(schema, schema.defaultValue());
+        }
+        if (schema.type() == Schema.Type.STRUCT) {
+            Set<String> names = new HashSet<>();
+            for (Field field : schema.fields()) {
+                if (field.name().isEmpty() || !names.add(field.name())) {
+                    throw new UnportableException("its schema has the empty or repeated field name \"" + field.name() + "\"");
+                }
+            }
+        }
     }
 
     private void writeDefinition(Schema schema, int[] inner) {
@@ -305,6 +331,9 @@ final class RecordWriter {
         if (depth > MAX_DEPTH) {
             throw new UnportableException("its values are nested more than " + MAX_DEPTH + " deep", true);
         }
+        if (isPrinted && value != null && printsDifferently(value)) {
+            throw new UnportableException("it has a value of class " + value.getClass().getName() + ", which prints itself");
+        }
         if (value == null) {
             out.putByte(Tag.NULL);
         } else if (value instanceof String text) {
@@ -323,11 +352,21 @@ final class RecordWriter {
             out.putByte(Tag.BYTES).putBytes(bytes);
         } else if (value instanceof BigDecimal number) {
             out.putByte(Tag.DECIMAL).putInt(number.scale()).putBytes(number.unscaledValue().toByteArray());
-        } else if (value instanceof Date date && !(needsExactDates && date.getClass() != Date.class)) {
+        } else if (value instanceof Date date) {
             out.putByte(Tag.INSTANT).putLong(date.getTime());
         } else {
             writeRarer(out, value, depth);
         }
+    }
+
+    /** Whether `toString()` may differ from the text of the worker's copy, as for a JSON object that extends `HashMap`. */
+    private static boolean printsDifferently(Object value) {
+        Class<?> type = value.getClass();
+        if (value instanceof Date) {
+            return type != Date.class;
+        }
+        boolean isFromJdk = type.getClassLoader() == null;
+        return isFromJdk ? value instanceof ByteBuffer : type != Struct.class;
     }
 
     private void writeRarer(Output out, Object value, int depth) {

@@ -169,7 +169,7 @@ final class SourceTaskSession implements Session {
             long began = System.nanoTime();
             List<SourceRecord> batch = List.of();
             while (!isStopping && batch.isEmpty() && System.nanoTime() - began < MAX_IDLE_NANOS) {
-                batch = Objects.requireNonNullElse(task.poll(), List.of());
+                batch = withoutNulls(task.poll());
                 // An end that was asked for now must not hit the records of a later poll.
                 if (transactions != null && transactions.endsBatch()) {
                     break;
@@ -187,6 +187,11 @@ final class SourceTaskSession implements Session {
             LOG.warn("the source cannot be polled now", e);
             connection.send(Failure.of(e));
         }
+    }
+
+    /** Kafka Connect skips a null in the list, and some tasks return one for an event that they ignore. */
+    private static List<SourceRecord> withoutNulls(List<SourceRecord> batch) {
+        return batch == null ? List.of() : batch.stream().filter(Objects::nonNull).toList();
     }
 
     /** A record stays in the JVM if its first stage runs here, or if it would not reach the worker unchanged. */

@@ -15,7 +15,7 @@ final class StagesSession<R extends ConnectRecord<R>> implements Session {
     private final Class<R> recordType;
     /** The worker sends every record in the form of a sink record. */
     private final Function<SinkRecord, R> adopt;
-    private final RecordReader reader = RecordReader.keepingMapOrder();
+    private final RecordReader reader = new RecordReader();
 
     private StagesSession(Plugins plugins, Class<R> recordType, Function<SinkRecord, R> adopt) {
         this.plugins = plugins;
@@ -50,12 +50,19 @@ final class StagesSession<R extends ConnectRecord<R>> implements Session {
                     held.releaseProcessed();
                 }
                 StageRun<R> run = new StageRun<>(stages, link, held, writer, retries);
-                process(reader.readEntries(records.content()), request.path("stage").asInt(), held, run);
+                int firstStage = request.path("stage").asInt();
+                reader.setKeepsMapOrder(keepsMapOrder(stages.subList(0, firstStage)));
+                process(reader.readEntries(records.content()), firstStage, held, run);
                 run.answer(connection);
             }
         } catch (StagePlugins.StartException e) {
             connection.send(Failure.of(e.getCause()).put("key", e.key));
         }
+    }
+
+    /** A sink's maps come from native converters unless a Java stage ran before. Their originals return a `HashMap`. */
+    private boolean keepsMapOrder(List<Stage<R>> before) {
+        return recordType == SourceRecord.class || before.stream().anyMatch(stage -> stage.placement == Stage.Placement.JVM);
     }
 
     private List<Stage<R>> startStages(JsonNode specs, StagePlugins stagePlugins) throws StagePlugins.StartException {
