@@ -458,7 +458,7 @@ impl<'a> Builder<'a> {
         match built {
             Some(Ok(schema)) => schema,
             Some(Err(_)) | None => {
-                tracing::warn!(schema = %schema, "ignoring a default in an Avro schema because it does not match its type");
+                tracing::warn!(schema = %schema, "ignoring a default in an Avro schema: it is invalid, or belongs to a record or a union");
                 schema
             }
         }

@@ -105,7 +105,11 @@ fn identifier(full_name: &str, name: &str) -> Result<()> {
     if is_identifier(name) {
         return Ok(());
     }
-    let hint = ConnectorError::data("`scrub.invalid.names=true` changes such names");
+    let hint = ConnectorError::data(if name.is_empty() {
+        "rename the schema with the transform `SetSchemaMetadata`"
+    } else {
+        "`scrub.invalid.names=true` changes such names"
+    });
     Err(invalid(full_name, &format!("\"{name}\" is not a valid identifier.")).with_source(hint))
 }
 
