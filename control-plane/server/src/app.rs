@@ -1,6 +1,7 @@
 //! The application layer: user operations, independent of the protocol. The REST and gRPC APIs both call it. There is
 //! one module per resource, and each operation reads the state or proposes one command.
 
+mod caller;
 mod certificates;
 mod cluster;
 mod connectors;
@@ -29,6 +30,7 @@ mod workers;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use http::{Extensions, HeaderMap};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::{ClusterStore, Reads as _, StoreError};
@@ -57,20 +59,17 @@ pub(crate) use workers::{WorkerState, WorkerUnit, WorkerView};
 /// Timeout for an operation, including the time spent on a worker. The same as in Kafka Connect.
 pub const REQUEST_DEADLINE: std::time::Duration = std::time::Duration::from_secs(90);
 
-/// A handle to the application layer. It is cloned for each request, which is cheap.
-#[derive(Debug, Clone)]
-pub(crate) struct App {
+/// The parts of a node that all requests share. It has no operations: a handler gets them from [`Node::app_for`], so
+/// that none can run without the caller's permissions.
+#[derive(Debug)]
+pub(crate) struct Node {
     store: Arc<dyn ClusterStore>,
     directory: Arc<Directory>,
     /// Whether this node has ever been healthy. A failing `/health` reports "starting" before that and "unhealthy"
     /// afterwards.
-    was_ready: Arc<AtomicBool>,
+    was_ready: AtomicBool,
     /// False while the process that contains this node is still starting.
     is_started: Arc<AtomicBool>,
-    /// The caller to record in events. `None` until the handle is bound to a request.
-    caller: Option<Arc<Caller>>,
-    /// The request's identity and permissions, as established by the guard.
-    permit: Option<Arc<Permit>>,
     /// The certificate authority that redeems join tokens.
     authority: Option<Arc<Authority>>,
     /// Cancelled when this node stops, which ends all waiting.
@@ -79,29 +78,56 @@ pub(crate) struct App {
     log_followers: Arc<Semaphore>,
 }
 
-impl App {
+/// The application layer, bound to the caller of one request. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct App {
+    node: Arc<Node>,
+    /// The caller to record in events.
+    caller: Arc<Caller>,
+    /// The request's identity and permissions, as established by the guard.
+    permit: Arc<Permit>,
+}
+
+impl Node {
     pub(crate) fn new(
         store: Arc<dyn ClusterStore>,
         directory: Arc<Directory>,
         is_started: Arc<AtomicBool>,
+        authority: Option<Arc<Authority>>,
         stop: CancellationToken,
-    ) -> Self {
-        Self {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             store,
             directory,
-            was_ready: Arc::default(),
+            was_ready: AtomicBool::new(false),
             is_started,
-            caller: None,
-            permit: None,
-            authority: None,
+            authority,
             stop,
             log_followers: Arc::new(Semaphore::new(logs::MAX_FOLLOWERS)),
-        }
+        })
     }
 
+    /// Binds the application layer to a request. Fails if the request has not passed the guard.
+    pub(crate) fn app_for(
+        self: &Arc<Self>,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+    ) -> Result<App, ApiError> {
+        let permit = extensions
+            .get::<Arc<Permit>>()
+            .ok_or_else(|| ApiError::Internal("the request has not passed the guard".into()))?;
+        Ok(App {
+            node: Arc::clone(self),
+            caller: Arc::new(caller::caller(headers, permit.user_name())),
+            permit: Arc::clone(permit),
+        })
+    }
+}
+
+impl App {
     /// A linearizable read.
     async fn read<R: Send>(&self, look: impl FnOnce(&ClusterState) -> R + Send) -> Result<R, ApiError> {
-        Ok(self.store.read(look).await?)
+        Ok(self.node.store.read(look).await?)
     }
 
     async fn propose(&self, command: Command) -> Result<Outcome, ApiError> {
@@ -109,12 +135,12 @@ impl App {
     }
 
     async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, ApiError> {
-        let target = (&*self.store, &self.directory.traced_changes);
+        let target = (&*self.node.store, &self.node.directory.traced_changes);
         Ok(traces::propose((command, origin), target).await?)
     }
 
     fn leader_only(&self) -> Result<(), ApiError> {
-        leader::check(&*self.store)
+        leader::check(&*self.node.store)
     }
 }
 

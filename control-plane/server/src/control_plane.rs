@@ -34,7 +34,7 @@ use towpath_wire::v1::records_server::RecordsServer;
 use towpath_wire::v1::worker_sessions_server::{WorkerSessions, WorkerSessionsServer};
 use towpath_wire::v1::workers_server::WorkersServer;
 
-use crate::app::App;
+use crate::app::Node;
 use crate::config::{Config, ConfigError, check_election_timeout, checked_lease};
 use crate::forward::{self, Forward};
 use crate::grpc::{self, MAX_MESSAGE_BYTES};
@@ -130,21 +130,21 @@ impl ControlPlane {
             stop.clone(),
         )?;
         let is_started = Arc::new(AtomicBool::new(!config.reports_start));
-        let app = App::new(
+        let node = Node::new(
             Arc::clone(&store),
             scheduler.directory(),
             Arc::clone(&is_started),
+            security.authority.clone(),
             stop.clone(),
         );
-        let app = Arc::new(app.with_authority(security.authority.clone()));
         let metrics = Metrics::new(&measured, scheduler.directory());
         let streams = scheduler.streams();
-        let api = grpc::GrpcApi::new(Arc::clone(&app), streams.clone(), stop.clone());
+        let api = grpc::GrpcApi::new(Arc::clone(&node), streams.clone(), stop.clone());
         let mut parts = JoinSet::new();
         let sessions = scheduler.service();
         parts.spawn(ran(scheduler.run()));
         let forward = Forward::new(Arc::clone(&store), security.dialer());
-        let rest = || rest::router(Arc::clone(&app), forward.clone(), guard.audit());
+        let rest = || rest::router(Arc::clone(&node), forward.clone(), guard.audit());
         let (services, health) = grpc_services(api, sessions)?;
         report_serving(&health).await;
         parts.spawn(ran(report_replication(health, Arc::clone(&store), stop.clone())));

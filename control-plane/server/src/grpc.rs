@@ -20,10 +20,10 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::metadata::MetadataValue;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 use towpath_transport::{Upload, UploadError};
 
-use crate::app::{ApiError, App, REQUEST_DEADLINE};
+use crate::app::{ApiError, App, Node, REQUEST_DEADLINE};
 use crate::forward;
 use crate::rest::BODY_DEADLINE;
 
@@ -38,20 +38,27 @@ const REQUEST_ID_METADATA: &str = "towpath-request-id";
 /// Implements the gRPC services that clients call.
 #[derive(Debug, Clone)]
 pub(crate) struct GrpcApi {
-    app: Arc<App>,
+    node: Arc<Node>,
     watchers: Arc<Semaphore>,
     tracker: TaskTracker,
     stop: CancellationToken,
 }
 
 impl GrpcApi {
-    pub(crate) fn new(app: Arc<App>, tracker: TaskTracker, stop: CancellationToken) -> Self {
+    pub(crate) fn new(node: Arc<Node>, tracker: TaskTracker, stop: CancellationToken) -> Self {
         Self {
-            app,
+            node,
             watchers: Arc::new(Semaphore::new(watch::MAX_WATCHERS)),
             tracker,
             stop,
         }
+    }
+
+    fn app_for<T>(&self, request: &Request<T>) -> Result<App, Status> {
+        let app = self
+            .node
+            .app_for(request.metadata().as_ref(), request.extensions());
+        app.map_err(to_status)
     }
 }
 

@@ -45,7 +45,7 @@ use self::operations::Call;
 use self::query::Query;
 use self::reply::RestError;
 use self::routes::Operation;
-use crate::app::{ApiError, App, REQUEST_DEADLINE};
+use crate::app::{ApiError, Node, REQUEST_DEADLINE};
 use crate::forward::Forward;
 use crate::guard::{Audit, Permit, SCHEME};
 use crate::traces;
@@ -66,15 +66,15 @@ const WORKER: &str = "towpath-worker";
 
 #[derive(Debug, Clone)]
 struct RestApi {
-    app: Arc<App>,
+    node: Arc<Node>,
     forward: Forward,
     audit: Arc<Audit>,
     slots: Arc<Semaphore>,
 }
 
-pub(crate) fn router(app: Arc<App>, forward: Forward, audit: Arc<Audit>) -> Router {
+pub(crate) fn router(node: Arc<Node>, forward: Forward, audit: Arc<Audit>) -> Router {
     Router::new().fallback(handle).with_state(RestApi {
-        app,
+        node,
         forward,
         audit,
         slots: Arc::new(Semaphore::new(MAX_REQUESTS)),
@@ -159,7 +159,7 @@ impl RestApi {
         // Acquire the slot after reading the body, so that a slow client does not hold one.
         let _slot = self.slots.try_acquire().map_err(|_| ApiError::Overloaded)?;
         check_media(operation.has_body(), &body, &head.headers)?;
-        let app = self.app.asked_by(&head.headers, &head.extensions);
+        let app = self.node.app_for(&head.headers, &head.extensions)?;
         let here = || async {
             let call = Call {
                 app: &app,

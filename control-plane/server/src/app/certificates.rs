@@ -1,21 +1,15 @@
 //! Exchanges a single-use join token for a certificate.
 
-use std::sync::Arc;
-
 use http::StatusCode;
 use towpath_state::{ApplyError, Command};
-use towpath_transport::{Authority, JoinToken, unix_seconds};
+use towpath_transport::{JoinToken, unix_seconds};
 
 use super::{ApiError, App, unexpected};
 
 impl App {
-    pub(crate) fn with_authority(self, authority: Option<Arc<Authority>>) -> Self {
-        Self { authority, ..self }
-    }
-
     /// Returns the certificate in PEM format. Only the token determines its subject and hosts.
     pub(crate) async fn issue_certificate(&self, token: &str, public_key: &[u8]) -> Result<String, ApiError> {
-        let Some(authority) = &self.authority else {
+        let Some(authority) = &self.node.authority else {
             return Err(
                 self.refused("This cluster takes no join tokens: start its nodes with `--tls-ca-key`")
             );
@@ -23,9 +17,7 @@ impl App {
         let now = unix_seconds();
         let token = JoinToken::verify(token, authority, now).map_err(|error| self.refused(error))?;
         let request = token.request();
-        if let Some(permit) = &self.permit {
-            permit.note_target(request.subject.to_string());
-        }
+        self.permit.note_target(request.subject.to_string());
         // Sign before recording the use, so that a malformed key does not consume the token.
         let certificate = authority
             .certify(&request, public_key)
@@ -51,9 +43,7 @@ impl App {
 
     fn refused(&self, reason: impl ToString) -> ApiError {
         let message = reason.to_string();
-        if let Some(permit) = &self.permit {
-            permit.note_refusal(message.clone());
-        }
+        self.permit.note_refusal(message.clone());
         ApiError::Refused {
             status: StatusCode::FORBIDDEN,
             message,

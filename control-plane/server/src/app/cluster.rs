@@ -44,6 +44,7 @@ pub(crate) enum Health {
 impl App {
     pub(crate) fn info(&self) -> Info {
         let kafka_cluster_id = self
+            .node
             .store
             .read_local(|state| state.identity().kafka_cluster_id.clone());
         Info {
@@ -58,7 +59,7 @@ impl App {
     /// it can answer every request, yet does not count toward the majority.
     pub(crate) async fn check_replication(&self) -> Result<(), ApiError> {
         let deadline = Instant::now() + REPLICATION_DEADLINE;
-        while !self.store.is_replicating() {
+        while !self.node.store.is_replicating() {
             if Instant::now() >= deadline {
                 return Err(ApiError::NotReplicating);
             }
@@ -77,18 +78,18 @@ impl App {
             }
             Err(_) => return self.not_healthy(None),
         }
-        if !self.is_started.load(Ordering::Relaxed) {
+        if !self.node.is_started.load(Ordering::Relaxed) {
             return Health::Starting(Some("Connectors are still being created.".to_owned()));
         }
-        if let Some(error) = self.directory.kafka_error() {
+        if let Some(error) = self.node.directory.kafka_error() {
             return self.not_healthy(Some(format!("The workers cannot use Kafka: {error}")));
         }
-        self.was_ready.store(true, Ordering::Relaxed);
+        self.node.was_ready.store(true, Ordering::Relaxed);
         Health::Healthy
     }
 
     fn not_healthy(&self, reason: Option<String>) -> Health {
-        if self.was_ready.load(Ordering::Relaxed) {
+        if self.node.was_ready.load(Ordering::Relaxed) {
             Health::Unhealthy(reason)
         } else {
             Health::Starting(reason)

@@ -53,11 +53,11 @@ impl App {
 
     pub(crate) async fn list(&self, expansion: Expansion) -> Result<Vec<ListedConnector>, ApiError> {
         self.read(|state| {
-            let overdue = self.directory.overdue(state);
-            let without_kafka = self.directory.without_kafka();
+            let overdue = self.node.directory.overdue(state);
+            let without_kafka = self.node.directory.without_kafka();
             let listed = state
                 .list()
-                .filter(|name| self.may_view(name.as_str()))
+                .filter(|name| self.permit.may_view(name.as_str()))
                 .map(|name| {
                     let mut listed = ListedConnector::from_state(state, name, expansion, &without_kafka);
                     listed.status = listed.status.map(|status| status.without(&overdue, state));
@@ -158,9 +158,8 @@ impl App {
     }
 
     fn audit_change(&self, name: &str, after: &ConnectorConfig, described: &BTreeMap<String, bool>) {
-        let Some(permit) = &self.permit else { return };
-        permit.note_difference(|| {
-            let before = self.store.read_local(|state| {
+        self.permit.note_difference(|| {
+            let before = self.node.store.read_local(|state| {
                 let connector = state.connector(name)?;
                 Some((connector.config_revision, Arc::clone(&connector.config)))
             });
@@ -177,7 +176,7 @@ impl App {
     ) -> Result<Applied, ApiError> {
         let name = valid.name.as_str().to_owned();
         self.audit_change(&name, &valid.config, &valid.described_keys);
-        let difference = self.store.read_local(|state| {
+        let difference = self.node.store.read_local(|state| {
             let before = state.connector(&name)?;
             let before = (before.config_revision, &*before.config);
             Some(difference(before, &valid.config, &valid.described_keys))

@@ -49,7 +49,7 @@ impl App {
     /// Tells the connector's tasks to report their topics again after a topic reset. Otherwise they report each topic
     /// only once.
     pub(super) async fn forget_topics(&self, name: &str) {
-        let Some(runs) = self.store.read_local(|state| runs(state, name)) else {
+        let Some(runs) = self.node.store.read_local(|state| runs(state, name)) else {
             return;
         };
         let question = Request::ForgetTopics(v1::ForgetTopics {
@@ -66,7 +66,7 @@ impl App {
     }
 
     pub(super) fn connected(&self, runs: &Runs) -> Vec<Arc<LiveSession>> {
-        let sessions = self.directory.sessions().into_iter();
+        let sessions = self.node.directory.sessions().into_iter();
         sessions
             .filter(|session| runs.workers.contains(&session.reporter.worker))
             .collect()
@@ -78,7 +78,7 @@ impl App {
         name: &ConnectorName,
         described: Vec<(WorkerId, Vec<v1::UnitDiagnostics>)>,
     ) -> Vec<v1::UnitDiagnostics> {
-        self.store.read_local(|state| {
+        self.node.store.read_local(|state| {
             let owned = described.into_iter().flat_map(|(worker, units)| {
                 units.into_iter().filter(move |unit| {
                     let id = match unit.task {

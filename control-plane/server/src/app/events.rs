@@ -2,13 +2,11 @@
 //! queries them, and supplies what the state machine cannot know: the time, the caller, and the configuration values
 //! that are safe to show.
 
-mod caller;
 mod difference;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Extensions, HeaderMap};
 use tokio::time::Instant;
 use towpath_raft::Reads as _;
 use towpath_state::{Caller, ClusterState, Difference, Event, KeyChange, Origin};
@@ -18,7 +16,6 @@ use towpath_wire::v1;
 pub(super) use difference::{described_keys, difference};
 
 use super::{ApiError, App};
-use crate::guard::Permit;
 
 /// The maximum time that a request waits for an event.
 const MAX_WAIT: Duration = Duration::from_secs(30);
@@ -50,21 +47,10 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 impl App {
-    /// Returns a copy of this handle that is bound to a request's caller and permissions.
-    pub(crate) fn asked_by(&self, headers: &HeaderMap, extensions: &Extensions) -> Self {
-        let permit = extensions.get::<Arc<Permit>>().cloned();
-        let caller = caller::caller(headers, permit.as_deref().and_then(Permit::user_name));
-        Self {
-            caller: Some(Arc::new(caller)),
-            permit,
-            ..self.clone()
-        }
-    }
-
     /// Builds the origin of the caller's command. `difference` is set for a configuration change.
     pub(super) fn origin(&self, difference: Option<Difference>) -> Origin {
         Origin {
-            by: self.caller.clone(),
+            by: Some(Arc::clone(&self.caller)),
             difference,
             ..automatic_origin()
         }
@@ -76,15 +62,16 @@ impl App {
         let deadline = Instant::now() + query.wait.min(MAX_WAIT);
         loop {
             let listed = self.listed(query).await?;
-            if !listed.events.is_empty() || Instant::now() >= deadline || self.stop.is_cancelled() {
+            if !listed.events.is_empty() || Instant::now() >= deadline || self.node.stop.is_cancelled() {
                 return Ok(listed);
             }
-            while self.store.read_local(ClusterState::last_event) <= listed.last && Instant::now() < deadline
+            while self.node.store.read_local(ClusterState::last_event) <= listed.last
+                && Instant::now() < deadline
             {
                 self.leader_only()?;
                 tokio::select! {
                     () = tokio::time::sleep(POLL_INTERVAL) => {}
-                    () = self.stop.cancelled() => return Ok(listed),
+                    () = self.node.stop.cancelled() => return Ok(listed),
                 }
             }
         }
@@ -110,10 +97,10 @@ impl App {
         let is_wanted = |event: &&Arc<Event>| {
             event.number > query.after
                 && event.at_ms >= since
-                && event
-                    .connector
-                    .as_ref()
-                    .map_or_else(|| self.may_view_cluster(), |name| self.may_view(name.as_str()))
+                && event.connector.as_ref().map_or_else(
+                    || self.permit.may_view_cluster(),
+                    |name| self.permit.may_view(name.as_str()),
+                )
                 && task.is_none_or(|task| event.tasks.binary_search(&task).is_ok())
         };
         Ok(v1::ListEventsResponse {

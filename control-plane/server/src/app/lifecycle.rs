@@ -33,7 +33,7 @@ impl App {
         let (scope, filter) = (RestartScope::Connector, RestartFilter::OnlyFailed);
         let command = Command::RestartUnits { name, scope, filter };
         // No origin: the user did not request a restart, so no event is recorded.
-        let outcome = self.store.propose(command).await?;
+        let outcome = self.node.store.propose(command).await?;
         match outcome {
             // The connector may have been deleted concurrently.
             Ok(_) | Err(ApplyError::ConnectorNotFound { .. }) => Ok(()),

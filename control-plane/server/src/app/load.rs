@@ -36,13 +36,13 @@ impl App {
 
     /// Returns the load of the connectors and workers that the caller may view.
     pub(crate) async fn load(&self) -> Result<v1::Load, ApiError> {
-        let workers = if self.may_view_cluster() {
+        let workers = if self.permit.may_view_cluster() {
             self.workers().await?
         } else {
             Vec::new()
         };
-        let sessions = self.directory.sessions();
-        let mut idle_sinks = self.store.read_local(idle_sinks_by_worker);
+        let sessions = self.node.directory.sessions();
+        let mut idle_sinks = self.node.store.read_local(idle_sinks_by_worker);
         let answers = join_all(sessions.iter().map(|session| {
             let idle_sinks = idle_sinks.remove(&session.reporter.worker).unwrap_or_default();
             measure(session, v1::MeasureLoad { idle_sinks })
@@ -67,7 +67,7 @@ impl App {
         }
         let mut connectors = self.list(WITH_STATUS).await?;
         connectors.sort_by(|one, other| one.name.cmp(&other.name));
-        let connectors = self.store.read_local(|state| {
+        let connectors = self.node.store.read_local(|state| {
             let owned = |unit: &UnitId| state.owner_of(unit).cloned();
             connectors
                 .iter()

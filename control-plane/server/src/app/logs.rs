@@ -87,8 +87,8 @@ impl App {
         }
         let read = query.read.iter().cloned();
         Ok(LogReader {
-            store: Arc::clone(&self.store),
-            directory: Arc::clone(&self.directory),
+            store: Arc::clone(&self.node.store),
+            directory: Arc::clone(&self.node.directory),
             read: read.map(|at| (at.worker, (at.log, at.sequence))).collect(),
             query,
             began: Instant::now(),
@@ -96,7 +96,7 @@ impl App {
     }
 
     pub(crate) fn follow_log(&self, reader: LogReader) -> Result<LogFollower, ApiError> {
-        let slot = Arc::<Semaphore>::clone(&self.log_followers).try_acquire_owned();
+        let slot = Arc::<Semaphore>::clone(&self.node.log_followers).try_acquire_owned();
         Ok(LogFollower {
             changes: reader.directory.changes(),
             reader,
@@ -108,9 +108,11 @@ impl App {
 
     /// Waits briefly for all registered workers to connect. The wait is bounded, because a dead worker never will.
     async fn await_all_workers(&self) {
-        let mut changes = self.directory.changes();
+        let mut changes = self.node.directory.changes();
         let connected = async {
-            while !silent(&*self.store, &self.directory).is_empty() && changes.changed().await.is_ok() {}
+            while !silent(&*self.node.store, &self.node.directory).is_empty()
+                && changes.changed().await.is_ok()
+            {}
         };
         // A timeout is fine: the response names the missing workers.
         let _all_there = tokio::time::timeout(RECONNECT, connected).await.is_ok();

@@ -15,18 +15,18 @@ pub(crate) struct Backup {
 
 impl App {
     pub(crate) async fn members(&self) -> Result<Vec<GroupMember>, ApiError> {
-        self.store.ensure_linearizable().await?;
-        Ok(self.store.members())
+        self.node.store.ensure_linearizable().await?;
+        Ok(self.node.store.members())
     }
 
     pub(crate) async fn add_member(&self, node: NodeId, member: Member) -> Result<(), ApiError> {
         tracing::info!(%node, peer_address = member.peer_address, "adding a node to the group");
-        Ok(self.store.add_member(node, member).await?)
+        Ok(self.node.store.add_member(node, member).await?)
     }
 
     pub(crate) async fn remove_member(&self, node: NodeId) -> Result<(), ApiError> {
         tracing::info!(%node, "removing a node from the group");
-        Ok(self.store.remove_member(node).await?)
+        Ok(self.node.store.remove_member(node).await?)
     }
 
     pub(crate) async fn identity(&self) -> Result<ClusterIdentity, ApiError> {
@@ -35,7 +35,7 @@ impl App {
 
     /// Workers that no longer match are disconnected at their next heartbeat.
     pub(crate) async fn set_identity(&self, change: ClusterIdentity) -> Result<ClusterIdentity, ApiError> {
-        let _exclusive = self.directory.identity_change.lock().await;
+        let _exclusive = self.node.directory.identity_change.lock().await;
         self.propose(Command::set_identity(change))
             .await?
             .map_err(unexpected)?;

@@ -95,7 +95,7 @@ impl App {
     pub(super) async fn await_stopped(&self, name: &str) -> Result<Stopped, ApiError> {
         let known = ConnectorName::new(name).map_err(|_| ApiError::ConnectorNotFound(name.to_owned()))?;
         let deadline = Instant::now() + STOP_TIMEOUT;
-        let mut changes = self.store.subscribe();
+        let mut changes = self.node.store.subscribe();
         loop {
             changes.borrow_and_update();
             match self.read(|state| stopped(state, &known)).await? {

@@ -25,7 +25,7 @@ impl App {
     /// Lists the plugins, sorted by kind, class and version. Empty while no worker is connected.
     pub(crate) async fn plugins(&self, connectors_only: bool) -> Result<Vec<PluginView>, ApiError> {
         self.await_workers(|_| true).await?;
-        let workers = self.directory.sessions();
+        let workers = self.node.directory.sessions();
         let mut plugins: Vec<&OfferedPlugin> = offered(&workers)
             .filter(|plugin| !connectors_only || plugin.kind.is_connector())
             .collect();

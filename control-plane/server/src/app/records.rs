@@ -81,9 +81,7 @@ impl App {
         let (question, owner) = self
             .records_question(request.connector.clone(), Wanted::Replay(request))
             .await?;
-        if let Some(permit) = &self.permit {
-            permit.note_difference(|| noted);
-        }
+        self.permit.note_difference(|| noted);
         let workers = self.owner_first(owner.as_ref()).await?;
         match workers
             .first()

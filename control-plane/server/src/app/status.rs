@@ -8,8 +8,8 @@ use super::{ApiError, App, StatusView, unexpected};
 impl App {
     pub(crate) async fn status(&self, name: &str) -> Result<StatusView, ApiError> {
         let status = self.read(|state| {
-            let status = StatusView::from_state(state, name, &self.directory.without_kafka())?;
-            Some(status.without(&self.directory.overdue(state), state))
+            let status = StatusView::from_state(state, name, &self.node.directory.without_kafka())?;
+            Some(status.without(&self.node.directory.overdue(state), state))
         });
         let status = status.await?;
         status.ok_or_else(|| ApiError::NoConnectorStatus(name.to_owned()))
@@ -18,9 +18,9 @@ impl App {
     pub(crate) async fn task_status(&self, name: &str, task: i32) -> Result<UnitStatus, ApiError> {
         let number = u32::try_from(task).ok().map(TaskNumber);
         let status = self.read(|state| {
-            let status = StatusView::from_state(state, name, &self.directory.without_kafka())?;
+            let status = StatusView::from_state(state, name, &self.node.directory.without_kafka())?;
             let mut tasks = status
-                .without(&self.directory.overdue(state), state)
+                .without(&self.node.directory.overdue(state), state)
                 .tasks
                 .into_iter();
             tasks.find_map(|(task, status)| (Some(task) == number).then_some(status))

@@ -107,7 +107,7 @@ impl App {
         if !answer.warnings.iter().any(is_blocking) {
             return Ok(answer);
         }
-        let accepted = if self.is_started.load(Ordering::Relaxed) {
+        let accepted = if self.node.is_started.load(Ordering::Relaxed) {
             self.accepted_keys(name, config).await?
         } else {
             // `towpath standalone` creates the connectors from its files on every start, so treat them as already
@@ -136,6 +136,7 @@ impl App {
         // A new leader has caught up with the log by the time a worker has registered with it.
         self.await_workers(|_| true).await?;
         let kept = self
+            .node
             .store
             .read_local(|state| kept_implementation(state, name, class));
         let request = Request::Validate(ValidateConfig {
@@ -162,7 +163,7 @@ impl App {
     ) -> Vec<Arc<LiveSession>> {
         // Ignore an invalid selector: any worker reports it as a validation error.
         if let Ok(selector) = selector.parse::<Selector>() {
-            self.store.read_local(|state| {
+            self.node.store.read_local(|state| {
                 let is_chosen = |session: &LiveSession| {
                     let worker = state.workers().get(&session.reporter.worker);
                     worker.is_some_and(|worker| selector.is_met_by(&worker.labels))
@@ -197,7 +198,7 @@ impl App {
     /// Returns the connected workers, or an error if there are none.
     pub(super) async fn connected_workers(&self) -> Result<Vec<Arc<LiveSession>>, ApiError> {
         self.await_workers(|_| true).await?;
-        let workers = self.directory.sessions();
+        let workers = self.node.directory.sessions();
         if workers.is_empty() {
             Err(ApiError::NoWorker)
         } else {
@@ -208,19 +209,19 @@ impl App {
     /// Waits until a suitable worker is connected, or none is registered. After a leader change, workers reconnect
     /// within moments; a worker that does not is removed when its lease expires.
     pub(super) async fn await_workers(&self, will_do: impl Fn(&Worker) -> bool) -> Result<(), ApiError> {
-        let deadline = Instant::now() + self.directory.lease().removal_timeout();
-        let mut changes = self.directory.changes();
+        let deadline = Instant::now() + self.node.directory.lease().removal_timeout();
+        let mut changes = self.node.directory.changes();
         loop {
             changes.borrow_and_update();
             self.leader_only()?;
-            let live = self.directory.live_workers();
-            let wanted: Vec<bool> = self.store.read_local(|state| {
+            let live = self.node.directory.live_workers();
+            let wanted: Vec<bool> = self.node.store.read_local(|state| {
                 let able = state.workers().iter().filter(|(_, worker)| will_do(worker));
                 able.map(|(id, _)| live.contains(id)).collect()
             });
             // In standalone mode, the REST API is up shortly before the embedded worker registers.
             let is_starting =
-                !self.is_started.load(Ordering::Relaxed) && self.directory.sessions().is_empty();
+                !self.node.is_started.load(Ordering::Relaxed) && self.node.directory.sessions().is_empty();
             if (wanted.is_empty() && !is_starting) || wanted.contains(&true) || Instant::now() >= deadline {
                 return Ok(());
             }
@@ -238,7 +239,7 @@ impl App {
         workers: impl Fn() -> F,
         request: &Request,
     ) -> Result<Answer, ApiError> {
-        let deadline = Instant::now() + self.directory.lease().removal_timeout();
+        let deadline = Instant::now() + self.node.directory.lease().removal_timeout();
         loop {
             match self.ask_first(&workers().await?, request).await {
                 Err(ApiError::WorkerGone) if Instant::now() < deadline => {

@@ -27,19 +27,8 @@ const PUBLIC_KEYS: [&str; 13] = [
 ];
 
 impl App {
-    pub(crate) fn permit(&self) -> Option<&Permit> {
-        self.permit.as_deref()
-    }
-
-    pub(super) fn may_view_cluster(&self) -> bool {
-        self.permit()
-            .is_none_or(|permit| permit.actions(None).contains(&"cluster.read"))
-    }
-
-    pub(super) fn may_view(&self, connector: &str) -> bool {
-        self.permit
-            .as_ref()
-            .is_none_or(|permit| permit.may_view(connector))
+    pub(crate) fn permit(&self) -> &Permit {
+        &self.permit
     }
 
     pub(super) fn visible_config(
@@ -47,11 +36,7 @@ impl App {
         connector: &str,
         config: &Arc<ConnectorConfig>,
     ) -> Arc<ConnectorConfig> {
-        if self
-            .permit
-            .as_ref()
-            .is_none_or(|permit| permit.may_edit(connector))
-        {
+        if self.permit.may_edit(connector) {
             return Arc::clone(config);
         }
         let mut masked = ConnectorConfig::clone(config);

@@ -61,8 +61,9 @@ impl App {
     ) -> Result<Vec<String>, ApiError> {
         // Any editor may validate under any name, and must not be able to probe the values of another team's connector
         // that way.
-        let may_edit = self.permit().is_none_or(|permit| permit.may_edit(name));
+        let may_edit = self.permit.may_edit(name);
         let stored = self
+            .node
             .store
             .read_local(|state| Some(Arc::clone(&state.connector(name)?.config)));
         let Some(stored) = stored.filter(|_| may_edit) else {

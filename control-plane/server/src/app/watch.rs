@@ -42,9 +42,9 @@ impl App {
     pub(crate) fn watch(&self, names: Vec<String>) -> Watcher {
         Watcher {
             app: self.clone(),
-            changes: self.store.subscribe(),
-            workers: self.directory.changes(),
-            metrics: self.store.metrics(),
+            changes: self.node.store.subscribe(),
+            workers: self.node.directory.changes(),
+            metrics: self.node.store.metrics(),
             names: names.into_iter().collect(),
             shown: BTreeMap::new(),
         }
@@ -59,7 +59,10 @@ impl Watcher {
         loop {
             self.changes.borrow_and_update();
             self.workers.borrow_and_update();
-            let (store, directory) = (Arc::clone(&self.app.store), Arc::clone(&self.app.directory));
+            let (store, directory) = (
+                Arc::clone(&self.app.node.store),
+                Arc::clone(&self.app.node.directory),
+            );
             let ((revision, events), lease_ends) = store.read_local(|state| {
                 let overdue = directory.overdue(state);
                 (self.compare(state, &overdue), directory.next_overdue(state))
@@ -80,11 +83,11 @@ impl Watcher {
 
     fn compare(&mut self, state: &ClusterState, overdue: &BTreeSet<WorkerId>) -> (Revision, Vec<Event>) {
         let mut events = Vec::new();
-        let without_kafka = self.app.directory.without_kafka();
+        let without_kafka = self.app.node.directory.without_kafka();
         for name in state
             .list()
             .filter(|name| self.names.is_empty() || self.names.contains(name.as_str()))
-            .filter(|name| self.app.may_view(name.as_str()))
+            .filter(|name| self.app.permit.may_view(name.as_str()))
         {
             let mut now = ListedConnector::from_state(state, name, EVERYTHING, &without_kafka);
             now.status = now.status.map(|status| status.without(overdue, state));

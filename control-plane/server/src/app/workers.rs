@@ -63,7 +63,10 @@ impl App {
                 return Some((view, Vec::new()));
             };
             let view = worker_view(state, (id, worker), &live);
-            Some((view, units(state, (id, worker), &self.directory.without_kafka())))
+            Some((
+                view,
+                units(state, (id, worker), &self.node.directory.without_kafka()),
+            ))
         });
         found
             .await?
@@ -92,7 +95,7 @@ impl App {
     /// Returns the connected workers. Only the leader knows them.
     fn known_live(&self) -> Result<LiveWorkers, ApiError> {
         self.leader_only()?;
-        Ok(self.directory.live_workers())
+        Ok(self.node.directory.live_workers())
     }
 }
 

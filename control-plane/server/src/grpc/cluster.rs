@@ -10,9 +10,10 @@ use super::GrpcApi;
 impl Cluster for GrpcApi {
     async fn get_info(
         &self,
-        _request: Request<v1::GetInfoRequest>,
+        request: Request<v1::GetInfoRequest>,
     ) -> Result<Response<v1::GetInfoResponse>, Status> {
-        let info = self.app.info();
+        let app = self.app_for(&request)?;
+        let info = app.info();
         Ok(Response::new(v1::GetInfoResponse {
             version: info.version.to_owned(),
             commit: info.commit.to_owned(),

@@ -14,7 +14,7 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Connectors for GrpcApi {
     async fn create(&self, request: Request<v1::CreateConnectorRequest>) -> Answer<v1::Connector> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let request = request.into_inner();
         let new = NewConnector {
             initial_state: request.initial_state().into(),
@@ -25,13 +25,13 @@ impl Connectors for GrpcApi {
     }
 
     async fn get(&self, request: Request<v1::GetConnectorRequest>) -> Answer<v1::Connector> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async { Ok((&app.get(&name).await?).into()) }).await
     }
 
     async fn list(&self, request: Request<v1::ListConnectorsRequest>) -> Answer<v1::ListConnectorsResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let v1::ListConnectorsRequest {
             with_status,
             with_info,
@@ -50,7 +50,7 @@ impl Connectors for GrpcApi {
     }
 
     async fn put_config(&self, request: Request<v1::PutConfigRequest>) -> Answer<v1::PutConfigResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let v1::PutConfigRequest { name, config } = request.into_inner();
         answered(async {
             let (view, created) = app.put_config(&name, config.unwrap_or_default().into()).await?;
@@ -63,14 +63,14 @@ impl Connectors for GrpcApi {
     }
 
     async fn patch_config(&self, request: Request<v1::PatchConfigRequest>) -> Answer<v1::Connector> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let v1::PatchConfigRequest { name, patch } = request.into_inner();
         let patch = patch.unwrap_or_default().into();
         answered(async { Ok((&app.patch_config(&name, &patch).await?).into()) }).await
     }
 
     async fn pause(&self, request: Request<v1::PauseConnectorRequest>) -> Answer<v1::PauseConnectorResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
             app.set_target(&name, TargetState::Paused).await?;
@@ -83,7 +83,7 @@ impl Connectors for GrpcApi {
         &self,
         request: Request<v1::ResumeConnectorRequest>,
     ) -> Answer<v1::ResumeConnectorResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
             app.set_target(&name, TargetState::Running).await?;
@@ -93,7 +93,7 @@ impl Connectors for GrpcApi {
     }
 
     async fn stop(&self, request: Request<v1::StopConnectorRequest>) -> Answer<v1::StopConnectorResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
             app.set_target(&name, TargetState::Stopped).await?;
@@ -106,7 +106,7 @@ impl Connectors for GrpcApi {
         &self,
         request: Request<v1::RestartConnectorRequest>,
     ) -> Answer<v1::RestartConnectorResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let v1::RestartConnectorRequest {
             name,
             include_tasks,
@@ -129,7 +129,7 @@ impl Connectors for GrpcApi {
         &self,
         request: Request<v1::RestartTaskRequest>,
     ) -> Answer<v1::RestartTaskResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let v1::RestartTaskRequest { name, task } = request.into_inner();
         answered(async {
             app.restart_task(&name, i64::from(task)).await?;
@@ -142,7 +142,7 @@ impl Connectors for GrpcApi {
         &self,
         request: Request<v1::DeleteConnectorRequest>,
     ) -> Answer<v1::DeleteConnectorResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
             app.delete(&name).await?;
@@ -155,47 +155,52 @@ impl Connectors for GrpcApi {
         &self,
         request: Request<v1::GetConnectorStatusRequest>,
     ) -> Answer<v1::ConnectorStatus> {
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
-        answered(async { Ok((&self.app.status(&name).await?).into()) }).await
+        answered(async { Ok((&app.status(&name).await?).into()) }).await
     }
 
     async fn get_diagnostics(
         &self,
         request: Request<v1::GetDiagnosticsRequest>,
     ) -> Answer<v1::ConnectorDiagnostics> {
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
-        answered(self.app.diagnostics(&name)).await
+        answered(app.diagnostics(&name)).await
     }
 
     async fn get_warnings(&self, request: Request<v1::GetWarningsRequest>) -> Answer<v1::ConfigWarnings> {
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
-            let warnings = self.app.warnings(&name).await?;
+            let warnings = app.warnings(&name).await?;
             Ok(v1::ConfigWarnings { warnings })
         })
         .await
     }
 
     async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Answer<v1::ListTasksResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async { Ok(app.tasks(&name).await?.into()) }).await
     }
 
     async fn get_topics(&self, request: Request<v1::GetTopicsRequest>) -> Answer<v1::GetTopicsResponse> {
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
             Ok(v1::GetTopicsResponse {
-                topics: self.app.topics(&name).await?,
+                topics: app.topics(&name).await?,
             })
         })
         .await
     }
 
     async fn get_offsets(&self, request: Request<v1::GetOffsetsRequest>) -> Answer<v1::GetOffsetsResponse> {
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
-            let offsets = self.app.offsets(&name).await?;
+            let offsets = app.offsets(&name).await?;
             Ok(v1::GetOffsetsResponse {
                 offsets: offsets.into_iter().map(Into::into).collect(),
             })
@@ -207,7 +212,7 @@ impl Connectors for GrpcApi {
         &self,
         request: Request<v1::AlterOffsetsRequest>,
     ) -> Answer<v1::AlterOffsetsResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let v1::AlterOffsetsRequest { name, offsets } = request.into_inner();
         let changes = offsets.into_iter().map(Into::into).collect();
         answered(async {
@@ -221,7 +226,7 @@ impl Connectors for GrpcApi {
         &self,
         request: Request<v1::ResetOffsetsRequest>,
     ) -> Answer<v1::ResetOffsetsResponse> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
             let message = app.change_offsets(&name, OffsetRequest::Reset).await?;
@@ -233,6 +238,6 @@ impl Connectors for GrpcApi {
     type WatchStream = ReceiverStream<Result<v1::ConnectorEvent, Status>>;
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Answer<Self::WatchStream> {
-        self.begin_watch(self.app_for(&request).watch(request.into_inner().names))
+        self.begin_watch(self.app_for(&request)?.watch(request.into_inner().names))
     }
 }

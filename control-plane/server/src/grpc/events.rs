@@ -1,4 +1,4 @@
-//! The `towpath.v1.Events` service, and identification of gRPC callers.
+//! The `towpath.v1.Events` service.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::events_server::Events;
 
 use super::{GrpcApi, answered};
-use crate::app::{App, EventQuery};
+use crate::app::EventQuery;
 
 #[tonic::async_trait]
 impl Events for GrpcApi {
@@ -15,6 +15,7 @@ impl Events for GrpcApi {
         &self,
         request: Request<v1::ListEventsRequest>,
     ) -> Result<Response<v1::ListEventsResponse>, Status> {
+        let app = self.app_for(&request)?;
         let request = request.into_inner();
         let query = EventQuery {
             connector: request.connector,
@@ -23,15 +24,6 @@ impl Events for GrpcApi {
             after: request.after,
             wait: Duration::from_millis(request.wait_ms.into()),
         };
-        answered(self.app.events(&query)).await
-    }
-}
-
-impl GrpcApi {
-    /// Binds the application layer to the request's caller. Needed for operations that record events or depend on the
-    /// caller's roles.
-    pub(super) fn app_for<T>(&self, request: &Request<T>) -> App {
-        let headers = request.metadata().as_ref();
-        self.app.asked_by(headers, request.extensions())
+        answered(app.events(&query)).await
     }
 }

@@ -12,6 +12,7 @@ impl History for GrpcApi {
         &self,
         request: Request<v1::ListRevisionsRequest>,
     ) -> Result<Response<v1::ListRevisionsResponse>, Status> {
-        answered(self.app.history(&request.into_inner().connector)).await
+        let app = self.app_for(&request)?;
+        answered(app.history(&request.into_inner().connector)).await
     }
 }

@@ -21,10 +21,11 @@ impl Members for GrpcApi {
 
     async fn backup(
         &self,
-        _request: Request<v1::BackupRequest>,
+        request: Request<v1::BackupRequest>,
     ) -> Result<Response<Self::BackupStream>, Status> {
+        let app = self.app_for(&request)?;
         answered(async {
-            let backup = self.app.backup().await?;
+            let backup = app.backup().await?;
             let parts: BoxStream<'static, _> = Box::pin(stream::iter(parts(backup)).map(Ok));
             Ok(parts)
         })
@@ -33,10 +34,11 @@ impl Members for GrpcApi {
 
     async fn list(
         &self,
-        _request: Request<v1::ListMembersRequest>,
+        request: Request<v1::ListMembersRequest>,
     ) -> Result<Response<v1::ListMembersResponse>, Status> {
+        let app = self.app_for(&request)?;
         answered(async {
-            let members = self.app.members().await?.into_iter().map(wire);
+            let members = app.members().await?.into_iter().map(wire);
             Ok(v1::ListMembersResponse {
                 members: members.collect(),
             })
@@ -48,6 +50,7 @@ impl Members for GrpcApi {
         &self,
         request: Request<v1::AddMemberRequest>,
     ) -> Result<Response<v1::AddMemberResponse>, Status> {
+        let app = self.app_for(&request)?;
         let v1::AddMemberRequest {
             node,
             peer_address,
@@ -58,7 +61,7 @@ impl Members for GrpcApi {
             api_address,
         };
         answered(async {
-            self.app.add_member(NodeId(node), member).await?;
+            app.add_member(NodeId(node), member).await?;
             Ok(v1::AddMemberResponse {})
         })
         .await
@@ -68,9 +71,10 @@ impl Members for GrpcApi {
         &self,
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
+        let app = self.app_for(&request)?;
         let node = NodeId(request.into_inner().node);
         answered(async {
-            self.app.remove_member(node).await?;
+            app.remove_member(node).await?;
             Ok(v1::RemoveMemberResponse {})
         })
         .await
@@ -78,22 +82,24 @@ impl Members for GrpcApi {
 
     async fn get_identity(
         &self,
-        _request: Request<v1::GetIdentityRequest>,
+        request: Request<v1::GetIdentityRequest>,
     ) -> Result<Response<v1::ClusterIdentity>, Status> {
-        answered(async { Ok(wire_identity(self.app.identity().await?)) }).await
+        let app = self.app_for(&request)?;
+        answered(async { Ok(wire_identity(app.identity().await?)) }).await
     }
 
     async fn set_identity(
         &self,
         request: Request<v1::ClusterIdentity>,
     ) -> Result<Response<v1::ClusterIdentity>, Status> {
+        let app = self.app_for(&request)?;
         let request = request.into_inner();
         let given = |part: String| Some(part).filter(|part| !part.is_empty());
         let change = ClusterIdentity {
             group_id: given(request.group_id),
             kafka_cluster_id: given(request.kafka_cluster_id),
         };
-        answered(async { Ok(wire_identity(self.app.set_identity(change).await?)) }).await
+        answered(async { Ok(wire_identity(app.set_identity(change).await?)) }).await
     }
 }
 

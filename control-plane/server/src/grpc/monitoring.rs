@@ -12,7 +12,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::monitoring_server::Monitoring;
 
 use super::{GrpcApi, answered, to_status};
-use crate::app::{ApiError, LogQuery, LogReader};
+use crate::app::{ApiError, App, LogQuery, LogReader};
 
 /// Maximum responses buffered for a client. While the client is slow, further lines stay on the workers.
 const MAX_UNREAD: usize = 4;
@@ -30,6 +30,7 @@ impl Monitoring for GrpcApi {
         &self,
         request: Request<v1::ReadLogsRequest>,
     ) -> Result<Response<Self::ReadLogsStream>, Status> {
+        let app = self.app_for(&request)?;
         let request = request.into_inner();
         let query = LogQuery {
             connector: request.connector,
@@ -38,12 +39,12 @@ impl Monitoring for GrpcApi {
             max_age: request.max_age_ms.map(Duration::from_millis),
             read: request.read,
         };
-        let reader = self.app.log_reader(query).await.map_err(to_status)?;
+        let reader = app.log_reader(query).await.map_err(to_status)?;
         let (sender, lines) = mpsc::channel(MAX_UNREAD);
-        let (api, stop) = (self.clone(), self.stop.clone());
+        let stop = self.stop.clone();
         self.tracker.spawn(async move {
             tokio::select! {
-                ended = api.send_lines(reader, request.follow, &sender) => {
+                ended = send_lines(&app, reader, request.follow, &sender) => {
                     if let Err(error) = ended {
                         // If the client has disconnected or its buffer is full, the stream just ends.
                         let _told = sender.try_send(Err(to_status(error))).is_ok();
@@ -56,23 +57,22 @@ impl Monitoring for GrpcApi {
         Ok(Response::new(ReceiverStream::new(lines)))
     }
 
-    async fn get_load(&self, _request: Request<v1::GetLoadRequest>) -> Result<Response<v1::Load>, Status> {
-        answered(self.app.load()).await
+    async fn get_load(&self, request: Request<v1::GetLoadRequest>) -> Result<Response<v1::Load>, Status> {
+        let app = self.app_for(&request)?;
+        answered(app.load()).await
     }
 }
 
-impl GrpcApi {
-    /// Sends the existing lines. With `follow`, continues with new lines until the client disconnects.
-    async fn send_lines(&self, mut reader: LogReader, follow: bool, sender: &Sender) -> Result<(), ApiError> {
-        send(sender, reader.read_all().await).await;
-        if !follow {
-            return Ok(());
-        }
-        let mut follower = self.app.follow_log(reader)?;
-        loop {
-            let end = Instant::now() + KEEPALIVE_INTERVAL;
-            send(sender, follower.next(end).await?).await;
-        }
+/// Sends the existing lines. With `follow`, continues with new lines until the client disconnects.
+async fn send_lines(app: &App, mut reader: LogReader, follow: bool, sender: &Sender) -> Result<(), ApiError> {
+    send(sender, reader.read_all().await).await;
+    if !follow {
+        return Ok(());
+    }
+    let mut follower = app.follow_log(reader)?;
+    loop {
+        let end = Instant::now() + KEEPALIVE_INTERVAL;
+        send(sender, follower.next(end).await?).await;
     }
 }
 

@@ -12,10 +12,10 @@ impl Plugins for GrpcApi {
         &self,
         request: Request<v1::ListPluginsRequest>,
     ) -> Result<Response<v1::ListPluginsResponse>, Status> {
+        let app = self.app_for(&request)?;
         let connectors_only = request.into_inner().connectors_only;
         answered(async {
-            let plugins = self
-                .app
+            let plugins = app
                 .plugins(connectors_only)
                 .await?
                 .into_iter()
@@ -36,9 +36,10 @@ impl Plugins for GrpcApi {
         &self,
         request: Request<v1::DescribePluginRequest>,
     ) -> Result<Response<v1::DescribePluginResponse>, Status> {
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
-            let keys = self.app.plugin_keys(&name, None).await?;
+            let keys = app.plugin_keys(&name, None).await?;
             Ok(v1::DescribePluginResponse {
                 keys_json: keys.get().to_owned(),
             })
@@ -50,7 +51,7 @@ impl Plugins for GrpcApi {
         &self,
         request: Request<v1::ValidateRequest>,
     ) -> Result<Response<v1::ValidateResponse>, Status> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let v1::ValidateRequest { plugin, config } = request.into_inner();
         let config = config.unwrap_or_default().into();
         answered(async {

@@ -12,10 +12,11 @@ use crate::app::{WorkerState, WorkerUnit, WorkerView};
 impl Workers for GrpcApi {
     async fn list(
         &self,
-        _request: Request<v1::ListWorkersRequest>,
+        request: Request<v1::ListWorkersRequest>,
     ) -> Result<Response<v1::ListWorkersResponse>, Status> {
+        let app = self.app_for(&request)?;
         answered(async {
-            let workers = self.app.workers().await?.into_iter().map(Into::into);
+            let workers = app.workers().await?.into_iter().map(Into::into);
             Ok(v1::ListWorkersResponse {
                 workers: workers.collect(),
             })
@@ -24,9 +25,10 @@ impl Workers for GrpcApi {
     }
 
     async fn get(&self, request: Request<v1::GetWorkerRequest>) -> Result<Response<v1::Worker>, Status> {
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
-            let (worker, units) = self.app.worker(&name).await?;
+            let (worker, units) = app.worker(&name).await?;
             Ok(v1::Worker {
                 units: units.into_iter().map(Into::into).collect(),
                 ..worker.into()
@@ -39,7 +41,7 @@ impl Workers for GrpcApi {
         &self,
         request: Request<v1::DrainWorkerRequest>,
     ) -> Result<Response<v1::DrainWorkerResponse>, Status> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let v1::DrainWorkerRequest { name, process_id } = request.into_inner();
         let process = (!process_id.is_empty()).then(|| ProcessId::from(process_id));
         answered(async {
@@ -53,7 +55,7 @@ impl Workers for GrpcApi {
         &self,
         request: Request<v1::UndrainWorkerRequest>,
     ) -> Result<Response<v1::UndrainWorkerResponse>, Status> {
-        let app = self.app_for(&request);
+        let app = self.app_for(&request)?;
         let name = request.into_inner().name;
         answered(async {
             app.set_draining(&name, None, false).await?;
@@ -64,10 +66,11 @@ impl Workers for GrpcApi {
 
     async fn list_loggers(
         &self,
-        _request: Request<v1::ListLoggersRequest>,
+        request: Request<v1::ListLoggersRequest>,
     ) -> Result<Response<v1::ListLoggersResponse>, Status> {
+        let app = self.app_for(&request)?;
         answered(async {
-            let loggers = self.app.loggers(None).await?.into_iter();
+            let loggers = app.loggers(None).await?.into_iter();
             let loggers = loggers.map(|(name, logger)| v1::Logger {
                 name,
                 level: logger.level,
@@ -84,9 +87,10 @@ impl Workers for GrpcApi {
         &self,
         request: Request<v1::SetLogLevelRequest>,
     ) -> Result<Response<v1::SetLogLevelResponse>, Status> {
+        let app = self.app_for(&request)?;
         let v1::SetLogLevelRequest { logger, level } = request.into_inner();
         answered(async {
-            let changed = self.app.set_log_level(&logger, &level, None).await?;
+            let changed = app.set_log_level(&logger, &level, None).await?;
             Ok(v1::SetLogLevelResponse { changed })
         })
         .await

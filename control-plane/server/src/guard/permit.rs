@@ -54,6 +54,10 @@ impl Permit {
         self.asked.operation == Some(operation)
     }
 
+    pub(crate) fn may_view_cluster(&self) -> bool {
+        self.user.as_ref().is_none_or(|user| user.has(Role::Viewer, None))
+    }
+
     pub(crate) fn may_view(&self, connector: &str) -> bool {
         self.user
             .as_ref()

@@ -11,7 +11,7 @@ use super::logs::number;
 use super::query::Query;
 use super::reply;
 use crate::app::{ApiError, App};
-use crate::guard::{Audit, Permit};
+use crate::guard::Audit;
 
 /// Anyone may send a join request, so its body is kept small.
 pub(super) const MAX_JOIN_REQUEST_BYTES: usize = 16 * 1024;
@@ -23,9 +23,8 @@ struct JoinRequest {
 }
 
 pub(super) fn permissions(app: &App, query: &Query) -> Response {
-    let user = app.permit().and_then(Permit::user_name);
-    let actions = app.permit().map(|permit| permit.actions(query.text("connector")));
-    reply::ok(&json!({"user": user, "actions": actions.unwrap_or_default()}))
+    let permit = app.permit();
+    reply::ok(&json!({"user": permit.user_name(), "actions": permit.actions(query.text("connector"))}))
 }
 
 pub(super) fn read_audit(audit: &Audit, query: &Query) -> Result<Response, ApiError> {

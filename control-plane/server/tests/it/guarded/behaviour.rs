@@ -2,6 +2,8 @@
 
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_client::ConnectorsClient;
+use towpath_wire::v1::events_client::EventsClient;
+use towpath_wire::v1::monitoring_client::MonitoringClient;
 
 use super::*;
 use crate::cluster::source_config;
@@ -50,6 +52,21 @@ async fn views(client: &Client) -> Vec<String> {
     ]
 }
 
+/// Returns the events and the load of the whole cluster, as REST and gRPC show them to this user.
+async fn cluster_views(client: &Client) -> Vec<String> {
+    let mut events = EventsClient::new(client.grpc.clone());
+    let mut monitoring = MonitoringClient::new(client.grpc.clone());
+    let events = events.list(v1::ListEventsRequest::default()).await.unwrap();
+    let load = monitoring.get_load(v1::GetLoadRequest {}).await.unwrap();
+    vec![
+        client.get("/events").await.text,
+        client.get("/load").await.text,
+        client.get("/overview").await.text,
+        format!("{:?}", events.into_inner()),
+        format!("{:?}", load.into_inner()),
+    ]
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn users_see_only_their_connectors_and_only_editors_see_values() {
     let cluster = Guarded::start().await;
@@ -68,13 +85,19 @@ async fn users_see_only_their_connectors_and_only_editors_see_values() {
             "{view}"
         );
     }
-    for path in ["/events", "/load"] {
-        let (own, all) = (
-            cluster.user("orders").get(path).await.text,
-            admin.get(path).await.text,
+    for view in cluster_views(&cluster.user("orders")).await {
+        assert!(view.contains("orders-1") && !view.contains("billing"), "{view}");
+        assert!(
+            !view.contains("WORKER_JOINED") && !view.contains("version"),
+            "no workers: {view}"
         );
-        assert!(own.contains("orders-1") && !own.contains("billing"), "{own}");
-        assert!(all.contains("billing-1"), "{all}");
+    }
+    for view in cluster_views(&admin).await {
+        assert!(view.contains("billing-1"), "{view}");
+        assert!(
+            view.contains("WORKER_JOINED") || view.contains("version"),
+            "workers: {view}"
+        );
     }
     for view in views(&cluster.user("operator")).await {
         assert!(
