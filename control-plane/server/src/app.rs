@@ -1,12 +1,12 @@
 //! The application layer: user operations, independent of the protocol. The REST and gRPC APIs both call it. There is
 //! one module per resource, and each operation reads the state or proposes one command.
 
+mod asking;
 mod caller;
 mod certificates;
 mod cluster;
 mod connectors;
 mod diagnostics;
-mod error;
 mod events;
 mod history;
 mod lifecycle;
@@ -33,31 +33,31 @@ use std::sync::atomic::AtomicBool;
 use http::{Extensions, HeaderMap};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use towpath_raft::{ClusterStore, Reads as _, StoreError};
-use towpath_state::{ApplyError, Caller, ClusterState, Command, Origin, Outcome};
+use towpath_raft::{ClusterStore, Reads as _};
+use towpath_state::{ApplyError, Caller, ClusterState, Command, Difference, Origin, Outcome};
 use towpath_transport::Authority;
 
+use crate::clock::automatic_origin;
+use crate::error::ApiError;
 use crate::guard::Permit;
-use crate::leader;
 use crate::sessions::{AskError, Directory};
-use crate::traces;
+use crate::{leader, traces};
 
 pub(crate) use cluster::Health;
 pub(crate) use connectors::{Created, NewConnector};
-pub(crate) use error::ApiError;
-pub(crate) use events::{EventQuery, automatic_origin, now_ms};
+pub(crate) use events::EventQuery;
 pub(crate) use lifecycle::RestartOptions;
 pub(crate) use loggers::LoggerView;
 pub(crate) use logs::{LogQuery, LogReader};
 pub(crate) use members::Backup;
 pub(crate) use offset_changes::OffsetRequest;
-pub use towpath_types::Chain;
 pub(crate) use views::{ConnectorView, Expansion, ListedConnector, OffsetView, StatusView, TasksView};
 pub(crate) use watch::{Event, Watcher};
-pub(crate) use workers::{WorkerState, WorkerUnit, WorkerView};
 
 /// Timeout for an operation, including the time spent on a worker. The same as in Kafka Connect.
 pub const REQUEST_DEADLINE: std::time::Duration = std::time::Duration::from_secs(90);
+/// Maximum number of log followers. Each keeps one request pending on every worker, and a worker handles 64 at a time.
+const MAX_LOG_FOLLOWERS: usize = 32;
 
 /// The parts of a node that all requests share. It has no operations: a handler gets them from [`Node::app_for`], so
 /// that none can run without the caller's permissions.
@@ -103,7 +103,7 @@ impl Node {
             is_started,
             authority,
             stop,
-            log_followers: Arc::new(Semaphore::new(logs::MAX_FOLLOWERS)),
+            log_followers: Arc::new(Semaphore::new(MAX_LOG_FOLLOWERS)),
         })
     }
 
@@ -139,6 +139,15 @@ impl App {
         Ok(traces::propose((command, origin), target).await?)
     }
 
+    /// Builds the origin of the caller's command. `difference` is set for a configuration change.
+    fn origin(&self, difference: Option<Difference>) -> Origin {
+        Origin {
+            by: Some(Arc::clone(&self.caller)),
+            difference,
+            ..automatic_origin()
+        }
+    }
+
     fn leader_only(&self) -> Result<(), ApiError> {
         leader::check(&*self.node.store)
     }
@@ -147,22 +156,6 @@ impl App {
 /// Converts a refusal that the operation should never produce into an internal error.
 fn unexpected(refusal: ApplyError) -> ApiError {
     ApiError::Internal(Box::new(refusal))
-}
-
-impl From<StoreError> for ApiError {
-    fn from(error: StoreError) -> Self {
-        match error {
-            StoreError::NotLeader { leader, .. } => Self::NotLeader {
-                leader: leader.map(|leader| leader.api_address),
-            },
-            StoreError::TooLarge { .. } => Self::TooLarge(error),
-            StoreError::Alone { .. } | StoreError::Membership { .. } => Self::Members(error),
-            StoreError::NoQuorum { .. }
-            | StoreError::Overloaded
-            | StoreError::NotDurable { .. }
-            | StoreError::Stopped { .. } => Self::Unavailable(error),
-        }
-    }
 }
 
 impl From<AskError> for ApiError {

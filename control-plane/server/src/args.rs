@@ -12,12 +12,11 @@ use towpath_telemetry::{LogFormat, LogFormatError};
 use towpath_transport::SettingError;
 use towpath_types::{LogLevels, LogLevelsError, NodeId};
 
-use crate::config::default_lease;
-use crate::security::{Security, TlsFlags};
-use crate::{
+use crate::config::{
     Config, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_PEER_ADDRESS, DEFAULT_REST_ADDRESS, Group,
-    MemberError, Storage, parse_members,
+    MemberError, Storage, default_lease, parse_members,
 };
+use crate::security::{Security, TlsFlags};
 
 const DEFAULT_DATA_DIR: &str = "towpath-data";
 const DEFAULT_LOG: &str = "info";

@@ -8,7 +8,6 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
-use towpath_raft::{ClusterStore, OpenError, Role, StoreMetrics, Timing};
+use towpath_raft::{ClusterStore, Role, StoreMetrics, Timing};
 use towpath_transport::Protection;
 use towpath_wire::v1::cluster_server::ClusterServer;
 use towpath_wire::v1::connectors_server::ConnectorsServer;
@@ -40,36 +39,13 @@ use crate::forward::{self, Forward};
 use crate::grpc::{self, MAX_MESSAGE_BYTES};
 use crate::guard::{Guard, Port};
 use crate::metrics::{MeteredStore, Metrics};
-use crate::rest;
 use crate::scheduler::Scheduler;
 use crate::sessions::{NoProbe, Sessions, TcpPorts, WorkerPorts};
-use crate::storage::{self, RestoreError};
+use crate::startup::{StartError, address_of, listen};
+use crate::{rest, storage};
 
 /// How often the status of the gRPC health service is refreshed.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
-
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    #[error("the configuration cannot be used")]
-    Config(#[from] ConfigError),
-    #[error("cannot listen on the {api} address `{address}`")]
-    Listen {
-        api: &'static str,
-        address: String,
-        #[source]
-        source: std::io::Error,
-    },
-    #[error("the data directory `{}` cannot be used", .data_dir.display())]
-    Store {
-        data_dir: PathBuf,
-        #[source]
-        source: Box<OpenError>,
-    },
-    #[error("cannot start a group from the backup")]
-    Restore(#[from] RestoreError),
-    #[error("gRPC reflection cannot be set up")]
-    Reflection(#[source] tonic_reflection::server::Error),
-}
 
 /// Why a node stopped without being asked to.
 #[derive(Debug, thiserror::Error)]
@@ -165,7 +141,7 @@ impl ControlPlane {
         }
         parts.spawn(ran(metrics.export(stop.clone())));
         if let Some(joining) = opened.joining {
-            parts.spawn(joining.run(stop.clone()));
+            parts.spawn(ran(joining.run(stop.clone())));
         }
 
         tracing::info!(rest = %rest_address, grpc = %grpc_address, "control plane is listening");
@@ -247,24 +223,6 @@ async fn store_failure(mut metrics: watch::Receiver<StoreMetrics>) -> RunError {
 async fn ran(part: impl Future<Output = ()>) -> Result<(), RunError> {
     part.await;
     Ok(())
-}
-
-pub(crate) async fn listen(api: &'static str, address: &str) -> Result<TcpListener, StartError> {
-    let bound = TcpListener::bind(address).await;
-    bound.map_err(|source| StartError::Listen {
-        api,
-        address: address.to_owned(),
-        source,
-    })
-}
-
-pub(crate) fn address_of(listener: &TcpListener) -> Result<SocketAddr, StartError> {
-    let address = listener.local_addr();
-    address.map_err(|source| StartError::Listen {
-        api: "bound",
-        address: "?".to_owned(),
-        source,
-    })
 }
 
 /// Binds the REST listeners. Returns at least one.

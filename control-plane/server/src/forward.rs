@@ -22,16 +22,12 @@ use tower::Service as _;
 use towpath_raft::{ClusterStore, Leader, Role, StoreMetrics};
 use towpath_telemetry::Operation;
 use towpath_transport::Dialer;
+use towpath_types::Chain;
 
-use crate::app::{ApiError, Chain};
+use crate::error::ApiError;
+use crate::hop::{ByLeader, FORWARDED, NOT_LEADER_HEADER, REST_PREFIX};
 use crate::{grpc, leader};
 
-/// The path prefix under which a node serves its REST API to other nodes, on its gRPC port.
-pub(crate) const REST_PREFIX: &str = "/towpath.v1.Rest";
-/// Marks a request that another node has forwarded. The guard removes it from all other requests.
-pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("towpath-forwarded");
-/// A response header (or gRPC metadata key) meaning that the node did nothing because it is not the leader.
-pub(crate) const NOT_LEADER_HEADER: &str = "towpath-not-led";
 /// The gRPC services that only the leader handles.
 const LEADER_ONLY_SERVICES: &[&str] = &[
     "/towpath.v1.Connectors/",
@@ -66,10 +62,6 @@ pub(crate) struct Forward {
     /// The cached connection to the leader, with its address. A std mutex: never held across an await.
     connected: Arc<Mutex<Option<(String, Channel)>>>,
 }
-
-/// A response extension that marks a response relayed from another node.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ByLeader;
 
 /// The node that handles a request.
 enum Answering {

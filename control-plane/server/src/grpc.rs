@@ -23,8 +23,9 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 use towpath_transport::{Upload, UploadError};
 
-use crate::app::{ApiError, App, Node, REQUEST_DEADLINE};
-use crate::forward;
+use crate::app::{App, Node, REQUEST_DEADLINE};
+use crate::error::ApiError;
+use crate::hop::NOT_LEADER_HEADER;
 use crate::rest::BODY_DEADLINE;
 
 /// Large enough for a whole worker registration, or the commits of a thousand tasks.
@@ -104,7 +105,7 @@ pub(crate) fn to_status(error: ApiError) -> Status {
         metadata.insert(RETRY_AFTER_METADATA, pause.as_secs().into());
     }
     if error.is_not_leader() {
-        metadata.insert(forward::NOT_LEADER_HEADER, MetadataValue::from_static("1"));
+        metadata.insert(NOT_LEADER_HEADER, MetadataValue::from_static("1"));
     }
     status
 }

@@ -27,7 +27,6 @@ use towpath_transport::{Connection, Protection, Server, SettingError, Subject};
 use towpath_wire::v1;
 
 pub(crate) use audit::Audit;
-pub(crate) use origin::{CALLER, SCHEME};
 pub(crate) use permit::Permit;
 pub use secrets::{hash_password, new_token};
 

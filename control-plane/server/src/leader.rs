@@ -2,7 +2,7 @@
 
 use towpath_raft::ClusterStore;
 
-use crate::app::ApiError;
+use crate::error::ApiError;
 
 /// Fails unless this node is the leader. Only the leader has worker sessions and up-to-date state.
 pub(crate) fn check(store: &dyn ClusterStore) -> Result<(), ApiError> {

@@ -4,11 +4,14 @@
 
 mod app;
 mod args;
+mod clock;
 mod config;
 mod control_plane;
+mod error;
 mod forward;
 mod grpc;
 mod guard;
+mod hop;
 mod leader;
 mod metrics;
 mod program;
@@ -17,18 +20,20 @@ mod rest;
 mod scheduler;
 mod security;
 mod sessions;
+mod startup;
 mod storage;
 mod traces;
 
-pub use app::{Chain, REQUEST_DEADLINE};
+pub use app::REQUEST_DEADLINE;
 pub use config::{
     Config, ConfigError, DEFAULT_DRAIN_DEADLINE, DEFAULT_GRPC_ADDRESS, DEFAULT_LEASE, DEFAULT_PEER_ADDRESS,
     DEFAULT_REST_ADDRESS, Group, MemberError, Storage, parse_members,
 };
-pub use control_plane::{ControlPlane, RunError, Running, StartError};
+pub use control_plane::{ControlPlane, RunError, Running};
 pub use guard::{hash_password, new_token};
 pub use program::run;
 pub use scheduler::Scheduler;
 pub use security::Security;
 pub use sessions::{WorkerPort, WorkerPorts};
-pub use storage::RestoreError;
+pub use startup::{RestoreError, StartError};
+pub use towpath_types::Chain;

@@ -10,13 +10,15 @@ use clap::Parser as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use towpath_telemetry::{LogFormat, Program, Traces, init_subscriber, log_layer};
-use towpath_types::LogLevels;
+use towpath_types::{Chain, LogLevels};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
 use crate::args::{Args, ResolvedSettings};
+use crate::config::Storage;
+use crate::control_plane::ControlPlane;
+use crate::startup::StartError;
 use crate::storage::export_backup;
-use crate::{Chain, ControlPlane, StartError, Storage};
 
 /// `EX_USAGE` of sysexits.h.
 const BAD_CONFIGURATION: u8 = 64;

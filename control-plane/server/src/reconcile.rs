@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::{ClusterStore, Reads as _, StoreError, StoreMetrics};
 use towpath_state::{ApplyError, Command, LiveWorkers, RemovalReason, plan};
-use towpath_types::Revision;
+use towpath_types::{Chain, Revision};
 
-use crate::app::{Chain, automatic_origin};
+use crate::clock::{automatic_origin, sleep_until};
 use crate::sessions::Directory;
 
 /// The loop runs at least this often, even without changes.
@@ -175,13 +175,5 @@ impl Reconciler {
         });
         self.planned = Some(basis);
         commands
-    }
-}
-
-/// Sleeps until `at`, or forever if it is `None`.
-pub(crate) async fn sleep_until(at: Option<Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at).await,
-        None => std::future::pending().await,
     }
 }

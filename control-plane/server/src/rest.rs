@@ -39,15 +39,16 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use towpath_transport::{Upload, UploadError};
 
-pub(crate) use self::diagnostics::iso;
 use self::media::Declared;
 use self::operations::Call;
 use self::query::Query;
 use self::reply::RestError;
 use self::routes::Operation;
-use crate::app::{ApiError, Node, REQUEST_DEADLINE};
+use crate::app::{Node, REQUEST_DEADLINE};
+use crate::error::ApiError;
 use crate::forward::Forward;
-use crate::guard::{Audit, Permit, SCHEME};
+use crate::guard::{Audit, Permit};
+use crate::hop::SCHEME;
 use crate::traces;
 
 /// The maximum body size. A 1 MB configuration is unusual, and 10 MB indicates a mistake.

@@ -17,12 +17,11 @@ use towpath_transport::Dialer;
 use towpath_types::NodeId;
 use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
+use crate::config::{Group, Storage};
+use crate::startup::{StartError, address_of, listen};
+
 pub(crate) use exporting::export_backup;
 pub(crate) use joining::Joining;
-pub use restoring::RestoreError;
-
-use crate::config::{Group, Storage};
-use crate::control_plane::{StartError, address_of, listen};
 
 #[derive(Debug)]
 pub(crate) struct Opened {

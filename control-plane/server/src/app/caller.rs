@@ -6,7 +6,7 @@ use http::header::USER_AGENT;
 use towpath_state::Caller;
 use towpath_transport::BasicLogin;
 
-use crate::guard::CALLER;
+use crate::hop::CALLER;
 
 /// Longer names are truncated, because they are stored with each event.
 const MAX_NAME_CHARS: usize = 64;

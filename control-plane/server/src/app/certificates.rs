@@ -4,7 +4,8 @@ use http::StatusCode;
 use towpath_state::{ApplyError, Command};
 use towpath_transport::{JoinToken, unix_seconds};
 
-use super::{ApiError, App, unexpected};
+use super::{App, unexpected};
+use crate::error::ApiError;
 
 impl App {
     /// Returns the certificate in PEM format. Only the token determines its subject and hosts.

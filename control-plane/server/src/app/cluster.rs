@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_raft::Reads as _;
+use towpath_types::Chain;
 
-use super::{ApiError, App, Chain};
+use super::App;
+use crate::error::ApiError;
 
 /// The Kafka Connect version whose API is implemented. Clients check this version number.
 pub(crate) const CONTRACT_VERSION: &str = "4.3.1";

@@ -9,7 +9,8 @@ use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 
 use super::events::difference;
 use super::validation::Validated;
-use super::{ApiError, App, ConnectorView, Expansion, ListedConnector, TasksView, unexpected};
+use super::{App, ConnectorView, Expansion, ListedConnector, TasksView, unexpected};
+use crate::error::ApiError;
 
 /// Maximum attempts for a patch that conflicts with concurrent configuration changes.
 const MAX_PATCH_ATTEMPTS: usize = 5;

@@ -7,13 +7,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use towpath_raft::Reads as _;
 use towpath_state::ClusterState;
-use towpath_types::{ConnectorName, TaskNumber, UnitId, WorkerId};
+use towpath_types::{Chain, ConnectorName, TaskNumber, UnitId, WorkerId};
 use towpath_wire::diagnostics::shorten;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::{ApiError, App, Chain};
+use super::App;
+use crate::error::ApiError;
 use crate::sessions::LiveSession;
 
 /// Timeout for a worker to describe its units. The data is in its memory.

@@ -9,13 +9,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_raft::Reads as _;
-use towpath_state::{Caller, ClusterState, Difference, Event, KeyChange, Origin};
+use towpath_state::{Caller, ClusterState, Event, KeyChange};
 use towpath_types::{ConnectorName, TaskNumber};
 use towpath_wire::v1;
 
-pub(super) use difference::{described_keys, difference};
+use super::App;
+use crate::clock::now_ms;
+use crate::error::ApiError;
 
-use super::{ApiError, App};
+pub(super) use difference::{described_keys, difference};
 
 /// The maximum time that a request waits for an event.
 const MAX_WAIT: Duration = Duration::from_secs(30);
@@ -34,28 +36,7 @@ pub(crate) struct EventQuery {
     pub(crate) wait: Duration,
 }
 
-/// The origin of a command that the cluster issues automatically, without a caller.
-pub(crate) fn automatic_origin() -> Origin {
-    Origin {
-        at_ms: now_ms(),
-        ..Origin::default()
-    }
-}
-
-pub(crate) fn now_ms() -> u64 {
-    towpath_clock::now_ms().cast_unsigned()
-}
-
 impl App {
-    /// Builds the origin of the caller's command. `difference` is set for a configuration change.
-    pub(super) fn origin(&self, difference: Option<Difference>) -> Origin {
-        Origin {
-            by: Some(Arc::clone(&self.caller)),
-            difference,
-            ..automatic_origin()
-        }
-    }
-
     /// Lists the matching events, waiting for one if the query asks for that. A connector's events remain after it is
     /// deleted.
     pub(crate) async fn events(&self, query: &EventQuery) -> Result<v1::ListEventsResponse, ApiError> {

@@ -3,8 +3,9 @@
 use towpath_state::{ConfigRevision, Connector};
 use towpath_wire::v1;
 
+use super::App;
 use super::events::{signed, wire_caller};
-use super::{ApiError, App};
+use crate::error::ApiError;
 
 impl App {
     pub(crate) async fn history(&self, name: &str) -> Result<v1::ListRevisionsResponse, ApiError> {

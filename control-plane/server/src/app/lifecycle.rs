@@ -3,7 +3,8 @@
 use towpath_state::{ApplyError, ClusterState, Command, Detail, RestartFilter, RestartScope};
 use towpath_types::{ConnectorName, TargetState, TaskNumber};
 
-use super::{ApiError, App, StatusView, unexpected};
+use super::{App, StatusView, unexpected};
+use crate::error::ApiError;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RestartOptions {

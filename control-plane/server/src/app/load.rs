@@ -12,8 +12,10 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::error_from_answer;
-use super::{ApiError, App, Expansion, ListedConnector, WorkerView};
+use super::asking::error_from_answer;
+use super::workers::WorkerView;
+use super::{App, Expansion, ListedConnector};
+use crate::error::ApiError;
 use crate::sessions::LiveSession;
 
 /// Timeout for a worker's response. It is short because the measurements are in memory and clients refresh often.

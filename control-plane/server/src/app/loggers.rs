@@ -10,8 +10,9 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::error_from_answer;
-use super::{ApiError, App};
+use super::App;
+use super::asking::error_from_answer;
+use crate::error::ApiError;
 use crate::sessions::LiveSession;
 
 /// Timeout for a worker's response. The levels are in its memory.

@@ -16,13 +16,12 @@ use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::error_from_answer;
-use super::{ApiError, App};
+use super::App;
+use super::asking::error_from_answer;
+use crate::error::ApiError;
 use crate::leader;
 use crate::sessions::{AskError, Directory, LiveSession};
 
-/// Maximum number of log followers. Each keeps one request pending on every worker, and a worker handles 64 at a time.
-pub(super) const MAX_FOLLOWERS: usize = 32;
 /// How long a worker waits for a new line before it sends an empty response.
 const WAIT: Duration = Duration::from_secs(10);
 /// Timeout for a worker's response, in addition to that wait. The lines are in its memory.

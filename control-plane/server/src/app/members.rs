@@ -4,7 +4,8 @@ use towpath_raft::{GroupMember, Member};
 use towpath_state::{ClusterIdentity, Command};
 use towpath_types::{NodeId, Revision};
 
-use super::{ApiError, App, unexpected};
+use super::{App, unexpected};
+use crate::error::ApiError;
 
 /// The cluster state, encoded as a backup file.
 #[derive(Debug)]

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_state::{ApplyError, ClusterState, Command};
-use towpath_types::{ConnectorKind, ConnectorName};
+use towpath_types::{Chain, ConnectorKind, ConnectorName};
 use towpath_wire::v1;
 use towpath_wire::v1::change_offsets::Change;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::error_from_answer;
-use super::{ApiError, App, Chain, OffsetView, unexpected};
+use super::asking::error_from_answer;
+use super::{App, OffsetView, unexpected};
+use crate::error::ApiError;
 use crate::sessions::{kafka_offsets_of, offset_change, offsets_of};
 
 /// How long to wait for stopping tasks. Most stop quickly, and a worker aborts a hung task sooner than this.

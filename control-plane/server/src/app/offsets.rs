@@ -9,8 +9,9 @@ use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::v1::{ConsumerGroupOffsets, Offset};
 
-use super::validation::error_from_answer;
-use super::{ApiError, App, OffsetView};
+use super::asking::error_from_answer;
+use super::{App, OffsetView};
+use crate::error::ApiError;
 use crate::sessions::LiveSession;
 
 /// Where a connector's offsets are stored.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 use towpath_types::{Implementation, PluginKind, compare_versions};
 
-use super::{ApiError, App};
+use super::App;
+use crate::error::ApiError;
 use crate::sessions::{LiveSession, OfferedPlugin};
 
 const BOTH: &str = "both";

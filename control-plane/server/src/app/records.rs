@@ -8,8 +8,10 @@ use towpath_wire::v1::records_question::Wanted;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::validation::error_from_answer;
-use super::{ApiError, App, REQUEST_DEADLINE, now_ms};
+use super::asking::error_from_answer;
+use super::{App, REQUEST_DEADLINE};
+use crate::clock::now_ms;
+use crate::error::ApiError;
 use crate::sessions::AskError;
 
 /// Size limit for a request, which shares the worker's session stream with its assignments.

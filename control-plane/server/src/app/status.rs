@@ -3,7 +3,8 @@
 use towpath_state::{Command, UnitStatus};
 use towpath_types::{ConnectorName, TaskNumber};
 
-use super::{ApiError, App, StatusView, unexpected};
+use super::{App, StatusView, unexpected};
+use crate::error::ApiError;
 
 impl App {
     pub(crate) async fn status(&self, name: &str) -> Result<StatusView, ApiError> {

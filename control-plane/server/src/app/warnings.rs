@@ -11,8 +11,9 @@ use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::v1::{CheckSettings, ConfigWarning, ConfigWarningKind};
 
+use super::App;
 use super::diagnostics::runs;
-use super::{ApiError, App};
+use crate::error::ApiError;
 use crate::sessions::LiveSession;
 
 /// Timeout for a worker's response. The worker contacts only its config providers.

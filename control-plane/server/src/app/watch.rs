@@ -11,7 +11,7 @@ use towpath_state::ClusterState;
 use towpath_types::{ConnectorName, Revision, WorkerId};
 
 use super::{App, Expansion, ListedConnector};
-use crate::reconcile::sleep_until;
+use crate::clock::sleep_until;
 
 /// Changes within this interval are sent together.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);

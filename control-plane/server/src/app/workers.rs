@@ -6,8 +6,11 @@ use towpath_state::{
     ApplyError, ClusterState, Command, EventKind, LiveWorkers, PlacementError, WithoutKafka, Worker,
 };
 use towpath_types::{Labels, ProcessId, UnitId, UnitState, WorkerId};
+use towpath_wire::v1;
 
-use super::{ApiError, App, automatic_origin, unexpected};
+use super::{App, unexpected};
+use crate::clock::automatic_origin;
+use crate::error::ApiError;
 
 /// How long a lost worker stays listed. The listing must expire, because container names are never reused.
 const SHOWN_LOST_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -166,4 +169,34 @@ fn units(
 fn state_of(state: &ClusterState, unit: &UnitId) -> UnitState {
     let status = state.unit(unit).and_then(|unit| unit.status.as_ref());
     status.map_or(UnitState::Unassigned, |status| status.state)
+}
+
+impl From<WorkerView> for v1::Worker {
+    fn from(view: WorkerView) -> Self {
+        let state = match view.state {
+            WorkerState::Live => v1::WorkerState::Live,
+            WorkerState::Silent => v1::WorkerState::Silent,
+            WorkerState::Draining => v1::WorkerState::Draining,
+            WorkerState::Lost => v1::WorkerState::Lost,
+        };
+        Self {
+            name: view.id.into(),
+            version: view.version,
+            state: state.into(),
+            labels: view.labels.into_iter().collect(),
+            unit_count: u32::try_from(view.unit_count).unwrap_or(u32::MAX),
+            units: Vec::new(),
+        }
+    }
+}
+
+impl From<WorkerUnit> for v1::WorkerUnit {
+    fn from(unit: WorkerUnit) -> Self {
+        Self {
+            unit: Some((&unit.unit).into()),
+            state: v1::UnitState::from(unit.state).into(),
+            leaving: unit.is_leaving,
+            obstacle: unit.obstacle.map(|obstacle| obstacle.to_string()),
+        }
+    }
 }

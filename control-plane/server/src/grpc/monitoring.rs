@@ -12,7 +12,8 @@ use towpath_wire::v1;
 use towpath_wire::v1::monitoring_server::Monitoring;
 
 use super::{GrpcApi, answered, to_status};
-use crate::app::{ApiError, App, LogQuery, LogReader};
+use crate::app::{App, LogQuery, LogReader};
+use crate::error::ApiError;
 
 /// Maximum responses buffered for a client. While the client is slow, further lines stay on the workers.
 const MAX_UNREAD: usize = 4;

@@ -6,7 +6,6 @@ use towpath_wire::v1;
 use towpath_wire::v1::workers_server::Workers;
 
 use super::{GrpcApi, answered};
-use crate::app::{WorkerState, WorkerUnit, WorkerView};
 
 #[tonic::async_trait]
 impl Workers for GrpcApi {
@@ -94,35 +93,5 @@ impl Workers for GrpcApi {
             Ok(v1::SetLogLevelResponse { changed })
         })
         .await
-    }
-}
-
-impl From<WorkerView> for v1::Worker {
-    fn from(view: WorkerView) -> Self {
-        let state = match view.state {
-            WorkerState::Live => v1::WorkerState::Live,
-            WorkerState::Silent => v1::WorkerState::Silent,
-            WorkerState::Draining => v1::WorkerState::Draining,
-            WorkerState::Lost => v1::WorkerState::Lost,
-        };
-        Self {
-            name: view.id.into(),
-            version: view.version,
-            state: state.into(),
-            labels: view.labels.into_iter().collect(),
-            unit_count: u32::try_from(view.unit_count).unwrap_or(u32::MAX),
-            units: Vec::new(),
-        }
-    }
-}
-
-impl From<WorkerUnit> for v1::WorkerUnit {
-    fn from(unit: WorkerUnit) -> Self {
-        Self {
-            unit: Some((&unit.unit).into()),
-            state: v1::UnitState::from(unit.state).into(),
-            leaving: unit.is_leaving,
-            obstacle: unit.obstacle.map(|obstacle| obstacle.to_string()),
-        }
     }
 }

@@ -13,8 +13,7 @@ use towpath_state::KeyChange;
 use towpath_transport::{Connection, SettingError};
 
 use super::limits::Bucket;
-use crate::app::now_ms;
-use crate::rest::iso;
+use crate::clock::{iso, now_ms};
 
 const MAX_IN_MEMORY: usize = 1_000;
 /// Longer texts are truncated, because clients control them.

@@ -10,12 +10,8 @@ use towpath_transport::{Connection, Subject};
 
 use super::Port;
 use super::table::RequestedAction;
-use crate::forward::FORWARDED;
+use crate::hop::{CALLER, FORWARDED, SCHEME};
 
-/// The client's address.
-pub(crate) const CALLER: HeaderName = HeaderName::from_static("towpath-caller");
-/// The scheme with which the client connected: `http` or `https`.
-pub(crate) const SCHEME: HeaderName = HeaderName::from_static("towpath-scheme");
 /// The name in the client's certificate.
 const SUBJECT: HeaderName = HeaderName::from_static("towpath-subject");
 

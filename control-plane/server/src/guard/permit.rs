@@ -12,7 +12,7 @@ use super::denial::Denial;
 use super::origin::Origin;
 use super::roles::{Role, User};
 use super::table::{Need, Probe, RequestedAction};
-use crate::forward::{ByLeader, NOT_LEADER_HEADER};
+use crate::hop::{ByLeader, NOT_LEADER_HEADER};
 use crate::rest::routes::Operation;
 
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::roles::Role::{self, Admin, Editor, Operator, Viewer};
 use super::{Permit, Port};
-use crate::forward::REST_PREFIX;
+use crate::hop::REST_PREFIX;
 use crate::rest;
 use crate::rest::routes::{Operation, RecordsOperation};
 

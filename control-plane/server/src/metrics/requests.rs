@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use tonic::Code;
 use towpath_telemetry::metrics::{Histogram, Kind, Samples, number};
 
-use crate::{forward, rest};
+use crate::hop::REST_PREFIX;
+use crate::rest;
 
 const UNKNOWN: &str = "unknown";
 const API: &str = "api";
@@ -89,7 +90,7 @@ pub(super) fn rest_labels(asked: &Asked, response: &Response<Body>) -> Option<(S
 /// Labels a gRPC request with its service and method. A stream is counted when it opens.
 pub(super) fn grpc_labels(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
     // The forwarding node has already counted this request.
-    if asked.path.starts_with(forward::REST_PREFIX) {
+    if asked.path.starts_with(REST_PREFIX) {
         return None;
     }
     let code = code_of(response.headers());

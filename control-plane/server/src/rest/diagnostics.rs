@@ -1,9 +1,10 @@
 //! The JSON of `GET /connectors/{name}/diagnostics`, which Kafka Connect does not have.
 
-use chrono::{DateTime, SecondsFormat};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use towpath_wire::v1;
+
+use crate::clock::iso;
 
 #[derive(Debug, Serialize)]
 pub(super) struct ConnectorDiagnostics<'a> {
@@ -98,12 +99,6 @@ impl<'a> From<&'a v1::RecordError> for RecordError<'a> {
             source_offset: json(&error.source_offset_json),
         }
     }
-}
-
-/// Formats a time as `2026-01-31T12:00:00.000Z`. Returns `None` if it is out of range.
-pub(crate) fn iso(time_ms: i64) -> Option<String> {
-    let time = DateTime::from_timestamp_millis(time_ms)?;
-    Some(time.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 
 #[cfg(test)]

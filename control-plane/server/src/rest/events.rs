@@ -7,11 +7,12 @@ use axum::response::Response;
 use serde::Serialize;
 use towpath_wire::v1;
 
-use super::diagnostics::iso;
 use super::logs::number;
 use super::query::Query;
 use super::reply;
-use crate::app::{ApiError, App, EventQuery};
+use crate::app::{App, EventQuery};
+use crate::clock::iso;
+use crate::error::ApiError;
 
 #[derive(Debug, Serialize)]
 struct EventList<'a> {

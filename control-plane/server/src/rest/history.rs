@@ -4,10 +4,11 @@ use axum::response::Response;
 use serde::Serialize;
 use towpath_types::ConnectorConfig;
 
-use super::diagnostics::iso;
 use super::events::Caller;
 use super::reply;
-use crate::app::{ApiError, App};
+use crate::app::App;
+use crate::clock::iso;
+use crate::error::ApiError;
 
 #[derive(Debug, Serialize)]
 struct ConfigRevision<'a> {

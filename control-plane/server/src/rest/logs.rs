@@ -10,10 +10,11 @@ use serde::Serialize;
 use tokio::time::Instant;
 use towpath_wire::v1;
 
-use super::diagnostics::iso;
 use super::query::Query;
 use super::reply;
-use crate::app::{ApiError, App, LogQuery};
+use crate::app::{App, LogQuery};
+use crate::clock::iso;
+use crate::error::ApiError;
 
 /// The maximum wait for new lines. It is short, because a stopping node waits for in-flight requests.
 const MAX_WAIT: Duration = Duration::from_secs(5);

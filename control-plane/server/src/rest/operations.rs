@@ -14,23 +14,16 @@ use super::entities::{
     ActiveTopics, ConnectorInfo, ConnectorOffset, ConnectorOffsets, ConnectorStateInfo, LoggerLevel, Message,
     PluginInfo, ServerInfo, TaskState, WorkerStatus, task_infos,
 };
-use super::events;
-use super::history;
 use super::load::{ConnectorLoad, Load};
-use super::logs;
 use super::overview::Overview;
-use super::page;
-use super::path;
 use super::query::Query;
-use super::records;
 use super::reply::{self, RestError};
 use super::routes::{Operation, Parameters};
-use super::security;
-use super::warnings;
+use super::{events, history, logs, page, path, records, security, warnings};
 use crate::app::{
-    ApiError, App, Created, Expansion, Health, ListedConnector, NewConnector, OffsetRequest, OffsetView,
-    RestartOptions,
+    App, Created, Expansion, Health, ListedConnector, NewConnector, OffsetRequest, OffsetView, RestartOptions,
 };
+use crate::error::ApiError;
 use crate::guard::Audit;
 
 /// The OpenAPI document.

@@ -5,6 +5,7 @@ use axum::response::{IntoResponse, Response};
 use http::header::{ALLOW, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Serialize;
+use towpath_types::Chain;
 
 use super::REQUEST_ID;
 use super::body::BodyError;
@@ -12,8 +13,8 @@ use super::entities::ErrorMessage;
 use super::media::JSON;
 use super::path::PathDecodeError;
 use super::routes::Route;
-use crate::app::{ApiError, Chain};
-use crate::forward;
+use crate::error::ApiError;
+use crate::hop::NOT_LEADER_HEADER;
 
 /// Any error that a REST request can end in.
 #[derive(Debug, thiserror::Error)]
@@ -83,11 +84,7 @@ impl IntoResponse for RestError {
         if let Self::Api(error) = &self
             && error.is_not_leader()
         {
-            set(
-                &mut response,
-                HeaderName::from_static(forward::NOT_LEADER_HEADER),
-                "1",
-            );
+            set(&mut response, HeaderName::from_static(NOT_LEADER_HEADER), "1");
         }
         response
     }

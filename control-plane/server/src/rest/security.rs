@@ -10,7 +10,8 @@ use serde_json::json;
 use super::logs::number;
 use super::query::Query;
 use super::reply;
-use crate::app::{ApiError, App};
+use crate::app::App;
+use crate::error::ApiError;
 use crate::guard::Audit;
 
 /// Anyone may send a join request, so its body is kept small.

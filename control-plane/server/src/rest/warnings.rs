@@ -5,7 +5,8 @@ use serde_json::{Map, Value, json};
 use towpath_wire::v1::{ConfigWarning, ValidationAnswer};
 
 use super::reply;
-use crate::app::{ApiError, App};
+use crate::app::App;
+use crate::error::ApiError;
 
 /// Handles `GET /connectors/{name}/warnings`.
 pub(super) async fn list(app: &App, name: &str) -> Result<Response, ApiError> {

@@ -6,10 +6,7 @@ use towpath_state::{ClusterIdentity, ClusterState, Command};
 use towpath_types::WorkerId;
 
 use super::Sessions;
-use super::session::SessionEnd;
-
-/// The metadata key that marks the rejection of a worker from another cluster.
-pub(super) const FOREIGN_WORKER_METADATA: &str = "towpath-foreign-worker";
+use super::end::{IdentityMismatch, SessionEnd};
 
 /// The identity that a worker reports. A field is empty if the worker does not know it.
 #[derive(Debug, Clone, Copy)]
@@ -17,21 +14,6 @@ pub(super) struct Claim<'a> {
     pub(super) worker: &'a WorkerId,
     pub(super) group_id: &'a str,
     pub(super) kafka_cluster_id: &'a str,
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum IdentityMismatch {
-    #[error(
-        "its `group.id` is `{claimed}`, but this cluster has `{expected}`: correct `control.plane.endpoints` or `group.id` in \
-         the worker configuration, or change the cluster's with `kcctl cluster identity --group-id`"
-    )]
-    Group { claimed: String, expected: String },
-    #[error(
-        "its Kafka has the cluster id `{claimed}`, but this cluster uses `{expected}`: correct `control.plane.endpoints` or \
-         `bootstrap.servers` in the worker configuration; if Kafka was replaced on purpose, set the new id with \
-         `kcctl cluster identity --kafka-cluster-id`"
-    )]
-    Kafka { claimed: String, expected: String },
 }
 
 /// Checks the claim against the cluster's identity. Writes to the log only if the claim has a field that the cluster

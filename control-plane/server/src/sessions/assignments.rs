@@ -13,10 +13,10 @@ use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message;
 
 use super::Sessions;
+use super::end::SessionEnd;
 use super::live::LiveSession;
 use super::messages::{desired_unit, release, text_bytes};
 use super::questions::AskError;
-use super::session::SessionEnd;
 use crate::traces::TracedChanges;
 
 /// Minimum time between two messages. The first change of a burst is sent immediately, and the rest together.

@@ -14,9 +14,8 @@ use towpath_wire::v1::control_message::Message;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 
-use super::ports::WorkerPort;
 use super::questions::{AskError, Questions};
-use super::registration::Offer;
+use super::registration::{Offer, WorkerPort};
 
 pub(crate) type Outbound = mpsc::Sender<Result<v1::ControlMessage, Status>>;
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use towpath_raft::{ClusterStore, StoreError};
 use towpath_state::{Applied, ApplyError, Command, Outcome};
+use towpath_types::Chain;
 
+use super::end::SessionEnd;
 use super::live::LiveSession;
-use super::session::SessionEnd;
-use crate::app::{Chain, automatic_origin};
+use crate::clock::automatic_origin;
 
 /// Delay between retries. Retries continue for as long as the session lasts.
 const RETRY_DELAY: Duration = Duration::from_millis(200);

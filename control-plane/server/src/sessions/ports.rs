@@ -6,7 +6,6 @@
 use std::fmt::Debug;
 use std::future::pending;
 use std::io::ErrorKind;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,8 +16,9 @@ use towpath_backoff::{Backoff, Jitter};
 use towpath_transport::{DIRECT_ROUTE, ROUTE_HEADER, Route};
 
 use super::Sessions;
+use super::end::SessionEnd;
 use super::live::LiveSession;
-use super::session::SessionEnd;
+use super::registration::WorkerPort;
 
 /// Timeout for one probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,14 +28,6 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(160);
 /// Read limit for a probe response, which is much smaller.
 const MAX_ANSWER_BYTES: u64 = 4_096;
-
-/// An address at which a worker claims to listen.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WorkerPort {
-    /// The remote address of the worker's session.
-    pub host: Option<IpAddr>,
-    pub port: u16,
-}
 
 /// Probes workers' ports.
 #[async_trait]

@@ -9,10 +9,16 @@ use towpath_types::{Epoch, Implementation, PluginKind, ProcessId, SessionId, Uni
 use towpath_wire::convert::{WireError, required_unit};
 use towpath_wire::v1;
 
-use super::ports::WorkerPort;
-
 /// Maximum number of ports to probe per worker.
 const MAX_PORTS: usize = 4;
+
+/// An address at which a worker claims to listen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WorkerPort {
+    /// The remote address of the worker's session.
+    pub host: Option<IpAddr>,
+    pub port: u16,
+}
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RegistrationError {

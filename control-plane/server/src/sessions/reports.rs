@@ -6,14 +6,14 @@ use towpath_raft::{Reads as _, StoreError};
 use towpath_state::{
     Applied, Command, Detail, OffsetChange, OffsetCommit, RemovalReason, TaskTopics, UnitReport,
 };
+use towpath_types::Chain;
 use towpath_wire::parts::{PART_BYTES, parts};
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message;
 
+use super::end::SessionEnd;
 use super::log::{SessionLog, Written};
 use super::messages;
-use super::session::SessionEnd;
-use crate::app::Chain;
 
 /// Maximum reports per batch. Batching merges many small reports into one log entry.
 const MAX_AT_ONCE: usize = 256;

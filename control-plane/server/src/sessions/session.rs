@@ -7,28 +7,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tonic::metadata::MetadataValue;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 use towpath_raft::Reads as _;
 use towpath_state::{Command, Registration, Replaces};
-use towpath_types::{SessionId, WorkerId};
+use towpath_types::{Chain, SessionId};
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as ToWorker;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 
-use super::Sessions;
-use super::admission::{self, Claim, FOREIGN_WORKER_METADATA, IdentityMismatch};
+use super::admission::{self, Claim};
+use super::end::{REGISTRATION_DEADLINE, SessionEnd};
 use super::live::{LiveSession, Outbound};
 use super::log::SessionLog;
-use super::messages::{self, MessageError};
 use super::registration::{self, Registered, RegistrationError};
 use super::reports::{self, Report};
-use super::{assignments, ports, task_sets};
-use crate::app::{Chain, automatic_origin};
+use super::{Sessions, assignments, messages, ports, task_sets};
+use crate::clock::automatic_origin;
 use crate::guard::Permit;
 
-/// How long a new connection may take to register.
-const REGISTRATION_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum reports queued for the log. When the queue is full, the session stops reading from the worker.
 const MAX_REPORTS: usize = 1_024;
 /// Maximum task set parts queued for assembly, which is fast.
@@ -37,71 +33,6 @@ const MAX_PARTS: usize = 16;
 const LAST_REPORTS_DEADLINE: Duration = Duration::from_secs(2);
 /// Heartbeats per lease period, so that losing one is harmless.
 const HEARTBEATS_PER_LEASE: u32 = 3;
-
-/// Why a session ended.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum SessionEnd {
-    #[error("the worker shut down gracefully")]
-    Left,
-    #[error("the worker closed the stream")]
-    Closed,
-    #[error("the connection is lost")]
-    Lost(#[source] Status),
-    #[error("the worker did not register within {REGISTRATION_DEADLINE:?}")]
-    NeverRegistered,
-    #[error("the registration cannot be accepted")]
-    BadRegistration(#[source] RegistrationError),
-    #[error("{}", .0.message())]
-    Denied(Status),
-    /// Another process is connected with the same worker ID. Two processes that kept replacing each other would run
-    /// each unit twice. A killed process stops blocking the ID when its lease expires.
-    #[error(
-        "another process is connected as worker `{worker}`: give each worker a `worker.id` of its own; if that process \
-         is dead, this one is accepted once the other's lease expires"
-    )]
-    Taken { worker: WorkerId },
-    #[error("worker \"{worker}\" belongs to another cluster")]
-    Foreign {
-        worker: WorkerId,
-        #[source]
-        source: IdentityMismatch,
-    },
-    #[error("the cluster is waiting for its registered workers to report its identity: register again")]
-    IdentityPending,
-    #[error("the registration could not be written")]
-    NotWritten(#[source] towpath_raft::StoreError),
-    #[error("a newer registration of the worker exists")]
-    Outdated(#[source] towpath_state::ApplyError),
-    #[error("the worker sent something that cannot be read")]
-    BadMessage(#[source] MessageError),
-    #[error(
-        "another session of the worker has begun, its lease ran out, or another node leads: register again"
-    )]
-    Over,
-    #[error("the control plane is stopping: register again")]
-    Stopping,
-}
-
-impl SessionEnd {
-    fn to_status(&self) -> Option<Status> {
-        let text = Chain(self).to_string();
-        match self {
-            Self::Left | Self::Closed | Self::Lost(_) => None,
-            Self::Denied(status) => Some(status.clone()),
-            Self::NeverRegistered => Some(Status::deadline_exceeded(text)),
-            Self::BadRegistration(_) | Self::BadMessage(_) => Some(Status::invalid_argument(text)),
-            Self::NotWritten(_) | Self::IdentityPending | Self::Stopping => Some(Status::unavailable(text)),
-            Self::Foreign { .. } => {
-                let mut status = Status::failed_precondition(text);
-                let mark = MetadataValue::from_static("true");
-                status.metadata_mut().insert(FOREIGN_WORKER_METADATA, mark);
-                Some(status)
-            }
-            Self::Taken { .. } => Some(Status::already_exists(text)),
-            Self::Outdated(_) | Self::Over => Some(Status::aborted(text)),
-        }
-    }
-}
 
 type Inbound = Streaming<v1::WorkerMessage>;
 

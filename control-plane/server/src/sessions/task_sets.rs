@@ -13,9 +13,9 @@ use towpath_types::{ConnectorConfig, ConnectorName, Epoch, UnitId, UnitState};
 use towpath_wire::convert::required_unit;
 use towpath_wire::v1;
 
+use super::end::SessionEnd;
 use super::log::{SessionLog, Written};
 use super::messages::{MessageError, text_bytes};
-use super::session::SessionEnd;
 
 /// Maximum bytes buffered for one set. The log would reject a larger set.
 const MAX_SET_BYTES: usize = 32 * 1024 * 1024;

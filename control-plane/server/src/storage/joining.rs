@@ -5,12 +5,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::Member;
 use towpath_transport::Dialer;
-use towpath_types::NodeId;
+use towpath_types::{Chain, NodeId};
 use towpath_wire::v1;
 use towpath_wire::v1::members_client::MembersClient;
-
-use crate::app::Chain;
-use crate::control_plane::RunError;
 
 /// Delay between attempts. Attempts are unlimited, because the group may start hours later.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -53,7 +50,7 @@ impl Joining {
     }
 
     /// Keeps running after the join until the node stops, because a background task that exits counts as a failure.
-    pub(crate) async fn run(self, stop: CancellationToken) -> Result<(), RunError> {
+    pub(crate) async fn run(self, stop: CancellationToken) {
         let mut said = String::new();
         while !stop.is_cancelled() {
             let asked = tokio::select! { asked = self.ask() => asked, () = stop.cancelled() => break };
@@ -73,7 +70,6 @@ impl Joining {
                 }
             }
         }
-        Ok(())
     }
 
     async fn ask(&self) -> Result<(), JoinError> {

@@ -1,29 +1,13 @@
 //! Starts a new group from the state in a backup file.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use towpath_raft::{Member, OpenError, RaftConfig, RaftStore};
-use towpath_state::{BackupError, ClusterState};
+use towpath_state::ClusterState;
 use towpath_types::NodeId;
 
-use crate::control_plane::StartError;
-
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    #[error("the backup `{}` cannot be read", .backup.display())]
-    Read {
-        backup: PathBuf,
-        #[source]
-        source: std::io::Error,
-    },
-    #[error("the backup `{}` cannot be restored", .backup.display())]
-    Backup {
-        backup: PathBuf,
-        #[source]
-        source: BackupError,
-    },
-}
+use crate::startup::{RestoreError, StartError};
 
 /// Restores the backup. Writes nothing until the whole file has been validated.
 pub(super) async fn restore(

@@ -11,8 +11,8 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use towpath_transport::{ClientAuth, PemFile, PemFiles, SettingError};
+use towpath_types::Chain;
 
-use crate::app::Chain;
 use crate::guard::denial::Denial;
 use crate::guard::jwt::{Jwk, Jwt};
 

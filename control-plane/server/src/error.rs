@@ -222,6 +222,22 @@ fn code_of(status: StatusCode) -> tonic::Code {
     }
 }
 
+impl From<StoreError> for ApiError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::NotLeader { leader, .. } => Self::NotLeader {
+                leader: leader.map(|leader| leader.api_address),
+            },
+            StoreError::TooLarge { .. } => Self::TooLarge(error),
+            StoreError::Alone { .. } | StoreError::Membership { .. } => Self::Members(error),
+            StoreError::NoQuorum { .. }
+            | StoreError::Overloaded
+            | StoreError::NotDurable { .. }
+            | StoreError::Stopped { .. } => Self::Unavailable(error),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
