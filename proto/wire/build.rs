@@ -4,18 +4,11 @@ use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 
-/// Messages that are also the JSON of the REST API.
-const JSON_ANSWERS: [&str; 9] = [
-    "TappedRecords",
-    "ShownRecord",
-    "ShownHeader",
-    "Content",
-    "DeadLetters",
-    "DeadLetterCause",
-    "DeadLetter",
-    "Replayed",
-    "SentLetter",
-];
+/// A file with this sentence gets serde and JSON Schema implementations for its messages.
+const JSON_MARKER: &str = "These messages are also the JSON of the REST API.";
+/// The suffix of messages in such a file that only workers receive.
+const WORKER_SUFFIX: &str = "Question";
+/// Request bodies, in which unknown fields are errors.
 const JSON_BODIES: [&str; 2] = ["ReplayRequest", "Replacement"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -32,15 +25,22 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // In the REST API the connector name is in the path, not the body.
     let mut builder = tonic_prost_build::configure()
         .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]");
-    let derive = "#[derive(serde::Serialize, serde::Deserialize)]";
-    for name in JSON_ANSWERS {
-        builder = builder.type_attribute(format!(".towpath.v1.{name}"), derive);
-    }
-    for name in JSON_BODIES {
-        builder = builder.type_attribute(
-            format!(".towpath.v1.{name}"),
-            format!("{derive} #[serde(deny_unknown_fields)]"),
-        );
+    for file in &descriptors.file {
+        if !std::fs::read_to_string(root.join(file.name())).is_ok_and(|text| text.contains(JSON_MARKER)) {
+            continue;
+        }
+        let names = file
+            .message_type
+            .iter()
+            .map(|message| message.name.clone().unwrap_or_default());
+        for name in names.filter(|name| !name.ends_with(WORKER_SUFFIX)) {
+            let mut attributes =
+                "#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]".to_owned();
+            if JSON_BODIES.contains(&name.as_str()) {
+                attributes.push_str(" #[serde(deny_unknown_fields)]");
+            }
+            builder = builder.type_attribute(format!(".towpath.v1.{name}"), attributes);
+        }
     }
     builder.compile_fds(descriptors)?;
     Ok(())

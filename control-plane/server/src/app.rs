@@ -8,7 +8,6 @@ mod cluster;
 mod connectors;
 mod diagnostics;
 mod events;
-mod history;
 mod lifecycle;
 mod load;
 mod loggers;

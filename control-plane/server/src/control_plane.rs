@@ -22,27 +22,17 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use towpath_raft::{ClusterStore, Role, StoreMetrics, Timing};
 use towpath_transport::Protection;
-use towpath_wire::v1::cluster_server::ClusterServer;
-use towpath_wire::v1::connectors_server::ConnectorsServer;
-use towpath_wire::v1::events_server::EventsServer;
-use towpath_wire::v1::history_server::HistoryServer;
-use towpath_wire::v1::members_server::MembersServer;
-use towpath_wire::v1::monitoring_server::MonitoringServer;
-use towpath_wire::v1::plugins_server::PluginsServer;
-use towpath_wire::v1::records_server::RecordsServer;
 use towpath_wire::v1::worker_sessions_server::{WorkerSessions, WorkerSessionsServer};
-use towpath_wire::v1::workers_server::WorkersServer;
 
 use crate::app::Node;
 use crate::config::{Config, ConfigError, check_election_timeout, checked_lease};
 use crate::forward::{self, Forward};
-use crate::grpc::{self, MAX_MESSAGE_BYTES};
 use crate::guard::{Guard, Port};
 use crate::metrics::{MeteredStore, Metrics};
 use crate::scheduler::Scheduler;
-use crate::sessions::{NoProbe, Sessions, TcpPorts, WorkerPorts};
+use crate::sessions::{NoProbe, TcpPorts, WorkerPorts};
 use crate::startup::{StartError, address_of, listen};
-use crate::{rest, storage};
+use crate::{api, authorize, grpc, router, storage};
 
 /// How often the status of the gRPC health service is refreshed.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
@@ -120,16 +110,16 @@ impl ControlPlane {
         let sessions = scheduler.service();
         parts.spawn(ran(scheduler.run()));
         let forward = Forward::new(Arc::clone(&store), security.dialer());
-        let rest = || rest::router(Arc::clone(&node), forward.clone(), guard.audit());
+        let rest = || router::router(Arc::clone(&node), forward.clone());
         let (services, health) = grpc_services(api, sessions)?;
         report_serving(&health).await;
         parts.spawn(ran(report_replication(health, Arc::clone(&store), stop.clone())));
         let grpc = metrics.instrument_grpc(forward::routes(services, rest(), forward.clone()));
         let mut serve = |port, routes, (listener, protection)| {
             warn_if_exposed(&listener, &protection, &config);
-            parts.spawn(ran(guard
-                .server(port, routes, protection)
-                .run(listener, stop.clone())));
+            parts.spawn(ran(
+                authorize::server(&guard, port, routes, protection).run(listener, stop.clone())
+            ));
         };
         for listener in rest_listeners {
             serve(Port::Rest, metrics.instrument_rest(rest()), listener);
@@ -253,50 +243,6 @@ fn warn_if_exposed(listener: &TcpListener, protection: &Protection, config: &Con
     }
 }
 
-fn grpc_services(
-    api: grpc::GrpcApi,
-    sessions: WorkerSessionsServer<impl WorkerSessions>,
-) -> Result<(Router, HealthReporter), StartError> {
-    let described = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(towpath_wire::FILE_DESCRIPTOR_SET)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let reflection = described().build_v1().map_err(StartError::Reflection)?;
-    // Many tools still use the v1alpha reflection API.
-    let older_reflection = described().build_v1alpha().map_err(StartError::Reflection)?;
-    let (health, health_service) = tonic_health::server::health_reporter();
-    let mut services = tonic::service::Routes::builder();
-    services
-        .add_service(health_service)
-        .add_service(reflection)
-        .add_service(older_reflection)
-        .add_service(ConnectorsServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
-        .add_service(PluginsServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
-        .add_service(ClusterServer::new(api.clone()))
-        .add_service(EventsServer::new(api.clone()))
-        .add_service(HistoryServer::new(api.clone()))
-        .add_service(MembersServer::new(api.clone()))
-        .add_service(MonitoringServer::new(api.clone()))
-        .add_service(RecordsServer::new(api.clone()))
-        .add_service(WorkersServer::new(api))
-        .add_service(sessions);
-    Ok((services.routes().into_axum_router(), health))
-}
-
-async fn report_serving(health: &HealthReporter) {
-    health.set_serving::<ConnectorsServer<grpc::GrpcApi>>().await;
-    health.set_serving::<PluginsServer<grpc::GrpcApi>>().await;
-    health.set_serving::<ClusterServer<grpc::GrpcApi>>().await;
-    health.set_serving::<EventsServer<grpc::GrpcApi>>().await;
-    health.set_serving::<HistoryServer<grpc::GrpcApi>>().await;
-    health.set_serving::<MembersServer<grpc::GrpcApi>>().await;
-    health.set_serving::<MonitoringServer<grpc::GrpcApi>>().await;
-    health.set_serving::<RecordsServer<grpc::GrpcApi>>().await;
-    health.set_serving::<WorkersServer<grpc::GrpcApi>>().await;
-    health.set_serving::<WorkerSessionsServer<Sessions>>().await;
-}
-
 /// Updates the overall gRPC health status. Like `GET /health`, it is healthy only while the node takes part in
 /// replication.
 async fn report_replication(health: HealthReporter, store: Arc<dyn ClusterStore>, stop: CancellationToken) {
@@ -320,5 +266,33 @@ fn worker_ports(config: &Config) -> Arc<dyn WorkerPorts> {
         Arc::new(TcpPorts)
     } else {
         Arc::new(NoProbe)
+    }
+}
+
+fn grpc_services(
+    api: grpc::GrpcApi,
+    sessions: WorkerSessionsServer<impl WorkerSessions>,
+) -> Result<(Router, HealthReporter), StartError> {
+    let described = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(towpath_wire::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let reflection = described().build_v1().map_err(StartError::Reflection)?;
+    // Many tools still use the v1alpha reflection API.
+    let older_reflection = described().build_v1alpha().map_err(StartError::Reflection)?;
+    let (health, health_service) = tonic_health::server::health_reporter();
+    let mut services = api::grpc_services(api);
+    services
+        .add_service(health_service)
+        .add_service(reflection)
+        .add_service(older_reflection)
+        .add_service(sessions);
+    Ok((services.routes().into_axum_router(), health))
+}
+
+async fn report_serving(health: &HealthReporter) {
+    for service in api::grpc_service_names() {
+        health.set_service_status(service, ServingStatus::Serving).await;
     }
 }

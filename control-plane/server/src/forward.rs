@@ -26,20 +26,8 @@ use towpath_types::Chain;
 
 use crate::error::ApiError;
 use crate::hop::{ByLeader, FORWARDED, NOT_LEADER_HEADER, REST_PREFIX};
-use crate::{grpc, leader};
+use crate::{api, grpc, leader};
 
-/// The gRPC services that only the leader handles.
-const LEADER_ONLY_SERVICES: &[&str] = &[
-    "/towpath.v1.Connectors/",
-    "/towpath.v1.Plugins/",
-    "/towpath.v1.Cluster/",
-    "/towpath.v1.Events/",
-    "/towpath.v1.History/",
-    "/towpath.v1.Members/",
-    "/towpath.v1.Monitoring/",
-    "/towpath.v1.Records/",
-    "/towpath.v1.Workers/",
-];
 /// Maximum number of concurrent gRPC requests. Further ones are rejected with UNAVAILABLE.
 const MAX_GRPC_REQUESTS: usize = 4_096;
 /// A leader that does not accept a connection within this time is considered unreachable.
@@ -321,10 +309,7 @@ pub(crate) fn routes(services: Router, rest: Router, forward: Forward) -> Router
 
 async fn to_leader(State(forward): State<Forward>, request: Request<Body>, next: Next) -> Response {
     let path = request.uri().path().to_owned();
-    if !LEADER_ONLY_SERVICES
-        .iter()
-        .any(|service| path.starts_with(service))
-    {
+    if !api::is_for_leader(&path) {
         return next.run(request).await;
     }
     let operation = Operation::rpc_server(request.headers(), &path);

@@ -1,16 +1,4 @@
-//! The gRPC API over the application layer. It has the same operations and errors as the REST API.
-
-mod cluster;
-mod connectors;
-mod convert;
-mod events;
-mod history;
-mod members;
-mod monitoring;
-mod plugins;
-mod records;
-mod watch;
-mod workers;
+//! What the handlers of all gRPC services share: their state, the deadline, and the conversion of errors.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,6 +18,8 @@ use crate::rest::BODY_DEADLINE;
 
 /// Large enough for a whole worker registration, or the commits of a thousand tasks.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
+/// Watchers are limited, because each keeps a view of every connector.
+pub(crate) const MAX_WATCHERS: usize = 256;
 
 /// Metadata key for the delay in seconds after which the caller may retry.
 const RETRY_AFTER_METADATA: &str = "retry-after";
@@ -40,22 +30,22 @@ const REQUEST_ID_METADATA: &str = "towpath-request-id";
 #[derive(Debug, Clone)]
 pub(crate) struct GrpcApi {
     node: Arc<Node>,
-    watchers: Arc<Semaphore>,
-    tracker: TaskTracker,
-    stop: CancellationToken,
+    pub(crate) watchers: Arc<Semaphore>,
+    pub(crate) tracker: TaskTracker,
+    pub(crate) stop: CancellationToken,
 }
 
 impl GrpcApi {
     pub(crate) fn new(node: Arc<Node>, tracker: TaskTracker, stop: CancellationToken) -> Self {
         Self {
             node,
-            watchers: Arc::new(Semaphore::new(watch::MAX_WATCHERS)),
+            watchers: Arc::new(Semaphore::new(MAX_WATCHERS)),
             tracker,
             stop,
         }
     }
 
-    fn app_for<T>(&self, request: &Request<T>) -> Result<App, Status> {
+    pub(crate) fn app_for<T>(&self, request: &Request<T>) -> Result<App, Status> {
         let app = self
             .node
             .app_for(request.metadata().as_ref(), request.extensions());
@@ -85,7 +75,9 @@ async fn collect(body: axum::body::Body) -> Result<bytes::Bytes, Status> {
     Ok(upload.finish())
 }
 
-async fn answered<T>(operation: impl Future<Output = Result<T, ApiError>>) -> Result<Response<T>, Status> {
+pub(crate) async fn answered<T>(
+    operation: impl Future<Output = Result<T, ApiError>>,
+) -> Result<Response<T>, Status> {
     let answer = tokio::time::timeout(REQUEST_DEADLINE, operation).await;
     answer
         .unwrap_or(Err(ApiError::TimedOut))

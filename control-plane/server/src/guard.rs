@@ -1,5 +1,4 @@
-//! Middleware for authentication, authorization and rate limits. Every request to any port of a node passes through it.
-//! A forwarded request is checked twice: by the receiving node and by the leader.
+//! Authentication, authorization, rate limits and the audit log. [`crate::authorize`] applies them to every request.
 
 mod access_file;
 mod audit;
@@ -11,40 +10,26 @@ mod oidc;
 mod origin;
 mod permit;
 mod roles;
+mod rule;
 mod secrets;
-mod table;
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::Response;
 use http::request::Parts;
-use prost::Message as _;
-use towpath_transport::{Connection, Protection, Server, SettingError, Subject};
-use towpath_wire::v1;
+use towpath_transport::{Connection, SettingError, Subject};
 
-pub(crate) use audit::Audit;
-pub(crate) use permit::Permit;
-pub use secrets::{hash_password, new_token};
-
+use self::audit::Audit;
 use self::denial::Denial;
 use self::limits::{Limits, Slot};
 use self::login::Logins;
 use self::origin::Origin;
-use self::permit::AuditTrail;
-use self::table::{Need, RequestedAction, Target};
 use crate::security::Security;
-use crate::{grpc, rest};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Port {
-    Rest,
-    Grpc,
-    Peer,
-}
+pub(crate) use audit::Entry;
+pub(crate) use permit::{AuditTrail, Permit};
+pub(crate) use roles::Role;
+pub(crate) use rule::{Need, Port, Probe, RequestedAction, Rule, Target};
+pub use secrets::{hash_password, new_token};
 
 #[derive(Debug)]
 pub(crate) struct Guard {
@@ -68,22 +53,28 @@ impl Guard {
         Arc::clone(&self.audit)
     }
 
-    /// Builds a server for these routes, with the guard in front of them.
-    pub(crate) fn server(self: &Arc<Self>, port: Port, routes: Router, protection: Protection) -> Server {
-        let guarded = Router::new()
-            .fallback_service(routes)
-            .layer(from_fn_with_state((Arc::clone(self), port), handle));
-        let audit = self.audit();
-        let server = Server::new(guarded, protection)
-            .on_refusal(move |from, reason| audit.refused_connection(from, reason));
-        match port {
-            Port::Rest => server,
-            Port::Grpc | Port::Peer => server.for_grpc(),
-        }
+    /// Creates the permit of a request, which has not been checked yet.
+    pub(crate) fn permit(&self, port: Port, asked: RequestedAction, head: &mut Parts) -> Permit {
+        let connection = head
+            .extensions
+            .get::<Connection>()
+            .expect("the server adds it to every request");
+        let origin = Origin::establish((port, &asked), connection, &mut head.headers);
+        Permit::new(asked, origin, self.audit())
+    }
+
+    /// Whether roles or the audit log use the targets of requests.
+    pub(crate) fn needs_targets(&self) -> bool {
+        self.logins.is_some() || self.audit.is_on()
+    }
+
+    /// Performs the checks that remain after [`Self::admit`], once the target is known.
+    pub(crate) fn admit_target(&self, permit: &Permit) -> Result<(), Denial> {
+        self.logins.as_ref().map_or(Ok(()), |_| permit.check_target())
     }
 
     /// Performs all checks that do not need the request body.
-    async fn admit(&self, permit: &mut Permit, head: &Parts) -> Result<Option<Slot<'_>>, Denial> {
+    pub(crate) async fn admit(&self, permit: &mut Permit, head: &Parts) -> Result<Option<Slot<'_>>, Denial> {
         let need = permit.asked.rule.need;
         let subject = permit.origin.subject.as_ref();
         match (need, subject) {
@@ -105,67 +96,4 @@ impl Guard {
         }
         self.limits.enter(|| permit.client())
     }
-}
-
-async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Request, next: Next) -> Response {
-    let (mut head, mut body) = request.into_parts();
-    let asked = RequestedAction::from_request(port, &head);
-    let connection = head
-        .extensions
-        .get::<Connection>()
-        .expect("the server adds it to every request");
-    let origin = Origin::establish((port, &asked), connection, &mut head.headers);
-    let mut permit = Permit::new(asked, origin, guard.audit());
-    let _slot = match guard.admit(&mut permit, &head).await {
-        Ok(slot) => slot,
-        Err(denial) => {
-            let refusal = permit.refuse(&denial);
-            if !permit.asked.is_grpc {
-                rest::discard(&head.headers, body).await;
-            }
-            return refusal;
-        }
-    };
-    if permit.asked.has_target_in_body() && (guard.logins.is_some() || guard.audit.is_on()) {
-        (permit.asked.target, body) = match target_in_body(&permit.asked, &head, body).await {
-            Ok(read) => read,
-            Err(refusal) => return refusal,
-        };
-    }
-    if guard.logins.is_some()
-        && let Err(denial) = permit.check_target()
-    {
-        return permit.refuse(&denial);
-    }
-    let permit = Arc::new(permit);
-    head.extensions.insert(Arc::clone(&permit));
-    let trail = AuditTrail::begin(permit);
-    let response = next.run(Request::from_parts(head, body)).await;
-    trail.end(&response);
-    response
-}
-
-/// Extracts the target name from the body exactly as the handler will, and returns the body for reuse.
-async fn target_in_body(
-    asked: &RequestedAction,
-    head: &Parts,
-    body: Body,
-) -> Result<(Option<String>, Body), Response> {
-    if !asked.is_grpc {
-        let (name, bytes) = rest::name_to_create(head, body).await?;
-        return Ok((name, bytes.into()));
-    }
-    let bytes = grpc::read_body(body).await.map_err(tonic::Status::into_http)?;
-    // Every such request has its target in field 1. A test in `table` checks this against the schema.
-    let name = first_message(&bytes).and_then(|message| match asked.rule.target {
-        Target::Number => Some(v1::RemoveMemberRequest::decode(message).ok()?.node.to_string()),
-        Target::Name | Target::None => Some(v1::GetConnectorRequest::decode(message).ok()?.name),
-    });
-    Ok((name.filter(|name| !name.is_empty()), bytes.into()))
-}
-
-/// Returns the first gRPC message in the body, or `None` if it is compressed or truncated.
-fn first_message(body: &[u8]) -> Option<&[u8]> {
-    let (length, rest) = body.strip_prefix(&[0])?.split_first_chunk()?;
-    rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)
 }

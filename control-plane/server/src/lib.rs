@@ -2,8 +2,10 @@
 //! and the process around them. It links no connector. All its state is in the store, except which workers are
 //! connected.
 
+mod api;
 mod app;
 mod args;
+mod authorize;
 mod clock;
 mod config;
 mod control_plane;
@@ -17,6 +19,7 @@ mod metrics;
 mod program;
 mod reconcile;
 mod rest;
+mod router;
 mod scheduler;
 mod security;
 mod sessions;

@@ -17,8 +17,6 @@ use towpath_state::{ClusterState, Command, Origin, Outcome};
 use towpath_telemetry::{Operation, PropagatedContext};
 use towpath_types::{ConnectorName, Epoch, Revision, UnitId};
 
-use crate::rest;
-
 /// Paths that are not traced, because monitoring systems poll them every few seconds.
 const UNTRACED: [&str; 2] = ["/health", "/metrics"];
 /// Maximum number of remembered changes. A larger burst comes from a script, and only its latest changes are kept.
@@ -28,12 +26,12 @@ const MAX_CHANGES: usize = 1_000;
 const RETENTION: Duration = Duration::from_secs(300);
 
 /// Starts the span of a REST request.
-pub(crate) fn request_span(request: &Request<Body>) -> Operation {
+pub(crate) fn request_span(request: &Request<Body>, route: Option<String>) -> Operation {
     let path = request.uri().path();
     if UNTRACED.contains(&path) {
         return Operation::default();
     }
-    Operation::http_server(request.headers(), request.method(), (path, rest::route_of(path)))
+    Operation::http_server(request.headers(), request.method(), (path, route))
 }
 
 /// Proposes a command within its own span.

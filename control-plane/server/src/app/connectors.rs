@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use towpath_raft::Reads as _;
-use towpath_state::{Applied, ApplyError, Command, Detail, Expect, Origin};
+use towpath_state::{Applied, ApplyError, Command, ConfigRevision, Connector, Detail, Expect, Origin};
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
+use towpath_wire::v1;
 
-use super::events::difference;
+use super::events::{difference, signed, wire_caller};
 use super::validation::Validated;
 use super::{App, ConnectorView, Expansion, ListedConnector, TasksView, unexpected};
 use crate::error::ApiError;
@@ -67,6 +68,17 @@ impl App {
             listed.collect()
         })
         .await
+    }
+
+    /// Lists the configuration revisions, oldest first. No value is masked.
+    pub(crate) async fn history(&self, name: &str) -> Result<v1::ListRevisionsResponse, ApiError> {
+        let found = self.read(|state| state.connector(name).map(Connector::revisions));
+        let revisions = found
+            .await?
+            .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
+        Ok(v1::ListRevisionsResponse {
+            revisions: revisions.iter().map(wire_revision).collect(),
+        })
     }
 
     pub(crate) async fn tasks(&self, name: &str) -> Result<TasksView, ApiError> {
@@ -247,6 +259,18 @@ fn patched(config: &ConnectorConfig, patch: &ConnectorConfig) -> ConnectorConfig
         }
     }
     config
+}
+
+fn wire_revision(kept: &ConfigRevision) -> v1::ConfigRevision {
+    let submission = kept.submission.as_ref();
+    v1::ConfigRevision {
+        revision: kept.revision.get(),
+        time_ms: submission.map(|submission| signed(submission.at_ms)),
+        by: submission
+            .and_then(|submission| submission.by.as_deref())
+            .map(wire_caller),
+        config: Some((&*kept.config).into()),
+    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use towpath_transport::{PasswordFile, SettingError};
 
 use super::oidc::{Oidc, OidcSettings};
 use super::roles::Grant;
+use super::rule::Probe;
 use super::secrets::{PasswordHash, TokenHash};
-use super::table::Probe;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a map with `users` or `oidc`")]

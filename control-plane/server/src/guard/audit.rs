@@ -103,7 +103,7 @@ impl Audit {
             .collect()
     }
 
-    pub(super) fn refused_connection(&self, from: &Connection, reason: &str) {
+    pub(crate) fn refused_connection(&self, from: &Connection, reason: &str) {
         self.record(Entry {
             certificate: from.subject.as_ref().map(ToString::to_string),
             address: from.address.to_string(),

@@ -11,7 +11,7 @@ use towpath_transport::BasicLogin;
 use super::roles::Role;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Denial {
+pub(crate) enum Denial {
     #[error(
         "Authentication is required: send a user name and password, a bearer token or a client certificate"
     )]

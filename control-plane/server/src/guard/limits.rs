@@ -40,7 +40,7 @@ struct Usage {
 }
 
 /// Counts one in-flight request until it is dropped.
-pub(super) struct Slot<'a> {
+pub(crate) struct Slot<'a> {
     limits: &'a Limits,
     client: String,
 }

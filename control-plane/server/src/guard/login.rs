@@ -12,8 +12,8 @@ use towpath_transport::{BasicLogin, Reloading, SettingError, Subject, unix_secon
 use super::access_file::Access;
 use super::denial::Denial;
 use super::roles::User;
+use super::rule::Need;
 use super::secrets::{PasswordHash, TokenHash};
-use super::table::Need;
 
 /// How long a password check may wait for the hashing slot.
 const HASHING_WAIT: Duration = Duration::from_secs(10);

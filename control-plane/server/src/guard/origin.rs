@@ -8,8 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use towpath_transport::{Connection, Subject};
 
-use super::Port;
-use super::table::RequestedAction;
+use super::rule::{Port, RequestedAction};
 use crate::hop::{CALLER, FORWARDED, SCHEME};
 
 /// The name in the client's certificate.

@@ -11,13 +11,12 @@ use super::audit::{Audit, Entry, Outcome};
 use super::denial::Denial;
 use super::origin::Origin;
 use super::roles::{Role, User};
-use super::table::{Need, Probe, RequestedAction};
+use super::rule::{Need, Probe, RequestedAction};
 use crate::hop::{ByLeader, NOT_LEADER_HEADER};
-use crate::rest::routes::Operation;
 
 #[derive(Debug)]
 pub(crate) struct Permit {
-    pub(super) asked: RequestedAction,
+    pub(crate) asked: RequestedAction,
     pub(super) origin: Origin,
     /// `None` if the request needs no authentication.
     pub(super) user: Option<User>,
@@ -49,9 +48,27 @@ impl Permit {
         Some(&self.user.as_ref()?.name)
     }
 
-    /// Whether this permit was issued for the given REST operation.
-    pub(crate) fn is_for(&self, operation: Operation) -> bool {
-        self.asked.operation == Some(operation)
+    pub(crate) fn audit(&self) -> &Audit {
+        &self.audit
+    }
+
+    /// Whether the caller's roles meet `need` for this connector or, with `None`, for at least one connector. False for
+    /// needs that do not depend on roles.
+    pub(crate) fn has_role_for(&self, need: Need, connector: Option<&str>) -> bool {
+        let user = self.user.as_ref();
+        let has = |role, scope| user.is_none_or(|user| user.has(role, scope));
+        match need {
+            Need::Connector(role) | Need::ConnectorOrList(role) if connector.is_some() => {
+                has(role, connector)
+            }
+            Need::Connector(role) | Need::ConnectorOrList(role) | Need::Anywhere(role) => {
+                user.is_none_or(|user| user.has_anywhere(role))
+            }
+            Need::Cluster(role) => has(role, None),
+            Need::OperatorOrItself => has(Role::Operator, None),
+            Need::AdminOrNode => has(Role::Admin, None),
+            Need::Probe(_) | Need::Worker | Need::Node | Need::NoLogin => false,
+        }
     }
 
     pub(crate) fn may_view_cluster(&self) -> bool {
@@ -129,7 +146,7 @@ impl Permit {
         }
     }
 
-    pub(super) fn refuse(&self, denial: &Denial) -> Response {
+    pub(crate) fn refuse(&self, denial: &Denial) -> Response {
         self.record_denial(denial);
         if self.asked.is_grpc {
             denial.to_grpc().into_http()
@@ -217,14 +234,14 @@ impl Permit {
 
 /// Writes the audit entry of an allowed request, even if the client disconnects first, because the change may still be
 /// applied.
-pub(super) struct AuditTrail(Option<Arc<Permit>>);
+pub(crate) struct AuditTrail(Option<Arc<Permit>>);
 
 impl AuditTrail {
-    pub(super) fn begin(permit: Arc<Permit>) -> Self {
+    pub(crate) fn begin(permit: Arc<Permit>) -> Self {
         Self(permit.asked.rule.is_audited.then_some(permit))
     }
 
-    pub(super) fn end(mut self, response: &Response) {
+    pub(crate) fn end(mut self, response: &Response) {
         let Some(permit) = self.0.take() else { return };
         // Only the node that executes a request writes its audit entry.
         if response.extensions().get::<ByLeader>().is_some()

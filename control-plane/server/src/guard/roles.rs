@@ -7,7 +7,7 @@ use towpath_transport::matches_pattern;
 
 /// Each role includes the permissions of the roles before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Viewer,
     Operator,
     Editor,

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use tonic::Code;
 use towpath_telemetry::metrics::{Histogram, Kind, Samples, number};
 
+use crate::api;
 use crate::hop::REST_PREFIX;
-use crate::rest;
 
 const UNKNOWN: &str = "unknown";
 const API: &str = "api";
@@ -79,7 +79,7 @@ async fn count(
 /// Labels a REST request with its method and its documented route pattern.
 pub(super) fn rest_labels(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
     let status = response.status();
-    let route = rest::route_of(&asked.path).filter(|_| status != StatusCode::METHOD_NOT_ALLOWED);
+    let route = api::route_label(&asked.path).filter(|_| status != StatusCode::METHOD_NOT_ALLOWED);
     let operation = route.map(|route| format!("{} {route}", asked.method));
     Some((
         operation.unwrap_or_else(|| UNKNOWN.to_owned()),

@@ -1,6 +1,11 @@
 //! The query string of a request. Unknown parameters are ignored.
 
+use std::str::FromStr;
+
+use http::StatusCode;
 use percent_encoding::percent_decode_str;
+
+use crate::error::ApiError;
 
 #[derive(Debug, Default)]
 pub(crate) struct Query(Vec<(String, String)>);
@@ -28,6 +33,17 @@ impl Query {
         self.all(name).next().filter(|value| !value.is_empty())
     }
 
+    /// Parses a number. Returns `None` if the parameter is missing or empty.
+    pub(crate) fn number<N: FromStr>(&self, name: &str) -> Result<Option<N>, ApiError> {
+        let wrong = |text| {
+            bad_query(format!(
+                "The parameter `{name}` has to be a number, but it is `{text}`"
+            ))
+        };
+        let text = self.text(name);
+        text.map(|text| text.parse().map_err(|_| wrong(text))).transpose()
+    }
+
     /// Parses a boolean: `true` in any letter case is true, a missing or empty value is `default`, and anything else is
     /// false.
     pub(crate) fn flag(&self, name: &str, default: bool) -> bool {
@@ -40,6 +56,13 @@ fn decode(text: &str) -> String {
     percent_decode_str(&text.replace('+', " "))
         .decode_utf8_lossy()
         .into_owned()
+}
+
+pub(crate) fn bad_query(message: String) -> ApiError {
+    ApiError::Refused {
+        status: StatusCode::BAD_REQUEST,
+        message,
+    }
 }
 
 #[cfg(test)]

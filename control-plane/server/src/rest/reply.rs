@@ -4,21 +4,27 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::header::{ALLOW, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, StatusCode};
+use schemars::JsonSchema;
 use serde::Serialize;
 use towpath_types::Chain;
 
-use super::REQUEST_ID;
 use super::body::BodyError;
-use super::entities::ErrorMessage;
 use super::media::JSON;
 use super::path::PathDecodeError;
-use super::routes::Route;
 use crate::error::ApiError;
 use crate::hop::NOT_LEADER_HEADER;
 
+const REQUEST_ID: &str = "x-request-id";
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ErrorMessage<'a> {
+    error_code: u16,
+    message: &'a str,
+}
+
 /// Any error that a REST request can end in.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum RestError {
+pub(crate) enum RestError {
     #[error(transparent)]
     Api(#[from] ApiError),
     #[error(transparent)]
@@ -27,8 +33,9 @@ pub(super) enum RestError {
     Path(#[from] PathDecodeError),
     #[error("HTTP 404 Not Found")]
     NoSuchPath,
+    /// Holds the supported methods.
     #[error("HTTP 405 Method Not Allowed")]
-    NoSuchMethod(&'static Route),
+    NoSuchMethod(Vec<&'static str>),
     #[error("HTTP 406 Not Acceptable")]
     NotAcceptable,
     #[error("HTTP 413 Request Entity Too Large: a body may have {0} bytes")]
@@ -54,7 +61,7 @@ impl RestError {
 
     /// Logs the error with its causes and converts it to a response. The request ID links the response to the log
     /// entry.
-    pub(super) fn logged(self, request_id: &str) -> Response {
+    pub(crate) fn logged(self, request_id: &str) -> Response {
         if let Self::Api(error) = &self {
             error.log(request_id);
         }
@@ -73,8 +80,8 @@ impl IntoResponse for RestError {
                 message: &message,
             },
         );
-        if let Self::NoSuchMethod(route) = &self {
-            set(&mut response, ALLOW, &route.methods().join(","));
+        if let Self::NoSuchMethod(methods) = &self {
+            set(&mut response, ALLOW, &methods.join(","));
         }
         if let Self::Api(error) = &self
             && let Some(pause) = error.retry_after()
@@ -90,7 +97,7 @@ impl IntoResponse for RestError {
     }
 }
 
-pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response {
+pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
     match serde_json::to_vec(body) {
         Ok(bytes) => raw_json(status, bytes),
         Err(error) => {
@@ -101,36 +108,35 @@ pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response {
 }
 
 /// Responds with a body that is already JSON.
-pub(super) fn raw_json(status: StatusCode, body: impl Into<Body>) -> Response {
+pub(crate) fn raw_json(status: StatusCode, body: impl Into<Body>) -> Response {
     with_type(status, body, JSON)
 }
 
-pub(super) fn ok(body: &impl Serialize) -> Response {
+pub(crate) fn ok(body: &impl Serialize) -> Response {
     json(StatusCode::OK, body)
 }
 
 /// Responds with 201 and the `Location` of a new connector.
-pub(super) fn created(location: &str, body: &impl Serialize) -> Response {
+pub(crate) fn created(location: &str, body: &impl Serialize) -> Response {
     let mut response = json(StatusCode::CREATED, body);
     set(&mut response, LOCATION, location);
     response
 }
 
-pub(super) fn empty(status: StatusCode) -> Response {
+pub(crate) fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response
 }
 
 /// Responds to `OPTIONS` with the route's methods.
-pub(super) fn options(route: &Route) -> Response {
-    let methods = route.methods();
+pub(crate) fn options(methods: &[&str]) -> Response {
     let mut response = with_type(StatusCode::OK, methods.join(", "), "text/plain");
     set(&mut response, ALLOW, &methods.join(","));
     response
 }
 
-pub(super) fn mark(response: &mut Response, request_id: &str) {
+pub(crate) fn mark(response: &mut Response, request_id: &str) {
     set(response, HeaderName::from_static(REQUEST_ID), request_id);
 }
 

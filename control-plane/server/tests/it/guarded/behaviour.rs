@@ -108,6 +108,25 @@ async fn users_see_only_their_connectors_and_only_editors_see_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn permissions_list_each_allowed_action_once() {
+    let cluster = Guarded::start().await;
+    let orders = cluster.user("orders");
+    for (query, action, expected) in [
+        ("", "connector.configure", 1),
+        ("?connector=orders-1", "connector.configure", 1),
+        ("?connector=billing-1", "connector.configure", 0),
+        ("?connector=billing-1", "connector.list", 1),
+        ("", "cluster.read", 0),
+        ("", "raft", 0),
+    ] {
+        let body = orders.get(&format!("/permissions{query}")).await.body;
+        let actions = body["actions"].as_array().unwrap();
+        let count = actions.iter().filter(|listed| *listed == action).count();
+        assert_eq!(count, expected, "{query} {action}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn changes_and_refusals_are_audited_without_secrets() {
     let cluster = Guarded::start().await;
     let (_worker, orders) = (cluster.worker().await, cluster.bearer("orders-token"));

@@ -74,8 +74,8 @@ fn expected(who: &str, operation: &str) -> DenialStatus {
     (!has(allowed, who)).then_some(if lacks_login { 401 } else { 403 })
 }
 
-fn rest_routes() -> Vec<(Method, String)> {
-    let description: Value = serde_json::from_str(include_str!("../../../openapi.json")).unwrap();
+async fn rest_routes(cluster: &Guarded) -> Vec<(Method, String)> {
+    let description = cluster.user("admin").get("/openapi.json").await.body;
     let mut routes = vec![(Method::GET, "/metrics".to_owned())];
     for (path, verbs) in description["paths"].as_object().unwrap() {
         routes.extend(
@@ -201,7 +201,7 @@ impl Client {
 async fn every_operation_lets_in_exactly_whom_the_manual_says() {
     let cluster = Guarded::start().await;
     let _worker = cluster.worker().await;
-    let (routes, methods) = (rest_routes(), grpc_methods());
+    let (routes, methods) = (rest_routes(&cluster).await, grpc_methods());
     let refusal =
         |status: http::StatusCode| Some(status.as_u16()).filter(|status| [401, 403, 429].contains(status));
     for (index, (who, client)) in clients(&cluster).into_iter().enumerate() {

@@ -1,51 +1,93 @@
-//! The JSON of `GET /connectors/{name}/diagnostics`, which Kafka Connect does not have.
+//! The recent failures, stalls and record errors of a connector.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 use towpath_wire::v1;
 
+use super::operation::{Answer, Call, NO_CONNECTOR, Operation};
 use crate::clock::iso;
+use crate::guard::Need;
+use crate::guard::Role::Viewer;
+use crate::rest::reply;
 
-#[derive(Debug, Serialize)]
-pub(super) struct ConnectorDiagnostics<'a> {
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::new("connector.status", Need::Connector(Viewer))
+            .grpc("Connectors/GetDiagnostics")
+            .rest(
+                "GET /connectors/{name}/diagnostics",
+                "getConnectorDiagnostics",
+                get,
+            )
+            .summary("Get the recent failures, pending restarts, stalls and record errors of a connector")
+            .not_in_kafka_connect()
+            .returns::<ConnectorDiagnostics<'_>>(200, "Units whose worker does not respond are omitted.")
+            .error(404, NO_CONNECTOR),
+    ]
+}
+
+async fn get(call: Call) -> Answer {
+    let diagnostics = call.app.diagnostics(&call.name).await?;
+    Ok(reply::ok(&ConnectorDiagnostics::from(&diagnostics)))
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct ConnectorDiagnostics<'a> {
     name: &'a str,
     units: Vec<UnitDiagnostics<'a>>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct UnitDiagnostics<'a> {
     /// `null` for the connector instance.
     task: Option<u32>,
+    /// Recent failures, oldest first.
     failures: Vec<Failure<'a>>,
+    /// When a FAILED unit will be restarted automatically.
+    #[schemars(extend("format" = "date-time"))]
     next_start: Option<String>,
+    /// Set if the unit has work to do, but has made no progress for a while.
     stall: Option<Stall<'a>>,
+    /// Recent records that could not be processed, oldest first, without their keys and values.
     record_errors: Vec<RecordError<'a>>,
+    /// The number of record errors since the unit started.
     record_error_count: u64,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(inline)]
 struct Failure<'a> {
+    #[schemars(with = "String", extend("format" = "date-time"))]
     time: Option<String>,
     message: &'a str,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(inline)]
 struct Stall<'a> {
+    #[schemars(with = "String", extend("format" = "date-time"))]
     since: Option<String>,
     reason: &'a str,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct RecordError<'a> {
+    #[schemars(with = "String", extend("format" = "date-time"))]
     time: Option<String>,
+    /// For example `VALUE_CONVERTER`.
     stage: &'a str,
     class: &'a str,
     message: &'a str,
+    #[schemars(extend("enum" = ["DEAD_LETTER", "SKIPPED", "FAILED", null]))]
     outcome: Option<&'static str>,
     topic: &'a str,
     partition: Option<i32>,
     offset: Option<i64>,
+    #[schemars(with = "Option<Map<String, Value>>")]
     source_partition: Option<Box<RawValue>>,
+    #[schemars(with = "Option<Map<String, Value>>")]
     source_offset: Option<Box<RawValue>>,
 }
 

@@ -9,13 +9,11 @@ use towpath_types::Revision;
 use towpath_wire::v1;
 use towpath_wire::v1::connector_event;
 
-use super::GrpcApi;
 use crate::app::{Event, Watcher};
+use crate::grpc::{GrpcApi, MAX_WATCHERS};
 
 /// Maximum events buffered for a client. While the client is slow, the watcher coalesces changes to one per connector.
 const MAX_UNREAD: usize = 64;
-/// Watchers are limited, because each keeps a view of every connector.
-pub(super) const MAX_WATCHERS: usize = 256;
 
 type Sender = mpsc::Sender<Result<v1::ConnectorEvent, Status>>;
 type Events = ReceiverStream<Result<v1::ConnectorEvent, Status>>;

@@ -1,4 +1,4 @@
-//! The `towpath.v1.Monitoring` service.
+//! The `towpath.v1.Monitoring` service. Its methods are declared in `logs` and `load`.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use towpath_wire::parts::parts;
 use towpath_wire::v1;
 use towpath_wire::v1::monitoring_server::Monitoring;
 
-use super::{GrpcApi, answered, to_status};
 use crate::app::{App, LogQuery, LogReader};
 use crate::error::ApiError;
+use crate::grpc::{GrpcApi, answered, to_status};
 
 /// Maximum responses buffered for a client. While the client is slow, further lines stay on the workers.
 const MAX_UNREAD: usize = 4;

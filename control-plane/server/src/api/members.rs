@@ -1,4 +1,4 @@
-//! The `towpath.v1.Members` service.
+//! The `towpath.v1.Members` service: the nodes of the control plane, the cluster's identity, and backups.
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -9,11 +9,30 @@ use towpath_types::NodeId;
 use towpath_wire::v1;
 use towpath_wire::v1::members_server::Members;
 
-use super::{GrpcApi, answered};
+use super::operation::Operation;
 use crate::app::Backup;
+use crate::grpc::{GrpcApi, answered};
+use crate::guard::Role::{Admin, Viewer};
+use crate::guard::{Need, Target};
 
 /// Bytes of a backup per message. Clients usually accept at most 4 MB.
 const PART_BYTES: usize = 1024 * 1024;
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::new("cluster.read", Need::Cluster(Viewer))
+            .grpc("Members/List")
+            .grpc("Members/GetIdentity"),
+        Operation::audited("cluster.backup", Need::Cluster(Admin)).grpc("Members/Backup"),
+        Operation::audited("cluster.identity", Need::Cluster(Admin)).grpc("Members/SetIdentity"),
+        Operation::audited("member.add", Need::AdminOrNode)
+            .target(Target::Number)
+            .grpc("Members/Add"),
+        Operation::audited("member.remove", Need::Cluster(Admin))
+            .target(Target::Number)
+            .grpc("Members/Remove"),
+    ]
+}
 
 #[tonic::async_trait]
 impl Members for GrpcApi {

@@ -6,7 +6,9 @@ use http::header::{
 };
 use towpath_types::secrets::password_field_pattern;
 
-use super::reply::RestError;
+use super::operation::{Answer, Call, Content, Executor, Operation};
+use crate::guard::Need;
+use crate::rest::reply::RestError;
 
 /// The Content Security Policy: no inline or cross-origin content. With no Trusted Types policy allowed, the browser
 /// refuses to parse any string as HTML.
@@ -31,21 +33,41 @@ const FILES: &[(&str, &str, &str)] = files! {
         "tasks.js", "widgets.js";
 };
 
-/// Serves an embedded file, or `index.html` if `name` is empty.
-pub(super) fn file(path: &str, name: &str) -> Result<Response, RestError> {
-    if name.is_empty() {
+pub(super) fn operations() -> Vec<Operation> {
+    // The files are the same in every cluster and include the login form. They must load even without a leader.
+    let page = |route, id, media_types| {
+        Operation::new("page", Need::NoLogin)
+            .runs_on(Executor::Receiver)
+            .rest(route, id, file)
+            .not_in_kafka_connect()
+            .responds(200, "The file. No login is needed.", Content::File(media_types))
+    };
+    vec![
+        page("GET /ui", "getPage", &["text/html"]).summary("Get the web UI"),
+        page(
+            "GET /ui/{name}",
+            "getPageFile",
+            &["text/javascript", "text/css", "image/svg+xml"],
+        )
+        .summary("Get a file of the web UI"),
+    ]
+}
+
+/// Serves an embedded file, or `index.html` if the path names none.
+async fn file(call: Call) -> Answer {
+    if call.name.is_empty() {
         // The UI's links are relative to `/ui`, so that it also works behind a proxy with a path prefix.
-        if path.ends_with('/') {
+        if call.path.ends_with('/') {
             return Ok(Redirect::temporary("../ui").into_response());
         }
         return Ok(serve("text/html; charset=utf-8", INDEX));
     }
-    if name == "secrets.js" {
+    if call.name == "secrets.js" {
         // Generated, so that the UI has no list of its own.
         let module = format!("export const SECRET = /{}/i;\n", password_field_pattern());
         return Ok(serve("text/javascript; charset=utf-8", module));
     }
-    let found = FILES.iter().find(|(known, ..)| *known == name);
+    let found = FILES.iter().find(|(known, ..)| *known == call.name);
     let (_, media_type, content) = found.ok_or(RestError::NoSuchPath)?;
     Ok(serve(media_type, *content))
 }

@@ -1,44 +1,27 @@
-//! The JSON response types. Fields are in the order in which Kafka Connect sends them.
+//! The JSON of connectors, tasks and their states. Fields are in the order in which Kafka Connect sends them.
 
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::value::RawValue;
 use towpath_state::UnitStatus;
 use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, Implementation, UnitState};
 
 use crate::app;
 
-#[derive(Debug, Serialize)]
-pub(super) struct ErrorMessage<'a> {
-    pub(super) error_code: u16,
-    pub(super) message: &'a str,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct ServerInfo<'a> {
-    pub(super) version: &'a str,
-    pub(super) commit: &'a str,
-    pub(super) kafka_cluster_id: &'a str,
-    /// Not in Kafka Connect.
-    pub(super) towpath_version: &'a str,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct WorkerStatus<'a> {
-    pub(super) status: &'a str,
-    pub(super) message: &'a str,
-}
-
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct ConnectorTaskId<'a> {
+    #[schemars(with = "String")]
     connector: &'a ConnectorName,
     task: u32,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct ConnectorInfo<'a> {
+    #[schemars(with = "String")]
     name: &'a ConnectorName,
+    #[schemars(with = "Config")]
     config: &'a ConnectorConfig,
     tasks: Vec<ConnectorTaskId<'a>>,
+    #[schemars(with = "String", extend("enum" = ["source", "sink", "unknown"]))]
     r#type: ConnectorKind,
 }
 
@@ -57,9 +40,10 @@ impl<'a> From<&'a app::ConnectorView> for ConnectorInfo<'a> {
     }
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct TaskInfo<'a> {
     id: ConnectorTaskId<'a>,
+    #[schemars(with = "Config")]
     config: &'a ConnectorConfig,
 }
 
@@ -76,12 +60,15 @@ pub(super) fn task_infos(view: &app::TasksView) -> Vec<TaskInfo<'_>> {
         .collect()
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct ConnectorState<'a> {
+    #[schemars(with = "String")]
+    #[schemars(extend("enum" = ["UNASSIGNED", "RUNNING", "PAUSED", "FAILED", "RESTARTING", "STOPPED"]))]
     state: UnitState,
     worker_id: &'a str,
     /// `null` when the plugin could not be loaded.
     version: Option<&'a str>,
+    #[schemars(with = "String")]
     #[serde(skip_serializing_if = "Option::is_none")]
     trace: Option<&'a str>,
 }
@@ -97,7 +84,7 @@ impl<'a> From<&'a UnitStatus> for ConnectorState<'a> {
     }
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct TaskState<'a> {
     id: u32,
     #[serde(flatten)]
@@ -113,13 +100,16 @@ impl<'a> TaskState<'a> {
     }
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct ConnectorStateInfo<'a> {
+    #[schemars(with = "String")]
     name: &'a ConnectorName,
     connector: ConnectorState<'a>,
     tasks: Vec<TaskState<'a>>,
+    #[schemars(with = "String", extend("enum" = ["source", "sink", "unknown"]))]
     r#type: ConnectorKind,
-    /// Not in Kafka Connect.
+    /// Only if the worker has the class both natively and as a JAR. Not in Kafka Connect.
+    #[schemars(with = "String", extend("enum" = ["native", "java"]))]
     #[serde(skip_serializing_if = "Option::is_none")]
     implementation: Option<Implementation>,
 }
@@ -140,50 +130,7 @@ impl<'a> From<&'a app::StatusView> for ConnectorStateInfo<'a> {
     }
 }
 
-#[derive(Debug, Serialize)]
-pub(super) struct ActiveTopics<'a> {
-    pub(super) topics: &'a [String],
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct ConnectorOffsets {
-    pub(super) offsets: Vec<ConnectorOffset>,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct Message<'a> {
-    pub(super) message: &'a str,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct ConnectorOffset {
-    pub(super) partition: Box<RawValue>,
-    pub(super) offset: Option<Box<RawValue>>,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct PluginInfo<'a> {
-    pub(super) class: &'a str,
-    pub(super) r#type: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) version: Option<&'a str>,
-    /// Not in Kafka Connect.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) implementation: Option<&'a str>,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct LoggerLevel<'a> {
-    pub(super) level: &'a str,
-    /// Milliseconds since the epoch. `null` if the level has not changed since startup.
-    pub(super) last_modified: Option<i64>,
-}
-
-impl<'a> From<&'a app::LoggerView> for LoggerLevel<'a> {
-    fn from(view: &'a app::LoggerView) -> Self {
-        Self {
-            level: &view.level,
-            last_modified: view.last_modified,
-        }
-    }
-}
+/// A connector configuration. Numbers and booleans are accepted, and are returned as strings.
+#[derive(JsonSchema)]
+#[schemars(extend("additionalProperties" = {"type": ["string", "number", "boolean", "null"]}))]
+pub(super) struct Config {}

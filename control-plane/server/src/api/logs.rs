@@ -1,59 +1,92 @@
-//! The query parameters and JSON of `GET /connectors/{name}/logs`, which Kafka Connect does not have.
+//! The workers' log lines for a connector.
 
-use std::str::FromStr;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::response::Response;
-use http::StatusCode;
 use indexmap::IndexMap;
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
 use towpath_wire::v1;
 
-use super::query::Query;
-use super::reply;
-use crate::app::{App, LogQuery};
+use super::operation::{Answer, Call, NO_CONNECTOR, Operation};
+use crate::app::LogQuery;
 use crate::clock::iso;
 use crate::error::ApiError;
+use crate::guard::Need;
+use crate::guard::Role::Operator;
+use crate::rest::query::bad_query;
+use crate::rest::reply;
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::new("connector.logs", Need::Connector(Operator))
+            .grpc("Monitoring/ReadLogs")
+            .rest("GET /connectors/{name}/logs", "readConnectorLogs", read)
+            .summary("Read the workers' recent log lines for a connector")
+            .not_in_kafka_connect()
+            .query::<u32>("task", "Only lines of this task.")
+            .query::<u32>("tail", "At most this many of the newest lines.")
+            .query::<u64>("max_age_ms", "Only lines that are at most this old.")
+            .query::<Vec<String>>(
+                "after",
+                "The `after` cursors of the previous response, one parameter each.",
+            )
+            .query::<u64>(
+                "wait_ms",
+                "How long to wait for a line if there is none, at most 5000.",
+            )
+            .returns::<LogLines<'_>>(200, "Ordered by time.")
+            .error(404, NO_CONNECTOR),
+    ]
+}
 
 /// The maximum wait for new lines. It is short, because a stopping node waits for in-flight requests.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct LogLines<'a> {
     lines: Vec<LogLine<'a>>,
     /// The cursors to pass as `after` in the next request, to get newer lines.
     after: Vec<String>,
+    /// Workers whose lines are partly or entirely missing.
     missing: Vec<MissingLines<'a>>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(inline)]
 struct LogLine<'a> {
+    #[schemars(extend("format" = "date-time"))]
     time: Option<String>,
+    #[schemars(extend("enum" = ["ERROR", "WARN", "INFO", "DEBUG", "TRACE"]))]
     level: &'a str,
     worker: &'a str,
     /// `null` for the connector instance.
     task: Option<u32>,
+    /// The module that logged the line.
     target: &'a str,
     message: &'a str,
+    #[schemars(with = "BTreeMap<String, String>")]
     fields: IndexMap<&'a str, &'a str>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(inline)]
 struct MissingLines<'a> {
     worker: &'a str,
     reason: &'a str,
 }
 
 /// Returns the log lines. If there are none and `wait_ms` is set, waits for new ones.
-pub(super) async fn read(app: &App, connector: &str, query: &Query) -> Result<Response, ApiError> {
-    let wait: Option<u64> = number(query, "wait_ms")?;
-    let max_age: Option<u64> = number(query, "max_age_ms")?;
+async fn read(call: Call) -> Answer {
+    let (app, query) = (&call.app, &call.query);
+    let wait: Option<u64> = query.number("wait_ms")?;
+    let max_age: Option<u64> = query.number("max_age_ms")?;
     let mut reader = app
         .log_reader(LogQuery {
-            connector: connector.to_owned(),
-            task: number(query, "task")?,
-            tail: number(query, "tail")?,
+            connector: call.name.clone(),
+            task: query.number("task")?,
+            tail: query.number("tail")?,
             max_age: max_age.map(Duration::from_millis),
             read: query.all("after").map(position).collect::<Result<_, _>>()?,
         })
@@ -66,23 +99,6 @@ pub(super) async fn read(app: &App, connector: &str, query: &Query) -> Result<Re
         answer = app.follow_log(reader)?.next(end).await?;
     }
     Ok(reply::ok(&LogLines::from(&answer)))
-}
-
-pub(super) fn number<N: FromStr>(query: &Query, name: &str) -> Result<Option<N>, ApiError> {
-    let wrong = |text: &str| {
-        bad_query(format!(
-            "The parameter `{name}` has to be a number, but it is `{text}`"
-        ))
-    };
-    let text = query.text(name);
-    text.map(|text| text.parse().map_err(|_| wrong(text))).transpose()
-}
-
-pub(super) fn bad_query(message: String) -> ApiError {
-    ApiError::Refused {
-        status: StatusCode::BAD_REQUEST,
-        message,
-    }
 }
 
 /// Parses a cursor written by [`LogLines`]: `LOG.SEQUENCE.WORKER`. The worker name comes last, because it may contain

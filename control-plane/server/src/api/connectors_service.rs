@@ -1,4 +1,7 @@
-//! The `towpath.v1.Connectors` service.
+//! The `towpath.v1.Connectors` service. Its methods are declared together with their REST routes.
+
+mod convert;
+mod watch;
 
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -6,8 +9,8 @@ use towpath_types::TargetState;
 use towpath_wire::v1;
 use towpath_wire::v1::connectors_server::Connectors;
 
-use super::{GrpcApi, answered};
 use crate::app::{Created, Expansion, NewConnector, OffsetRequest, RestartOptions};
+use crate::grpc::{GrpcApi, answered};
 
 type Answer<T> = Result<Response<T>, Status>;
 

@@ -1,0 +1,67 @@
+//! The configuration history of a connector. Includes the `towpath.v1.History` service.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tonic::{Request, Response, Status};
+use towpath_types::ConnectorConfig;
+use towpath_wire::v1;
+use towpath_wire::v1::history_server::History;
+
+use super::entities::Config;
+use super::events::Caller;
+use super::operation::{Answer, Call, NO_CONNECTOR, Operation};
+use crate::clock::iso;
+use crate::grpc::{GrpcApi, answered};
+use crate::guard::Need;
+use crate::guard::Role::Editor;
+use crate::rest::reply;
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        // No value is masked, so only editors may read the history.
+        Operation::new("connector.history", Need::Connector(Editor))
+            .grpc("History/List")
+            .rest("GET /connectors/{name}/history", "getConnectorHistory", list)
+            .summary("List the configuration revisions of a connector, including secrets")
+            .not_in_kafka_connect()
+            .returns::<Vec<ConfigRevision<'_>>>(
+                200,
+                "Oldest first. The last one is the current configuration.",
+            )
+            .error(404, NO_CONNECTOR),
+    ]
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct ConfigRevision<'a> {
+    /// Ascending, but not consecutive.
+    revision: u64,
+    /// This field and `by` are `null` if history was not being kept when the revision was submitted.
+    #[schemars(extend("format" = "date-time"))]
+    time: Option<String>,
+    by: Option<Caller<'a>>,
+    #[schemars(with = "Config")]
+    config: ConnectorConfig,
+}
+
+async fn list(call: Call) -> Answer {
+    let listed = call.app.history(&call.name).await?;
+    let revisions = listed.revisions.iter().map(|kept| ConfigRevision {
+        revision: kept.revision,
+        time: kept.time_ms.and_then(iso),
+        by: kept.by.as_ref().map(Into::into),
+        config: kept.config.clone().unwrap_or_default().into(),
+    });
+    Ok(reply::ok(&revisions.collect::<Vec<_>>()))
+}
+
+#[tonic::async_trait]
+impl History for GrpcApi {
+    async fn list(
+        &self,
+        request: Request<v1::ListRevisionsRequest>,
+    ) -> Result<Response<v1::ListRevisionsResponse>, Status> {
+        let app = self.app_for(&request)?;
+        answered(app.history(&request.into_inner().connector)).await
+    }
+}

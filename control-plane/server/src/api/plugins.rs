@@ -1,0 +1,175 @@
+//! The workers' plugins, and the validation of configurations. Includes the `towpath.v1.Plugins` service.
+
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+use tonic::{Request, Response, Status};
+use towpath_wire::v1;
+use towpath_wire::v1::plugins_server::Plugins;
+
+use super::entities::Config;
+use super::operation::{Answer, Call, NO_WORKER, Operation};
+use super::schemas::{ConfigInfos, ConfigKeyInfo};
+use super::warnings::ConfigWarnings;
+use crate::error::ApiError;
+use crate::grpc::{GrpcApi, answered};
+use crate::guard::Role::{Editor, Viewer};
+use crate::guard::{Need, Target};
+use crate::rest::{body, reply};
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::new("plugin.read", Need::Anywhere(Viewer))
+            .grpc("Plugins/List")
+            .rest("GET /connector-plugins", "listPlugins", list)
+            .summary("List the plugins of the connected workers")
+            .flag("connectorsOnly", true, "Only sources and sinks.")
+            .returns::<Vec<PluginInfo<'_>>>(200, "Sorted by type, class and version."),
+        Operation::new("plugin.read", Need::Anywhere(Viewer))
+            .grpc("Plugins/Describe")
+            .rest("GET /connector-plugins/{name}/config", "getPluginConfig", keys)
+            .summary("List the configuration keys of a plugin")
+            .query::<String>("version", "An installed version.")
+            .returns::<Vec<ConfigKeyInfo>>(200, "The keys.")
+            .error(400, "The version is not installed.")
+            .error(404, "The plugin does not exist.")
+            .error(503, NO_WORKER),
+        Operation::audited("plugin.validate", Need::Anywhere(Editor))
+            .target(Target::Name)
+            .grpc("Plugins/Validate")
+            .rest(
+                "PUT /connector-plugins/{name}/config/validate",
+                "validateConfig",
+                validate,
+            )
+            .summary("Validate a configuration without creating a connector")
+            .flag(
+                "warnings",
+                false,
+                "Add the field `warnings` to the result. Not in Kafka Connect.",
+            )
+            .body::<Config>()
+            .returns::<ConfigInfos>(200, "The result, with or without errors.")
+            .error(400, "The body or the connector class is invalid.")
+            .error(503, NO_WORKER),
+    ]
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct PluginInfo<'a> {
+    class: &'a str,
+    #[schemars(extend("enum" = ["sink", "source", "transformation", "predicate", "converter", "header_converter"]))]
+    r#type: &'a str,
+    #[schemars(with = "String")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<&'a str>,
+    /// Only for a class that is installed both natively and as a JAR. Not in Kafka Connect.
+    #[schemars(with = "String", extend("enum" = ["native", "java", "both"]))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    implementation: Option<&'a str>,
+}
+
+async fn list(call: Call) -> Answer {
+    let plugins = call.app.plugins(call.query.flag("connectorsOnly", true)).await?;
+    let infos: Vec<PluginInfo<'_>> = plugins
+        .iter()
+        .map(|plugin| PluginInfo {
+            class: &plugin.class,
+            r#type: plugin.kind.as_str(),
+            version: plugin.version.as_deref(),
+            implementation: plugin.implementation,
+        })
+        .collect();
+    Ok(reply::ok(&infos))
+}
+
+async fn keys(call: Call) -> Answer {
+    let keys = call
+        .app
+        .plugin_keys(&call.name, call.query.text("version"))
+        .await?;
+    Ok(reply::raw_json(StatusCode::OK, keys.get().to_owned()))
+}
+
+async fn validate(call: Call) -> Answer {
+    let config = body::config(&call.body)?;
+    let answer = call.app.validate(&call.name, &config).await?;
+    // Warnings are opt-in, because Kafka Connect clients may reject an unknown field.
+    if call.query.flag("warnings", false) {
+        let mut infos: Map<String, Value> = serde_json::from_str(&answer.config_infos_json)
+            .map_err(|error| ApiError::Internal(Box::new(error)))?;
+        infos.insert(
+            "warnings".to_owned(),
+            json!(ConfigWarnings::from(answer.warnings)),
+        );
+        return Ok(reply::ok(&infos));
+    }
+    Ok(reply::raw_json(StatusCode::OK, answer.config_infos_json))
+}
+
+#[tonic::async_trait]
+impl Plugins for GrpcApi {
+    async fn list(
+        &self,
+        request: Request<v1::ListPluginsRequest>,
+    ) -> Result<Response<v1::ListPluginsResponse>, Status> {
+        let app = self.app_for(&request)?;
+        let connectors_only = request.into_inner().connectors_only;
+        answered(async {
+            let plugins = app
+                .plugins(connectors_only)
+                .await?
+                .into_iter()
+                .map(|plugin| v1::PluginInfo {
+                    class: plugin.class,
+                    r#type: plugin.kind.as_str().to_owned(),
+                    version: plugin.version.unwrap_or_default(),
+                    implementation: plugin.implementation.map(str::to_owned),
+                });
+            Ok(v1::ListPluginsResponse {
+                plugins: plugins.collect(),
+            })
+        })
+        .await
+    }
+
+    async fn describe(
+        &self,
+        request: Request<v1::DescribePluginRequest>,
+    ) -> Result<Response<v1::DescribePluginResponse>, Status> {
+        let app = self.app_for(&request)?;
+        let name = request.into_inner().name;
+        answered(async {
+            let keys = app.plugin_keys(&name, None).await?;
+            Ok(v1::DescribePluginResponse {
+                keys_json: keys.get().to_owned(),
+            })
+        })
+        .await
+    }
+
+    async fn validate(
+        &self,
+        request: Request<v1::ValidateRequest>,
+    ) -> Result<Response<v1::ValidateResponse>, Status> {
+        let app = self.app_for(&request)?;
+        let v1::ValidateRequest { plugin, config } = request.into_inner();
+        let config = config.unwrap_or_default().into();
+        answered(async {
+            let answer = app.validate(&plugin, &config).await?;
+            let v1::ValidationAnswer {
+                config_infos_json,
+                error_count,
+                warnings,
+                ..
+            } = answer;
+            Ok(v1::ValidateResponse {
+                config_infos_json,
+                error_count,
+                warnings,
+            })
+        })
+        .await
+    }
+}

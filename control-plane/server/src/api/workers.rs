@@ -1,0 +1,188 @@
+//! Workers and their log levels. Includes the `towpath.v1.Workers` service.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use indexmap::IndexMap;
+use schemars::JsonSchema;
+use serde::Serialize;
+use tonic::{Request, Response, Status};
+use towpath_types::ProcessId;
+use towpath_wire::v1;
+use towpath_wire::v1::workers_server::Workers;
+
+use super::operation::{Answer, Call, Operation};
+use super::schemas::LevelRequest;
+use crate::app::LoggerView;
+use crate::grpc::{GrpcApi, answered};
+use crate::guard::Role::{Admin, Operator, Viewer};
+use crate::guard::{Need, Target};
+use crate::rest::{body, reply};
+
+pub(super) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::new("cluster.read", Need::Cluster(Viewer)).grpc("Workers/List").grpc("Workers/Get"),
+        Operation::audited("worker.drain", Need::OperatorOrItself).target(Target::Name).grpc("Workers/Drain"),
+        Operation::audited("worker.undrain", Need::Cluster(Operator)).target(Target::Name).grpc("Workers/Undrain"),
+        Operation::new("logger.read", Need::Cluster(Viewer))
+            .grpc("Workers/ListLoggers")
+            .rest("GET /admin/loggers", "listLoggers", list_loggers)
+            .summary("List the workers' log levels")
+            .returns::<BTreeMap<String, LoggerLevel<'_>>>(200, "The most verbose level, by name."),
+        Operation::new("logger.read", Need::Cluster(Viewer))
+            .rest("GET /admin/loggers/{name}", "getLogger", get_logger)
+            .summary("Get the level of a logger")
+            .returns::<LoggerLevel<'_>>(200, "The level.")
+            .error(404, "The logger does not exist."),
+        Operation::audited("logger.set", Need::Cluster(Admin))
+            .target(Target::Name)
+            .grpc("Workers/SetLogLevel")
+            .rest("PUT /admin/loggers/{name}", "setLogLevel", set_log_level)
+            .summary("Set the level of a logger")
+            .description(
+                "The name also matches every logger that starts with it. The level applies to all workers. A request \
+                 to a worker's own port applies only to that worker, unless the scope is `cluster`.",
+            )
+            .query::<String>("scope", "`worker` (the default) or `cluster`.")
+            .body::<LevelRequest>()
+            .returns::<Vec<String>>(200, "The loggers whose level has changed.")
+            .returns_nothing(204, "With `scope=cluster`: the level was set.")
+            .error(400, "The body has no `level`.")
+            .error(404, "The logger or the level does not exist."),
+    ]
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct LoggerLevel<'a> {
+    #[schemars(extend("enum" = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"]))]
+    level: &'a str,
+    /// Milliseconds since the epoch. `null` if the level has not changed since startup.
+    last_modified: Option<i64>,
+}
+
+impl<'a> From<&'a LoggerView> for LoggerLevel<'a> {
+    fn from(view: &'a LoggerView) -> Self {
+        Self {
+            level: &view.level,
+            last_modified: view.last_modified,
+        }
+    }
+}
+
+async fn list_loggers(call: Call) -> Answer {
+    let loggers = call.app.loggers(call.worker.as_deref()).await?;
+    let levels: IndexMap<&str, LoggerLevel<'_>> = loggers
+        .iter()
+        .map(|(name, logger)| (name.as_str(), logger.into()))
+        .collect();
+    Ok(reply::ok(&levels))
+}
+
+async fn get_logger(call: Call) -> Answer {
+    let logger = call.app.logger(&call.name, call.worker.as_deref()).await?;
+    Ok(reply::ok(&LoggerLevel::from(&logger)))
+}
+
+/// Any scope other than `cluster` means the worker that received the request. A request sent directly to the
+/// control plane applies to all workers.
+async fn set_log_level(call: Call) -> Answer {
+    let level = body::log_level(&call.body)?;
+    let scope = call.query.text("scope").unwrap_or_default();
+    if scope.eq_ignore_ascii_case("cluster") {
+        call.app.set_log_level(&call.name, &level, None).await?;
+        return Ok(reply::empty(StatusCode::NO_CONTENT));
+    }
+    let worker = call.worker.as_deref();
+    Ok(reply::ok(
+        &call.app.set_log_level(&call.name, &level, worker).await?,
+    ))
+}
+
+#[tonic::async_trait]
+impl Workers for GrpcApi {
+    async fn list(
+        &self,
+        request: Request<v1::ListWorkersRequest>,
+    ) -> Result<Response<v1::ListWorkersResponse>, Status> {
+        let app = self.app_for(&request)?;
+        answered(async {
+            let workers = app.workers().await?.into_iter().map(Into::into);
+            Ok(v1::ListWorkersResponse {
+                workers: workers.collect(),
+            })
+        })
+        .await
+    }
+
+    async fn get(&self, request: Request<v1::GetWorkerRequest>) -> Result<Response<v1::Worker>, Status> {
+        let app = self.app_for(&request)?;
+        let name = request.into_inner().name;
+        answered(async {
+            let (worker, units) = app.worker(&name).await?;
+            Ok(v1::Worker {
+                units: units.into_iter().map(Into::into).collect(),
+                ..worker.into()
+            })
+        })
+        .await
+    }
+
+    async fn drain(
+        &self,
+        request: Request<v1::DrainWorkerRequest>,
+    ) -> Result<Response<v1::DrainWorkerResponse>, Status> {
+        let app = self.app_for(&request)?;
+        let v1::DrainWorkerRequest { name, process_id } = request.into_inner();
+        let process = (!process_id.is_empty()).then(|| ProcessId::from(process_id));
+        answered(async {
+            app.set_draining(&name, process, true).await?;
+            Ok(v1::DrainWorkerResponse {})
+        })
+        .await
+    }
+
+    async fn undrain(
+        &self,
+        request: Request<v1::UndrainWorkerRequest>,
+    ) -> Result<Response<v1::UndrainWorkerResponse>, Status> {
+        let app = self.app_for(&request)?;
+        let name = request.into_inner().name;
+        answered(async {
+            app.set_draining(&name, None, false).await?;
+            Ok(v1::UndrainWorkerResponse {})
+        })
+        .await
+    }
+
+    async fn list_loggers(
+        &self,
+        request: Request<v1::ListLoggersRequest>,
+    ) -> Result<Response<v1::ListLoggersResponse>, Status> {
+        let app = self.app_for(&request)?;
+        answered(async {
+            let loggers = app.loggers(None).await?.into_iter();
+            let loggers = loggers.map(|(name, logger)| v1::Logger {
+                name,
+                level: logger.level,
+                last_modified: logger.last_modified,
+            });
+            Ok(v1::ListLoggersResponse {
+                loggers: loggers.collect(),
+            })
+        })
+        .await
+    }
+
+    async fn set_log_level(
+        &self,
+        request: Request<v1::SetLogLevelRequest>,
+    ) -> Result<Response<v1::SetLogLevelResponse>, Status> {
+        let app = self.app_for(&request)?;
+        let v1::SetLogLevelRequest { logger, level } = request.into_inner();
+        answered(async {
+            let changed = app.set_log_level(&logger, &level, None).await?;
+            Ok(v1::SetLogLevelResponse { changed })
+        })
+        .await
+    }
+}
