@@ -1,5 +1,6 @@
-//! Dispatches the parsed command line to the command implementations.
+//! The tree of commands, and their dispatch. Each command has a module with its arguments and its implementation.
 
+mod apply;
 mod backup;
 mod config;
 mod dead_letters;
@@ -26,46 +27,231 @@ mod top;
 mod warnings;
 mod worker;
 
-use std::time::Duration;
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
-use crate::api::{self, Cluster};
-use crate::args::{
-    Cli, Command, DeleteNoun, DescribeCommand, GetCommand, GlobalArgs, MembersCommand, PatchCommand,
-    ResetCommand, RestartCommand, StopCommand,
-};
+use self::apply::ApplyArgs;
+use self::config::ConfigCommand;
+use self::dead_letters::{DeadLettersArgs, ReplayArgs};
+use self::describe::DescribeConnectorArgs;
+use self::diff::DiffArgs;
+use self::events::EventsArgs;
+use self::get::{OffsetsArgs, PluginsArgs};
+use self::history::{HistoryArgs, RollbackArgs};
+use self::lifecycle::{ConnectorNoun, RestartArgs, RestartTaskArgs, StopArgs};
+use self::loggers::{LoggerArgs, PatchLoggerArgs};
+use self::logs::LogsArgs;
+use self::members::MembersCommand;
+use self::migrate::MigrateCommand;
+use self::offsets::{PatchOffsetsArgs, ResetOffsetsArgs};
+use self::patch::PatchArgs;
+use self::plugin::DescribePluginArgs;
+use self::tap::TapArgs;
+use self::test::TestArgs;
+use self::top::TopArgs;
+use self::worker::{DescribeWorkerArgs, WorkerCommand};
+use crate::args::{GlobalArgs, OutputArgs};
+use crate::completion;
 use crate::failure::CommandError;
 use crate::printer::Printer;
+use crate::session::Session;
 use crate::target::Target;
-use crate::{apply, completion};
 
-pub(crate) use get::plugin_table;
-pub(crate) use history::HistoryError;
-pub(crate) use migrate::MigrateError;
-pub(crate) use test::TestError;
-
-/// The number of concurrent requests when their order does not matter.
-pub(crate) const CONCURRENT_REQUESTS: usize = 16;
-
-/// The printer and the cluster that a command uses.
-pub(crate) struct Session<'a> {
-    pub(crate) printer: &'a Printer,
-    pub(crate) cluster: Box<dyn Cluster>,
-    /// The cluster's URL without credentials, for messages.
-    pub(crate) url: String,
-    /// How long to wait for an operation to complete.
-    pub(crate) timeout: Duration,
+/// A command-line client for Kafka Connect and Towpath.
+#[derive(Debug, Parser)]
+#[command(
+    name = "kcctl",
+    version,
+    arg_required_else_help = true,
+    subcommand_required = true
+)]
+pub(crate) struct Cli {
+    #[command(flatten)]
+    pub(crate) global: GlobalArgs,
+    #[command(subcommand)]
+    pub(crate) command: Command,
 }
 
-impl<'a> Session<'a> {
-    async fn open(printer: &'a Printer, target: Target, timeout: Duration) -> Result<Self, CommandError> {
-        printer.waiting_for(target.shown.clone());
-        Ok(Self {
-            printer,
-            cluster: api::connect(&target, timeout).await?,
-            url: target.shown,
-            timeout,
-        })
-    }
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Shows the cluster's URL, Kafka cluster ID and versions
+    Info(OutputArgs),
+    /// Sets or shows the contexts of this client
+    #[command(subcommand, arg_required_else_help = true)]
+    Config(ConfigCommand),
+    /// Lists connectors, plugins, offsets, dead letters, workers or loggers
+    #[command(subcommand, arg_required_else_help = true)]
+    Get(GetCommand),
+    /// Shows connectors, a plugin or workers in detail
+    #[command(subcommand, arg_required_else_help = true)]
+    Describe(DescribeCommand),
+    /// Shows connector and worker events, and who triggered them (Towpath only)
+    Events(EventsArgs),
+    /// Shows the workers' log lines for a connector (Towpath only)
+    Logs(LogsArgs),
+    /// Shows the newest records in a connector's topics (Towpath only)
+    Tap(TapArgs),
+    /// Resends a sink's dead letters to their original topics, where every consumer sees them (Towpath only)
+    Replay(ReplayArgs),
+    /// Shows a live view of connector, task or worker activity (Towpath only)
+    ///
+    /// Keys: c, t and w switch to connectors, tasks and workers; s changes the sort column; the arrow keys scroll; q
+    /// quits.
+    Top(TopArgs),
+    /// Creates or updates connectors from files or standard input
+    Apply(ApplyArgs),
+    /// Compares a connector's configuration with a file, or two of its revisions
+    Diff(DiffArgs),
+    /// Lists the configuration history of a connector (Towpath only)
+    History(HistoryArgs),
+    /// Restores an earlier configuration of a connector (Towpath only)
+    Rollback(RollbackArgs),
+    /// Tests a connector's transforms and converters on sample records, without a cluster
+    Test(TestArgs),
+    /// Changes individual settings or offsets of connectors, or a log level
+    #[command(subcommand, arg_required_else_help = true)]
+    Patch(PatchCommand),
+    /// Removes the offsets of connectors
+    #[command(subcommand, arg_required_else_help = true)]
+    Reset(ResetCommand),
+    /// Restarts connectors or tasks
+    #[command(subcommand, arg_required_else_help = true)]
+    Restart(RestartCommand),
+    /// Pauses connectors
+    #[command(subcommand, arg_required_else_help = true)]
+    Pause(ConnectorNoun),
+    /// Resumes paused or stopped connectors
+    #[command(subcommand, arg_required_else_help = true)]
+    Resume(ConnectorNoun),
+    /// Stops connectors, but does not delete them
+    #[command(subcommand, arg_required_else_help = true)]
+    Stop(StopCommand),
+    /// Deletes connectors, or the offsets of connectors
+    Delete(DeleteArgs),
+    /// Drains or undrains a worker (Towpath only)
+    #[command(subcommand, arg_required_else_help = true)]
+    Worker(WorkerCommand),
+    /// Manages the nodes of the control plane, and backs up its state (Towpath only)
+    #[command(subcommand, arg_required_else_help = true)]
+    Cluster(MembersCommand),
+    /// Moves the connectors of a live Kafka Connect cluster to Towpath, and back
+    #[command(subcommand, arg_required_else_help = true)]
+    Migrate(MigrateCommand),
+    /// Prints a completion script for a shell, to be sourced
+    Completion { shell: completion::Shell },
+    /// Names of connectors on one line, for completion scripts
+    #[command(hide = true)]
+    ConnectorNameCompletions,
+    /// Names of tasks on one line, for completion scripts
+    #[command(hide = true)]
+    TaskNameCompletions,
+    /// Names of workers on one line, for completion scripts
+    #[command(hide = true)]
+    WorkerNameCompletions,
+    /// Names of contexts on one line, for completion scripts
+    #[command(hide = true)]
+    ContextNameCompletions,
+    /// Classes of plugins on one line, for completion scripts
+    #[command(hide = true)]
+    PluginNameCompletions,
+    /// Names of loggers on one line, for completion scripts
+    #[command(hide = true)]
+    LoggerNameCompletions,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum GetCommand {
+    /// Lists the connectors with their states
+    #[command(alias = "connector")]
+    Connectors(OutputArgs),
+    /// Lists the plugins of the workers
+    #[command(alias = "plugin")]
+    Plugins(PluginsArgs),
+    /// Shows the committed offsets of connectors
+    #[command(alias = "offset")]
+    Offsets(OffsetsArgs),
+    /// Lists a connector's dead letters by cause, or shows one (Towpath only)
+    #[command(alias = "dead-letter")]
+    DeadLetters(DeadLettersArgs),
+    /// Lists the loggers and their levels
+    Loggers(OutputArgs),
+    /// Shows the level of a logger
+    Logger(LoggerArgs),
+    /// Lists the workers with their states, labels and numbers of units (Towpath only)
+    #[command(alias = "worker")]
+    Workers(OutputArgs),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DescribeCommand {
+    /// Shows state, configuration, tasks and topics of connectors
+    #[command(alias = "connectors")]
+    Connector(DescribeConnectorArgs),
+    /// Shows the configuration keys of a plugin
+    #[command(alias = "plugins")]
+    Plugin(Box<DescribePluginArgs>),
+    /// Shows workers and what runs on them (Towpath only)
+    #[command(alias = "workers")]
+    Worker(DescribeWorkerArgs),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PatchCommand {
+    /// Changes individual settings of connectors
+    #[command(alias = "connectors")]
+    Connector(PatchArgs),
+    /// Changes offsets of a stopped connector
+    #[command(alias = "offset")]
+    Offsets(PatchOffsetsArgs),
+    /// Changes a log level until the workers restart
+    #[command(alias = "loggers")]
+    Logger(PatchLoggerArgs),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ResetCommand {
+    /// Removes all offsets of stopped connectors, so that they start over when resumed
+    #[command(alias = "offset")]
+    Offsets(ResetOffsetsArgs),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RestartCommand {
+    /// Restarts connectors, and optionally their tasks
+    #[command(alias = "connectors")]
+    Connector(RestartArgs),
+    /// Restarts individual tasks
+    #[command(alias = "tasks")]
+    Task(RestartTaskArgs),
+}
+
+/// The subcommands of `stop`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum StopCommand {
+    /// Stops the given connectors, and waits until their tasks have committed their offsets
+    #[command(alias = "connectors")]
+    Connector(StopArgs),
+}
+
+/// Arguments of `delete`. Names without a subcommand are accepted here so that the error message can be more helpful.
+#[derive(Debug, Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    override_usage = "kcctl delete <connector|offsets> [OPTIONS] <CONNECTOR NAME>..."
+)]
+pub(crate) struct DeleteArgs {
+    #[command(subcommand)]
+    pub(crate) noun: Option<DeleteNoun>,
+    #[arg(hide = true)]
+    pub(crate) words: Vec<String>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DeleteNoun {
+    #[command(flatten)]
+    Connector(ConnectorNoun),
+    /// Removes all offsets of stopped connectors, as `reset offsets` does
+    #[command(alias = "offset")]
+    Offsets(ResetOffsetsArgs),
 }
 
 pub(crate) async fn run(printer: &Printer, cli: Cli) -> Result<(), CommandError> {
@@ -75,7 +261,7 @@ pub(crate) async fn run(printer: &Printer, cli: Cli) -> Result<(), CommandError>
         Command::ContextNameCompletions => return config::print_names(printer, &global),
         Command::Test(args) => return test::run(printer, &args),
         Command::Completion { shell } => {
-            completion::print(printer, shell);
+            completion::print(printer, shell, Cli::command());
             return Ok(());
         }
         Command::Delete(ref args) if args.noun.is_none() => return Err(CommandError::DeleteWithoutNoun),

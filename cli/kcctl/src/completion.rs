@@ -1,10 +1,9 @@
 //! `completion`: prints a shell completion script. clap generates the commands and options; the script looks up
 //! connector, task, context and plugin names on demand, using kcctl's hidden commands.
 
-use clap::{CommandFactory, ValueEnum};
+use clap::{Command, ValueEnum};
 use clap_complete::shells;
 
-use crate::args::Cli;
 use crate::printer::Printer;
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -14,12 +13,11 @@ pub(crate) enum Shell {
     Fish,
 }
 
-pub(crate) fn print(printer: &Printer, shell: Shell) {
-    printer.line(script(shell).trim_end());
+pub(crate) fn print(printer: &Printer, shell: Shell, command: Command) {
+    printer.line(script(shell, command).trim_end());
 }
 
-fn script(shell: Shell) -> String {
-    let mut command = Cli::command();
+fn script(shell: Shell, mut command: Command) -> String {
     let mut script = Vec::new();
     let names = match shell {
         Shell::Bash => {

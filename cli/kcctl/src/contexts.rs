@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value};
 
+pub(crate) const DEFAULT_CLUSTER: &str = "http://localhost:8083";
 const CURRENT: &str = "currentContext";
 
 #[derive(Debug, thiserror::Error)]
@@ -127,7 +128,7 @@ impl Contexts {
         let entry = |(key, value): (&String, &Value)| Some((key.clone(), value.as_str()?.to_owned()));
         let client_config = members.get("clientConfig").and_then(Value::as_object);
         Ok(Context {
-            cluster: owned("cluster").unwrap_or_else(|| crate::target::DEFAULT_CLUSTER.to_owned()),
+            cluster: owned("cluster").unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()),
             bootstrap_servers: owned("bootstrapServers"),
             offset_topic: owned("offsetTopic"),
             username: owned("username"),

@@ -1,11 +1,15 @@
 //! The ways a command can fail, with their messages, hints and exit codes.
 
+mod migrate;
+mod revisions;
+
+pub(crate) use migrate::{MigrateError, Side};
+pub(crate) use revisions::HistoryError;
+
 use crate::api::{ApiError, WorkerUnit};
-use crate::apply::DocumentError;
-use crate::commands::{HistoryError, MigrateError, TestError};
 use crate::contexts::ContextsError;
+use crate::documents::DocumentError;
 use crate::target::TargetError;
-use crate::version::Version;
 
 /// The most names listed in a hint; the rest are counted.
 const SHOWN_NAMES: usize = 10;
@@ -36,7 +40,7 @@ pub(crate) enum CommandError {
     Test {
         file: std::path::PathBuf,
         #[source]
-        source: Box<TestError>,
+        source: Box<dyn std::error::Error>,
     },
     #[error(transparent)]
     Contexts(#[from] ContextsError),
@@ -76,8 +80,8 @@ pub(crate) enum CommandError {
     #[error("{what} requires at least Kafka Connect {needed}. Current version: {current}")]
     TooOld {
         what: &'static str,
-        needed: Version,
-        current: Version,
+        needed: String,
+        current: String,
         hint: Option<&'static str>,
     },
     #[error("Connector {name} not found. The following connector(s) are available:")]

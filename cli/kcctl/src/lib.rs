@@ -1,15 +1,16 @@
 //! `kcctl`: a command-line client that uses only the public API.
 
 mod api;
-mod apply;
 mod args;
 mod commands;
 mod completion;
 mod config;
 mod contexts;
+mod documents;
 mod failure;
 mod output;
 mod printer;
+mod session;
 mod style;
 mod table;
 mod target;
@@ -21,7 +22,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-use args::Cli;
+use commands::Cli;
 use failure::{CommandError, Exit};
 use printer::Printer;
 use traces::CommandTrace;

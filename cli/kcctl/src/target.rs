@@ -9,10 +9,9 @@ use towpath_transport::{ClientAuth, PemFile, PemFiles, SettingError, Tls};
 use url::Url;
 
 use crate::args::GlobalArgs;
-use crate::contexts::{Context, Contexts, ContextsError};
+use crate::contexts::{Context, Contexts, ContextsError, DEFAULT_CLUSTER};
 use crate::printer::Printer;
 
-pub(crate) const DEFAULT_CLUSTER: &str = "http://localhost:8083";
 const DEFAULT_GRPC_PORT: u16 = 7083;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -57,8 +57,8 @@ pub(crate) async fn require(cluster: &dyn Cluster, feature: Feature) -> Result<(
     match Version::parse(&version) {
         Some(current) if current < feature.since => Err(CommandError::TooOld {
             what: feature.what,
-            needed: feature.since,
-            current,
+            needed: feature.since.to_string(),
+            current: current.to_string(),
             hint: feature.hint,
         }),
         _ => Ok(()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::args::show_duration;
+use crate::args::durations;
 
 const REBALANCE: &str = "Request cannot be completed because a rebalance is expected";
 const ALREADY_EXISTS: &str = "already exists";
@@ -18,7 +18,7 @@ pub(crate) enum ApiError {
     Unauthorized,
     #[error("{message}")]
     Refused { status: u16, message: String },
-    #[error("{url} did not answer within {}", show_duration(*.after))]
+    #[error("{url} did not answer within {}", durations::show(*.after))]
     TimedOut { url: String, after: Duration },
     #[error("the connection to {url} was lost")]
     Lost { url: String, cause: String },
@@ -27,7 +27,7 @@ pub(crate) enum ApiError {
     /// The server is too old to implement the gRPC method.
     #[error("{url} did not respond like a Kafka Connect API (it has no such gRPC method: {what})")]
     NoSuchMethod { url: String, what: String },
-    #[error("it did not stop within {} ({tasks} task(s) left)", show_duration(*.after))]
+    #[error("it did not stop within {} ({tasks} task(s) left)", durations::show(*.after))]
     StillRunning { tasks: usize, after: Duration },
     /// The operation is not available over REST.
     #[error("{what} needs Towpath's gRPC API, but {url} is a REST API")]

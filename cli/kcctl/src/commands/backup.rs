@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
-use super::Session;
 use crate::failure::CommandError;
+use crate::session::Session;
 
 /// Writes a backup to `file` atomically. Only the owner can read the file, because it contains secrets.
 pub(super) async fn save(session: &Session<'_>, file: &Path) -> Result<(), CommandError> {

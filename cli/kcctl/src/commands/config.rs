@@ -1,16 +1,78 @@
 //! `config`: the contexts of this client.
 
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
 use serde_json::json;
 use towpath_config_files::{properties, text};
 
-use crate::args::{ConfigCommand, GlobalArgs, OutputArgs, SetContextArgs};
-use crate::contexts::{Context, Contexts};
+use crate::args::{GlobalArgs, OutputArgs};
+use crate::contexts::{Context, Contexts, DEFAULT_CLUSTER};
 use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::printer::Printer;
 use crate::style::Style;
 use crate::table::{self, Column};
-use crate::target::{self, DEFAULT_CLUSTER, Target};
+use crate::target::{self, Target};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Creates or replaces a context
+    SetContext(Box<SetContextArgs>),
+    /// Lists the contexts
+    GetContexts(OutputArgs),
+    /// Shows the current context
+    CurrentContext(OutputArgs),
+    /// Makes a context the current one
+    UseContext { name: String },
+    /// Removes a context
+    RemoveContext { name: String },
+}
+
+/// Arguments of `config set-context`. The cluster URL comes from the global `--cluster` option.
+#[derive(Debug, Args)]
+pub(crate) struct SetContextArgs {
+    /// Name of the context
+    pub(crate) name: String,
+    /// Kafka brokers, as a comma-separated list of host:port
+    #[arg(long, default_value = "localhost:9092", value_name = "BROKERS")]
+    pub(crate) bootstrap_servers: String,
+    /// The topic that stores source offsets
+    #[arg(long, value_name = "TOPIC")]
+    pub(crate) offset_topic: Option<String>,
+    /// User for basic authentication
+    #[arg(long)]
+    pub(crate) username: Option<String>,
+    /// Password for basic authentication
+    #[arg(long)]
+    pub(crate) password: Option<String>,
+    /// Bearer token
+    #[arg(long, conflicts_with_all = ["username", "password", "token_file"])]
+    pub(crate) token: Option<String>,
+    /// A file with a bearer token, read by each command
+    #[arg(long, value_name = "FILE", value_parser = absolute, conflicts_with_all = ["username", "password"])]
+    pub(crate) token_file: Option<String>,
+    /// The certificate authorities to trust instead of the public ones, in PEM
+    #[arg(long, value_name = "FILE", value_parser = absolute)]
+    pub(crate) ca_cert: Option<String>,
+    /// Client certificate in PEM
+    #[arg(long, value_name = "FILE", value_parser = absolute)]
+    pub(crate) client_cert: Option<String>,
+    /// Private key of the client certificate, unless it is in the same file
+    #[arg(long, value_name = "FILE", value_parser = absolute, requires = "client_cert")]
+    pub(crate) client_key: Option<String>,
+    /// Kafka client settings, as a comma-separated list of KEY=VALUE
+    #[arg(short = 'o', long = "client-config", value_name = "SETTINGS")]
+    pub(crate) client_config: Vec<String>,
+    /// A properties file with settings for Kafka clients
+    #[arg(short = 'f', long = "client-config-file", value_name = "FILE")]
+    pub(crate) client_config_file: Option<PathBuf>,
+}
+
+/// Makes `path` absolute, because a context can be used from any working directory.
+fn absolute(path: &str) -> std::io::Result<String> {
+    Ok(std::path::absolute(path)?.display().to_string())
+}
 
 pub(super) fn run(
     printer: &Printer,

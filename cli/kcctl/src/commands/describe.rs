@@ -1,23 +1,37 @@
 //! `describe connector`.
 
+use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream, try_join};
 use serde_json::{Map, Value, json};
 
+use super::diagnosis;
 use super::get::connector_table;
-use super::{CONCURRENT_REQUESTS, Session, diagnosis, selection};
+use super::selection::{self, Selection};
 use crate::api::{
     ApiError, ConfigWarning, ConnectorInfo, ConnectorStatus, TaskConfig, TaskStatus, UnitDiagnostics,
     UnitStatus,
 };
-use crate::args::DescribeConnectorArgs;
+use crate::args::OutputArgs;
 use crate::failure::CommandError;
 use crate::output::{Documents, Format};
+use crate::session::{CONCURRENT_REQUESTS, Session};
 use crate::style::Style;
 use crate::table::Pairs;
 use crate::untrusted_text::sanitize_trace;
 
 /// The state shown for a newly created connector that has no status yet.
 const NO_STATE: &str = "UNASSIGNED";
+
+#[derive(Debug, Args)]
+pub(crate) struct DescribeConnectorArgs {
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    /// Show the configurations of the tasks too
+    #[arg(long)]
+    pub(crate) tasks_config: bool,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 /// Everything that `describe` prints for one connector.
 struct Description {

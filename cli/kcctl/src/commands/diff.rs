@@ -1,21 +1,48 @@
 //! `diff`: what `apply` would change, or what has changed between two revisions.
 
+use std::path::PathBuf;
+
+use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use towpath_types::ConnectorConfig;
 use towpath_types::secrets::HIDDEN;
 
+use super::apply::read_connectors;
 use super::events::difference;
-use super::history::{History, HistoryError};
+use super::history::{History, changes};
 use super::secrets::Secrets;
-use super::{CONCURRENT_REQUESTS, Session};
 use crate::api::{KeyChange, NewConnector};
-use crate::apply::read_connectors;
-use crate::args::DiffArgs;
-use crate::failure::CommandError;
+use crate::args::OutputArgs;
+use crate::failure::{CommandError, HistoryError};
 use crate::output::{self, Format};
 use crate::printer::Printer;
+use crate::session::{CONCURRENT_REQUESTS, Session};
 use crate::untrusted_text::sanitize_line;
+
+#[derive(Debug, Args)]
+pub(crate) struct DiffArgs {
+    /// Name of the connector; with --file, selects one connector from the files
+    #[arg(value_name = "CONNECTOR NAME", required_unless_present = "files")]
+    pub(crate) name: Option<String>,
+    /// Show what `apply` would change: files, directories, or `-` for standard input
+    #[arg(short, long = "file", num_args = 1.., value_name = "FILE", conflicts_with_all = ["from", "to"])]
+    pub(crate) files: Vec<PathBuf>,
+    /// The revision to compare from [default: the revision before --to]
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) from: Option<u64>,
+    /// The revision to compare to [default: the current revision]
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) to: Option<u64>,
+    /// Also show secrets
+    #[arg(long)]
+    pub(crate) show_secrets: bool,
+    /// Exit with 1 if there is a difference, and with 2 on an error
+    #[arg(long)]
+    pub(crate) exit_code: bool,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 #[derive(Debug, Serialize)]
 struct Comparison {
@@ -38,22 +65,6 @@ pub(super) async fn run(session: &Session<'_>, args: &DiffArgs) -> Result<(), Co
         return Err(CommandError::Reported);
     }
     Ok(())
-}
-
-/// Returns the changed keys in the order of the new configuration, followed by the removed keys.
-pub(super) fn changes(before: &ConnectorConfig, after: &ConnectorConfig) -> Vec<KeyChange> {
-    let text = |config: &ConnectorConfig, key: &str| Some(config.entry(key)?.unwrap_or("null").to_owned());
-    let gone = before.keys().filter(|key| !after.contains_key(key));
-    after
-        .keys()
-        .chain(gone)
-        .filter(|key| before.entry(key) != after.entry(key))
-        .map(|key| KeyChange {
-            key: key.to_owned(),
-            before: text(before, key),
-            after: text(after, key),
-        })
-        .collect()
 }
 
 async fn compare(session: &Session<'_>, args: &DiffArgs) -> Result<Vec<Comparison>, CommandError> {

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use clap::Args;
 use tokio::time::sleep;
 
-use super::Session;
 use crate::api::{Caller, Event, EventQuery, KeyChange};
-use crate::args::EventsArgs;
+use crate::args::{OutputArgs, durations};
 use crate::failure::CommandError;
 use crate::output::{self, Documents, Format};
+use crate::session::Session;
 use crate::style::Style;
 use crate::untrusted_text::sanitize_line;
 
@@ -16,6 +17,24 @@ use crate::untrusted_text::sanitize_line;
 const WAIT: Duration = Duration::from_secs(20);
 /// The delay before retrying after a lost connection. A new leader is elected within a second.
 const PAUSE: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+pub(crate) struct EventsArgs {
+    /// Name of an existing or deleted connector [default: all connectors and workers]
+    #[arg(value_name = "CONNECTOR NAME")]
+    pub(crate) name: Option<String>,
+    /// Keep printing new events
+    #[arg(short, long)]
+    pub(crate) follow: bool,
+    /// Only events of this task
+    #[arg(long, value_name = "NUMBER", requires = "name")]
+    pub(crate) task: Option<u32>,
+    /// Only events newer than this: 90s, 10m
+    #[arg(long, value_name = "DURATION", value_parser = durations::parse)]
+    pub(crate) since: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 pub(super) async fn run(session: &Session<'_>, args: &EventsArgs) -> Result<(), CommandError> {
     let query = EventQuery {

@@ -1,19 +1,62 @@
 //! `info` and `get`.
 
+use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 
-use super::Session;
 use super::selection::deduplicated;
 use crate::api::{ConnectorStatus, Plugin};
-use crate::args::{OffsetsArgs, OutputArgs, PluginType, PluginsArgs};
+use crate::args::OutputArgs;
 use crate::failure::CommandError;
 use crate::output::{self, Documents, Format};
+use crate::session::Session;
 use crate::style::Style;
 use crate::table::{self, Column};
 use crate::version::{Feature, Version, require};
 
 const ALL_PLUGINS: Feature = Feature::new("Listing plugins other than source and sink", Version::new(3, 2));
 const READING_OFFSETS: Feature = Feature::new("Reading connector offsets", Version::new(3, 5));
+
+#[derive(Debug, Args)]
+pub(crate) struct PluginsArgs {
+    /// Only these types
+    #[arg(short, long, value_delimiter = ',', ignore_case = true, value_name = "TYPES")]
+    pub(crate) types: Vec<PluginType>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub(crate) enum PluginType {
+    Source,
+    Sink,
+    Transformation,
+    Converter,
+    HeaderConverter,
+    Predicate,
+}
+
+impl PluginType {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Source => "source",
+            Self::Sink => "sink",
+            Self::Transformation => "transformation",
+            Self::Converter => "converter",
+            Self::HeaderConverter => "header_converter",
+            Self::Predicate => "predicate",
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OffsetsArgs {
+    /// Names of connectors
+    #[arg(value_name = "CONNECTOR NAME", required = true)]
+    pub(crate) names: Vec<String>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 pub(super) async fn info(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     let info = session.cluster.info().await?;

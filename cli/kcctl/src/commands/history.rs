@@ -1,40 +1,42 @@
 //! `history` and `rollback`.
 
+use clap::Args;
 use serde_json::json;
 use towpath_types::ConnectorConfig;
 
-use super::Session;
-use super::diff::changes;
 use super::events::caller;
 use super::get::print_table;
 use super::secrets::Secrets;
-use crate::api::{ApiError, ConfigRevision};
-use crate::args::{HistoryArgs, RollbackArgs};
-use crate::failure::CommandError;
+use crate::api::{ConfigRevision, KeyChange};
+use crate::args::OutputArgs;
+use crate::failure::{CommandError, HistoryError};
 use crate::output::{self, Format, Outcomes};
+use crate::session::Session;
 use crate::table::{self, Column};
 use crate::untrusted_text::sanitize_line;
 
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum HistoryError {
-    #[error("connector \"{name}\" has no such revision; choose one of {kept:?}")]
-    NoSuchRevision { name: String, kept: Vec<u64> },
-    #[error("connector \"{name}\" has no configuration from before revision {revision}")]
-    NothingEarlier { name: String, revision: u64 },
-    #[error("the files have no connector \"{0}\"; omit the name to compare all connectors in them")]
-    NotInFiles(String),
-    #[error("{0} does not name its connector; write `kcctl diff NAME -f FILE`")]
-    Unnamed(String),
-    #[error(
-        "connector \"{0}\" cannot be compared: the cluster hides its values from you; ask for the role `editor`"
-    )]
-    Hidden(String),
-    #[error("the rollback to revision {revision} did not complete")]
-    NotRestored {
-        revision: u64,
-        #[source]
-        source: Box<ApiError>,
-    },
+#[derive(Debug, Args)]
+pub(crate) struct HistoryArgs {
+    /// Name of the connector
+    #[arg(value_name = "CONNECTOR NAME")]
+    pub(crate) name: String,
+    /// With JSON or YAML output, also show secrets
+    #[arg(long)]
+    pub(crate) show_secrets: bool,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RollbackArgs {
+    /// Name of the connector
+    #[arg(value_name = "CONNECTOR NAME")]
+    pub(crate) name: String,
+    /// The revision to restore [default: the one before the current one]
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) to: Option<u64>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
 }
 
 /// The revisions of one connector, oldest first.
@@ -160,4 +162,20 @@ fn changed_keys(before: &ConfigRevision, after: &ConfigRevision) -> String {
     let changes = changes(&before.config, &after.config);
     let keys: Vec<_> = changes.iter().map(|change| sanitize_line(&change.key)).collect();
     keys.join(", ")
+}
+
+/// Returns the changed keys in the order of the new configuration, followed by the removed keys.
+pub(super) fn changes(before: &ConnectorConfig, after: &ConnectorConfig) -> Vec<KeyChange> {
+    let text = |config: &ConnectorConfig, key: &str| Some(config.entry(key)?.unwrap_or("null").to_owned());
+    let gone = before.keys().filter(|key| !after.contains_key(key));
+    after
+        .keys()
+        .chain(gone)
+        .filter(|key| before.entry(key) != after.entry(key))
+        .map(|key| KeyChange {
+            key: key.to_owned(),
+            before: text(before, key),
+            after: text(after, key),
+        })
+        .collect()
 }

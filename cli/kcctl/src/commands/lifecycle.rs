@@ -1,16 +1,101 @@
 //! `pause`, `resume`, `stop`, `delete` and `restart`. Connectors are processed in order, stopping at the first failure.
 
+use std::fmt;
+use std::str::FromStr;
 use std::time::Duration;
 
+use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{Session, selection};
+use super::selection::{self, Selection};
 use crate::api::{ApiError, Change, RestartTasks};
-use crate::args::{ConnectorNoun, OutputArgs, RestartArgs, RestartTaskArgs, StopArgs, Tasks};
+use crate::args::OutputArgs;
 use crate::failure::CommandError;
 use crate::output::Outcomes;
+use crate::session::Session;
 use crate::version::{Feature, Version, require};
+
+/// The `connector` subcommand of `pause`, `resume` and `delete`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConnectorNoun {
+    /// Acts on the given connectors
+    #[command(alias = "connectors")]
+    Connector {
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct StopArgs {
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    /// Do not wait for the tasks to stop; by default the command waits up to `--timeout`
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestartArgs {
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    /// Restart tasks too
+    #[arg(short, long, ignore_case = true)]
+    pub(crate) tasks: Option<Tasks>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+/// Which tasks are restarted together with their connector.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Tasks {
+    All,
+    Failed,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestartTaskArgs {
+    /// Tasks, as my-connector/0
+    #[arg(value_name = "NAME/ID", required = true)]
+    pub(crate) tasks: Vec<TaskId>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+/// A task written as `connector/number`. The connector name may itself contain slashes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TaskId {
+    pub(crate) connector: String,
+    pub(crate) number: u32,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("Invalid connector/task name, expecting format 'connector-name/task-id'")]
+pub(crate) struct NoTaskId;
+
+impl FromStr for TaskId {
+    type Err = NoTaskId;
+
+    fn from_str(text: &str) -> Result<Self, NoTaskId> {
+        let (connector, number) = text.rsplit_once('/').ok_or(NoTaskId)?;
+        let number = number.parse().map_err(|_| NoTaskId)?;
+        Ok(Self {
+            connector: connector.to_owned(),
+            number,
+        })
+    }
+}
+
+impl fmt::Display for TaskId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.connector, self.number)
+    }
+}
 
 /// A state change and the words that describe it in the output.
 #[derive(Clone, Copy)]
@@ -192,4 +277,24 @@ async fn one_by_one(
     }
     outcomes.finish();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_slash_separates_connector_and_task() {
+        let task: TaskId = "a/b/3".parse().unwrap();
+        assert_eq!(
+            task,
+            TaskId {
+                connector: "a/b".into(),
+                number: 3
+            }
+        );
+        assert_eq!(task.to_string(), "a/b/3");
+        assert!("orders".parse::<TaskId>().is_err());
+        assert!("orders/x".parse::<TaskId>().is_err());
+    }
 }

@@ -2,17 +2,76 @@
 
 use std::collections::BTreeMap;
 
-use super::{Session, get};
+use clap::{Args, ValueEnum};
+
+use super::get;
 use crate::api::{LevelChange, Logger};
-use crate::args::{LoggerArgs, LoggerScope, OutputArgs, PatchLoggerArgs};
+use crate::args::OutputArgs;
 use crate::failure::CommandError;
 use crate::output::{self, Format};
+use crate::session::Session;
 use crate::table::{self, Column};
 use crate::version::{Feature, Version, require};
 
 /// The name that means every logger.
 const ALL: &str = "ALL";
 const CLUSTER_SCOPE: Feature = Feature::new("Cluster-wide logging adjustments", Version::new(3, 7));
+
+#[derive(Debug, Args)]
+pub(crate) struct LoggerArgs {
+    /// Name of the logger, or ALL for all loggers
+    #[arg(value_name = "LOGGER NAME")]
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PatchLoggerArgs {
+    /// Name of the logger, or a prefix of several names; root for all loggers
+    #[arg(value_name = "LOGGER NAME")]
+    pub(crate) name: String,
+    /// The new log level
+    #[arg(short, long, ignore_case = true)]
+    pub(crate) level: LogLevel,
+    /// Kafka Connect changes one worker, or with `cluster` all of them. Towpath always changes all
+    #[arg(short, long, ignore_case = true, default_value = "worker")]
+    pub(crate) scope: LoggerScope,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "UPPER")]
+pub(crate) enum LogLevel {
+    Off,
+    Fatal,
+    Error,
+    Warn,
+    Info,
+    Debug,
+    Trace,
+}
+
+impl LogLevel {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Off => "OFF",
+            Self::Fatal => "FATAL",
+            Self::Error => "ERROR",
+            Self::Warn => "WARN",
+            Self::Info => "INFO",
+            Self::Debug => "DEBUG",
+            Self::Trace => "TRACE",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LoggerScope {
+    Worker,
+    Cluster,
+}
 
 pub(super) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     show(session, output, &session.cluster.loggers().await?);

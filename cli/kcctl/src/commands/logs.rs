@@ -3,18 +3,40 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use clap::Args;
 use tokio::time::{Instant, sleep};
 
-use super::Session;
 use crate::api::{ApiError, LogLine, LogLines, LogQuery};
-use crate::args::LogsArgs;
+use crate::args::{OutputArgs, durations};
 use crate::failure::CommandError;
 use crate::output::{Documents, Format};
+use crate::session::Session;
 use crate::style::Style;
 use crate::untrusted_text::{sanitize, sanitize_line};
 
 /// The delay before reconnecting after a lost connection. A new leader is elected within a second.
 const PAUSE: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+pub(crate) struct LogsArgs {
+    /// Name of the connector
+    #[arg(value_name = "CONNECTOR NAME")]
+    pub(crate) name: String,
+    /// Keep printing new lines, from whichever worker runs the connector
+    #[arg(short, long)]
+    pub(crate) follow: bool,
+    /// Only lines of this task
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) task: Option<u32>,
+    /// Show at most this many of the newest lines
+    #[arg(long, value_name = "LINES")]
+    pub(crate) tail: Option<u32>,
+    /// Only lines newer than this: 30s, 10m, 2h
+    #[arg(long, value_name = "DURATION", value_parser = durations::parse)]
+    pub(crate) since: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 /// State that survives a reconnect: where to resume reading, and which warnings were already printed.
 struct Progress<'a> {

@@ -1,6 +1,6 @@
 //! `migrate`: moves connectors between a live Kafka Connect cluster and Towpath, through their public APIs.
 
-mod error;
+mod args;
 mod fit;
 mod handover;
 mod journal;
@@ -10,16 +10,17 @@ mod plan;
 mod sides;
 mod watch;
 
-use super::Session;
-use super::selection::deduplicated;
-use crate::args::{GlobalArgs, MigrateCommand, MoveArgs};
-use crate::failure::CommandError;
-use crate::untrusted_text::{sanitize, sanitize_line};
-use handover::Handover;
-use journal::Journal;
-use sides::{Side, Sides};
+pub(super) use args::MigrateCommand;
 
-pub(crate) use error::MigrateError;
+use self::args::MoveArgs;
+use self::handover::Handover;
+use self::journal::Journal;
+use self::sides::Sides;
+use super::selection::deduplicated;
+use crate::args::GlobalArgs;
+use crate::failure::{CommandError, MigrateError, Side};
+use crate::session::Session;
+use crate::untrusted_text::{sanitize, sanitize_line};
 
 pub(super) async fn run(
     towpath: &Session<'_>,

@@ -1,7 +1,7 @@
 //! Names on one line, for completion scripts.
 
-use super::Session;
 use crate::failure::CommandError;
+use crate::session::Session;
 
 pub(super) async fn connectors(session: &Session<'_>) -> Result<(), CommandError> {
     let names = session.cluster.names().await?;

@@ -1,11 +1,40 @@
 //! `patch connector`.
 
+use clap::Args;
 use towpath_types::ConnectorConfig;
 
-use super::{Session, describe, selection};
-use crate::args::PatchArgs;
+use super::describe;
+use super::selection::{self, Selection};
+use crate::args::OutputArgs;
 use crate::failure::CommandError;
 use crate::output::Format;
+use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub(crate) struct PatchArgs {
+    #[command(flatten)]
+    pub(crate) selection: Selection,
+    /// Set a key
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
+    /// Remove a key
+    #[arg(short, long, value_name = "KEY")]
+    pub(crate) remove: Vec<String>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("write it as KEY=VALUE")]
+struct NoKeyAndValue;
+
+fn key_and_value(text: &str) -> Result<(String, String), NoKeyAndValue> {
+    let (key, value) = text
+        .split_once('=')
+        .filter(|(key, _)| !key.is_empty())
+        .ok_or(NoKeyAndValue)?;
+    Ok((key.to_owned(), value.to_owned()))
+}
 
 pub(super) async fn connectors(session: &Session<'_>, args: &PatchArgs) -> Result<(), CommandError> {
     if args.set.is_empty() && args.remove.is_empty() {
@@ -27,4 +56,17 @@ pub(super) async fn connectors(session: &Session<'_>, args: &PatchArgs) -> Resul
         describe::describe(session, std::slice::from_ref(name), false, format).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_equals_sign_separates_key_and_value() {
+        assert_eq!(key_and_value("a=b=c").unwrap(), ("a".into(), "b=c".into()));
+        assert_eq!(key_and_value("a=").unwrap(), ("a".into(), String::new()));
+        assert!(key_and_value("=b").is_err());
+        assert!(key_and_value("a").is_err());
+    }
 }

@@ -1,12 +1,15 @@
 //! `describe plugin`.
 
+use std::str::FromStr;
+
+use clap::Args;
 use fancy_regex::Regex;
 use serde_json::{Map, Value};
 
-use super::Session;
-use crate::args::DescribePluginArgs;
+use crate::args::OutputArgs;
 use crate::failure::CommandError;
 use crate::output::{self, Format};
+use crate::session::Session;
 use crate::style::Style;
 use crate::table::Pairs;
 use crate::version::{Feature, Version, require};
@@ -15,6 +18,24 @@ const PLUGIN_KEYS: Feature = Feature::new("This command", Version::new(3, 2));
 
 /// A key of a plugin, as the server describes it.
 type Key = Map<String, Value>;
+
+#[derive(Debug, Args)]
+pub(crate) struct DescribePluginArgs {
+    /// Class or short name of the plugin
+    #[arg(value_name = "PLUGIN NAME")]
+    pub(crate) name: String,
+    /// Only keys whose name or documentation matches a regular expression
+    #[arg(long, value_name = "REGEX", value_parser = Regex::from_str, conflicts_with_all = ["search_name", "search_description"])]
+    pub(crate) search: Option<Regex>,
+    /// Only keys whose name matches a regular expression; (?i) in front ignores case
+    #[arg(long, value_name = "REGEX", value_parser = Regex::from_str, conflicts_with = "search_description")]
+    pub(crate) search_name: Option<Regex>,
+    /// Only keys whose documentation matches a regular expression
+    #[arg(long, value_name = "REGEX", value_parser = Regex::from_str)]
+    pub(crate) search_description: Option<Regex>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 /// A search pattern and the fields it applies to.
 struct Search<'a> {

@@ -6,8 +6,8 @@ use serde_json::Value;
 use towpath_types::ConnectorConfig;
 use towpath_types::secrets::{HIDDEN, is_secret};
 
-use super::Session;
 use crate::api::KeyChange;
+use crate::session::Session;
 use crate::untrusted_text::sanitize_line;
 
 pub(super) struct Secrets(BTreeSet<String>);

@@ -1,10 +1,21 @@
 //! Resolves connector names and patterns from the command line.
 
+use clap::Args;
 use fancy_regex::Regex;
 
-use super::Session;
-use crate::args::Selection;
 use crate::failure::CommandError;
+use crate::session::Session;
+
+/// The connectors that a command applies to.
+#[derive(Debug, Args)]
+pub(crate) struct Selection {
+    /// Names of connectors
+    #[arg(value_name = "CONNECTOR NAME", required = true)]
+    pub(crate) names: Vec<String>,
+    /// Treat the names as regular expressions, each matching a whole connector name
+    #[arg(short = 'e', long = "reg-exp")]
+    pub(crate) patterns: bool,
+}
 
 /// Returns the selected names without duplicates: the given names, or all connectors whose whole name matches a
 /// pattern.

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat};
+use clap::Args;
 use towpath_wire::v1;
 
-use super::Session;
-use crate::args::TapArgs;
+use crate::args::OutputArgs;
 use crate::failure::CommandError;
 use crate::output::{Documents, Format};
 use crate::printer::Printer;
+use crate::session::Session;
 use crate::untrusted_text::{sanitize, sanitize_line};
 
 /// The polling interval. Each request makes a worker open a new Kafka connection.
@@ -19,6 +20,24 @@ const FOLLOWED_RECORDS: u32 = 500;
 
 pub(super) const PARTIAL: &str =
     "the result is incomplete because the worker reached its time or size limit: try a lower `--limit`";
+
+#[derive(Debug, Args)]
+pub(crate) struct TapArgs {
+    /// Name of the connector
+    #[arg(value_name = "CONNECTOR NAME")]
+    pub(crate) name: String,
+    /// Keep showing new records, up to 500 a second
+    #[arg(short, long)]
+    pub(crate) follow: bool,
+    /// Only this one of the connector's topics
+    #[arg(long)]
+    pub(crate) topic: Option<String>,
+    /// How many of the newest records to show, at most 500 [default: 20]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) limit: Option<u32>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), CommandError> {
     let (printer, format) = (session.printer, args.output.output.unwrap_or_default());

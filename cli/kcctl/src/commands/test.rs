@@ -2,42 +2,28 @@
 //! the results; the worker executable, which has the plugins, processes the records.
 
 mod compare;
+mod error;
 mod file;
 mod worker;
 
-use std::io;
 use std::path::{Path, PathBuf};
 
-use towpath_config_files::properties::PropertiesError;
+use clap::Args;
 
-use crate::args::TestArgs;
+use self::error::TestError;
+use self::file::TestFile;
 use crate::failure::CommandError;
 use crate::printer::Printer;
 use crate::untrusted_text::sanitize_line;
-use file::TestFile;
 
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum TestError {
-    #[error("`{}` cannot be read", .0.display())]
-    Read(PathBuf, #[source] io::Error),
-    #[error("`{}` is not a valid properties file", .0.display())]
-    Properties(PathBuf, #[source] PropertiesError),
-    #[error(transparent)]
-    Json(#[from] serde_json::Error),
-    #[error(transparent)]
-    Yaml(#[from] serde_yaml_ng::Error),
-    #[error(transparent)]
-    Connector(Box<CommandError>),
-    #[error("`connector` must be a file with one connector, but it has {0}")]
-    SeveralConnectors(usize),
-    #[error("`cases` is empty; add one with `in` and `out`")]
-    NoCases,
-    #[error("`{}` cannot be run; install it next to kcctl, or pass `--worker-program`", .0.display())]
-    NoWorker(PathBuf, #[source] io::Error),
-    #[error("`{}` gave no usable answer; use a worker of the same version as kcctl", .0.display())]
-    NoAnswer(PathBuf),
-    #[error("{0}")]
-    Refused(String),
+#[derive(Debug, Args)]
+pub(crate) struct TestArgs {
+    /// Test files (YAML or JSON): a `connector` or a `config`, and `cases` with `in` and `out`
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// The worker executable whose plugins are used [default: towpath-worker, next to kcctl or on the PATH]
+    #[arg(long, value_name = "PROGRAM")]
+    pub(crate) worker_program: Option<PathBuf>,
 }
 
 #[derive(Default)]

@@ -10,17 +10,18 @@ use std::io::{self, IsTerminal};
 use std::pin::Pin;
 use std::time::Duration;
 
+use clap::Args;
 use crossterm::event::{Event, EventStream, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use futures::StreamExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::screen::Screen;
-use self::view::View;
-use super::Session;
+use self::view::{SortBy, View};
 use crate::api::{ApiError, Load};
-use crate::args::{SortBy, TopArgs};
+use crate::args::{OutputArgs, durations};
 use crate::failure::CommandError;
 use crate::output::{self, Format};
+use crate::session::Session;
 use crate::style::Style;
 use crate::untrusted_text::sanitize_line;
 
@@ -30,6 +31,30 @@ const LINES_ABOVE: usize = 3;
 const LINES_BELOW: usize = 2;
 /// The interval between the two samples from which a one-off table computes its rates.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(crate) struct TopArgs {
+    /// Only these connectors, or these workers with --workers
+    #[arg(value_name = "NAME")]
+    pub(crate) names: Vec<String>,
+    /// Show tasks
+    #[arg(long, conflicts_with = "workers")]
+    pub(crate) tasks: bool,
+    /// Show workers with their memory and CPU time, which are not available per connector
+    #[arg(long)]
+    pub(crate) workers: bool,
+    /// Sort by this column; numbers are sorted in descending order
+    #[arg(long, value_name = "COLUMN", ignore_case = true, default_value = "name")]
+    pub(crate) sort: SortBy,
+    /// Refresh interval
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = durations::parse)]
+    pub(crate) interval: Duration,
+    /// Print one table and exit; implied by -o and when standard output is not a terminal
+    #[arg(long)]
+    pub(crate) once: bool,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), CommandError> {
     let view = match (args.tasks, args.workers) {

@@ -1,7 +1,7 @@
 //! Prints configuration warnings. They go to standard error, so that scripts can keep reading standard output.
 
-use super::Session;
 use crate::api::ConfigWarning;
+use crate::session::Session;
 use crate::untrusted_text::sanitize_line;
 
 impl Session<'_> {

@@ -2,21 +2,62 @@
 
 use std::time::Duration;
 
+use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::Session;
 use super::get::print_table;
 use super::selection::deduplicated;
 use crate::api::{Worker, WorkerUnit};
-use crate::args::{DescribeWorkerArgs, DrainArgs, OutputArgs, WorkerCommand};
+use crate::args::{OutputArgs, durations};
 use crate::failure::CommandError;
 use crate::output::{self, Documents, Format};
+use crate::session::Session;
 use crate::style::Style;
 use crate::table::{self, Column, Pairs};
 
 /// How often to poll a draining worker.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum WorkerCommand {
+    /// Moves all connectors and tasks off a worker, and keeps it empty
+    ///
+    /// One at a time, each is stopped, commits its offsets and is started on another worker. The worker stays empty
+    /// until `kcctl worker undrain`, or until its process restarts. The command fails if no other worker can run one of
+    /// them.
+    Drain(DrainArgs),
+    /// Lets a drained worker run connectors and tasks again
+    Undrain(WorkerName),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct WorkerName {
+    /// Name of the worker, as `kcctl get workers` shows it
+    #[arg(value_name = "WORKER NAME")]
+    pub(crate) name: String,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DrainArgs {
+    #[command(flatten)]
+    pub(crate) worker: WorkerName,
+    /// Do not wait until the worker is empty
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// How long to wait until the worker is empty
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = durations::parse, conflicts_with = "no_wait")]
+    pub(crate) wait: Duration,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DescribeWorkerArgs {
+    /// Names of workers, as `kcctl get workers` shows them
+    #[arg(value_name = "WORKER NAME", required = true)]
+    pub(crate) names: Vec<String>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 pub(super) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<(), CommandError> {
     let workers = session.cluster.workers().await?;

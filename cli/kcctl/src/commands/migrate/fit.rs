@@ -2,11 +2,10 @@
 
 use towpath_types::{ConnectorConfig, Implementation};
 
-use super::MigrateError;
+use super::args::AcceptedRisks;
 use super::sides::Sides;
 use crate::api::{ApiError, ConfigInfos, ConfigWarning, WarningKind};
-use crate::args::AcceptedRisks;
-use crate::failure::CommandError;
+use crate::failure::{CommandError, MigrateError};
 
 const JAVA_HOST: &str = "java.host";
 const NO_JAVA: &str = "none";

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use towpath_types::TargetState;
 
+use super::args::{AcceptedRisks, OffsetsFrom};
 use super::journal::{Entry, Journal, checksum};
-use super::sides::{Side, Sides};
+use super::sides::Sides;
 use super::{fit, offsets, place, watch};
 use crate::api::{Change, NewConnector};
-use crate::args::{AcceptedRisks, OffsetsFrom};
 use crate::commands::lifecycle::await_stopped;
-use crate::failure::CommandError;
+use crate::failure::{CommandError, Side};
 use crate::untrusted_text::sanitize_line;
 
 pub(super) struct Handover<'a> {

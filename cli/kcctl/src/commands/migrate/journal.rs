@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use towpath_types::TargetState;
 
-use super::MigrateError;
-use super::sides::{Side, Sides};
+use super::sides::Sides;
+use crate::failure::{MigrateError, Side};
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Entry {

@@ -3,12 +3,11 @@
 
 use serde_json::Value;
 
-use super::MigrateError;
+use super::args::OffsetsFrom;
 use super::journal::{Entry, checksum};
-use super::sides::{Side, Sides};
+use super::sides::Sides;
 use crate::api::{Offset, Offsets};
-use crate::args::OffsetsFrom;
-use crate::failure::CommandError;
+use crate::failure::{CommandError, MigrateError, Side};
 use crate::untrusted_text::sanitize_line;
 
 /// Copies the offsets to the entry's owner. Returns their checksum, for detecting later changes, or `None` for a sink

@@ -3,11 +3,10 @@
 
 use towpath_types::{ConnectorConfig, TargetState};
 
-use super::MigrateError;
 use super::journal::{Entry, checksum};
-use super::sides::{Side, Sides};
+use super::sides::Sides;
 use crate::api::{ApiError, ConnectorStatus};
-use crate::failure::CommandError;
+use crate::failure::{CommandError, MigrateError, Side};
 
 /// The placeholder that replaces configuration values for a user who may not edit the connector.
 const HIDDEN: &str = "[hidden]";

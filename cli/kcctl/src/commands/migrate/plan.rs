@@ -3,11 +3,12 @@
 use serde::Serialize;
 use towpath_types::{Implementation, TargetState};
 
+use super::args::AcceptedRisks;
 use super::journal::Journal;
-use super::sides::{Side, Sides};
-use super::{MigrateError, fit, place};
-use crate::args::{AcceptedRisks, OutputArgs};
-use crate::failure::CommandError;
+use super::sides::Sides;
+use super::{fit, place};
+use crate::args::OutputArgs;
+use crate::failure::{CommandError, MigrateError, Side};
 use crate::output::{self, Format};
 use crate::table::{self, Column};
 use crate::untrusted_text::{sanitize, sanitize_line};

@@ -1,14 +1,9 @@
 //! The two clusters of a migration.
 
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
-
-use super::MigrateError;
 use crate::args::GlobalArgs;
-use crate::commands::Session;
 use crate::contexts::Contexts;
-use crate::failure::CommandError;
+use crate::failure::{CommandError, MigrateError, Side};
+use crate::session::Session;
 use crate::target::Target;
 use crate::version::{Feature, Version, require};
 
@@ -18,34 +13,9 @@ const MIGRATING: Feature = Feature {
     hint: Some("move all connectors at once, as docs/migrating.md describes"),
 };
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Side {
-    Connect,
-    Towpath,
-}
-
 pub(super) struct Sides<'a> {
     pub(super) connect: Session<'a>,
     pub(super) towpath: &'a Session<'a>,
-}
-
-impl Side {
-    pub(super) fn other(self) -> Self {
-        match self {
-            Self::Connect => Self::Towpath,
-            Self::Towpath => Self::Connect,
-        }
-    }
-}
-
-impl fmt::Display for Side {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Connect => "Kafka Connect",
-            Self::Towpath => "Towpath",
-        })
-    }
 }
 
 impl<'a> Sides<'a> {

@@ -5,11 +5,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use towpath_types::TargetState;
 
-use super::MigrateError;
 use super::journal::Entry;
 use crate::api::{ConnectorStatus, UnitStatus};
-use crate::commands::Session;
-use crate::failure::CommandError;
+use crate::failure::{CommandError, MigrateError};
+use crate::session::Session;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -7,9 +7,9 @@ use serde_json::Value;
 use towpath_config_files::{properties, text};
 use towpath_types::ConnectorConfig;
 
-use super::TestError;
+use super::error::TestError;
 use super::worker::{Kind, Request};
-use crate::apply::read_connectors;
+use crate::commands::apply::read_connectors;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `cases`")]

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::TestError;
+use super::error::TestError;
 
 const PROGRAM: &str = "towpath-worker";
 

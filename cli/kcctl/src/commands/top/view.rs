@@ -2,15 +2,29 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 
 use crate::api::{ConnectorTask, Load, ProcessLoad, TaskLoad, WorkerLoad};
-use crate::args::SortBy;
 use crate::untrusted_text::sanitize_line;
 
 /// Samples closer together than this do not give a meaningful rate.
 const MIN_BETWEEN_MS: u64 = 500;
 const GAP: &str = "  ";
+
+/// The columns by which `top` can sort.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum SortBy {
+    Name,
+    State,
+    In,
+    Out,
+    Lag,
+    Errors,
+    Retries,
+    Memory,
+    Cpu,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum View {

@@ -1,8 +1,9 @@
 //! Errors that stop a migration or the move of one connector.
 
+use std::fmt;
 use std::path::PathBuf;
 
-use super::sides::Side;
+use serde::{Deserialize, Serialize};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MigrateError {
@@ -78,5 +79,30 @@ impl MigrateError {
                 "the workers' logs have the details; if it is only slow to start, raise `--timeout`"
             }
         }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Side {
+    Connect,
+    Towpath,
+}
+
+impl Side {
+    pub(crate) fn other(self) -> Self {
+        match self {
+            Self::Connect => Self::Towpath,
+            Self::Towpath => Self::Connect,
+        }
+    }
+}
+
+impl fmt::Display for Side {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Connect => "Kafka Connect",
+            Self::Towpath => "Towpath",
+        })
     }
 }

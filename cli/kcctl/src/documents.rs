@@ -16,10 +16,10 @@ const STDIN: &str = "-";
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Document {
     /// The source of the document, for error messages.
-    pub(super) origin: String,
-    pub(super) name: Option<String>,
-    pub(super) config: ConnectorConfig,
-    pub(super) initial_state: Option<TargetState>,
+    pub(crate) origin: String,
+    pub(crate) name: Option<String>,
+    pub(crate) config: ConnectorConfig,
+    pub(crate) initial_state: Option<TargetState>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,7 @@ pub(crate) enum DocumentError {
 }
 
 /// Reads all documents before the first is applied.
-pub(super) fn read(files: &[PathBuf]) -> Result<Vec<Document>, DocumentError> {
+pub(crate) fn read(files: &[PathBuf]) -> Result<Vec<Document>, DocumentError> {
     let mut documents = Vec::new();
     for file in files {
         if file.as_os_str() == STDIN {
@@ -314,7 +314,7 @@ fn origin_of(origin: &str, index: usize, several: bool) -> String {
 
 impl Document {
     /// Returns the connector name, or the document's origin if it has no name.
-    pub(super) fn label(&self, given: Option<&str>) -> String {
+    pub(crate) fn label(&self, given: Option<&str>) -> String {
         let name = self.name.as_deref().or(given).or_else(|| self.config.get("name"));
         name.unwrap_or(&self.origin).to_owned()
     }

@@ -4,13 +4,13 @@ use futures::{StreamExt, stream};
 use serde_json::{Map, Value, json};
 use towpath_types::ConnectorConfig;
 
-use super::documents::Document;
-use super::explained;
 use crate::api::{ApiError, ConfigInfos, ConfigWarning, WarningKind};
-use crate::commands::{CONCURRENT_REQUESTS, Session};
+use crate::commands::get::plugin_table;
+use crate::documents::Document;
 use crate::failure::CommandError;
 use crate::output::{self, Format};
 use crate::printer::Printer;
+use crate::session::{CONCURRENT_REQUESTS, Session};
 
 /// A placeholder connector name. The server requires a name before it validates the other keys.
 const PLACEHOLDER: &str = "dummy-name";
@@ -159,5 +159,22 @@ fn say(printer: &Printer, label: Option<&str>, findings: &Findings) {
         messages
             .iter()
             .for_each(|message| printer.line(&format!("{indent}{message}")));
+    }
+}
+
+/// Adds the list of available connector classes to an unknown-class error.
+pub(super) async fn explained(session: &Session<'_>, error: ApiError) -> CommandError {
+    if !error.is_unknown_class() {
+        return error.into();
+    }
+    match session.cluster.plugins().await {
+        Ok(mut plugins) => {
+            plugins.retain(|plugin| plugin.kind == "source" || plugin.kind == "sink");
+            plugins.sort_by(|a, b| (&a.kind, &a.class).cmp(&(&b.kind, &b.class)));
+            CommandError::UnknownClass {
+                available: format!("\n{}\n", plugin_table(&plugins)),
+            }
+        }
+        Err(_) => error.into(),
     }
 }

@@ -1,27 +1,41 @@
 //! `apply`: creates or updates connectors from documents, in order, stopping at the first failure.
 
 mod check;
-mod documents;
 
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::path::PathBuf;
 
+use clap::Args;
 use futures::{StreamExt, stream};
 use serde_json::json;
 
-pub(crate) use documents::{DocumentError, read_json};
-
+use self::check::explained;
 use crate::api::{ApiError, NewConnector};
-use crate::args::ApplyArgs;
-use crate::commands::{CONCURRENT_REQUESTS, Session, plugin_table};
+use crate::args::OutputArgs;
+use crate::documents::{self, Document};
 use crate::failure::{CommandError, Progress};
 use crate::output::Outcomes;
-use documents::Document;
+use crate::session::{CONCURRENT_REQUESTS, Session};
 
 /// Up to this many connectors are applied sequentially. If there are more, the ones that pass validation are applied
 /// concurrently.
 const MAX_SEQUENTIAL: usize = 16;
+
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArgs {
+    /// Files (JSON or YAML, one or more documents each), directories of such files, or `-` for standard input
+    #[arg(short, long = "file", required = true, num_args = 1.., value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// Name of the connector, if the file does not specify one
+    #[arg(short, long)]
+    pub(crate) name: Option<String>,
+    /// Only validate the configurations
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
 
 pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), CommandError> {
     let documents = documents::read(&args.files)?;
@@ -246,21 +260,4 @@ fn say(outcomes: &mut Outcomes<'_>, name: &str, applied: Applied) {
         Applied::Updated => (format!("Updated connector {name}"), "updated"),
     };
     outcomes.add(&sentence, json!({"name": name, "action": action}));
-}
-
-/// Adds the list of available connector classes to an unknown-class error.
-async fn explained(session: &Session<'_>, error: ApiError) -> CommandError {
-    if !error.is_unknown_class() {
-        return error.into();
-    }
-    match session.cluster.plugins().await {
-        Ok(mut plugins) => {
-            plugins.retain(|plugin| plugin.kind == "source" || plugin.kind == "sink");
-            plugins.sort_by(|a, b| (&a.kind, &a.class).cmp(&(&b.kind, &b.class)));
-            CommandError::UnknownClass {
-                available: format!("\n{}\n", plugin_table(&plugins)),
-            }
-        }
-        Err(_) => error.into(),
-    }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{OutputArgs, durations};
+use crate::args::{OutputArgs, durations};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MigrateCommand {
