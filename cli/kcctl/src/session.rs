@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::api::{self, Cluster};
+use crate::api::Cluster;
 use crate::failure::CommandError;
 use crate::printer::Printer;
 use crate::target::Target;
@@ -13,7 +13,7 @@ pub(crate) const CONCURRENT_REQUESTS: usize = 16;
 /// The printer and the cluster that a command uses.
 pub(crate) struct Session<'a> {
     pub(crate) printer: &'a Printer,
-    pub(crate) cluster: Box<dyn Cluster>,
+    pub(crate) cluster: Cluster,
     /// The cluster's URL without credentials, for messages.
     pub(crate) url: String,
     /// How long to wait for an operation to complete.
@@ -29,7 +29,7 @@ impl<'a> Session<'a> {
         printer.waiting_for(target.shown.clone());
         Ok(Self {
             printer,
-            cluster: api::connect(&target, timeout).await?,
+            cluster: Cluster::connect(&target, timeout).await?,
             url: target.shown,
             timeout,
         })

@@ -52,7 +52,7 @@ impl Feature {
 }
 
 /// Fails if the server is too old. A version that cannot be parsed counts as new enough.
-pub(crate) async fn require(cluster: &dyn Cluster, feature: Feature) -> Result<(), CommandError> {
+pub(crate) async fn require(cluster: &Cluster, feature: Feature) -> Result<(), CommandError> {
     let version = cluster.info().await?.version;
     match Version::parse(&version) {
         Some(current) if current < feature.since => Err(CommandError::TooOld {

@@ -7,7 +7,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::members_client::MembersClient;
 
 use super::ApiError;
-use super::grpc::Grpc;
+use super::cluster::Cluster;
 
 /// A backup file that is being streamed in parts.
 pub(crate) struct Backup {
@@ -31,17 +31,19 @@ pub(crate) struct Saved {
     pub(crate) revision: u64,
 }
 
-impl Grpc {
-    pub(super) async fn save(&self) -> Result<Backup, ApiError> {
-        let parts = self
+impl Cluster {
+    /// Starts streaming a backup of the cluster state. The caller must read it to the end.
+    pub(crate) async fn backup(&self) -> Result<Backup, ApiError> {
+        let grpc = self.grpc("a backup")?;
+        let parts = grpc
             .ask(v1::BackupRequest {}, async |r| {
-                MembersClient::new(self.channel()).backup(r).await
+                MembersClient::new(grpc.channel()).backup(r).await
             })
             .await?;
         Ok(Backup {
             parts,
-            url: self.url().to_owned(),
-            timeout: self.timeout(),
+            url: grpc.url().to_owned(),
+            timeout: grpc.timeout(),
             received: 0,
             announced: Announced::default(),
         })

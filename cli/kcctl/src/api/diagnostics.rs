@@ -5,6 +5,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use towpath_wire::v1;
 
+use super::ApiError;
+use super::cluster::Cluster;
+use super::rest::connector_path;
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Diagnostics {
     pub(crate) units: Vec<UnitDiagnostics>,
@@ -62,6 +66,30 @@ impl UnitDiagnostics {
             || self.stall.is_some()
             || self.record_error_count > 0
             || !self.record_errors.is_empty()
+    }
+}
+
+impl Cluster {
+    /// Returns `None` if the server keeps no diagnostics, as is the case for Kafka Connect.
+    pub(crate) async fn diagnostics(&self, name: &str) -> Result<Option<Diagnostics>, ApiError> {
+        match self {
+            Self::Rest(rest) => match rest.get(&connector_path(name, "/diagnostics")).await {
+                Ok(diagnostics) => Ok(Some(diagnostics)),
+                Err(error) if error.is_not_found() => Ok(None),
+                Err(error) => Err(error),
+            },
+            Self::Grpc(grpc) => {
+                let request = v1::GetDiagnosticsRequest {
+                    name: name.to_owned(),
+                };
+                let answer = grpc.ask(request, async |r| grpc.connectors().get_diagnostics(r).await);
+                match answer.await {
+                    Ok(diagnostics) => Ok(Some(diagnostics.into())),
+                    Err(ApiError::NoSuchMethod { .. }) => Ok(None),
+                    Err(error) => Err(error),
+                }
+            }
+        }
     }
 }
 

@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 use towpath_wire::v1;
 use towpath_wire::v1::events_client::EventsClient;
 
+use super::cluster::Cluster;
 use super::diagnostics::iso;
-use super::grpc::{Grpc, MAX_ANSWER_BYTES};
+use super::grpc::MAX_ANSWER_BYTES;
+use super::rest::connector_path;
 use super::{ApiError, in_millis};
 
 /// Filters for listing events.
@@ -77,26 +79,38 @@ impl EventQuery<'_> {
     }
 }
 
-impl Grpc {
-    pub(super) async fn list_events(&self, query: &EventQuery<'_>) -> Result<EventList, ApiError> {
-        let request = v1::ListEventsRequest {
-            connector: query.connector.unwrap_or_default().to_owned(),
-            task: query.task,
-            max_age_ms: query.max_age.map(in_millis),
-            after: query.after,
-            wait_ms: u32::try_from(in_millis(query.wait)).unwrap_or(u32::MAX),
-        };
-        let answer = self.ask(request, async |r| {
-            EventsClient::new(self.channel())
-                .max_decoding_message_size(MAX_ANSWER_BYTES)
-                .list(r)
-                .await
-        });
-        let answer = answer.await?;
-        Ok(EventList {
-            events: answer.events.into_iter().map(Into::into).collect(),
-            after: answer.last,
-        })
+impl Cluster {
+    pub(crate) async fn events(&self, query: &EventQuery<'_>) -> Result<EventList, ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                let path = match query.connector {
+                    Some(name) => connector_path(name, "/events"),
+                    None => "/events".to_owned(),
+                };
+                let answer = rest.get(&format!("{path}{}", query.parameters())).await;
+                answer.map_err(|error| rest.map_unsupported(error, "a list of events"))
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::ListEventsRequest {
+                    connector: query.connector.unwrap_or_default().to_owned(),
+                    task: query.task,
+                    max_age_ms: query.max_age.map(in_millis),
+                    after: query.after,
+                    wait_ms: u32::try_from(in_millis(query.wait)).unwrap_or(u32::MAX),
+                };
+                let answer = grpc.ask(request, async |r| {
+                    EventsClient::new(grpc.channel())
+                        .max_decoding_message_size(MAX_ANSWER_BYTES)
+                        .list(r)
+                        .await
+                });
+                let answer = answer.await?;
+                Ok(EventList {
+                    events: answer.events.into_iter().map(Into::into).collect(),
+                    after: answer.last,
+                })
+            }
+        }
     }
 }
 

@@ -5,8 +5,10 @@ use towpath_types::ConnectorConfig;
 use towpath_wire::v1;
 use towpath_wire::v1::history_client::HistoryClient;
 
+use super::cluster::Cluster;
 use super::diagnostics::iso;
-use super::grpc::{Grpc, MAX_ANSWER_BYTES};
+use super::grpc::MAX_ANSWER_BYTES;
+use super::rest::connector_path;
 use super::{ApiError, Caller};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -17,23 +19,32 @@ pub(crate) struct ConfigRevision {
     pub(crate) config: ConnectorConfig,
 }
 
-impl Grpc {
-    pub(super) async fn list_revisions(&self, name: &str) -> Result<Vec<ConfigRevision>, ApiError> {
-        let request = v1::ListRevisionsRequest {
-            connector: name.to_owned(),
-        };
-        let answer = self.ask(request, async |r| {
-            HistoryClient::new(self.channel())
-                .max_decoding_message_size(MAX_ANSWER_BYTES)
-                .list(r)
-                .await
-        });
-        let revisions = answer.await?.revisions.into_iter().map(|kept| ConfigRevision {
-            revision: kept.revision,
-            time: kept.time_ms.and_then(iso),
-            by: kept.by.map(Into::into),
-            config: kept.config.unwrap_or_default().into(),
-        });
-        Ok(revisions.collect())
+impl Cluster {
+    /// Returns the configuration revisions, oldest first. The last one is the current configuration.
+    pub(crate) async fn history(&self, name: &str) -> Result<Vec<ConfigRevision>, ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                let answer = rest.get(&connector_path(name, "/history")).await;
+                answer.map_err(|error| rest.map_unsupported(error, "the history of a configuration"))
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::ListRevisionsRequest {
+                    connector: name.to_owned(),
+                };
+                let answer = grpc.ask(request, async |r| {
+                    HistoryClient::new(grpc.channel())
+                        .max_decoding_message_size(MAX_ANSWER_BYTES)
+                        .list(r)
+                        .await
+                });
+                let revisions = answer.await?.revisions.into_iter().map(|kept| ConfigRevision {
+                    revision: kept.revision,
+                    time: kept.time_ms.and_then(iso),
+                    by: kept.by.map(Into::into),
+                    config: kept.config.unwrap_or_default().into(),
+                });
+                Ok(revisions.collect())
+            }
+        }
     }
 }

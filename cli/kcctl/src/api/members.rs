@@ -5,7 +5,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::members_client::MembersClient;
 
 use super::ApiError;
-use super::grpc::Grpc;
+use super::cluster::Cluster;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Member {
@@ -39,41 +39,19 @@ pub(crate) enum MemberChange {
     },
 }
 
-impl Grpc {
-    pub(super) async fn list_members(&self) -> Result<Vec<Member>, ApiError> {
-        let answer = self
+impl Cluster {
+    pub(crate) async fn members(&self) -> Result<Vec<Member>, ApiError> {
+        let grpc = self.grpc("listing the nodes of the control plane")?;
+        let answer = grpc
             .ask(v1::ListMembersRequest {}, async |r| {
-                MembersClient::new(self.channel()).list(r).await
+                MembersClient::new(grpc.channel()).list(r).await
             })
             .await?;
         Ok(answer.members.into_iter().map(Into::into).collect())
     }
 
-    pub(super) async fn update_identity(&self, change: Identity) -> Result<Identity, ApiError> {
-        let change = v1::ClusterIdentity {
-            group_id: change.group_id.unwrap_or_default(),
-            kafka_cluster_id: change.kafka_cluster_id.unwrap_or_default(),
-        };
-        // Reading the identity needs fewer permissions than setting it.
-        let identity = if change == v1::ClusterIdentity::default() {
-            self.ask(v1::GetIdentityRequest {}, async |r| {
-                MembersClient::new(self.channel()).get_identity(r).await
-            })
-            .await?
-        } else {
-            self.ask(change, async |r| {
-                MembersClient::new(self.channel()).set_identity(r).await
-            })
-            .await?
-        };
-        let known = |part: String| Some(part).filter(|part| !part.is_empty());
-        Ok(Identity {
-            group_id: known(identity.group_id),
-            kafka_cluster_id: known(identity.kafka_cluster_id),
-        })
-    }
-
-    pub(super) async fn make_change(&self, change: MemberChange) -> Result<(), ApiError> {
+    pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), ApiError> {
+        let grpc = self.grpc("changing the nodes of the control plane")?;
         match change {
             MemberChange::Add {
                 node,
@@ -85,17 +63,43 @@ impl Grpc {
                     peer_address,
                     api_address,
                 };
-                self.ask(request, async |r| MembersClient::new(self.channel()).add(r).await)
+                grpc.ask(request, async |r| MembersClient::new(grpc.channel()).add(r).await)
                     .await
                     .map(drop)
             }
-            MemberChange::Remove { node } => self
+            MemberChange::Remove { node } => grpc
                 .ask(v1::RemoveMemberRequest { node }, async |r| {
-                    MembersClient::new(self.channel()).remove(r).await
+                    MembersClient::new(grpc.channel()).remove(r).await
                 })
                 .await
                 .map(drop),
         }
+    }
+
+    /// Updates the fields that are set in `change`, if any, and returns the cluster's identity.
+    pub(crate) async fn identity(&self, change: Identity) -> Result<Identity, ApiError> {
+        let grpc = self.grpc("the identity of the cluster")?;
+        let change = v1::ClusterIdentity {
+            group_id: change.group_id.unwrap_or_default(),
+            kafka_cluster_id: change.kafka_cluster_id.unwrap_or_default(),
+        };
+        // Reading the identity needs fewer permissions than setting it.
+        let identity = if change == v1::ClusterIdentity::default() {
+            grpc.ask(v1::GetIdentityRequest {}, async |r| {
+                MembersClient::new(grpc.channel()).get_identity(r).await
+            })
+            .await?
+        } else {
+            grpc.ask(change, async |r| {
+                MembersClient::new(grpc.channel()).set_identity(r).await
+            })
+            .await?
+        };
+        let known = |part: String| Some(part).filter(|part| !part.is_empty());
+        Ok(Identity {
+            group_id: known(identity.group_id),
+            kafka_cluster_id: known(identity.kafka_cluster_id),
+        })
     }
 }
 

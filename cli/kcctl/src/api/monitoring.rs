@@ -13,8 +13,9 @@ use towpath_types::{ConnectorKind, UnitState};
 use towpath_wire::v1;
 use towpath_wire::v1::monitoring_client::MonitoringClient;
 
-use super::grpc::{Grpc, MAX_ANSWER_BYTES};
-use super::rest::{ENCODED, NO_SUCH_PATH, Rest, connector_path};
+use super::cluster::Cluster;
+use super::grpc::{Grpc, MAX_ANSWER_BYTES, map_unsupported};
+use super::rest::{ENCODED, Rest, connector_path};
 use super::{ApiError, in_millis};
 
 /// How long a REST request waits for a new log line (long polling).
@@ -157,28 +158,55 @@ struct GrpcLogs<'a> {
     lines: Streaming<v1::LogLines>,
 }
 
-impl Rest {
-    pub(super) async fn get_load(&self) -> Result<Load, ApiError> {
-        let load = self.get("/load").await;
-        load.map_err(|error| self.map_unsupported(error, "connector activity data"))
-    }
-
-    pub(super) fn read_logs(&self, query: LogQuery) -> Box<dyn LogFeed + '_> {
-        Box::new(RestLogs {
-            rest: self,
-            query,
-            begun: None,
-        })
-    }
-
-    /// Maps a 404 for an unknown route to `NeedsTowpath`. A 404 for an unknown connector is returned unchanged.
-    pub(super) fn map_unsupported(&self, error: ApiError, what: &'static str) -> ApiError {
-        match error {
-            ApiError::Refused { status: 404, message } if message == NO_SUCH_PATH => {
-                let url = self.url().to_owned();
-                ApiError::NeedsTowpath { url, what }
+impl Cluster {
+    /// Reads the workers' log lines for a connector.
+    pub(crate) async fn logs(&self, query: LogQuery) -> Result<Box<dyn LogFeed + '_>, ApiError> {
+        match self {
+            Self::Rest(rest) => Ok(Box::new(RestLogs {
+                rest,
+                query,
+                begun: None,
+            })),
+            Self::Grpc(grpc) => {
+                let request = v1::ReadLogsRequest {
+                    connector: query.connector,
+                    task: query.task,
+                    tail: query.tail,
+                    max_age_ms: query.max_age.map(in_millis),
+                    follow: query.follow,
+                    read: query.after.iter().filter_map(|after| position(after)).collect(),
+                };
+                let lines = grpc.ask(request, async |r| {
+                    MonitoringClient::new(grpc.channel()).read_logs(r).await
+                });
+                Ok(Box::new(GrpcLogs {
+                    grpc,
+                    lines: lines.await.map_err(|error| map_unsupported(error, LOG_LINES))?,
+                }))
             }
-            other => other,
+        }
+    }
+
+    /// Returns the throughput of every task and the resource usage of every worker.
+    pub(crate) async fn load(&self) -> Result<Load, ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                let load = rest.get("/load").await;
+                load.map_err(|error| rest.map_unsupported(error, "connector activity data"))
+            }
+            Self::Grpc(grpc) => {
+                let answer = grpc
+                    .ask(v1::GetLoadRequest {}, async |r| {
+                        let client = MonitoringClient::new(grpc.channel());
+                        client
+                            .max_decoding_message_size(MAX_ANSWER_BYTES)
+                            .get_load(r)
+                            .await
+                    })
+                    .await;
+                let load = answer.map_err(|error| map_unsupported(error, "connector activity data"))?;
+                Ok(load.into())
+            }
         }
     }
 }
@@ -233,40 +261,6 @@ impl LogQuery {
     }
 }
 
-impl Grpc {
-    pub(super) async fn get_load(&self) -> Result<Load, ApiError> {
-        let answer = self
-            .ask(v1::GetLoadRequest {}, async |r| {
-                let client = MonitoringClient::new(self.channel());
-                client
-                    .max_decoding_message_size(MAX_ANSWER_BYTES)
-                    .get_load(r)
-                    .await
-            })
-            .await;
-        let load = answer.map_err(|error| map_unsupported(error, "connector activity data"))?;
-        Ok(load.into())
-    }
-
-    pub(super) async fn read_logs(&self, query: LogQuery) -> Result<Box<dyn LogFeed + '_>, ApiError> {
-        let request = v1::ReadLogsRequest {
-            connector: query.connector,
-            task: query.task,
-            tail: query.tail,
-            max_age_ms: query.max_age.map(in_millis),
-            follow: query.follow,
-            read: query.after.iter().filter_map(|after| position(after)).collect(),
-        };
-        let lines = self.ask(request, async |r| {
-            MonitoringClient::new(self.channel()).read_logs(r).await
-        });
-        Ok(Box::new(GrpcLogs {
-            grpc: self,
-            lines: lines.await.map_err(|error| map_unsupported(error, LOG_LINES))?,
-        }))
-    }
-}
-
 #[async_trait(?Send)]
 impl LogFeed for GrpcLogs<'_> {
     async fn next(&mut self) -> Result<Option<LogLines>, ApiError> {
@@ -277,13 +271,6 @@ impl LogFeed for GrpcLogs<'_> {
         })?;
         let lines = next.map_err(|status| self.grpc.refused(&status))?;
         Ok(lines.map(Into::into))
-    }
-}
-
-pub(super) fn map_unsupported(error: ApiError, what: &'static str) -> ApiError {
-    match error {
-        ApiError::NoSuchMethod { url, .. } => ApiError::NeedsTowpath { url, what },
-        other => other,
     }
 }
 

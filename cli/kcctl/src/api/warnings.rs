@@ -5,6 +5,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use towpath_wire::v1;
 
+use super::ApiError;
+use super::cluster::Cluster;
+use super::rest::connector_path;
 use crate::untrusted_text::sanitize_line;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -34,6 +37,36 @@ impl fmt::Display for ConfigWarning {
     }
 }
 
+impl Cluster {
+    /// Returns the settings of a stored connector that are not honored. Kafka Connect and older Towpath versions report
+    /// none.
+    pub(crate) async fn warnings(&self, name: &str) -> Result<Vec<ConfigWarning>, ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                match rest.get(&connector_path(name, "/warnings")).await {
+                    Ok(Warnings { warnings }) => Ok(warnings),
+                    // A proxy in front of Kafka Connect may forbid the paths that it does not know.
+                    Err(error) if error.is_not_found() || error.is_forbidden() => Ok(Vec::new()),
+                    Err(error) => Err(error),
+                }
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::GetWarningsRequest {
+                    name: name.to_owned(),
+                };
+                let answer = grpc.ask(request, async |r| grpc.connectors().get_warnings(r).await);
+                match answer.await {
+                    Ok(answer) => Ok(answer.warnings.into_iter().map(Into::into).collect()),
+                    Err(ApiError::NoSuchMethod { .. }) => Ok(Vec::new()),
+                    // Older Towpath versions reject unknown methods as forbidden unless the caller is an admin.
+                    Err(error) if error.is_forbidden() => Ok(Vec::new()),
+                    Err(error) => Err(error),
+                }
+            }
+        }
+    }
+}
+
 impl From<v1::ConfigWarning> for ConfigWarning {
     fn from(warning: v1::ConfigWarning) -> Self {
         let kind = match warning.kind() {
@@ -49,4 +82,9 @@ impl From<v1::ConfigWarning> for ConfigWarning {
             kind,
         }
     }
+}
+
+#[derive(Deserialize)]
+struct Warnings {
+    warnings: Vec<ConfigWarning>,
 }

@@ -8,7 +8,7 @@ use towpath_wire::v1;
 use towpath_wire::v1::workers_client::WorkersClient;
 
 use super::ApiError;
-use super::grpc::Grpc;
+use super::cluster::Cluster;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Worker {
@@ -44,42 +44,46 @@ impl WorkerUnit {
     }
 }
 
-impl Grpc {
-    pub(super) async fn list_workers(&self) -> Result<Vec<Worker>, ApiError> {
-        let answer = self
+impl Cluster {
+    pub(crate) async fn workers(&self) -> Result<Vec<Worker>, ApiError> {
+        let grpc = self.grpc("listing workers")?;
+        let answer = grpc
             .ask(v1::ListWorkersRequest {}, async |r| {
-                WorkersClient::new(self.channel()).list(r).await
+                WorkersClient::new(grpc.channel()).list(r).await
             })
             .await?;
         Ok(answer.workers.into_iter().map(Into::into).collect())
     }
 
-    pub(super) async fn get_worker(&self, name: &str) -> Result<(Worker, Vec<WorkerUnit>), ApiError> {
+    /// Returns a worker and the connector instances and tasks that run on it.
+    pub(crate) async fn worker(&self, name: &str) -> Result<(Worker, Vec<WorkerUnit>), ApiError> {
+        let grpc = self.grpc("describing a worker")?;
         let request = v1::GetWorkerRequest {
             name: name.to_owned(),
         };
-        let mut worker = self
-            .ask(request, async |r| WorkersClient::new(self.channel()).get(r).await)
+        let mut worker = grpc
+            .ask(request, async |r| WorkersClient::new(grpc.channel()).get(r).await)
             .await?;
         let units = std::mem::take(&mut worker.units);
         Ok((worker.into(), units.into_iter().map(Into::into).collect()))
     }
 
-    pub(super) async fn drain_worker(&self, name: &str, draining: bool) -> Result<(), ApiError> {
+    pub(crate) async fn set_draining(&self, name: &str, draining: bool) -> Result<(), ApiError> {
+        let grpc = self.grpc("draining a worker")?;
         let name = name.to_owned();
         if draining {
-            self.ask(
+            grpc.ask(
                 v1::DrainWorkerRequest {
                     name,
                     process_id: String::new(),
                 },
-                async |r| WorkersClient::new(self.channel()).drain(r).await,
+                async |r| WorkersClient::new(grpc.channel()).drain(r).await,
             )
             .await
             .map(drop)
         } else {
-            self.ask(v1::UndrainWorkerRequest { name }, async |r| {
-                WorkersClient::new(self.channel()).undrain(r).await
+            grpc.ask(v1::UndrainWorkerRequest { name }, async |r| {
+                WorkersClient::new(grpc.channel()).undrain(r).await
             })
             .await
             .map(drop)

@@ -82,7 +82,7 @@ pub(super) async fn describe(
 }
 
 async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Description, CommandError> {
-    let cluster = session.cluster.as_ref();
+    let cluster = &session.cluster;
     let status = async {
         match cluster.status(name).await {
             Ok(status) => Ok(Some(status)),

@@ -122,7 +122,7 @@ pub(super) fn connector_table(statuses: &[ConnectorStatus], style: Style) -> Str
 pub(super) async fn plugins(session: &Session<'_>, args: &PluginsArgs) -> Result<(), CommandError> {
     let common = |kind: &PluginType| matches!(kind, PluginType::Source | PluginType::Sink);
     if !args.types.iter().all(common) {
-        require(session.cluster.as_ref(), ALL_PLUGINS).await?;
+        require(&session.cluster, ALL_PLUGINS).await?;
     }
     let mut plugins = session.cluster.plugins().await?;
     if !args.types.is_empty() {
@@ -155,7 +155,7 @@ pub(crate) fn plugin_table(plugins: &[Plugin]) -> String {
 
 /// Prints offsets, as JSON by default so that the output can be sent back to the server.
 pub(super) async fn offsets(session: &Session<'_>, args: &OffsetsArgs) -> Result<(), CommandError> {
-    require(session.cluster.as_ref(), READING_OFFSETS).await?;
+    require(&session.cluster, READING_OFFSETS).await?;
     let format = args.output.output.unwrap_or(Format::Json);
     let mut documents = Documents::new(session.printer, format);
     let mut rows = Vec::new();

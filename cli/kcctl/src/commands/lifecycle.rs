@@ -152,7 +152,7 @@ pub(super) async fn change(
 
 /// Sends the stop request to all connectors before waiting for any of them.
 pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), CommandError> {
-    require(session.cluster.as_ref(), STOPPING).await?;
+    require(&session.cluster, STOPPING).await?;
     let names = selection::names(session, &args.selection).await?;
     let mut stopping = names.as_slice();
     let mut refused = Ok(());
@@ -212,7 +212,7 @@ pub(super) async fn restart(session: &Session<'_>, args: &RestartArgs) -> Result
         Some(Tasks::Failed) => RestartTasks::Failed,
     };
     if tasks != RestartTasks::None {
-        require(session.cluster.as_ref(), RESTARTING_TASKS).await?;
+        require(&session.cluster, RESTARTING_TASKS).await?;
     }
     let names = selection::names(session, &args.selection).await?;
     one_by_one(session, &names, "restarted", args.output, async |name| {

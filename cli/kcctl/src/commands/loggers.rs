@@ -98,7 +98,7 @@ pub(super) async fn patch(session: &Session<'_>, args: &PatchLoggerArgs) -> Resu
         is_cluster_wide: args.scope == LoggerScope::Cluster,
     };
     if change.is_cluster_wide {
-        require(session.cluster.as_ref(), CLUSTER_SCOPE).await?;
+        require(&session.cluster, CLUSTER_SCOPE).await?;
     }
     let changed = session.cluster.set_log_level(change).await?;
     if args.output.output.unwrap_or_default() != Format::Table {

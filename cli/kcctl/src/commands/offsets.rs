@@ -90,7 +90,7 @@ pub(super) async fn patch(session: &Session<'_>, args: &PatchOffsetsArgs) -> Res
         }
         None => new_offsets(args)?,
     };
-    require(session.cluster.as_ref(), PATCHING_OFFSETS).await?;
+    require(&session.cluster, PATCHING_OFFSETS).await?;
     let name = &args.name;
     let names = std::slice::from_ref(name);
     let altered = session.cluster.alter_offsets(name, &offsets).await;
@@ -144,7 +144,7 @@ async fn remove(
     args: &ResetOffsetsArgs,
     sentence: impl Fn(&str, &str) -> String,
 ) -> Result<(), CommandError> {
-    require(session.cluster.as_ref(), DELETING_OFFSETS).await?;
+    require(&session.cluster, DELETING_OFFSETS).await?;
     let names = deduplicated(&args.names);
     let mut outcomes = Outcomes::new(session.printer, args.output.output.unwrap_or_default());
     for (index, name) in names.iter().enumerate() {

@@ -45,7 +45,7 @@ struct Search<'a> {
 }
 
 pub(super) async fn describe(session: &Session<'_>, args: &DescribePluginArgs) -> Result<(), CommandError> {
-    require(session.cluster.as_ref(), PLUGIN_KEYS).await?;
+    require(&session.cluster, PLUGIN_KEYS).await?;
     let mut keys = session.cluster.plugin_keys(&args.name).await?;
     let search = search(args);
     if let Some(search) = &search {

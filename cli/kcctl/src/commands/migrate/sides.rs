@@ -38,7 +38,7 @@ impl<'a> Sides<'a> {
         if connect != towpath && !towpath.is_empty() {
             return Err(MigrateError::OtherKafka { connect, towpath }.into());
         }
-        require(sides.connect.cluster.as_ref(), MIGRATING).await?;
+        require(&sides.connect.cluster, MIGRATING).await?;
         Ok(sides)
     }
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 use towpath_types::{ConnectorKind, UnitState};
 use towpath_wire::v1;
 
-use crate::api::model::{
+use super::model::{
     ConnectorInfo, ConnectorStatus, Offset, Offsets, Plugin, ServerInfo, TaskConfig, TaskRef, TaskStatus,
     UnitStatus,
 };

@@ -1,0 +1,37 @@
+//! The cluster that kcctl talks to. Each sibling module adds the requests for one resource, over both protocols.
+
+use std::time::Duration;
+
+use super::ApiError;
+use super::grpc::Grpc;
+use super::rest::Rest;
+use super::retry_policy::RetryPolicy;
+use crate::target::{Protocol, Target};
+
+/// A connection to a cluster. Each request is retried while the cluster rebalances, up to the request timeout.
+pub(crate) enum Cluster {
+    Rest(Rest),
+    Grpc(Grpc),
+}
+
+impl Cluster {
+    /// Creates a client for `target`. REST connects on the first request; gRPC connects immediately.
+    pub(crate) async fn connect(target: &Target, timeout: Duration) -> Result<Self, ApiError> {
+        let retry_policy = RetryPolicy::new(target.shown.clone(), timeout);
+        Ok(match target.protocol {
+            Protocol::Rest => Self::Rest(Rest::new(target, retry_policy)?),
+            Protocol::Grpc => Self::Grpc(Grpc::connect(target, retry_policy).await?),
+        })
+    }
+
+    /// Returns the client for a request that REST does not have. `what` names the request in the error.
+    pub(super) fn grpc(&self, what: &'static str) -> Result<&Grpc, ApiError> {
+        match self {
+            Self::Grpc(grpc) => Ok(grpc),
+            Self::Rest(rest) => Err(ApiError::NeedsGrpc {
+                url: rest.url().to_owned(),
+                what,
+            }),
+        }
+    }
+}

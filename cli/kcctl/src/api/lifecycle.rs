@@ -1,0 +1,132 @@
+//! Pauses, resumes, stops, deletes and restarts connectors.
+
+use reqwest::Method;
+use towpath_wire::v1;
+
+use super::ApiError;
+use super::cluster::Cluster;
+use super::model::ConnectorStatus;
+use super::rest::connector_path;
+
+/// A change that needs only the connector's name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Change {
+    Pause,
+    Resume,
+    Stop,
+    Delete,
+}
+
+/// Which tasks are restarted together with the connector.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RestartTasks {
+    None,
+    All,
+    Failed,
+}
+
+impl Cluster {
+    pub(crate) async fn change(&self, name: &str, change: Change) -> Result<(), ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                let (method, suffix) = match change {
+                    Change::Pause => (Method::PUT, "/pause"),
+                    Change::Resume => (Method::PUT, "/resume"),
+                    Change::Stop => (Method::PUT, "/stop"),
+                    Change::Delete => (Method::DELETE, ""),
+                };
+                rest.send(method, &connector_path(name, suffix), None).await?;
+                Ok(())
+            }
+            Self::Grpc(grpc) => {
+                let name = name.to_owned();
+                match change {
+                    Change::Pause => {
+                        grpc.ask(v1::PauseConnectorRequest { name }, async |r| {
+                            grpc.connectors().pause(r).await
+                        })
+                        .await?;
+                    }
+                    Change::Resume => {
+                        grpc.ask(v1::ResumeConnectorRequest { name }, async |r| {
+                            grpc.connectors().resume(r).await
+                        })
+                        .await?;
+                    }
+                    Change::Stop => {
+                        grpc.ask(v1::StopConnectorRequest { name }, async |r| {
+                            grpc.connectors().stop(r).await
+                        })
+                        .await?;
+                    }
+                    Change::Delete => {
+                        grpc.ask(v1::DeleteConnectorRequest { name }, async |r| {
+                            grpc.connectors().delete(r).await
+                        })
+                        .await?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the resulting status if tasks were included in the restart.
+    pub(crate) async fn restart(
+        &self,
+        name: &str,
+        tasks: RestartTasks,
+    ) -> Result<Option<ConnectorStatus>, ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                let query = match tasks {
+                    RestartTasks::None => "/restart",
+                    RestartTasks::All => "/restart?includeTasks=true&onlyFailed=false",
+                    RestartTasks::Failed => "/restart?includeTasks=true&onlyFailed=true",
+                };
+                let answer = rest
+                    .send(Method::POST, &connector_path(name, query), None)
+                    .await?;
+                if answer.body.is_empty() {
+                    Ok(None)
+                } else {
+                    rest.parse(&answer.body).map(Some)
+                }
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::RestartConnectorRequest {
+                    name: name.to_owned(),
+                    include_tasks: tasks != RestartTasks::None,
+                    only_failed: tasks == RestartTasks::Failed,
+                };
+                let answer = grpc
+                    .ask(request, async |r| grpc.connectors().restart(r).await)
+                    .await?;
+                Ok(answer.status.map(Into::into))
+            }
+        }
+    }
+
+    pub(crate) async fn restart_task(&self, name: &str, task: u32) -> Result<(), ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                rest.send(
+                    Method::POST,
+                    &connector_path(name, &format!("/tasks/{task}/restart")),
+                    None,
+                )
+                .await?;
+                Ok(())
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::RestartTaskRequest {
+                    name: name.to_owned(),
+                    task,
+                };
+                grpc.ask(request, async |r| grpc.connectors().restart_task(r).await)
+                    .await?;
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Reads and changes a connector's offsets.
+
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::json;
+use towpath_wire::v1;
+
+use super::ApiError;
+use super::cluster::Cluster;
+use super::model::Offsets;
+use super::rest::connector_path;
+
+#[derive(Deserialize)]
+struct Message {
+    message: String,
+}
+
+impl Cluster {
+    pub(crate) async fn offsets(&self, name: &str) -> Result<Offsets, ApiError> {
+        match self {
+            Self::Rest(rest) => rest.get(&connector_path(name, "/offsets")).await,
+            Self::Grpc(grpc) => {
+                let request = v1::GetOffsetsRequest {
+                    name: name.to_owned(),
+                };
+                let answer = grpc
+                    .ask(request, async |r| grpc.connectors().get_offsets(r).await)
+                    .await?;
+                answer
+                    .try_into()
+                    .map_err(|error| grpc.unexpected_response(&error))
+            }
+        }
+    }
+
+    /// Returns the server's message, as does `reset_offsets`.
+    pub(crate) async fn alter_offsets(&self, name: &str, offsets: &Offsets) -> Result<String, ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                let path = connector_path(name, "/offsets");
+                let answer = rest.send(Method::PATCH, &path, Some(&json!(offsets))).await?;
+                Ok(rest.parse::<Message>(&answer.body)?.message)
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::AlterOffsetsRequest {
+                    name: name.to_owned(),
+                    offsets: offsets.offsets.iter().map(Into::into).collect(),
+                };
+                Ok(grpc
+                    .ask(request, async |r| grpc.connectors().alter_offsets(r).await)
+                    .await?
+                    .message)
+            }
+        }
+    }
+
+    pub(crate) async fn reset_offsets(&self, name: &str) -> Result<String, ApiError> {
+        match self {
+            Self::Rest(rest) => {
+                let path = connector_path(name, "/offsets");
+                let answer = rest.send(Method::DELETE, &path, None).await?;
+                Ok(rest.parse::<Message>(&answer.body)?.message)
+            }
+            Self::Grpc(grpc) => {
+                let request = v1::ResetOffsetsRequest {
+                    name: name.to_owned(),
+                };
+                Ok(grpc
+                    .ask(request, async |r| grpc.connectors().reset_offsets(r).await)
+                    .await?
+                    .message)
+            }
+        }
+    }
+}
