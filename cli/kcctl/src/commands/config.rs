@@ -24,15 +24,22 @@ pub(crate) enum ConfigCommand {
     /// Shows the current context
     CurrentContext(OutputArgs),
     /// Makes a context the current one
-    UseContext { name: String },
+    UseContext {
+        #[arg(value_name = "CONTEXT NAME")]
+        name: String,
+    },
     /// Removes a context
-    RemoveContext { name: String },
+    RemoveContext {
+        #[arg(value_name = "CONTEXT NAME")]
+        name: String,
+    },
 }
 
 /// Arguments of `config set-context`. The cluster URL comes from the global `--cluster` option.
 #[derive(Debug, Args)]
 pub(crate) struct SetContextArgs {
     /// Name of the context
+    #[arg(value_name = "CONTEXT NAME")]
     pub(crate) name: String,
     /// Kafka brokers, as a comma-separated list of host:port
     #[arg(long, default_value = "localhost:9092", value_name = "BROKERS")]

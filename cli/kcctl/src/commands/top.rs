@@ -35,7 +35,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
     /// Only these connectors, or these workers with --workers
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "CONNECTOR OR WORKER NAME")]
     pub(crate) names: Vec<String>,
     /// Show tasks
     #[arg(long, conflicts_with = "workers")]

@@ -1,26 +1,26 @@
 
-# Names of the cluster, where a command takes them; everything else comes from the function above.
+# `_kcctl_offer SOURCE PATTERN`: after a command that matches PATTERN, offer the names that `kcctl SOURCE` prints.
+_kcctl_sources=()
+_kcctl_patterns=()
+_kcctl_offer() {
+    _kcctl_sources+=("$1")
+    _kcctl_patterns+=(" $2 ")
+}
+
+# Completes names where a command takes them, and leaves everything else to the function that clap generated.
 _kcctl_names() {
     local current="${words[CURRENT]}" previous="${words[CURRENT-1]}"
-    local line=" ${words[2,CURRENT-1]} " source=
+    local line=" ${words[2,CURRENT-1]} " source= index
     case "$previous" in
         --context) source=context-name-completions ;;
         -[ofstrn]|--*) ;;
         *)
-            if [[ $line =~ ' (pause|resume|stop|restart|delete|patch|describe) connectors? ' ||
-                  $line =~ ' ((get|patch|reset|delete) offsets?|diff|history|rollback|events|logs|top|tap|replay|dead-letters?) ' ]]; then
-                source=connector-name-completions
-            elif [[ $line =~ ' restart tasks? ' ]]; then
-                source=task-name-completions
-            elif [[ $line =~ ' describe plugins? ' ]]; then
-                source=plugin-name-completions
-            elif [[ $line =~ ' (describe workers?|worker (drain|undrain)) ' ]]; then
-                source=worker-name-completions
-            elif [[ $line =~ ' (get|patch) logger ' ]]; then
-                source=logger-name-completions
-            elif [[ $line =~ ' config (use|remove|set)-context ' ]]; then
-                source=context-name-completions
-            fi
+            for index in {1..${#_kcctl_patterns}}; do
+                if [[ $line =~ ${_kcctl_patterns[index]} ]]; then
+                    source=${_kcctl_sources[index]}
+                    break
+                fi
+            done
             ;;
     esac
     if [[ -n $source && $current != -* ]]; then

@@ -56,6 +56,21 @@ fn bash_completes_commands_options_and_names_of_the_cluster() {
     assert_eq!(offers(&["kcctl", "pause", "connector", "s"]), ["snk", "src"]);
     assert_eq!(offers(&["kcctl", "delete", "connectors", "snk", "le"]), ["lead"]);
     assert_eq!(offers(&["kcctl", "reset", "offsets", "s"]), ["snk", "src"]);
+    for command in [
+        "history",
+        "diff",
+        "top",
+        "tap",
+        "get dead-letter",
+        "describe connector",
+    ] {
+        let words: Vec<&str> = ["kcctl"]
+            .into_iter()
+            .chain(command.split(' '))
+            .chain(["s"])
+            .collect();
+        assert_eq!(offers(&words), ["snk", "src"], "{command}");
+    }
     assert_eq!(offers(&["kcctl", "restart", "task", "snk/"]), ["snk/0", "snk/1"]);
     assert_eq!(offers(&["kcctl", "config", "use-context", ""]), ["local"]);
     assert_eq!(offers(&["kcctl", "--context", "l"]), ["local"]);
