@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::kcctl::{Kcctl, Output};
-use crate::rest_server::{RestServer, recorded};
+use crate::recording::{Recorded, recorded};
+use crate::rest_server::RestServer;
 
 fn document(name: &str) -> String {
     json!({"name": name, "config": {"connector.class": "X", "tasks.max": "1"}}).to_string()
@@ -11,7 +12,7 @@ fn document(name: &str) -> String {
 
 /// A server without connectors that accepts every create request.
 fn empty_server() -> RestServer {
-    let server = RestServer::golden(&[2]);
+    let server = RestServer::golden(&[Recorded::NoConnectors]);
     server.answer("POST /connectors", 201, "{}");
     server
 }
@@ -28,7 +29,7 @@ fn bodies(server: &RestServer, request: &str) -> Vec<Value> {
 
 #[test]
 fn a_connector_is_created_once_and_updated_after_that() {
-    let server = RestServer::golden(&[2, 38, 123]);
+    let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::CreateSrc, Recorded::PutSrc]);
     server.answer("GET /connectors", 200, r#"["src"]"#);
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
@@ -154,9 +155,13 @@ fn nothing_is_applied_when_a_file_cannot_be_read() {
 
 #[test]
 fn the_first_failure_stops_and_says_what_was_applied() {
-    let server = RestServer::golden(&[2]);
+    let server = RestServer::golden(&[Recorded::NoConnectors]);
     server.answer("POST /connectors", 201, "{}");
-    server.answer("POST /connectors", 400, &recorded(53).2.to_string());
+    server.answer(
+        "POST /connectors",
+        400,
+        &recorded(Recorded::CreateWithoutTopic).2.to_string(),
+    );
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("all.json", &["a", "b", "c", "d"].map(document).concat());
     let output = kcctl.run(&["apply", "-f", &file]);
@@ -175,7 +180,11 @@ fn the_first_failure_stops_and_says_what_was_applied() {
 
 #[test]
 fn an_unknown_class_is_answered_with_those_that_there_are() {
-    let server = RestServer::golden(&[2, 7, 52]);
+    let server = RestServer::golden(&[
+        Recorded::NoConnectors,
+        Recorded::Plugins,
+        Recorded::CreateUnknownClass,
+    ]);
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
         "x.json",
@@ -196,7 +205,7 @@ fn an_unknown_class_is_answered_with_those_that_there_are() {
 
 #[test]
 fn a_connector_that_somebody_else_made_meanwhile_is_updated() {
-    let server = RestServer::golden(&[2, 39, 123]);
+    let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::CreateSrcAgain, Recorded::PutSrc]);
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("src.json", &document("src"));
     kcctl
@@ -254,7 +263,7 @@ fn one_invalid_of_forty(server: &RestServer, invalid: usize) -> (Kcctl, Output) 
 
 #[test]
 fn of_many_connectors_those_after_an_invalid_one_are_not_touched() {
-    let server = RestServer::golden(&[2]);
+    let server = RestServer::golden(&[Recorded::NoConnectors]);
     for _ in 0..30 {
         server.answer("POST /connectors", 201, "{}");
     }
@@ -310,7 +319,7 @@ fn the_same_name_twice_is_applied_one_after_the_other() {
 
 #[test]
 fn a_dry_run_changes_nothing_and_lists_what_is_wrong() {
-    let server = RestServer::golden(&[20, 28]);
+    let server = RestServer::golden(&[Recorded::ValidateValidSource, Recorded::ValidateInvalidSink]);
     let kcctl = Kcctl::for_server(&server);
     let good = kcctl.write(
         "good.json",
@@ -358,7 +367,7 @@ Errors
 
 #[test]
 fn a_dry_run_as_json_has_the_errors_by_key() {
-    let server = RestServer::golden(&[19]);
+    let server = RestServer::golden(&[Recorded::ValidateWithoutName]);
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
         "x.json",
@@ -373,7 +382,7 @@ fn a_dry_run_as_json_has_the_errors_by_key() {
 
 #[test]
 fn a_dry_run_of_what_cannot_be_validated_says_why() {
-    let server = RestServer::golden(&[7]);
+    let server = RestServer::golden(&[Recorded::Plugins]);
     let unreadable =
         "org.apache.kafka.common.config.ConfigException: Invalid value abc for configuration linger.ms";
     server.answer(
@@ -384,7 +393,7 @@ fn a_dry_run_of_what_cannot_be_validated_says_why() {
     server.answer(
         "PUT /connector-plugins/Nope/config/validate",
         500,
-        &recorded(25).2.to_string(),
+        &recorded(Recorded::ValidateUnknownClass).2.to_string(),
     );
     let kcctl = Kcctl::for_server(&server);
     let file = |name: &str, config: &str| kcctl.write(name, config);

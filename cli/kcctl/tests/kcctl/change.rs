@@ -1,11 +1,19 @@
 //! `pause`, `resume`, `stop`, `delete`, `restart` and `patch`.
 
 use crate::kcctl::Kcctl;
+use crate::recording::{Recorded, recorded};
 use crate::rest_server::RestServer;
 
 #[test]
 fn connectors_are_paused_resumed_stopped_and_deleted() {
-    let server = RestServer::golden(&[135, 140, 143, 159, 181, 220]);
+    let server = RestServer::golden(&[
+        Recorded::DeleteBrandnew,
+        Recorded::PauseSrc,
+        Recorded::ResumeSrc,
+        Recorded::StopSrc,
+        Recorded::StopSnk,
+        Recorded::DeleteSnk,
+    ]);
     let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["pause", "connector", "src"])
@@ -31,7 +39,12 @@ fn connectors_are_paused_resumed_stopped_and_deleted() {
 
 #[test]
 fn a_connector_is_stopped_when_its_tasks_are_gone_and_its_offsets_can_be_read() {
-    let server = RestServer::golden(&[159, 95, 160, 98]);
+    let server = RestServer::golden(&[
+        Recorded::StopSrc,
+        Recorded::SrcStatus,
+        Recorded::SrcStatusStopped,
+        Recorded::SrcOffsets,
+    ]);
     let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["stop", "connector", "src"])
@@ -49,7 +62,7 @@ fn a_connector_is_stopped_when_its_tasks_are_gone_and_its_offsets_can_be_read() 
 
 #[test]
 fn a_task_that_does_not_stop_is_waited_for_as_long_as_the_timeout_says() {
-    let server = RestServer::golden(&[159, 95]);
+    let server = RestServer::golden(&[Recorded::StopSrc, Recorded::SrcStatus]);
     let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["stop", "connector", "src", "--timeout", "300ms"]);
     assert_eq!(output.code, 1);
@@ -63,7 +76,7 @@ fn a_task_that_does_not_stop_is_waited_for_as_long_as_the_timeout_says() {
 
 #[test]
 fn patterns_choose_what_is_deleted() {
-    let server = RestServer::golden(&[87, 219, 220]);
+    let server = RestServer::golden(&[Recorded::Names, Recorded::DeleteSrc, Recorded::DeleteSnk]);
     let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["delete", "connectors", "--reg-exp", "s..", "snk"])
@@ -77,7 +90,7 @@ fn patterns_choose_what_is_deleted() {
 
 #[test]
 fn names_are_encoded_in_the_path() {
-    let server = RestServer::golden(&[64]);
+    let server = RestServer::golden(&[Recorded::DeleteNameWithSpace]);
     Kcctl::for_server(&server)
         .run(&["delete", "connector", "with space"])
         .succeeds("Deleted connector with space\n");
@@ -85,7 +98,7 @@ fn names_are_encoded_in_the_path() {
 
 #[test]
 fn a_name_that_plain_connect_cannot_take_is_explained() {
-    let server = RestServer::golden(&[67]);
+    let server = RestServer::golden(&[Recorded::DeleteNameWithSlash]);
     let output = Kcctl::for_server(&server).run(&["delete", "connector", "with/slash"]);
     assert_eq!(output.code, 1);
     assert!(
@@ -97,7 +110,7 @@ fn a_name_that_plain_connect_cannot_take_is_explained() {
 
 #[test]
 fn the_first_failure_ends_the_command_and_the_rest_is_named() {
-    let server = RestServer::golden(&[140, 145]);
+    let server = RestServer::golden(&[Recorded::PauseSrc, Recorded::PauseNope]);
     let output = Kcctl::for_server(&server).run(&["pause", "connectors", "src", "nope", "snk"]);
     assert_eq!(
         (output.code, output.stdout.as_str()),
@@ -117,7 +130,7 @@ fn the_first_failure_ends_the_command_and_the_rest_is_named() {
 
 #[test]
 fn an_unknown_connector_is_not_deleted() {
-    let server = RestServer::golden(&[136]);
+    let server = RestServer::golden(&[Recorded::DeleteBrandnewAgain]);
     Kcctl::for_server(&server)
         .run(&["delete", "connector", "brandnew"])
         .fails(
@@ -137,14 +150,14 @@ fn delete_needs_its_noun() {
 
 #[test]
 fn restarts_count_the_tasks_they_took_along() {
-    let server = RestServer::golden(&[152, 156]);
-    let restarting = crate::rest_server::recorded(153).2.to_string();
+    let server = RestServer::golden(&[Recorded::RestartSrc, Recorded::RestartSrcTask]);
+    let restarting = recorded(Recorded::RestartSrcWithTasks).2.to_string();
     server.answer(
         "POST /connectors/src/restart?includeTasks=true&onlyFailed=false",
         202,
         &restarting,
     );
-    let nothing_failed = crate::rest_server::recorded(154).2.to_string();
+    let nothing_failed = recorded(Recorded::RestartSrcOnlyFailed).2.to_string();
     server.answer(
         "POST /connectors/src/restart?includeTasks=true&onlyFailed=true",
         202,
@@ -167,7 +180,7 @@ fn restarts_count_the_tasks_they_took_along() {
 
 #[test]
 fn unknown_tasks_and_odd_names_of_tasks_are_refused() {
-    let server = RestServer::golden(&[150]);
+    let server = RestServer::golden(&[Recorded::RestartUnknownTask]);
     let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["restart", "task", "src/9"])
@@ -183,7 +196,12 @@ fn unknown_tasks_and_odd_names_of_tasks_are_refused() {
 
 #[test]
 fn a_patch_is_sent_as_one_and_the_new_connector_is_described() {
-    let server = RestServer::golden(&[93, 95, 97, 128]);
+    let server = RestServer::golden(&[
+        Recorded::Src,
+        Recorded::SrcStatus,
+        Recorded::SrcTopics,
+        Recorded::PatchSrc,
+    ]);
     let output = Kcctl::for_server(&server).run(&[
         "patch",
         "connector",
@@ -213,7 +231,13 @@ fn a_patch_is_sent_as_one_and_the_new_connector_is_described() {
 
 #[test]
 fn a_server_without_patch_gets_the_whole_configuration() {
-    let server = RestServer::golden(&[93, 94, 95, 97, 123]);
+    let server = RestServer::golden(&[
+        Recorded::Src,
+        Recorded::SrcConfig,
+        Recorded::SrcStatus,
+        Recorded::SrcTopics,
+        Recorded::PutSrc,
+    ]);
     server.answer(
         "PATCH /connectors/src/config",
         405,
@@ -244,7 +268,7 @@ fn a_patch_without_a_change_is_a_usage_error() {
 
 #[test]
 fn outcomes_come_as_one_json_list_also_when_something_failed() {
-    let server = RestServer::golden(&[140, 145]);
+    let server = RestServer::golden(&[Recorded::PauseSrc, Recorded::PauseNope]);
     let output = Kcctl::for_server(&server).run(&["pause", "connectors", "src", "nope", "-o", "json"]);
     assert_eq!(output.code, 1);
     assert_eq!(
@@ -260,7 +284,7 @@ fn outcomes_come_as_one_json_list_also_when_something_failed() {
 
 #[test]
 fn quiet_says_nothing_when_all_is_well() {
-    let server = RestServer::golden(&[88, 140]);
+    let server = RestServer::golden(&[Recorded::Statuses, Recorded::PauseSrc]);
     let kcctl = Kcctl::for_server(&server);
     kcctl.run(&["-q", "pause", "connector", "src"]).succeeds("");
     assert!(

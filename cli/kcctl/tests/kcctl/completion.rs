@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use crate::kcctl::Kcctl;
+use crate::recording::Recorded;
 use crate::rest_server::RestServer;
 
 /// Returns bash's completions for the last of `words`.
@@ -48,7 +49,7 @@ fn bash_offers(kcctl: &Kcctl, words: &[&str]) -> Vec<String> {
 
 #[test]
 fn bash_completes_commands_options_and_names_of_the_cluster() {
-    let server = RestServer::golden(&[7, 87, 88]);
+    let server = RestServer::golden(&[Recorded::Plugins, Recorded::Names, Recorded::Statuses]);
     let kcctl = Kcctl::bare();
     kcctl.run(&["config", "set-context", "local", "--cluster", &server.url()]);
     let offers = |words: &[&str]| bash_offers(&kcctl, words);

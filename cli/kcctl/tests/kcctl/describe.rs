@@ -1,6 +1,7 @@
 //! `describe`.
 
 use crate::kcctl::Kcctl;
+use crate::recording::Recorded;
 use crate::rest_server::RestServer;
 
 const SRC: &str = "Name:       src
@@ -24,7 +25,7 @@ Topics:
 
 #[test]
 fn a_connector_is_described_with_sorted_config_tasks_and_topics() {
-    let server = RestServer::golden(&[93, 95, 97]);
+    let server = RestServer::golden(&[Recorded::Src, Recorded::SrcStatus, Recorded::SrcTopics]);
     Kcctl::for_server(&server)
         .run(&["describe", "connector", "src"])
         .succeeds(SRC);
@@ -35,7 +36,14 @@ fn a_connector_is_described_with_sorted_config_tasks_and_topics() {
 
 #[test]
 fn several_connectors_are_described_in_the_given_order() {
-    let server = RestServer::golden(&[93, 95, 97, 103, 105, 107]);
+    let server = RestServer::golden(&[
+        Recorded::Src,
+        Recorded::SrcStatus,
+        Recorded::SrcTopics,
+        Recorded::Snk,
+        Recorded::SnkStatus,
+        Recorded::SnkTopics,
+    ]);
     let output = Kcctl::for_server(&server).run(&["describe", "connectors", "snk", "src"]);
     assert!(
         output.stdout.starts_with("Name:       snk\n") && output.stdout.ends_with(SRC),
@@ -46,7 +54,12 @@ fn several_connectors_are_described_in_the_given_order() {
 
 #[test]
 fn patterns_choose_connectors_by_their_whole_names() {
-    let server = RestServer::golden(&[87, 93, 95, 97]);
+    let server = RestServer::golden(&[
+        Recorded::Names,
+        Recorded::Src,
+        Recorded::SrcStatus,
+        Recorded::SrcTopics,
+    ]);
     Kcctl::for_server(&server)
         .run(&["describe", "connectors", "-e", "s.c", "ead"])
         .succeeds(SRC);
@@ -54,7 +67,12 @@ fn patterns_choose_connectors_by_their_whole_names() {
 
 #[test]
 fn configurations_of_tasks_are_shown_when_asked_for() {
-    let server = RestServer::golden(&[93, 95, 96, 97]);
+    let server = RestServer::golden(&[
+        Recorded::Src,
+        Recorded::SrcStatus,
+        Recorded::SrcTasks,
+        Recorded::SrcTopics,
+    ]);
     let output = Kcctl::for_server(&server).run(&["describe", "connector", "src", "--tasks-config"]);
     let tasks = output.stdout.split_once("Tasks:\n").unwrap().1;
     assert_eq!(
@@ -80,7 +98,7 @@ Topics:
 
 #[test]
 fn json_begins_with_what_the_java_client_prints() {
-    let server = RestServer::golden(&[93, 95, 97]);
+    let server = RestServer::golden(&[Recorded::Src, Recorded::SrcStatus, Recorded::SrcTopics]);
     Kcctl::for_server(&server)
         .run(&["describe", "connector", "src", "-o", "json"])
         .succeeds(
@@ -132,7 +150,7 @@ fn a_trace_cannot_do_anything_to_the_terminal() {
 
 #[test]
 fn a_failed_task_shows_its_trace() {
-    let server = RestServer::golden(&[207, 209]);
+    let server = RestServer::golden(&[Recorded::BadSinkStatus]);
     server.answer(
         "GET /connectors/bad-sink",
         200,
@@ -161,7 +179,7 @@ fn a_failed_task_shows_its_trace() {
 
 #[test]
 fn a_unit_that_waits_shows_what_for_whatever_its_state() {
-    let server = RestServer::golden(&[93, 97]);
+    let server = RestServer::golden(&[Recorded::Src, Recorded::SrcTopics]);
     server.answer(
         "GET /connectors/src/status",
         200,
@@ -193,7 +211,7 @@ Topics:
 
 #[test]
 fn a_connector_made_a_moment_ago_is_unassigned() {
-    let server = RestServer::golden(&[93, 97]);
+    let server = RestServer::golden(&[Recorded::Src, Recorded::SrcTopics]);
     let output = Kcctl::for_server(&server).run(&["describe", "connector", "src"]);
     assert!(
         output
@@ -205,7 +223,12 @@ fn a_connector_made_a_moment_ago_is_unassigned() {
 
 #[test]
 fn an_unknown_connector_is_answered_with_those_that_there_are() {
-    let server = RestServer::golden(&[88, 113, 115, 117]);
+    let server = RestServer::golden(&[
+        Recorded::Statuses,
+        Recorded::Nope,
+        Recorded::NopeStatus,
+        Recorded::NopeTopics,
+    ]);
     let output = Kcctl::for_server(&server).run(&["describe", "connector", "nope"]);
     assert_eq!((output.code, output.stdout.as_str()), (1, ""));
     let expected =
@@ -220,7 +243,7 @@ fn an_unknown_connector_is_answered_with_those_that_there_are() {
 
 #[test]
 fn the_keys_of_a_plugin_are_described() {
-    let server = RestServer::golden(&[9]);
+    let server = RestServer::golden(&[Recorded::FileSourceKeys]);
     let kcctl = Kcctl::for_server(&server);
     let output = kcctl.run(&["describe", "plugin", "FileStreamSource"]);
     let file = "\nName:           file\nType:           STRING\nRequired:       false\nDefault:        null\n\
@@ -259,7 +282,7 @@ fn the_keys_of_a_plugin_are_described() {
 
 #[test]
 fn a_plugin_with_a_dollar_is_found_and_an_unknown_one_is_not() {
-    let server = RestServer::golden(&[15]);
+    let server = RestServer::golden(&[Recorded::UnknownPluginKeys]);
     server.answer("GET /connector-plugins/a.Cast%24Value/config", 200, "[]");
     let kcctl = Kcctl::for_server(&server);
     kcctl.run(&["describe", "plugin", "a.Cast$Value"]).succeeds("\n");

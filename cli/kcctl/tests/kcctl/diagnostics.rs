@@ -3,6 +3,7 @@
 use towpath_wire::v1;
 
 use crate::kcctl::Kcctl;
+use crate::recording::Recorded;
 use crate::rest_server::RestServer;
 
 /// The same data as [`units`], as a REST response.
@@ -60,7 +61,7 @@ pub(crate) fn units() -> Vec<v1::UnitDiagnostics> {
 
 #[test]
 fn a_task_shows_its_restarts_its_stall_and_its_newest_bad_records() {
-    let server = RestServer::golden(&[103, 105, 107]);
+    let server = RestServer::golden(&[Recorded::Snk, Recorded::SnkStatus, Recorded::SnkTopics]);
     server.answer("GET /connectors/snk/diagnostics", 200, REST);
     let output = Kcctl::for_server(&server).run(&["describe", "connector", "snk"]);
     let expected = "
@@ -77,7 +78,7 @@ fn a_task_shows_its_restarts_its_stall_and_its_newest_bad_records() {
 
 #[test]
 fn a_connector_is_described_though_its_workers_do_not_answer() {
-    let server = RestServer::golden(&[103, 105, 107]);
+    let server = RestServer::golden(&[Recorded::Snk, Recorded::SnkStatus, Recorded::SnkTopics]);
     let busy = r#"{"error_code":500,"message":"Request timed out"}"#;
     server.answer("GET /connectors/snk/diagnostics", 500, busy);
     let output = Kcctl::for_server(&server).run(&["describe", "connector", "snk"]);

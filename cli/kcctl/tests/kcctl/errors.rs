@@ -1,6 +1,7 @@
 //! Error handling and error messages.
 
 use crate::kcctl::Kcctl;
+use crate::recording::Recorded;
 use crate::rest_server::RestServer;
 
 const OLD: &str = r#"{"version":"2.8.1","commit":"c","kafka_cluster_id":"k"}"#;
@@ -228,7 +229,7 @@ fn help_and_version_go_to_standard_output() {
 #[test]
 fn the_reader_of_the_output_may_leave_early() {
     use std::process::{Command, Stdio};
-    let server = RestServer::golden(&[7]);
+    let server = RestServer::golden(&[Recorded::Plugins]);
     let mut child = Command::new(env!("CARGO_BIN_EXE_kcctl"))
         .args(["--cluster", &server.url(), "get", "plugins"])
         .stdout(Stdio::piped())
@@ -248,7 +249,7 @@ fn the_reader_of_the_output_may_leave_early() {
 
 #[test]
 fn an_answer_that_comes_before_a_large_body_was_sent_is_shown() {
-    let server = RestServer::golden(&[87]);
+    let server = RestServer::golden(&[Recorded::Names]);
     let kcctl = Kcctl::for_server(&server);
     let value = "x".repeat(11_000_000);
     let file = kcctl.write(

@@ -1,6 +1,7 @@
 //! `info` and `get`.
 
 use crate::kcctl::Kcctl;
+use crate::recording::Recorded;
 use crate::rest_server::RestServer;
 
 #[test]
@@ -35,7 +36,7 @@ fn the_own_version_of_towpath_is_shown_if_there_is_one() {
 
 #[test]
 fn connectors_are_sorted_by_type_and_name() {
-    let server = RestServer::golden(&[88]);
+    let server = RestServer::golden(&[Recorded::Statuses]);
     Kcctl::for_server(&server).run(&["get", "connectors"]).succeeds(
         "\n NAME           TYPE     STATE     TASKS\n \
          snk            sink     RUNNING   0: RUNNING, 1: RUNNING\n \
@@ -89,7 +90,7 @@ fn connectors_as_json_are_the_statuses_of_the_rest_api() {
 
 #[test]
 fn plugins_of_some_types_are_sorted_and_an_unknown_version_is_said() {
-    let server = RestServer::golden(&[7]);
+    let server = RestServer::golden(&[Recorded::Plugins]);
     Kcctl::for_server(&server)
         .run(&["get", "plugins", "--types=SOURCE,sink"])
         .succeeds(
@@ -112,14 +113,14 @@ fn plugins_of_some_types_are_sorted_and_an_unknown_version_is_said() {
 
 #[test]
 fn all_plugins_come_without_a_type() {
-    let server = RestServer::golden(&[7]);
+    let server = RestServer::golden(&[Recorded::Plugins]);
     let output = Kcctl::for_server(&server).run(&["get", "plugins"]);
     assert_eq!((output.code, output.stdout.lines().count()), (0, 53 + 3));
 }
 
 #[test]
 fn offsets_are_json_that_can_be_sent_back() {
-    let server = RestServer::golden(&[98, 180]);
+    let server = RestServer::golden(&[Recorded::SrcOffsets, Recorded::SnkOffsets]);
     let kcctl = Kcctl::for_server(&server);
     let source = r#"{
   "offsets" : [ {
@@ -153,7 +154,7 @@ fn offsets_are_json_that_can_be_sent_back() {
 
 #[test]
 fn names_for_completions_are_on_one_line() {
-    let server = RestServer::golden(&[87, 88, 7]);
+    let server = RestServer::golden(&[Recorded::Names, Recorded::Statuses, Recorded::Plugins]);
     let kcctl = Kcctl::for_server(&server);
     kcctl
         .run(&["connector-name-completions"])

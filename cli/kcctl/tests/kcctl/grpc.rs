@@ -2,25 +2,57 @@
 
 use crate::grpc_server::GrpcServer;
 use crate::kcctl::Kcctl;
-use crate::rest_server::{RestServer, recorded};
+use crate::recording::{Recorded, recorded};
+use crate::rest_server::RestServer;
+
+/// A REST server with the same data as [`GrpcServer`].
+fn rest_server() -> RestServer {
+    let rest = RestServer::golden(&[
+        Recorded::Plugins,
+        Recorded::FileSourceKeys,
+        Recorded::UnknownPluginKeys,
+        Recorded::Names,
+        Recorded::Statuses,
+        Recorded::Src,
+        Recorded::SrcStatus,
+        Recorded::SrcTasks,
+        Recorded::SrcTopics,
+        Recorded::SrcOffsets,
+        Recorded::Snk,
+        Recorded::SnkStatus,
+        Recorded::SnkTasks,
+        Recorded::SnkTopics,
+        Recorded::Nope,
+        Recorded::NopeStatus,
+        Recorded::NopeTopics,
+        Recorded::PatchSrc,
+        Recorded::DeleteBrandnew,
+        Recorded::DeleteBrandnewAgain,
+        Recorded::PauseSrc,
+        Recorded::ResumeSrc,
+        Recorded::PauseNope,
+        Recorded::RestartNopeTask,
+        Recorded::RestartUnknownTask,
+        Recorded::RestartSrc,
+        Recorded::RestartSrcTask,
+        Recorded::StopSrc,
+        Recorded::SnkOffsets,
+        Recorded::DeleteSrc,
+    ]);
+    for (tasks, n) in [
+        ("false", Recorded::RestartSrcWithTasks),
+        ("true", Recorded::RestartSrcOnlyFailed),
+    ] {
+        let request = format!("POST /connectors/src/restart?includeTasks=true&onlyFailed={tasks}");
+        rest.answer(&request, 202, &recorded(n).2.to_string());
+    }
+    rest
+}
 
 #[test]
 fn grpc_and_rest_print_the_same() {
     let grpc = GrpcServer::start();
-    let lines = [
-        7, 9, 15, 87, 88, 93, 95, 96, 97, 98, 103, 105, 106, 107, 113, 115, 117,
-    ];
-    let rest = RestServer::golden(
-        &[
-            &lines[..],
-            &[128, 135, 136, 140, 143, 145, 149, 150, 152, 156, 159, 180, 219],
-        ]
-        .concat(),
-    );
-    for (tasks, n) in [("false", 153), ("true", 154)] {
-        let request = format!("POST /connectors/src/restart?includeTasks=true&onlyFailed={tasks}");
-        rest.answer(&request, 202, &recorded(n).2.to_string());
-    }
+    let rest = rest_server();
     rest.answer("GET /connectors/snk/diagnostics", 200, crate::diagnostics::REST);
     let commands = [
         "info",

@@ -19,7 +19,7 @@ use towpath_wire::v1::workers_server::WorkersServer;
 
 use crate::member_service::FakeMembers;
 use crate::monitoring_service::FakeMonitoring;
-use crate::rest_server::recorded;
+use crate::recording::{Recorded, recorded};
 use crate::worker_service::FakeWorkers;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -140,10 +140,10 @@ impl Fake {
     }
 
     /// Returns the recorded response for `src` or `snk`.
-    fn recorded(&self, name: &str, lines: (usize, usize)) -> Result<Value, Status> {
+    fn recorded(&self, name: &str, (src, snk): (Recorded, Recorded)) -> Result<Value, Status> {
         match name {
-            "src" => Ok(recorded(lines.0).2),
-            "snk" => Ok(recorded(lines.1).2),
+            "src" => Ok(recorded(src).2),
+            "snk" => Ok(recorded(snk).2),
             _ => Err(Status::not_found(format!("Connector {name} not found"))),
         }
     }
@@ -223,14 +223,16 @@ impl Connectors for Fake {
             .iter()
             .any(|entry| entry.value.as_deref() == Some("nope.Nope"))
         {
-            return Err(Status::invalid_argument(text(&recorded(25).2["message"])));
+            return Err(Status::invalid_argument(text(
+                &recorded(Recorded::ValidateUnknownClass).2["message"],
+            )));
         }
         self.state.lock().unwrap().made.insert(new.name.clone());
         Ok(Response::new(v1::Connector::default()))
     }
 
     async fn get(&self, request: Request<v1::GetConnectorRequest>) -> Answer<v1::Connector> {
-        let info = self.recorded(&request.get_ref().name, (93, 103))?;
+        let info = self.recorded(&request.get_ref().name, (Recorded::Src, Recorded::Snk))?;
         Ok(Response::new(v1::Connector {
             name: text(&info["name"]),
             config: Some(config(&info["config"])),
@@ -247,7 +249,7 @@ impl Connectors for Fake {
 
     async fn list(&self, request: Request<v1::ListConnectorsRequest>) -> Answer<v1::ListConnectorsResponse> {
         self.note("list", &request);
-        let statuses = recorded(88).2;
+        let statuses = recorded(Recorded::Statuses).2;
         let entry = |(name, entry): (&String, &Value)| v1::ListedConnector {
             name: name.clone(),
             connector: None,
@@ -327,7 +329,13 @@ impl Connectors for Fake {
         let verb = format!("restart({include_tasks},{only_failed})");
         self.change(&verb, &name, &request, &format!("Unknown connector: {name}"))?;
         let answer = |n| status(&recorded(n).2);
-        let status = include_tasks.then(|| if only_failed { answer(154) } else { answer(153) });
+        let status = include_tasks.then(|| {
+            if only_failed {
+                answer(Recorded::RestartSrcOnlyFailed)
+            } else {
+                answer(Recorded::RestartSrcWithTasks)
+            }
+        });
         Ok(Response::new(v1::RestartConnectorResponse { status }))
     }
 
@@ -361,13 +369,14 @@ impl Connectors for Fake {
         &self,
         request: Request<v1::GetConnectorStatusRequest>,
     ) -> Answer<v1::ConnectorStatus> {
-        Ok(Response::new(status(
-            &self.recorded(&request.get_ref().name, (95, 105))?,
-        )))
+        Ok(Response::new(status(&self.recorded(
+            &request.get_ref().name,
+            (Recorded::SrcStatus, Recorded::SnkStatus),
+        )?)))
     }
 
     async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Answer<v1::ListTasksResponse> {
-        let tasks = self.recorded(&request.get_ref().name, (96, 106))?;
+        let tasks = self.recorded(&request.get_ref().name, (Recorded::SrcTasks, Recorded::SnkTasks))?;
         let task = |task: &Value| v1::Task {
             id: number(&task["id"]["task"]),
             config: Some(config(&task["config"])),
@@ -379,7 +388,7 @@ impl Connectors for Fake {
 
     async fn get_topics(&self, request: Request<v1::GetTopicsRequest>) -> Answer<v1::GetTopicsResponse> {
         let name = &request.get_ref().name;
-        let topics = self.recorded(name, (97, 107))?;
+        let topics = self.recorded(name, (Recorded::SrcTopics, Recorded::SnkTopics))?;
         let topics = topics[name]["topics"]
             .as_array()
             .unwrap()
@@ -390,7 +399,10 @@ impl Connectors for Fake {
     }
 
     async fn get_offsets(&self, request: Request<v1::GetOffsetsRequest>) -> Answer<v1::GetOffsetsResponse> {
-        let offsets = self.recorded(&request.get_ref().name, (98, 180))?;
+        let offsets = self.recorded(
+            &request.get_ref().name,
+            (Recorded::SrcOffsets, Recorded::SnkOffsets),
+        )?;
         let offset = |offset: &Value| v1::Offset {
             partition_json: offset["partition"].to_string(),
             offset_json: Some(offset["offset"].to_string()),
@@ -441,7 +453,7 @@ impl Connectors for Fake {
 #[tonic::async_trait]
 impl Plugins for Fake {
     async fn list(&self, _request: Request<v1::ListPluginsRequest>) -> Answer<v1::ListPluginsResponse> {
-        let plugins = recorded(7).2;
+        let plugins = recorded(Recorded::Plugins).2;
         let plugin = |plugin: &Value| v1::PluginInfo {
             class: text(&plugin["class"]),
             r#type: text(&plugin["type"]),
@@ -459,7 +471,7 @@ impl Plugins for Fake {
     ) -> Answer<v1::DescribePluginResponse> {
         match request.get_ref().name.as_str() {
             "FileStreamSource" => Ok(Response::new(v1::DescribePluginResponse {
-                keys_json: recorded(9).2.to_string(),
+                keys_json: recorded(Recorded::FileSourceKeys).2.to_string(),
             })),
             name => Err(Status::not_found(format!("Unknown plugin {name}."))),
         }
@@ -467,7 +479,7 @@ impl Plugins for Fake {
 
     async fn validate(&self, request: Request<v1::ValidateRequest>) -> Answer<v1::ValidateResponse> {
         self.note(&format!("validate {}", request.get_ref().plugin), &request);
-        let config_infos_json = recorded(28).2.to_string();
+        let config_infos_json = recorded(Recorded::ValidateInvalidSink).2.to_string();
         Ok(Response::new(v1::ValidateResponse {
             config_infos_json,
             error_count: 4,
@@ -480,7 +492,7 @@ impl Plugins for Fake {
 impl Cluster for Fake {
     async fn get_info(&self, request: Request<v1::GetInfoRequest>) -> Answer<v1::GetInfoResponse> {
         self.note("get_info", &request);
-        let info = recorded(0).2;
+        let info = recorded(Recorded::ServerInfo).2;
         Ok(Response::new(v1::GetInfoResponse {
             version: text(&info["version"]),
             commit: text(&info["commit"]),

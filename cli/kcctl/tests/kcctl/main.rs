@@ -25,6 +25,7 @@ mod migrate;
 mod monitoring;
 mod monitoring_service;
 mod offsets;
+mod recording;
 mod rest_server;
 mod warnings;
 mod worker;

@@ -2,13 +2,18 @@
 
 use crate::grpc_server::GrpcServer;
 use crate::kcctl::Kcctl;
+use crate::recording::Recorded;
 use crate::rest_server::RestServer;
 
 const ONE: &str = r#"{"offsets":[{"partition":{"filename":"/data/in.txt"},"offset":{"position":4}}]}"#;
 
 #[test]
 fn offsets_are_changed_with_what_get_offsets_prints() {
-    let server = RestServer::golden(&[98, 163, 172]);
+    let server = RestServer::golden(&[
+        Recorded::SrcOffsets,
+        Recorded::AlterSrcOffsets,
+        Recorded::ResetSrcOffsets,
+    ]);
     let kcctl = Kcctl::for_server(&server);
     let shown = kcctl.run(&["get", "offsets", "src"]).stdout.replace("14", "4");
     let file = kcctl.write("offsets.json", &shown);
@@ -59,7 +64,7 @@ fn single_offsets_are_changed_with_the_options_of_the_original() {
 
 #[test]
 fn offsets_are_deleted_as_with_the_original() {
-    let server = RestServer::golden(&[98, 172]);
+    let server = RestServer::golden(&[Recorded::SrcOffsets, Recorded::ResetSrcOffsets]);
     Kcctl::for_server(&server)
         .run(&["delete", "offsets", "src"])
         .succeeds("The offsets for this connector have been reset successfully\n");
@@ -100,7 +105,7 @@ fn grpc_is_told_the_same() {
 
 #[test]
 fn a_connector_that_is_not_stopped_is_named_with_the_servers_reason() {
-    let server = RestServer::golden(&[158]);
+    let server = RestServer::golden(&[Recorded::ResetRunningSrc]);
     let output = Kcctl::for_server(&server).run(&["reset", "offsets", "src", "snk"]);
     assert_eq!(output.code, 1);
     let expected = "error: connector \"src\" was not reset: Connectors must be in the STOPPED state";

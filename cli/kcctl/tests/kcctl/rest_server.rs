@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::recording::{Recorded, recorded};
+
 /// Like Towpath, reject a longer body as soon as the headers have been read.
 const MAX_BODY_BYTES: usize = 10 * 1024 * 1024;
 /// How long a gated request waits for concurrent requests.
@@ -49,20 +51,6 @@ pub(crate) struct Asked {
     pub(crate) body: String,
 }
 
-/// Returns the request, status and body of recorded exchange number `n`.
-pub(crate) fn recorded(n: usize) -> (String, u16, Value) {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/rest-4.3.1.jsonl");
-    let text = std::fs::read_to_string(path).unwrap();
-    let line: Value = serde_json::from_str(text.lines().nth(n).unwrap()).unwrap();
-    assert_eq!(line["n"], n);
-    let status = u16::try_from(line["status"].as_u64().unwrap()).unwrap();
-    (
-        line["request"].as_str().unwrap().to_owned(),
-        status,
-        line["body"].clone(),
-    )
-}
-
 impl RestServer {
     pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -82,10 +70,10 @@ impl RestServer {
     }
 
     /// Starts a server with the given recorded responses, plus the one for the server version.
-    pub(crate) fn golden(numbers: &[usize]) -> Self {
+    pub(crate) fn golden(exchanges: &[Recorded]) -> Self {
         let server = Self::start();
-        for &n in [0].iter().chain(numbers) {
-            let (request, status, body) = recorded(n);
+        for &exchange in [Recorded::ServerInfo].iter().chain(exchanges) {
+            let (request, status, body) = recorded(exchange);
             let body = match body {
                 Value::Null => String::new(),
                 Value::String(page) => page,

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::kcctl::Kcctl;
+use crate::recording::Recorded;
 use crate::rest_server::RestServer;
 
 const WARNINGS: &str = "GET /connectors/src/warnings";
@@ -14,7 +15,13 @@ fn warning() -> Value {
 }
 
 fn server() -> RestServer {
-    let server = RestServer::golden(&[2, 38, 93, 95, 97]);
+    let server = RestServer::golden(&[
+        Recorded::NoConnectors,
+        Recorded::CreateSrc,
+        Recorded::Src,
+        Recorded::SrcStatus,
+        Recorded::SrcTopics,
+    ]);
     server.answer("PATCH /connectors/src/config", 200, "{}");
     server
 }
