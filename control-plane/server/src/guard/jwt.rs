@@ -1,4 +1,7 @@
 //! Verifies the signature of a JSON Web Token with a key of a JWKS. Only public-key algorithms are accepted.
+//!
+//! The `jsonwebtoken` crate does not replace this module. Its last release that uses ring has CVE-2026-25537, and later
+//! ones need either a second cryptography library or a provider that makes the same calls to ring as the code below.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
