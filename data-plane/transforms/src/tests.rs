@@ -2,8 +2,6 @@
 //! Debezium 3.6.1 (2.7.4 for configurations with legacy keys). An empty expected error stands for a Java error with no
 //! useful message.
 
-use std::sync::Arc;
-
 use serde_json::{Value as Json, json};
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
@@ -215,7 +213,12 @@ fn old_names_lead_to_the_same_transform() {
     assert_eq!(*value.get("__ts_ms").unwrap(), Value::Int64(900), "of the source");
     let deleted = event(&row, &Json::Null, "d");
     assert!(deleted.value.is_null());
-    assert!(Arc::ptr_eq(&deleted.topic, &deleted.topic));
+    assert!(
+        deleted
+            .headers
+            .iter()
+            .any(|header| header.value.as_str() == Some("d"))
+    );
 }
 
 #[test]
