@@ -67,7 +67,7 @@ async fn is_complete(
         return Ok(false);
     }
     let sql = format!(
-        "SELECT count(DISTINCT {column}) {}",
+        "SELECT count(DISTINCT {column}) FILTER (WHERE {column} > 0) {}",
         upcoming.rows(column, Some(last))
     );
     let rows = session.rows(&sql, &[]).await?;

@@ -111,6 +111,22 @@ async fn a_row_that_is_committed_after_a_later_one_is_read_before_it() {
 }
 
 #[tokio::test]
+async fn a_negative_id_does_not_hide_an_uncommitted_row() {
+    // Only PostgreSQL looks for gaps in the IDs.
+    let [_, db] = databases().await;
+    db.run("INSERT INTO orders (id, v) VALUES (-1, 'unknown')").await;
+    let mut slow = db.begin(INSERT).await;
+    db.run(INSERT).await;
+    let mut pipeline = Pipeline::start(&db.config(&[])).await;
+    let mut read = ids(&pipeline.idle().await);
+    slow.run("COMMIT").await;
+    assert!(!read.contains(&3), "row 3 waits for row 2: {read:?}");
+    read.extend(ids(&pipeline.take(4 - read.len()).await));
+    assert_eq!(read, [-1, 1, 2, 3]);
+    pipeline.stop().await;
+}
+
+#[tokio::test]
 async fn a_number_that_nobody_will_use_holds_nothing_up() {
     for db in databases().await {
         let mut pipeline = Pipeline::start(&db.config(&[])).await;
