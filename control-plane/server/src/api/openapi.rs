@@ -9,7 +9,8 @@ use super::operation::{Content, Operation, Parameter, Route, SchemaOf};
 use crate::rest::reply::ErrorMessage;
 
 const DESCRIPTION: &str = "The REST API of Kafka Connect, with Towpath's extensions. Names in a path are \
-    percent-encoded UTF-8, and may contain an encoded slash. Every response has an `X-Request-Id` header.";
+    percent-encoded UTF-8, and may contain an encoded slash. Every response has an `X-Request-Id` header. A required \
+    field that is described as absent is `null`.";
 
 /// What `{name}` stands for, by the start of the path.
 const NAMES: [(&str, &str); 4] = [
