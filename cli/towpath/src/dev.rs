@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use tokio_util::sync::CancellationToken;
+use towpath_config::worker_config::WorkerKind;
 use towpath_connect::ConfigMap;
-use towpath_runtime::worker_config::WorkerKind;
 use towpath_server::Storage;
 use towpath_transport::Protection;
 use towpath_types::{ConnectorConfig, TargetState};

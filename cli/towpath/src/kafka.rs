@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use towpath_connect::ConfigMap;
 use towpath_kafka::{MockBroker, MockBrokerError, RdKafkaClients, TopicWatcher};
-use towpath_runtime::clients::KafkaClients;
+use towpath_kafka_api::KafkaClients;
 
 use crate::demo::TopicView;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-use towpath_runtime::clients::KafkaClients;
+use towpath_kafka_api::KafkaClients;
 use towpath_server::{Config, ControlPlane, RunError, Running, Security, StartError, Storage};
 use towpath_transport::{Authority, AuthorityError, Dialer, Protection, Subject};
 use towpath_worker::{RunningWorker, Worker, WorkerError, WorkerSettings};
@@ -113,7 +113,7 @@ impl Planes {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use towpath_runtime::worker_config::WorkerKind;
+    use towpath_config::worker_config::WorkerKind;
 
     use super::*;
     use crate::kafka::Broker;

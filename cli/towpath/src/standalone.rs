@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use clap::Args;
 use tokio_util::sync::CancellationToken;
-use towpath_runtime::clients::ClientError;
-use towpath_runtime::connector_file;
-use towpath_runtime::worker_config::{Listener, Scheme, WorkerKind};
+use towpath_config::connector_file;
+use towpath_config::worker_config::{Listener, Scheme, WorkerKind};
+use towpath_kafka_api::ClientError;
 use towpath_server::Storage;
 use towpath_transport::Protection;
 use towpath_types::TargetState;

@@ -10,7 +10,7 @@ use towpath_connect::{
     ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, OffsetMap, Result, SinkConnector,
     SinkTask, SourceConnector, SourceTask, TopicPartition,
 };
-use towpath_runtime::plugin::interned;
+use towpath_plugin_catalog::interned;
 
 use crate::HostedPlugin;
 use crate::failure;

@@ -4,7 +4,7 @@ use std::error::Error;
 
 use towpath_connect::error::Interruption;
 use towpath_connect::{ConnectorError, ErrorKind};
-use towpath_runtime::errors::PluginException;
+use towpath_plugin_catalog::PluginException;
 
 use crate::link::LinkError;
 use crate::messages::{Thrown, ThrownCause, ThrownKind};

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
-use towpath_runtime::plugin::JAVA_OPTIONS;
+use towpath_plugin_catalog::JAVA_OPTIONS;
 use tracing::{info, warn};
 
 use crate::plugin_path::{self, Contents, PLUGIN_PATH};

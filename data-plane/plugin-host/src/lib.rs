@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use towpath_builtins::config_providers::ConfigProvider;
 use towpath_connect::{ConfigMap, ConverterRole, Result};
-use towpath_runtime::plugin::{Constructor, InstalledPlugin};
+use towpath_plugin_catalog::{Constructor, InstalledPlugin};
 
 use connector::HostedConnector;
 use messages::{DescribedPlugin, HostedKind};

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
-use towpath_runtime::plugin::{JAVA_HOST, JAVA_OPTIONS};
+use towpath_plugin_catalog::{JAVA_HOST, JAVA_OPTIONS};
 use tracing::{info, warn};
 
 pub(crate) use self::exit::Exit;

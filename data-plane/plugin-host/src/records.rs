@@ -60,7 +60,7 @@ mod tests {
 
     use bytes::{Bytes, BytesMut};
     use towpath_connect::{OffsetMap, Schema, SinkRecord, TimestampType, Value};
-    use towpath_runtime::pipeline::hosted::held_number;
+    use towpath_plugin_catalog::stages::held_number;
 
     use super::*;
 

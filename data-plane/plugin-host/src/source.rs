@@ -12,7 +12,7 @@ use towpath_connect::source::RecordFollower;
 use towpath_connect::{
     ConfigMap, ConnectorError, OffsetMap, Result, SourceRecord, SourceTask, SourceTaskContext,
 };
-use towpath_runtime::pipeline::hosted::held_number;
+use towpath_plugin_catalog::stages::held_number;
 
 use self::done::DoneRecords;
 use crate::HostedPlugin;

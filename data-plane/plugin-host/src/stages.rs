@@ -7,9 +7,8 @@ use std::fmt;
 use bytes::BytesMut;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Result, SinkRecord, SinkTask, SourceTask};
-use towpath_runtime::pipeline::PipelineError;
-use towpath_runtime::pipeline::hosted::{
-    Direction, HostedStages, Placement, StageHost, StagePlan, StageResult, held_number,
+use towpath_plugin_catalog::stages::{
+    Direction, HostedStages, PipelineError, Placement, StageHost, StagePlan, StageResult, held_number,
 };
 
 use self::messages::{DescribedStage, PipelineLink};

@@ -10,7 +10,7 @@ use towpath_connect::{
     ConfigDef, ConfigMap, ConnectorContext, ConnectorError, Result, SinkConnector, SinkTask, SourceConnector,
     SourceTask,
 };
-use towpath_runtime::plugin::{Constructor, InstalledPlugin};
+use towpath_plugin_catalog::{Constructor, InstalledPlugin};
 use tracing::warn;
 
 use crate::jars;

@@ -2,8 +2,7 @@
 
 use async_trait::async_trait;
 use towpath_connect::{ConfigMap, Result};
-use towpath_runtime::plugin::RemoteValidator;
-use towpath_runtime::validation::ConfigValueInfo;
+use towpath_plugin_catalog::{ConfigValueInfo, RemoteValidator};
 
 use crate::link::Frame;
 use crate::messages::{CheckedKey, FromHost, PluginSpec, ToHost};

@@ -10,9 +10,9 @@ use std::error::Error as StdError;
 use serde_json::Value;
 use tokio::time::Instant;
 use towpath_connect::{ConfigMap, ConnectorError, ErrorKind, OffsetMap};
+use towpath_plugin_catalog::ConnectorInstance;
 use towpath_types::Epoch;
 
-use crate::connector_instance::ConnectorInstance;
 use crate::offsets::KeptOffsets;
 use crate::unit::Environment;
 

@@ -6,19 +6,19 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use towpath_config::secrets::masked;
 use towpath_connect::data::java_text;
 use towpath_connect::error::Chain;
 use towpath_connect::{
     ConfigMap, ConnectRecord, ConnectorError, Converter, ConverterRole, OriginalRecord, PluginKind, Result,
     Schema, SchemaRef, Topic, Type, Value,
 };
+use towpath_kafka_api::{ClientError, ClientOwner, KafkaClients, NewTopic, OutgoingRecord, RawHeader};
+use towpath_plugin_catalog::{Constructor, InstalledPlugins, PluginException};
 use tracing::{info, warn};
 
-use crate::clients::{ClientError, ClientOwner, KafkaClients, NewTopic, OutgoingRecord, RawHeader};
 use crate::diagnostics::RecordSource;
-use crate::errors::{PluginException, RecordFailure};
-use crate::plugin::{Constructor, InstalledPlugins};
-use crate::secrets::masked;
+use crate::errors::RecordFailure;
 use crate::unit::TaskStart;
 
 /// Kafka Connect's default replication factor for the DLQ topic.

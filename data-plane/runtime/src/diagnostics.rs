@@ -12,12 +12,13 @@ use tokio::time::Instant;
 use towpath_clock::now;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::{ConnectorError, OffsetMap, Topic};
+use towpath_plugin_catalog::InstalledPlugin;
+use towpath_plugin_catalog::stages::Stage;
 use towpath_types::{ConnectorName, UnitId, UnitState};
 
 pub(crate) use self::skips::SkipStreak;
-use crate::errors::{Stage, trace};
+use crate::errors::trace;
 use crate::meter::{Starts, TaskMeter};
-use crate::plugin::InstalledPlugin;
 use crate::unit::UnitSpec;
 
 /// The number of record errors kept per unit.

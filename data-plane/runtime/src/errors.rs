@@ -2,12 +2,10 @@
 //! status.
 
 pub mod disposition;
-mod exception;
 mod record;
 pub mod trace;
 
 pub use disposition::{
-    Disposition, FailureKind, Retries, Stage, Tolerance, decide, is_interrupted, should_retry_start,
+    Disposition, FailureKind, Retries, Tolerance, decide, is_interrupted, should_retry_start,
 };
-pub use exception::PluginException;
 pub(crate) use record::{RecordFailure, RecordReporter, json};

@@ -3,7 +3,6 @@
 
 mod build;
 mod chain;
-pub mod hosted;
 mod lookup;
 mod placement;
 mod policy;
@@ -12,7 +11,7 @@ mod sink;
 mod source;
 mod staged;
 
-pub use build::{PipelineError, Plugins};
+pub use build::Plugins;
 pub use chain::TransformChain;
 pub use policy::ErrorPolicy;
 pub use sink::SinkPipeline;
@@ -21,8 +20,7 @@ pub(crate) use source::PRODUCER;
 pub use source::SourcePipeline;
 
 use towpath_connect::{ConnectRecord, ConnectorError, Topic};
-
-use crate::errors::Stage;
+use towpath_plugin_catalog::stages::Stage;
 
 /// A record that could not be processed: the stage, the plugin class and the error.
 #[derive(Debug)]

@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 
 use towpath_connect::{ConfigMap, ConnectorError, Pattern, Result, Topic};
+use towpath_kafka_api::{ClientOwner, KafkaClients, NewTopic};
 use tracing::{info, warn};
 
-use crate::clients::{ClientOwner, KafkaClients, NewTopic};
 use crate::unit::client_error;
 
 const PREFIX: &str = "topic.creation.";

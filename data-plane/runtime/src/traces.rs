@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use towpath_clock::now;
+use towpath_config::validation::{SAMPLING_RATIO, TRACING};
 use towpath_connect::{ConfigMap, Headers, Topic};
 use towpath_telemetry::RecordTraces;
 use towpath_telemetry::spans::{Attribute, CommonAttributes, Failure, Span, SpanKind, Spans, TraceContext};
@@ -17,11 +18,6 @@ use towpath_types::{ConnectorName, TaskNumber, UnitId};
 
 pub(crate) use headers::HeaderReader;
 use sampling::Sampling;
-
-/// If `false`, the connector's records are not traced and their headers are left unchanged.
-pub(crate) const TRACING: &str = "tracing.enable";
-/// The fraction of a source's records that start a trace.
-pub(crate) const SAMPLING_RATIO: &str = "tracing.sampling.ratio";
 
 /// OpenTelemetry's default limit on the links of a span.
 const MAX_LINKS: usize = 128;

@@ -13,25 +13,23 @@ mod task_start;
 mod tries;
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use towpath_config::secrets::{Resolve, Resolved};
+use towpath_config::worker_config::{ExactlyOnceSource, OffsetsInKafka, RuntimeSettings};
 use towpath_connect::{ConfigMap, Topic};
+use towpath_kafka_api::KafkaClients;
 use towpath_telemetry::RecordTraces;
 use towpath_telemetry::SpanContext;
 use towpath_types::{Epoch, Revision, TargetState, UnitId, UnitState};
 
-pub(crate) use restart::RESTART_POLICY;
 pub use supervise::{UnitHandle, Units};
 pub(crate) use task_start::TaskStart;
 
-use crate::clients::KafkaClients;
 use crate::diagnostics::Diagnostics;
 use crate::offsets::OffsetStore;
 pub use crate::offsets::fences::Fences;
 pub use crate::offsets::reads::TopicReads;
 use crate::pipeline::Plugins;
-use crate::secrets::Resolved;
-use crate::worker_config::{ExactlyOnceSource, OffsetsInKafka};
 
 /// A unit's current state. Sent only when it changes.
 #[derive(Clone, Debug)]
@@ -69,36 +67,6 @@ pub trait Reports: Send + Sync {
     /// uses them.
     fn topic_resets(&self) -> u64 {
         0
-    }
-}
-
-/// Resolves `${provider:path:key}` references in values. This happens only on the worker, so secrets never leave it.
-pub type Resolve = dyn Fn(&ConfigMap) -> towpath_connect::Result<ConfigMap> + Send + Sync;
-
-/// Timeouts and settings of the task loops, from the worker configuration.
-#[derive(Clone, Copy, Debug)]
-pub struct RuntimeSettings {
-    /// `offset.flush.interval.ms`.
-    pub offset_flush_interval: Duration,
-    /// `offset.flush.timeout.ms`.
-    pub offset_flush_timeout: Duration,
-    /// `task.shutdown.graceful.timeout.ms`.
-    pub graceful_timeout: Duration,
-    /// `topic.tracking.enable`.
-    pub topic_tracking: bool,
-    /// `topic.creation.enable`.
-    pub topic_creation: bool,
-}
-
-impl Default for RuntimeSettings {
-    fn default() -> Self {
-        Self {
-            offset_flush_interval: Duration::from_secs(60),
-            offset_flush_timeout: Duration::from_secs(5),
-            graceful_timeout: Duration::from_secs(5),
-            topic_tracking: true,
-            topic_creation: true,
-        }
     }
 }
 
@@ -173,9 +141,9 @@ pub struct FenceOrder {
 }
 
 /// Converts a client error into a `ConnectorError`, so that the same rules decide how both are handled.
-pub(crate) fn client_error(error: crate::clients::ClientError) -> towpath_connect::ConnectorError {
-    use crate::clients::ClientError;
+pub(crate) fn client_error(error: towpath_kafka_api::ClientError) -> towpath_connect::ConnectorError {
     use towpath_connect::ConnectorError;
+    use towpath_kafka_api::ClientError;
     match error {
         ClientError::Retriable(what) => ConnectorError::retriable(what),
         ClientError::Config(what) => ConnectorError::config(what),

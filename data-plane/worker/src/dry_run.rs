@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use towpath_config::secrets::references;
+use towpath_config::validation::{WarningKind, pipeline_warnings};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Plugin, PluginKind, Result};
+use towpath_plugin_catalog::{InstalledPlugins, PluginCatalog};
 use towpath_runtime::pipeline::{Failure, Plugins, SinkPipeline, SourcePipeline};
-use towpath_runtime::plugin::{InstalledPlugins, PluginCatalog};
-use towpath_runtime::secrets::references;
-use towpath_runtime::validation::{WarningKind, pipeline_warnings};
 
 use crate::registry;
 use connector_side::ConnectorSide;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use towpath_backoff::Backoff;
+use towpath_config::secrets::masked;
 use towpath_connect::ConfigMap;
 use towpath_connect::error::Chain;
-use towpath_runtime::clients::{ClientError, ClientOwner, KafkaClients, NewTopic};
-use towpath_runtime::secrets::masked;
+use towpath_kafka_api::{ClientError, ClientOwner, KafkaClients, NewTopic};
 use tracing::{info, warn};
 
 /// The initial backoff after a failed check.

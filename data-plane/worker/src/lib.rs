@@ -35,11 +35,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
-use towpath_runtime::clients::{KafkaClients, NewTopic};
+use towpath_config::secrets::Masking;
+use towpath_config::worker_config::ExactlyOnceSource;
+use towpath_kafka_api::{KafkaClients, NewTopic};
 use towpath_runtime::pipeline::Plugins;
-use towpath_runtime::secrets::Masking;
 use towpath_runtime::unit::Environment;
-use towpath_runtime::worker_config::ExactlyOnceSource;
 use tracing::{info, warn};
 
 pub use log_lines::log_lines;

@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use towpath_runtime::clients::KafkaClients;
+use towpath_kafka_api::KafkaClients;
 use towpath_runtime::diagnostics::Diagnostics;
 use towpath_telemetry::metrics::{Kind, Samples};
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
+use towpath_config::worker_config::WorkerKind;
 use towpath_connect::Plugin;
 use towpath_kafka::RdKafkaClients;
-use towpath_runtime::clients::KafkaClients;
-use towpath_runtime::worker_config::WorkerKind;
+use towpath_kafka_api::KafkaClients;
 use towpath_telemetry::{LogFormat, Program, Traces, init_subscriber, log_layer};
 use towpath_types::LogLevels;
 use tracing_subscriber::{EnvFilter, Layer, Registry};

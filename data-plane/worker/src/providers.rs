@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use towpath_builtins::config_providers::{ConfigProviders, Environment};
+use towpath_config::secrets::Resolve;
 use towpath_connect::{ConfigMap, Result};
 use towpath_plugin_host::Hosted;
-use towpath_runtime::unit::Resolve;
 
 /// Builds the resolver from the providers that the worker configuration declares.
 ///

@@ -14,9 +14,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use towpath_config::worker_config::LeaseLost;
 use towpath_runtime::offsets::RetainedOffsets;
 use towpath_runtime::unit::{Environment, UnitSpec, Units};
-use towpath_runtime::worker_config::LeaseLost;
 use towpath_types::{ConnectorKind, Epoch, TaskNumber, UnitId};
 use tracing::{info, warn};
 

@@ -2,9 +2,9 @@
 //! from `plugin.path` are added to these.
 
 use tokio_util::sync::CancellationToken;
+use towpath_config::plugin_view::keys_of;
 use towpath_connect::Plugin;
-use towpath_runtime::plugin::{InstalledPlugin, InstalledPlugins};
-use towpath_runtime::plugin_view::keys_of;
+use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins};
 use towpath_types::Implementation;
 use towpath_wire::v1;
 

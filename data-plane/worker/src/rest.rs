@@ -19,8 +19,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::transport::Channel;
 use tower::ServiceExt as _;
+use towpath_config::worker_config::{Listener, Scheme};
 use towpath_connect::error::Chain;
-use towpath_runtime::worker_config::{Listener, Scheme};
 use towpath_transport::{Connection, Protection, Upload, UploadError};
 use tracing::{debug, info, warn};
 

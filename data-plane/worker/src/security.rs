@@ -8,10 +8,10 @@ mod tests;
 
 use std::net::IpAddr;
 
+use towpath_config::validation::OverridePolicy;
+use towpath_config::worker_config::{Listener, Membership, Scheme, WorkerConfig};
 use towpath_connect::ConfigMap;
 use towpath_connect::hosts::{ALLOWED_HOSTS, AllowedHosts};
-use towpath_runtime::validation::OverridePolicy;
-use towpath_runtime::worker_config::{Listener, Membership, Scheme, WorkerConfig};
 use towpath_transport::{Dialer, PasswordFile, Protection, SettingError, Tls};
 
 use crate::WorkerSettings;

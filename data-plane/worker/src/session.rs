@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use towpath_backoff::Backoff;
-use towpath_runtime::plugin::InstalledPlugins;
+use towpath_plugin_catalog::InstalledPlugins;
 use towpath_transport::Dialer;
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as FromControlPlane;

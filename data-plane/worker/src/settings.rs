@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use towpath_connect::{ConfigMap, ConnectorError, Plugin};
-use towpath_plugin_host::PluginWatch;
-use towpath_runtime::plugin::PluginCatalog;
-use towpath_runtime::properties::{self, PropertiesError};
-use towpath_runtime::secrets::{Masking, Resolved, masked};
-use towpath_runtime::unit::{Resolve, RuntimeSettings};
-use towpath_runtime::validation::WorkerDefaults;
-use towpath_runtime::worker_config::{
-    LeaseLost, Listener, Membership, OffsetsInKafka, WorkerConfig, WorkerConfigError, WorkerKind,
+use towpath_config::secrets::{Masking, Resolve, Resolved, masked};
+use towpath_config::validation::WorkerDefaults;
+use towpath_config::worker_config::{
+    LeaseLost, Listener, Membership, OffsetsInKafka, RuntimeSettings, WorkerConfig, WorkerConfigError,
+    WorkerKind,
 };
+use towpath_connect::properties::{self, PropertiesError};
+use towpath_connect::{ConfigMap, ConnectorError, Plugin};
+use towpath_plugin_catalog::PluginCatalog;
+use towpath_plugin_host::PluginWatch;
 use towpath_transport::SettingError;
 use towpath_types::Labels;
 

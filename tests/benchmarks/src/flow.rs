@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use towpath_connect::{ConfigMap, TopicPartitionOffsets};
 use towpath_kafka::RdKafkaClients;
-use towpath_runtime::clients::{
+use towpath_kafka_api::{
     ClientOwner, ConsumerEvent, GroupConsumer, KafkaClients, OutgoingRecord, RecordProducer, Subscription,
 };
 use towpath_testkit::wait_until;

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_connect::ConfigMap;
 use towpath_kafka::RdKafkaClients;
-use towpath_runtime::clients::{ClientOwner, KafkaClients, OutgoingRecord};
+use towpath_kafka_api::{ClientOwner, KafkaClients, OutgoingRecord};
 
 use crate::Outcome;
 use crate::case::{JSON, merge};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::{ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer};
 
 use super::Shared;
-use towpath_runtime::clients::{ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer};
 
 #[derive(Debug)]
 pub(super) struct MemoryConsumer {

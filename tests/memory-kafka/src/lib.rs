@@ -14,8 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::Notify;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
-
-use towpath_runtime::clients::{
+use towpath_kafka_api::{
     ClientError, ClientOwner, CompactedRecord, CompactedTopic, ConsumedRecord, GroupConsumer, KafkaClients,
     NewTopic, OutgoingRecord, RecordProducer, SinkGroup, Subscription, TransactionalProducer,
 };

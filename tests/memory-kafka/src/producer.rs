@@ -7,7 +7,7 @@ use async_trait::async_trait;
 
 use super::Shared;
 use towpath_connect::source::Position;
-use towpath_runtime::clients::{ClientError, Delivery, OutgoingRecord, RecordProducer};
+use towpath_kafka_api::{ClientError, Delivery, OutgoingRecord, RecordProducer};
 
 /// The maximum number of unacknowledged records. Beyond it, `send` blocks.
 const MAX_IN_FLIGHT: usize = 1000;

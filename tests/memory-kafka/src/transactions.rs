@@ -4,12 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use towpath_kafka_api::{ClientError, Delivery, OutgoingRecord, RecordProducer, TransactionalProducer};
 
 use super::Shared;
 use super::producer::MemoryProducer;
-use towpath_runtime::clients::{
-    ClientError, Delivery, OutgoingRecord, RecordProducer, TransactionalProducer,
-};
 
 /// A fault to inject into a transaction commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,11 +18,11 @@ use rdkafka::metadata::MetadataTopic;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tokio::time::Instant;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::{ClientError, NewTopic, Subscription};
 use towpath_librdkafka::{
     DropOnThread, ErrorCode, GroupOffsets, GroupOffsetsError, LoggingContext,
     TopicPartition as GroupPartition, change_group_offsets, controller_id, take_connection_error,
 };
-use towpath_runtime::clients::{ClientError, NewTopic, Subscription};
 
 pub(crate) use self::probe::Probe;
 use crate::config::Translated;

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use async_trait::async_trait;
 use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, TopicPartition, TopicPartitionOffsets};
-use towpath_runtime::clients::{
-    ClientError, ClientOwner, ClientSettings, ClientStatistics, CompactedTopic, GroupConsumer, KafkaClients,
-    NewTopic, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader, TransactionalProducer,
+use towpath_kafka_api::{
+    Client, ClientError, ClientOwner, ClientSettings, ClientStatistics, CompactedTopic, GroupConsumer,
+    KafkaClients, NewTopic, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader,
+    TransactionalProducer,
 };
-use towpath_runtime::validation::Client;
 
 use crate::admin::{Admin, Probe};
 use crate::batches::BatchSizes;

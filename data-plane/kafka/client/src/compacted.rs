@@ -10,8 +10,8 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::{Headers, Message};
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+use towpath_kafka_api::{ClientError, CompactedRecord, CompactedTopic, NewTopic};
 use towpath_librdkafka::{ErrorCode, LoggingContext, ResilientConsumer};
-use towpath_runtime::clients::{ClientError, CompactedRecord, CompactedTopic, NewTopic};
 
 use crate::admin::{Admin, blocking};
 use crate::config::Translated;

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use towpath_connect::ConfigMap;
-use towpath_runtime::validation::Client;
+use towpath_kafka_api::Client;
 
 use draft::Draft;
 

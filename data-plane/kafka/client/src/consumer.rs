@@ -12,12 +12,12 @@ use tokio::time::Instant;
 use towpath_connect::error::Chain;
 use towpath_connect::sink::ConsumerGroup;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::{
+    ClientError, ConnectionFailure, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription,
+};
 use towpath_librdkafka::{
     BatchConsumer, ConsumerError, ErrorCode, GroupError, GroupEvent, ReadLimits,
     TopicPartition as KafkaPartition,
-};
-use towpath_runtime::clients::{
-    ClientError, ConnectionFailure, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription,
 };
 
 use self::convert::{

@@ -1,7 +1,7 @@
 //! Classifies librdkafka error codes as transient or permanent.
 
+use towpath_kafka_api::ClientError;
 use towpath_librdkafka::ErrorCode;
-use towpath_runtime::clients::ClientError;
 
 /// Whether the error is permanent and needs an operator. All other errors clear when a broker recovers, a leader is
 /// elected or a coordinator has moved.

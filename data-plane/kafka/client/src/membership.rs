@@ -16,7 +16,7 @@ use std::time::Duration;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use towpath_connect::ConfigMap;
-use towpath_runtime::clients::ClientOwner;
+use towpath_kafka_api::ClientOwner;
 
 use crate::config::Settings;
 

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use towpath_kafka_api::ConnectionFailure;
 use towpath_librdkafka::{BatchConsumer, ErrorCode};
-use towpath_runtime::clients::ConnectionFailure;
 
 use crate::errors::is_unrecoverable;
 

@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use towpath_kafka_api::{ClientError, ClientOwner};
 use towpath_librdkafka::{BatchProducer, Lane};
-use towpath_runtime::clients::{ClientError, ClientOwner};
 
 use crate::config::{LocalSettings, Settings, Translated};
 use crate::statistics::Statistics;

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use towpath_backoff::{Backoff, Jitter};
 use towpath_connect::Topic;
 use towpath_connect::source::Position;
+use towpath_kafka_api::{ClientError, ConnectionFailure, Delivery, OutgoingRecord, RecordProducer};
 use towpath_librdkafka::{Delivery as Report, ErrorCode, RecordRef, SendError, Stop};
-use towpath_runtime::clients::{ClientError, ConnectionFailure, Delivery, OutgoingRecord, RecordProducer};
 
 use crate::batches::BatchSizes;
 use crate::errors::{is_permanent, is_unrecoverable};

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use towpath_runtime::clients::{ClientOwner, OutgoingRecord};
+use towpath_kafka_api::{ClientOwner, OutgoingRecord};
 
 /// The client id of the producers that tasks share.
 pub(crate) const SHARED_CLIENT_ID: &str = "connector-producer";

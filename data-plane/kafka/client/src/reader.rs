@@ -9,8 +9,8 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::{Headers, Message};
 use rdkafka::{Offset, Timestamp, TopicPartitionList};
 use towpath_connect::{TimestampType, TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::{ClientError, ConsumedRecord, Mark, OffsetRanges, Subscription, TopicReader};
 use towpath_librdkafka::{ErrorCode, ResilientConsumer};
-use towpath_runtime::clients::{ClientError, ConsumedRecord, Mark, OffsetRanges, Subscription, TopicReader};
 
 use crate::config::{LocalSettings, Translated};
 use crate::errors::{client_error, is_harmless_to_reader, kafka_error};

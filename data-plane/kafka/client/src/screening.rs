@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use towpath_clock::now_ms;
 use towpath_connect::Topic;
-use towpath_runtime::clients::OutgoingRecord;
+use towpath_kafka_api::OutgoingRecord;
 
 /// Screening stops after the broker has accepted this many suspect records in a row. It equals librdkafka's largest
 /// batch, so the replay of a rejected batch reaches the invalid record.

@@ -2,8 +2,7 @@
 
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::ConfigWarning;
-use towpath_runtime::clients::ClientSettings;
-use towpath_runtime::validation::Client;
+use towpath_kafka_api::{Client, ClientSettings};
 
 use crate::config::{self, Layer};
 

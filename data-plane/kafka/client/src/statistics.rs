@@ -7,8 +7,8 @@ mod tests;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use towpath_kafka_api::{ClientOwner, ClientStatistics};
 use towpath_librdkafka::{Listener, TopicPartition};
-use towpath_runtime::clients::{ClientOwner, ClientStatistics};
 
 use crate::config::Settings;
 

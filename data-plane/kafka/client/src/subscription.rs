@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_connect::Pattern;
 use towpath_connect::error::Chain;
+use towpath_kafka_api::{ClientError, Subscription};
 use towpath_librdkafka::{BatchConsumer, ConsumerError};
-use towpath_runtime::clients::{ClientError, Subscription};
 
 use crate::config::LocalSettings;
 

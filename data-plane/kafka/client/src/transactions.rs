@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::Instant;
-use towpath_librdkafka::{ErrorCode, TransactionError};
-use towpath_runtime::clients::{
+use towpath_kafka_api::{
     ClientError, ConnectionFailure, Delivery, OutgoingRecord, RecordProducer, TransactionalProducer,
 };
+use towpath_librdkafka::{ErrorCode, TransactionError};
 
 use crate::batches::BatchSizes;
 use crate::config::Translated;

@@ -9,7 +9,7 @@ use towpath_connect::{
     ConnectRecord, ConnectorError, Decimal, Headers, Map, OffsetMap, OffsetValue, Result, Schema,
     SchemaBuilder, SchemaRef, SourceRecord, Struct, Topic, Type, Value,
 };
-use towpath_runtime::pipeline::hosted::mark_held;
+use towpath_plugin_catalog::stages::mark_held;
 
 use super::{FORGET_SCHEMAS, HAS_HELD_NUMBERS, NO_TIMESTAMP, TYPES, tag};
 

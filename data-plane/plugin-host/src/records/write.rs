@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 use towpath_connect::{ConnectRecord, Schema, SchemaRef, SinkRecord, TimestampType, Type, Value};
-use towpath_runtime::pipeline::hosted::held_number;
+use towpath_plugin_catalog::stages::held_number;
 
 use super::{FORGET_SCHEMAS, HAS_HELD_NUMBERS, NO_TIMESTAMP, TYPES, tag};
 

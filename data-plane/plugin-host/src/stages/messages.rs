@@ -1,8 +1,7 @@
 //! The types used in the `start_stages` message and its requests.
 
 use serde::Serialize;
-use towpath_runtime::errors::Stage;
-use towpath_runtime::pipeline::hosted::{Direction, Placement, StagePlan, StagePlugin, StageSpec};
+use towpath_plugin_catalog::stages::{Direction, Placement, Stage, StagePlan, StagePlugin, StageSpec};
 use towpath_types::Implementation;
 
 use crate::messages::Config;

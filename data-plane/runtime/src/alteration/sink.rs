@@ -1,9 +1,9 @@
 //! Alters a sink's offsets, which are those of its consumer group. The group must be empty.
 
 use towpath_connect::{ConfigMap, SinkConnector, TopicPartition};
+use towpath_kafka_api::{ClientError, ClientOwner, SinkGroup, Subscription};
 
 use super::{AlterOffsetsError, Alteration, Altered, Change, await_connector, input};
-use crate::clients::{ClientError, ClientOwner, SinkGroup, Subscription};
 use crate::unit::Environment;
 
 type GroupChange = (TopicPartition, Option<i64>);

@@ -1,16 +1,16 @@
 //! Alters a source's offsets in the Kafka offsets topics. If the connector uses or has used exactly-once delivery, the
 //! producers of earlier tasks are fenced first and the changes are written in one transaction.
 
+use towpath_config::worker_config::{ExactlyOnceSource, OffsetsInKafka};
 use towpath_connect::{ConfigMap, SourceConnector, Topic};
+use towpath_kafka_api::{ClientError, NewTopic, OutgoingRecord, RawHeader, TransactionalProducer};
 
 use super::{AlterOffsetsError, Alteration, Altered, Change, SourceChange, await_connector, input};
-use crate::clients::{ClientError, NewTopic, OutgoingRecord, RawHeader, TransactionalProducer};
 use crate::offsets::KafkaMarks;
 use crate::offsets::shared::{Change as OffsetChange, OffsetsOwner, SharedOffsets, send_all};
 use crate::offsets::topic_form::{self, TopicOffsets};
 use crate::offsets::topics::{OffsetsTopics, TopicsError};
 use crate::unit::Environment;
-use crate::worker_config::{ExactlyOnceSource, OffsetsInKafka};
 
 /// As in Kafka Connect, the offset records are written with this task's transactional id.
 const FIRST_TASK: u32 = 0;

@@ -4,36 +4,7 @@ use std::error::Error as _;
 
 use towpath_connect::error::Interruption;
 use towpath_connect::{ConnectorError, ErrorKind};
-
-/// The processing stage in which an error occurred. The names appear in dead letter headers and logs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "named as in Kafka Connect's `Stage`")]
-pub enum Stage {
-    TaskPoll,
-    TaskPut,
-    Transformation,
-    KeyConverter,
-    ValueConverter,
-    HeaderConverter,
-    KafkaProduce,
-    KafkaConsume,
-}
-
-impl Stage {
-    /// The upper-case name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::TaskPoll => "TASK_POLL",
-            Self::TaskPut => "TASK_PUT",
-            Self::Transformation => "TRANSFORMATION",
-            Self::KeyConverter => "KEY_CONVERTER",
-            Self::ValueConverter => "VALUE_CONVERTER",
-            Self::HeaderConverter => "HEADER_CONVERTER",
-            Self::KafkaProduce => "KAFKA_PRODUCE",
-            Self::KafkaConsume => "KAFKA_CONSUME",
-        }
-    }
-}
+use towpath_plugin_catalog::stages::Stage;
 
 /// `errors.tolerance`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

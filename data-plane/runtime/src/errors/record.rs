@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use towpath_clock::now;
 use towpath_connect::error::{Chain, Interruption};
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap};
+use towpath_plugin_catalog::stages::Stage;
 use tracing::error;
 
-use super::{Stage, is_interrupted};
+use super::is_interrupted;
 use crate::diagnostics::{RecordError, RecordOutcome, RecordSource, UnitHistory};
 use crate::pipeline::ErrorPolicy;
 
@@ -141,7 +142,7 @@ impl RecordReporter {
             time: now(),
             stage: failure.stage,
             class: failure.class.to_owned(),
-            message: crate::secrets::masked(&Chain(failure.error).to_string()).into_owned(),
+            message: towpath_config::secrets::masked(&Chain(failure.error).to_string()).into_owned(),
             outcome,
             origin: failure.origin.clone(),
         });

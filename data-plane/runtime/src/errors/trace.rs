@@ -4,10 +4,9 @@
 use std::error::Error as StdError;
 use std::fmt::Write;
 
+use towpath_config::secrets::masked;
 use towpath_connect::{ConnectorError, ErrorKind};
-
-use super::PluginException;
-use crate::secrets::masked;
+use towpath_plugin_catalog::PluginException;
 
 /// The maximum number of causes in a trace.
 const MAX_CAUSES: usize = 32;

@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::sync::OnceCell;
+use towpath_config::worker_config::OffsetsInKafka;
+use towpath_kafka_api::{ClientError, ClientOwner, KafkaClients};
 use towpath_types::Epoch;
 use tracing::info;
 
-use crate::clients::{ClientError, ClientOwner, KafkaClients};
 use crate::unit::FenceOrder;
-use crate::worker_config::OffsetsInKafka;
 
 /// The number of producers fenced concurrently. Each needs a short-lived client.
 const FENCED_AT_ONCE: usize = 8;

@@ -75,7 +75,7 @@ mod tests {
     use super::super::KafkaMarks;
     use super::super::topic_form::{header, key, value};
     use super::*;
-    use crate::clients::{CompactedRecord, CompactedTopic};
+    use towpath_kafka_api::{CompactedRecord, CompactedTopic};
 
     fn partition() -> OffsetMap {
         OffsetMap::new().with("p", 1)

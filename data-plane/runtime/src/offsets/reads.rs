@@ -5,9 +5,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use towpath_kafka_api::{ClientError, ClientOwner, CompactedTopic, KafkaClients, NewTopic};
 use tracing::warn;
-
-use crate::clients::{ClientError, ClientOwner, CompactedTopic, KafkaClients, NewTopic};
 
 /// Coordinates one worker's reads of offsets topics.
 #[derive(Debug, Default)]

@@ -6,16 +6,16 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Topic};
+use towpath_kafka_api::{
+    ClientError, ClientOwner, CompactedTopic, KafkaClients, NewTopic, OutgoingRecord, RawHeader,
+    RecordProducer,
+};
 use towpath_types::Epoch;
 use tracing::warn;
 
 use super::reads::ensure_exists;
 use super::topic_form::{self, TopicOffsets};
 use super::topics::{TopicsError, retrying};
-use crate::clients::{
-    ClientError, ClientOwner, CompactedTopic, KafkaClients, NewTopic, OutgoingRecord, RawHeader,
-    RecordProducer,
-};
 use crate::unit::Environment;
 
 /// Short timeouts, because a delayed offset could overwrite a newer one from the task's next run.

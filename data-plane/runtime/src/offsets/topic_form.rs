@@ -9,9 +9,8 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 use towpath_connect::{ConnectorError, OffsetMap, Result, Topic};
 
+use towpath_kafka_api::{CompactedTopic, OutgoingRecord, RawHeader};
 use towpath_types::Epoch;
-
-use crate::clients::{CompactedTopic, OutgoingRecord, RawHeader};
 
 /// The header with the epoch, in decimal digits.
 const EPOCH_HEADER: &str = "towpath.epoch";
@@ -176,7 +175,7 @@ fn canonical(partition: Option<&OffsetMap>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::CompactedRecord;
+    use towpath_kafka_api::CompactedRecord;
 
     fn topic(records: &[(&'static str, &'static str)]) -> CompactedTopic {
         let bytes = |text: &'static str| Bytes::from_static(text.as_bytes());

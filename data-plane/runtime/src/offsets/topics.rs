@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_backoff::Backoff;
+use towpath_config::worker_config::OffsetsInKafka;
 use towpath_connect::{ConfigMap, ConnectorError, Result, Topic};
+use towpath_kafka_api::{ClientError, ClientOwner, KafkaClients, NewTopic, TransactionalProducer};
 use tracing::warn;
 
 use super::fences;
 use super::topic_form::{self, TopicOffsets};
-use crate::clients::{ClientError, ClientOwner, KafkaClients, NewTopic, TransactionalProducer};
 use crate::unit::{Environment, FenceOrder, Fences, TaskStart};
-use crate::worker_config::OffsetsInKafka;
 
 /// The initial retry delay.
 const FIRST_RETRY: Duration = Duration::from_millis(100);

@@ -2,20 +2,19 @@
 
 use std::sync::Arc;
 
-use towpath_connect::{
-    ConfigMap, ConnectorError, Converter, ConverterRole, HeaderConverter, LookupError, PluginKind,
+use towpath_connect::{ConfigMap, ConnectorError, Converter, ConverterRole, HeaderConverter, PluginKind};
+use towpath_plugin_catalog::stages::{
+    Direction, PipelineError, PipelineOwner, Placement, Stage, StageHost, StagePlan, StagePlugin, StageSpec,
 };
+use towpath_plugin_catalog::versions::{self, PLUGIN_VERSION};
+use towpath_plugin_catalog::{Constructor, PluginCatalog};
 
 use super::chain::{Condition, Step};
-use super::hosted::{Direction, PipelineOwner, Placement, StageHost, StagePlan, StagePlugin, StageSpec};
 use super::placement::{InJvm, place};
 use super::staged::Staged;
 use super::{ErrorPolicy, SinkPipeline, SourcePipeline, TransformChain};
 use crate::dead_letters::DeadLetterTopic;
-use crate::errors::Stage;
-use crate::plugin::{Constructor, PluginCatalog};
 use crate::traces::HeaderReader;
-use crate::validation::versions::{self, PLUGIN_VERSION, VersionError};
 
 /// The header converter that is used if the worker configuration sets none.
 const DEFAULT_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
@@ -26,65 +25,6 @@ pub(super) struct ConverterClasses {
     pub(super) key: &'static str,
     pub(super) value: &'static str,
     pub(super) header: &'static str,
-}
-
-/// An error from building a pipeline. Each variant names the configuration key at fault.
-#[derive(Debug, thiserror::Error)]
-pub enum PipelineError {
-    /// The plugin that a key names is not installed.
-    #[error("the plugin that `{key}` names cannot be used")]
-    Plugin {
-        /// The configuration key.
-        key: String,
-        /// The cause.
-        #[source]
-        source: LookupError,
-    },
-    /// The requested version of the plugin is not installed.
-    #[error("the requested version of the plugin that `{key}` names is not installed")]
-    Version {
-        /// The configuration key.
-        key: String,
-        /// The cause.
-        #[source]
-        source: VersionError,
-    },
-    /// A required key is not set.
-    #[error("`{key}` is not set; set it in the connector's or the worker's configuration")]
-    Missing {
-        /// The configuration key.
-        key: String,
-    },
-    /// A predicate is used that `predicates` does not list.
-    #[error("`transforms.{transform}.predicate` names `{predicate}`, which `predicates` does not list")]
-    UnknownPredicate {
-        /// Alias of the transform.
-        transform: String,
-        /// Alias of the predicate.
-        predicate: String,
-    },
-    /// The plugin rejected its configuration.
-    #[error("the plugin that `{key}` names cannot be configured")]
-    Configure {
-        /// The configuration key.
-        key: String,
-        /// The cause.
-        #[source]
-        source: ConnectorError,
-    },
-}
-
-impl From<PipelineError> for ConnectorError {
-    fn from(error: PipelineError) -> Self {
-        let message = error.to_string();
-        let config = Self::config(message);
-        match error {
-            PipelineError::Plugin { source, .. } => config.with_source(source),
-            PipelineError::Version { source, .. } => config.with_source(source),
-            PipelineError::Configure { source, .. } => config.with_source(source),
-            PipelineError::Missing { .. } | PipelineError::UnknownPredicate { .. } => config,
-        }
-    }
 }
 
 /// The plugins and the worker's own configuration, from which pipelines are built.

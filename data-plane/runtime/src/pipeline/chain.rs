@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{ConnectRecord, Predicate, Transform};
+use towpath_plugin_catalog::stages::Stage;
 
 use super::{Failure, Reached};
-use crate::errors::Stage;
 
 /// A transform and its optional predicate.
 #[derive(Debug)]

@@ -1,9 +1,9 @@
 //! Lookups that a converter must make in an external service before it can convert a record.
 
 use towpath_connect::{Converter, ErrorKind, Lookup};
+use towpath_plugin_catalog::stages::Stage;
 
 use super::Failure;
-use crate::errors::Stage;
 
 /// Returns the lookup that the failed record is waiting for, joined with any pending lookup of the other converter.
 /// Returns `None` if the failure is not caused by a pending lookup.

@@ -6,8 +6,7 @@ use towpath_connect::{
     ConnectRecord, ConnectorError, Converter, HeaderConverter, Result, SchemaAndValue, SchemaRef, Transform,
     Value,
 };
-
-use super::hosted::{Direction, Placement, StagePlugin, StageSpec};
+use towpath_plugin_catalog::stages::{Direction, Placement, StagePlugin, StageSpec};
 
 /// For a native plugin in this package, Kafka's original class is available in every JVM.
 const KAFKA_PACKAGE: &str = "org.apache.kafka.connect.";

@@ -6,12 +6,12 @@ use towpath_clock::now;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{ConnectRecord, Converter, HeaderConverter, Headers, Lookup, SinkRecord, SinkTask};
+use towpath_kafka_api::{ConsumedRecord, RawHeader};
+use towpath_plugin_catalog::stages::Stage;
 
 use super::lookup::lookup_for;
 use super::staged::{Outcome, Staged, WorkerStages};
 use super::{Failure, Reached, TransformChain, serialized};
-use crate::clients::{ConsumedRecord, RawHeader};
-use crate::errors::Stage;
 use crate::traces::{Period, StageTimes};
 
 /// Converters and transforms of one sink task.

@@ -9,13 +9,12 @@ use towpath_connect::{
     ConnectRecord, ConnectorError, Converter, HeaderConverter, Headers, Lookup, SinkRecord, SourceRecord,
     SourceTask, TimestampType, Value,
 };
+use towpath_kafka_api::{OutgoingRecord, RawHeader};
+use towpath_plugin_catalog::stages::{Stage, held_number};
 
-use super::hosted::held_number;
 use super::lookup::lookup_for;
 use super::staged::{Staged, WorkerStages};
 use super::{Failure, Reached, TransformChain, serialized};
-use crate::clients::{OutgoingRecord, RawHeader};
-use crate::errors::Stage;
 use crate::traces::{Period, StageTimes};
 
 /// The class name reported for producer errors.

@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 
 use towpath_connect::{ConnectorError, ErrorKind, SinkRecord};
+use towpath_plugin_catalog::stages::{
+    Direction, HostedStages, Placement, Stage, StagePlan, StageResult, held_number,
+};
 
 use super::Failure;
-use super::hosted::{Direction, HostedStages, Placement, StagePlan, StageResult, held_number};
-use crate::errors::Stage;
 
 /// `None` if a transform dropped the record.
 pub(super) type Outcome = Result<Option<SinkRecord>, Failure>;

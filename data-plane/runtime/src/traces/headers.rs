@@ -6,9 +6,8 @@ use bytes::Bytes;
 use towpath_connect::{
     HeaderConverter, Headers, RawHeader, Result, Schema, SchemaAndValue, SchemaRef, Type, Value,
 };
+use towpath_kafka_api::OutgoingRecord;
 use towpath_telemetry::spans::TraceContext;
-
-use crate::clients::OutgoingRecord;
 
 /// Larger records get no trace header, so that the header never makes a record too large. This is half of Kafka's
 /// default limit.

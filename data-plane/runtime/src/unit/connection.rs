@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use towpath_connect::{ConnectorError, Result};
+use towpath_kafka_api::ConnectionFailure;
 
-use crate::clients::ConnectionFailure;
 use crate::diagnostics::UnitHistory;
 
 /// An authentication or authorization error must last this long to fail the task, because a starting broker can cause

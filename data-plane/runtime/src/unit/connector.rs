@@ -9,8 +9,11 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use towpath_backoff::Backoff;
+use towpath_config::secrets::{Provided, only_passwords, references, with_references};
+use towpath_config::validation::{SettingsCheck, Warning, WarningKind, WorkerContext};
 use towpath_connect::connector::ConnectorEvents;
 use towpath_connect::{ConfigMap, ConnectorContext, ConnectorError, Result};
+use towpath_plugin_catalog::{ConnectorInstance, InstalledPlugin, JAVA_HOST, JAVA_OPTIONS};
 use towpath_types::{TargetState, UnitState};
 use tracing::{info, warn};
 
@@ -18,12 +21,8 @@ use self::offsets::ConnectorOffsets;
 use super::TaskConfigsReport;
 use super::supervise::UnitContext;
 use super::task_start::StartRetry;
-use crate::connector_instance::ConnectorInstance;
 use crate::errors::{is_interrupted, should_retry_start};
-use crate::plugin::{InstalledPlugin, JAVA_HOST, JAVA_OPTIONS};
-use crate::secrets::{Provided, only_passwords, references, with_references};
 use crate::topic_creation::TopicCreation;
-use crate::validation::{SettingsCheck, Warning, WarningKind, WorkerContext};
 
 /// The initial retry delay after `task_configs` fails.
 const FIRST_RETRY: Duration = Duration::from_millis(250);

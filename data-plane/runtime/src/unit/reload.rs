@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use towpath_config::secrets::{Masking, Provided, references};
+use towpath_config::worker_config::{ProviderSettings, config_providers};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 
 use super::Environment;
-use crate::secrets::{Masking, Provided, references};
-use crate::worker_config::{ProviderSettings, config_providers};
 
 const RELOAD: &str = "config.action.reload";
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

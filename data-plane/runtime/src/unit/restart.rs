@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use towpath_backoff::Backoff;
+use towpath_config::validation::RESTART_POLICY;
 use towpath_connect::ConfigMap;
 
 use crate::errors::FailureKind;
 
-/// Defaults to `on-failure`. `none` matches Kafka Connect's behaviour.
-pub(crate) const RESTART_POLICY: &str = "restart.policy";
 /// The initial delay, long enough for an alert to notice the FAILED state.
 const FIRST_WAIT: Duration = Duration::from_secs(10);
 /// The maximum delay.

@@ -16,6 +16,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_backoff::Backoff;
 use towpath_connect::{ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartitionOffsets};
+use towpath_kafka_api::{ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription};
+use towpath_plugin_catalog::NewSink;
 use towpath_types::UnitState;
 use tracing::info;
 
@@ -27,12 +29,10 @@ use super::connection::Connection;
 use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
 use super::task_start::{Activity, TaskStart, start_step};
-use crate::clients::{ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription};
 use crate::dead_letters::DeadLetterTopic;
 use crate::errors::{RecordReporter, Tolerance};
 use crate::meter::TaskMeter;
 use crate::pipeline::{ErrorPolicy, SinkPipeline};
-use crate::plugin::NewSink;
 
 /// The maximum duration of one consumer poll. A pause or stop interrupts it.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
@@ -159,7 +159,7 @@ fn requests_of(start: &TaskStart, policy: &ErrorPolicy, has_dead_letters: bool) 
     SinkTaskContext::new(Arc::clone(&start.connector), start.number)
         .tolerating_errors(policy.tolerance == Tolerance::All)
         .keeping_reports(policy.log || has_dead_letters)
-        .masking_with(crate::secrets::masked)
+        .masking_with(towpath_config::secrets::masked)
 }
 
 impl SinkLoop {

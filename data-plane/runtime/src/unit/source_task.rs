@@ -21,6 +21,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_clock::now;
 use towpath_connect::{Result, SourceRecord, SourceTask, SourceTaskContext};
+use towpath_kafka_api::RecordProducer;
+use towpath_plugin_catalog::NewSource;
 use towpath_types::UnitState;
 use tracing::{debug, info, warn};
 
@@ -36,8 +38,6 @@ use self::traced::SourceTraces;
 use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
 use super::task_start::{Activity, TaskStart, start_step};
-use crate::clients::RecordProducer;
-use crate::plugin::NewSource;
 
 struct SourceLoop {
     context: UnitContext,

@@ -11,7 +11,9 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use towpath_config::secrets::SecretScope;
 use towpath_connect::ConnectorError;
+use towpath_plugin_catalog::Constructor;
 use towpath_types::{Epoch, TargetState, TaskNumber, UnitId, UnitState};
 use tracing::{Instrument, error, info, warn};
 
@@ -22,8 +24,6 @@ use super::{Environment, UnitReport, UnitSpec, connector, sink_task, source_task
 use crate::diagnostics::{SkipStreak, UnitHistory};
 use crate::errors::{FailureKind, trace};
 use crate::offsets::RetainedOffsets;
-use crate::plugin::Constructor;
-use crate::secrets::SecretScope;
 
 /// The state that a unit's loop shares with its supervisor.
 #[derive(Clone)]

@@ -7,13 +7,13 @@ use tokio_util::sync::CancellationToken;
 use towpath_backoff::Backoff;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
+use towpath_kafka_api::ClientOwner;
+use towpath_plugin_catalog::stages::PipelineOwner;
 use towpath_types::{TargetState, TaskNumber, UnitState};
 
 use super::rerun::Ended;
 use super::supervise::UnitContext;
-use crate::clients::ClientOwner;
 use crate::errors::{should_retry_start, trace};
-use crate::pipeline::hosted::PipelineOwner;
 
 /// The initial delay after a transient start failure.
 const FIRST_START_RETRY: Duration = Duration::from_secs(1);

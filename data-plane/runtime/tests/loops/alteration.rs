@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use towpath_config::worker_config::ExactlyOnceSource::{Disabled, Enabled, Preparing};
 use towpath_connect::ConfigMap;
 use towpath_runtime::alteration::{AlterOffsetsError, Alteration, Altered, Change, Entry, alter};
-use towpath_runtime::worker_config::ExactlyOnceSource::{Disabled, Enabled, Preparing};
 use towpath_types::Epoch;
 
 use crate::harness::Harness;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use towpath_connect::*;
-use towpath_runtime::clients::{ClientOwner, ConsumedRecord, OutgoingRecord};
+use towpath_kafka_api::{ClientOwner, ConsumedRecord, OutgoingRecord};
 use towpath_types::{TargetState, UnitState};
 
 use crate::harness::Harness;

@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use towpath_config::worker_config::{ExactlyOnceSource, OffsetsInKafka, RuntimeSettings};
 use towpath_connect::{ConfigMap, ConnectorError, Result, Topic};
+use towpath_kafka_api::NewTopic;
 use towpath_memory_kafka::{MemoryKafka, MemoryOffsetStore};
-use towpath_runtime::clients::NewTopic;
+use towpath_plugin_catalog::{InstalledPlugins, PluginCatalog};
 use towpath_runtime::diagnostics::UnitDiagnostics;
 use towpath_runtime::offsets::{KeptOffsets, OffsetCommit, OffsetStore, RetainedOffsets};
 use towpath_runtime::pipeline::Plugins;
-use towpath_runtime::plugin::{InstalledPlugins, PluginCatalog};
 use towpath_runtime::unit::{
-    Environment, FenceOrder, Reports, RuntimeSettings, TaskConfigsReport, UnitReport, UnitSpec, Units,
+    Environment, FenceOrder, Reports, TaskConfigsReport, UnitReport, UnitSpec, Units,
 };
-use towpath_runtime::worker_config::{ExactlyOnceSource, OffsetsInKafka};
 use towpath_types::{ConnectorName, Epoch, Revision, TargetState, UnitId, UnitState};
 
 use crate::plugins::{Script, plugins, script};

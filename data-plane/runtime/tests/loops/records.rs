@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use towpath_connect::ConnectorError;
-use towpath_runtime::clients::ConsumedRecord;
+use towpath_kafka_api::ConsumedRecord;
 use towpath_runtime::diagnostics::{RecordOutcome, RecordSource};
 use towpath_types::UnitState;
 

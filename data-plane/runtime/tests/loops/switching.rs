@@ -1,11 +1,11 @@
 //! Tests of sources that switch between at-least-once and exactly-once. Each run resumes from the latest offset in
 //! either store.
 
+use towpath_config::worker_config::ExactlyOnceSource::{Disabled, Enabled, Preparing};
 use towpath_connect::OffsetMap;
+use towpath_kafka_api::ClientError;
 use towpath_memory_kafka::CommitFault;
-use towpath_runtime::clients::ClientError;
 use towpath_runtime::unit::FenceOrder;
-use towpath_runtime::worker_config::ExactlyOnceSource::{Disabled, Enabled, Preparing};
 use towpath_types::{Epoch, UnitState};
 
 use crate::harness::Harness;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use towpath_connect::transform::RecordOrigin;
 use towpath_connect::{ConfigDef, ConnectRecord, Result, Transform, Value};
-use towpath_runtime::plugin::{Constructor, InstalledPlugin, InstalledPlugins};
+use towpath_plugin_catalog::{Constructor, InstalledPlugin, InstalledPlugins};
 use towpath_types::UnitState;
 
 use crate::harness::Harness;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use towpath_config::secrets::SecretScope;
 use towpath_connect::error::Chain;
-use towpath_runtime::clients::{ClientError, ClientOwner, Mark, ReadAs, Subscription};
-use towpath_runtime::secrets::SecretScope;
+use towpath_kafka_api::{ClientError, ClientOwner, Mark, ReadAs, Subscription};
 use towpath_runtime::unit::{Environment, UnitSpec};
 use towpath_wire::v1;
 

@@ -12,10 +12,10 @@ mod window;
 use std::sync::Arc;
 use std::time::Duration;
 
+use towpath_config::secrets::SecretScope;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError};
-use towpath_runtime::clients::{ClientError, ClientOwner, Mark, ReadAs, Subscription, TopicReader};
-use towpath_runtime::secrets::SecretScope;
+use towpath_kafka_api::{ClientError, ClientOwner, Mark, ReadAs, Subscription, TopicReader};
 use towpath_runtime::unit::Environment;
 use towpath_wire::v1;
 use towpath_wire::v1::records_question::Wanted;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use towpath_connect::PluginKind;
-use towpath_connect::error::Chain;
-use towpath_runtime::validation::{
+use towpath_config::validation::{
     Options, Request, SettingsCheck, Warning, WarningKind, WorkerContext, validate_with,
 };
+use towpath_connect::PluginKind;
+use towpath_connect::error::Chain;
 use towpath_types::Implementation;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;

@@ -5,7 +5,7 @@ use towpath_connect::{
     ConnectRecord, ConnectorError, Converter, ConverterRole, Headers, PluginKind, Result, SchemaAndValue,
     SchemaRef, Value,
 };
-use towpath_runtime::plugin::{Constructor, InstalledPlugins};
+use towpath_plugin_catalog::{Constructor, InstalledPlugins};
 
 use super::record::{Record, show_headers};
 

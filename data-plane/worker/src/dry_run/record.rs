@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use towpath_connect::{ConnectorError, Result, TimestampType, Topic};
-use towpath_runtime::clients::{ConsumedRecord, OutgoingRecord};
+use towpath_kafka_api::{ConsumedRecord, OutgoingRecord};
 
 /// The key of a single-member object that represents binary data.
 const BASE64: &str = "$base64";

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use towpath_clock::now_ms;
-use towpath_runtime::secrets::{SecretScope, masked};
+use towpath_config::secrets::{SecretScope, masked};
 use towpath_types::{ConnectorName, TaskNumber, UnitId};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id};

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use towpath_runtime::clients::{
+use towpath_kafka_api::{
     Batches, ClientStatistics, ConsumerStatistics, Count, PartitionStatistics, ProducerStatistics,
     RoleStatistics, Spread, TopicStatistics, Traffic,
 };

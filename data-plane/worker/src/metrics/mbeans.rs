@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use towpath_plugin_catalog::interned;
 use towpath_plugin_host::MBeanSample;
-use towpath_runtime::plugin::interned;
 use towpath_telemetry::metrics::{Kind, Label, Samples};
 
 use super::plugins::identifier;

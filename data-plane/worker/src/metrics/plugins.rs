@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use towpath_plugin_catalog::interned;
 use towpath_plugin_host::PluginMetric;
-use towpath_runtime::plugin::interned;
 use towpath_telemetry::metrics::{Kind, Label, Samples};
 
 pub(super) fn write_plugins(out: &mut dyn Samples, metrics: &[PluginMetric]) {

@@ -4,15 +4,15 @@ mod leaving;
 
 use async_trait::async_trait;
 use tokio::task::JoinSet;
+use towpath_config::worker_config::RuntimeSettings;
 use towpath_connect::{
     ConfigDef, ConfigMap, ConnectorContext, Plugin, PluginFactory, Result, SinkConnector, SinkRecord,
     SinkTask, SinkTaskContext, SourceConnector, SourceRecord, SourceTask, SourceTaskContext,
     TopicPartitionOffsets,
 };
 use towpath_memory_kafka::{MemoryKafka, MemoryOffsetStore};
+use towpath_plugin_catalog::{InstalledPlugins, PluginCatalog};
 use towpath_runtime::pipeline::Plugins;
-use towpath_runtime::plugin::{InstalledPlugins, PluginCatalog};
-use towpath_runtime::unit::RuntimeSettings;
 use towpath_types::{ConnectorName, Revision, TargetState};
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Tests that every security setting is either enforced or rejected.
 
-use towpath_runtime::worker_config::WorkerKind;
+use towpath_config::worker_config::WorkerKind;
 use towpath_transport::{Authority, BasicLogin, CertificateRequest, Subject, unix_seconds};
 
 use super::*;

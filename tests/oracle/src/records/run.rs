@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
-use towpath_runtime::clients::{ConsumedRecord, OutgoingRecord};
+use towpath_kafka_api::{ConsumedRecord, OutgoingRecord};
 
 use super::journal::Journal;
 use super::outcome::{CaseOutcome, RecordError};

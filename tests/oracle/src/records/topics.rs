@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, timeout};
 use towpath_connect::{ConfigMap, TopicPartitionOffsets};
 use towpath_kafka::RdKafkaClients;
-use towpath_runtime::clients::{
+use towpath_kafka_api::{
     ClientOwner, ConsumedRecord, ConsumerEvent, KafkaClients, OutgoingRecord, RawHeader, Subscription,
 };
 

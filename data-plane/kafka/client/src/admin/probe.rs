@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rdkafka::error::{KafkaError, KafkaResult};
 use tokio::time::Instant;
+use towpath_kafka_api::ClientError;
 use towpath_librdkafka::{ErrorCode, ping, take_connection_error};
-use towpath_runtime::clients::ClientError;
 
 use super::{Admin, KafkaAdmin, answered, blocking};
 use crate::errors::kafka_error;

@@ -76,7 +76,7 @@ fn request_timeout(draft: &mut Draft<'_>) {
     let (least, most) = SOCKET_TIMEOUT_MS;
     if let Some(timeout) = clamped(draft, "request.timeout.ms", least, most) {
         draft.set("socket.timeout.ms", timeout.to_string());
-        if draft.client == towpath_runtime::validation::Client::Producer {
+        if draft.client == towpath_kafka_api::Client::Producer {
             // In librdkafka, this is how long the leader waits for its followers.
             draft.set("request.timeout.ms", timeout.to_string());
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use towpath_runtime::validation::Client;
+use towpath_kafka_api::Client;
 
 use super::{ConfigError, InvalidSetting, Layer, LocalSettings, Settings, Translated, Warning};
 

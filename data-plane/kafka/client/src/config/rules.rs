@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use towpath_runtime::validation::Client;
+use towpath_kafka_api::Client;
 
 use super::draft::Draft;
 use super::table::{ROWS, Row};

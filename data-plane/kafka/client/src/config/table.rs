@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use towpath_runtime::validation::Client::{self, Admin, Consumer, Producer};
+use towpath_kafka_api::Client::{self, Admin, Consumer, Producer};
 
 use super::rules::Rule::{self, Elsewhere, Flag, Local, LocalFlag, Lower, Number, Text, Without};
 use super::rules::millis;

@@ -5,7 +5,7 @@ mod security;
 mod transactions;
 
 use towpath_connect::ConfigMap;
-use towpath_runtime::validation::Client;
+use towpath_kafka_api::Client;
 
 use super::table::ROWS;
 use super::{ConfigError, Layer, Translated, translate};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use towpath_connect::{TimestampType, TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::ConsumedRecord;
 use towpath_librdkafka::{Message, TimestampKind, TopicPartition as KafkaPartition};
-use towpath_runtime::clients::ConsumedRecord;
 
 pub(super) fn record(message: Message) -> ConsumedRecord {
     let timestamp_type = match message.timestamp.map(|timestamp| timestamp.kind) {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, LazyLock};
 
 use serde::Deserialize;
-use towpath_librdkafka::TopicPartition;
-use towpath_runtime::clients::{
+use towpath_kafka_api::{
     Batches, ClientStatistics, ConsumerStatistics, Count, NodeStatistics, PartitionStatistics,
     ProducerStatistics, RoleStatistics, Spread, TopicStatistics, Traffic,
 };
+use towpath_librdkafka::TopicPartition;
 
 use super::ClientInfo;
 

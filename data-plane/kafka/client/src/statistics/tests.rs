@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use towpath_kafka_api::{Count, RoleStatistics, Spread};
 use towpath_librdkafka::{BatchConsumer, BatchProducer, GroupEvent, MockBroker, ReadLimits, RecordRef};
-use towpath_runtime::clients::{Count, RoleStatistics, Spread};
 
 use super::*;
 

@@ -6,7 +6,7 @@ use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
 use towpath_connect::{ConfigMap, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka::MockBroker;
-use towpath_runtime::clients::{ClientError, KafkaClients, NewTopic};
+use towpath_kafka_api::{ClientError, KafkaClients, NewTopic};
 
 use crate::support::{assigned, clients, consumer, kafka, map, owner, topic, topics, unique};
 

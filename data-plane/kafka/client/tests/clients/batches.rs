@@ -8,7 +8,7 @@ use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 use towpath_connect::Topic;
 use towpath_kafka::RdKafkaClients;
-use towpath_runtime::clients::{ClientError, KafkaClients, OutgoingRecord};
+use towpath_kafka_api::{ClientError, KafkaClients, OutgoingRecord};
 
 use crate::support::{
     clients, create_with, deliver, deliveries, kafka, numbered, owner, read_all, send, unique,

@@ -5,19 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use towpath_config::worker_config::{ExactlyOnceSource, OffsetsInKafka, RuntimeSettings};
 use towpath_connect::{
     ConfigDef, ConfigMap, ConnectRecord, ConnectorContext, OffsetMap, Plugin, PluginFactory, Result, Schema,
     SourceConnector, SourceRecord, SourceTask, SourceTaskContext, Topic, TransactionContext, TransactionEnd,
     Type, Value,
 };
+use towpath_kafka_api::{KafkaClients, NewTopic};
 use towpath_memory_kafka::MemoryOffsetStore;
-use towpath_runtime::clients::{KafkaClients, NewTopic};
+use towpath_plugin_catalog::{InstalledPlugins, PluginCatalog};
 use towpath_runtime::pipeline::Plugins;
-use towpath_runtime::plugin::{InstalledPlugins, PluginCatalog};
-use towpath_runtime::unit::{
-    Environment, Reports, RuntimeSettings, TaskConfigsReport, UnitReport, UnitSpec, Units,
-};
-use towpath_runtime::worker_config::{ExactlyOnceSource, OffsetsInKafka};
+use towpath_runtime::unit::{Environment, Reports, TaskConfigsReport, UnitReport, UnitSpec, Units};
 use towpath_types::{ConnectorName, Epoch, Revision, TargetState, UnitId};
 
 use crate::support::{DEADLINE, assigned, clients, kafka, map, numbers, owner, read, topic, topics, unique};

@@ -10,7 +10,7 @@ use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
 use towpath_connect::{ConfigMap, TimestampType, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka::MockBroker;
-use towpath_runtime::clients::{ClientError, ClientOwner, ConsumerEvent, KafkaClients, Subscription};
+use towpath_kafka_api::{ClientError, ClientOwner, ConsumerEvent, KafkaClients, Subscription};
 
 use crate::support::{
     DEADLINE, assigned, clients, consumer, create, event, kafka, numbered, numbers, owner, read, shared_out,

@@ -8,7 +8,7 @@ use towpath_connect::{
     ConfigMap, ConnectRecord, ConnectorContext, PluginFactory, Result, Schema, SourceConnector, SourceRecord,
     SourceTask, SourceTaskContext, Topic, Type, Value,
 };
-use towpath_runtime::clients::KafkaClients;
+use towpath_kafka_api::KafkaClients;
 use towpath_runtime::unit::Units;
 
 use crate::connector_boundaries::{Seen, environment, spec};

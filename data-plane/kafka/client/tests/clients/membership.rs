@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_connect::Topic;
-use towpath_runtime::clients::{ClientError, ClientOwner, ConsumerEvent, GroupConsumer, KafkaClients};
+use towpath_kafka_api::{ClientError, ClientOwner, ConsumerEvent, GroupConsumer, KafkaClients};
 
 use crate::support::{
     DEADLINE, assigned, clients, create, event, kafka, map, numbered, numbers, owner, read, shared_out,

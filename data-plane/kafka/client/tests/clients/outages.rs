@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use towpath_kafka::MockBroker;
-use towpath_runtime::clients::{ConnectionFailure, ConsumerEvent, GroupConsumer, KafkaClients};
+use towpath_kafka_api::{ConnectionFailure, ConsumerEvent, GroupConsumer, KafkaClients};
 
 use crate::support::{DEADLINE, assigned, clients, numbered, owner, topics, unique};
 

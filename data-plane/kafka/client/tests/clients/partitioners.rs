@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use towpath_connect::ConfigMap;
-use towpath_runtime::clients::{KafkaClients, NewTopic, OutgoingRecord, RecordProducer};
+use towpath_kafka_api::{KafkaClients, NewTopic, OutgoingRecord, RecordProducer};
 
 use crate::support::{clients, deliveries, kafka, keyed, owner, send, topic, unique};
 

@@ -1,7 +1,7 @@
 //! Tests for the poll size and the start offset of a sink's consumer.
 
 use bytes::Bytes;
-use towpath_runtime::clients::KafkaClients;
+use towpath_kafka_api::KafkaClients;
 
 use crate::support::{
     assigned, clients, deliver, event, kafka, numbered, numbers, owner, read, topic, topics, unique, write,

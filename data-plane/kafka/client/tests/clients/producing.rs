@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
 use towpath_kafka::MockBroker;
-use towpath_runtime::clients::{ClientError, KafkaClients};
+use towpath_kafka_api::{ClientError, KafkaClients};
 
 use crate::support::{
     DEADLINE, assigned, clients, consumer, create, deliver, deliveries, kafka, numbered, numbers, owner,

@@ -5,7 +5,7 @@ use rdkafka_sys::RDKafkaApiKey;
 use rdkafka_sys::types::RDKafkaRespErr;
 use towpath_connect::{ConfigMap, Topic};
 use towpath_kafka::{MockBroker, RdKafkaClients};
-use towpath_runtime::clients::{ClientError, KafkaClients, NewTopic, RecordProducer};
+use towpath_kafka_api::{ClientError, KafkaClients, NewTopic, RecordProducer};
 use towpath_testkit::{Service, Services, wait_until};
 
 use crate::support::{

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use towpath_kafka::RdKafkaClients;
-use towpath_runtime::clients::{ClientError, KafkaClients};
+use towpath_kafka_api::{ClientError, KafkaClients};
 use towpath_testkit::services::SecureKafka;
 use towpath_testkit::{Service, Services};
 

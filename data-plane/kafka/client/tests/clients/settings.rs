@@ -1,7 +1,7 @@
 //! Tests that an invalid setting produces an error that names the key, for every client type.
 
 use towpath_connect::ConfigMap;
-use towpath_runtime::clients::{ClientError, KafkaClients};
+use towpath_kafka_api::{ClientError, KafkaClients};
 
 use crate::support::{clients, map, owner, topics, unique};
 

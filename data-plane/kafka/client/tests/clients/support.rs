@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use towpath_connect::{ConfigMap, Topic, TopicPartition};
 use towpath_kafka::RdKafkaClients;
-use towpath_runtime::clients::{
+use towpath_kafka_api::{
     ClientError, ClientOwner, ConsumedRecord, ConsumerEvent, Delivery, GroupConsumer, KafkaClients, NewTopic,
     OutgoingRecord, RecordProducer, Subscription,
 };

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use towpath_connect::{ErrorKind, Result, TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::{ClientError, ConsumedRecord};
 use tracing::{debug, info, warn};
 
 use super::super::client_error;
 use super::SinkLoop;
 use super::deliver::{forget_records, partition_of};
 use super::slow_call::with_keepalive;
-use crate::clients::{ClientError, ConsumedRecord};
 use crate::offsets::topics::retry_backoff;
 
 /// The state of one assigned partition.

@@ -9,15 +9,16 @@ use std::vec::Drain;
 use tokio::time::Instant;
 use towpath_clock::now;
 use towpath_connect::{Result, SinkRecord, TopicPartition};
+use towpath_kafka_api::ConsumedRecord;
+use towpath_plugin_catalog::stages::Stage;
 use tracing::{info, warn};
 
 use super::super::client_error;
 use super::SinkLoop;
 use super::rejected::original_of;
 use super::slow_call::with_keepalive;
-use crate::clients::ConsumedRecord;
 use crate::diagnostics::{RecordOutcome, RecordSource};
-use crate::errors::{Disposition, RecordFailure, Retries, Stage, decide};
+use crate::errors::{Disposition, RecordFailure, Retries, decide};
 use crate::pipeline::{Failure, Reached, SinkPipeline, place_of};
 use crate::unit::tries::Tries;
 

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use towpath_connect::report::ReportedRecord;
 use towpath_connect::{ConnectorError, OriginalRecord, Result};
+use towpath_kafka_api::ConsumedRecord;
+use towpath_plugin_catalog::stages::Stage;
 use tracing::warn;
 
 use super::SinkLoop;
 use super::deliver::named;
 use super::topic_writer::NotWritten;
-use crate::clients::ConsumedRecord;
 use crate::diagnostics::{RecordOutcome, RecordSource};
-use crate::errors::{RecordFailure, Stage, Tolerance};
+use crate::errors::{RecordFailure, Tolerance};
 use crate::pipeline::Failure;
 
 /// The class name in the dead letters of records that `put` reported.

@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_kafka_api::GroupConsumer;
 
-use crate::clients::GroupConsumer;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::Activity;
 

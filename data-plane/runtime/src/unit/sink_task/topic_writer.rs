@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_connect::{ConfigMap, Topic, TopicRecord};
-
-use crate::clients::{
+use towpath_kafka_api::{
     ClientError, ClientOwner, Delivery, KafkaClients, NewTopic, OutgoingRecord, RecordProducer,
 };
+
 use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
 

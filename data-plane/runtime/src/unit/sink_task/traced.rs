@@ -4,9 +4,9 @@ use std::time::SystemTime;
 
 use towpath_clock::now;
 use towpath_connect::{SinkRecord, Topic};
+use towpath_kafka_api::ConsumedRecord;
 use towpath_telemetry::spans::{self, TraceContext};
 
-use crate::clients::ConsumedRecord;
 use crate::pipeline::{Failure, SinkPipeline};
 use crate::traces::{Consumed, Message, Period, StageTimes, TaskTraces, headers, keep};
 use crate::unit::TaskStart;

@@ -4,12 +4,13 @@
 use std::collections::{HashMap, HashSet};
 
 use towpath_connect::{ConnectRecord, ConnectorError, Result};
+use towpath_kafka_api::{ClientError, Delivery};
+use towpath_plugin_catalog::stages::Stage;
 
 use super::following::Following;
 use super::processing::{Outcomes, RejectedRecord};
 use super::traced::SourceTraces;
-use crate::clients::{ClientError, Delivery};
-use crate::errors::{Disposition, Retries, Stage, decide, json};
+use crate::errors::{Disposition, Retries, decide, json};
 use crate::meter::TaskMeter;
 use crate::tracker::Tracker;
 use crate::unit::client_error;

@@ -1,11 +1,11 @@
 //! From a polled batch to the producer: process each record, submit it to the tracker, send in order.
 
 use towpath_connect::{ConnectorError, Result, SourceRecord};
+use towpath_kafka_api::{ClientError, OutgoingRecord};
 
 use super::SourceLoop;
 use super::processing::{Processed, Recovered};
 use super::traced::{TraceHooks, Untraced};
-use crate::clients::{ClientError, OutgoingRecord};
 use crate::tracker::MAX_QUEUES;
 
 impl SourceLoop {

@@ -15,6 +15,8 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use towpath_clock::now;
 use towpath_connect::{ConnectorError, Result, SourceRecord, SourceTaskContext, TransactionEnd};
+use towpath_kafka_api::ClientError;
+use towpath_plugin_catalog::NewSource;
 use towpath_types::UnitState;
 use tracing::{info, warn};
 
@@ -27,8 +29,6 @@ use super::polling::{MAX_POLL_WAIT, Polling};
 use super::processing::{Processed, Processing, Recovered};
 use super::topics::TaskTopics;
 use super::traced::{self, SourceTraces, TraceHooks, Untraced};
-use crate::clients::ClientError;
-use crate::plugin::NewSource;
 use crate::unit::rerun::{Ended, run_with_restarts};
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::{Activity, TaskStart, start_step};

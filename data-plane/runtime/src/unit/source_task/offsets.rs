@@ -8,9 +8,9 @@ use async_trait::async_trait;
 use tokio::time::timeout;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, OffsetReader, Result};
+use towpath_kafka_api::ClientError;
 use tracing::{info, warn};
 
-use crate::clients::ClientError;
 use crate::offsets::newest::newest;
 use crate::offsets::shared::{Change, OffsetsOwner, SharedOffsets};
 use crate::offsets::topics::{OffsetsTopics, TopicsError, retry_backoff};

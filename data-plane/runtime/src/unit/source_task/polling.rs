@@ -5,9 +5,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_backoff::Backoff;
 use towpath_connect::{Result, SourceRecord, SourceTask};
+use towpath_plugin_catalog::stages::Stage;
 use tracing::warn;
 
-use crate::errors::{Disposition, Retries, Stage, Tolerance, decide};
+use crate::errors::{Disposition, Retries, Tolerance, decide};
 use crate::meter::TaskMeter;
 use crate::unit::supervise::UnitContext;
 

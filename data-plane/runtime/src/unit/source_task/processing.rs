@@ -6,11 +6,12 @@ use std::time::Duration;
 use towpath_connect::{
     ConnectRecord, ConnectorError, ErrorKind, OffsetMap, Result, SourceRecord, SourceTask, Topic,
 };
+use towpath_kafka_api::OutgoingRecord;
+use towpath_plugin_catalog::stages::Stage;
 
-use crate::clients::OutgoingRecord;
 use crate::dead_letters::{DeadLetterTopic, JsonForm};
 use crate::diagnostics::{RecordOutcome, RecordSource, UnitHistory};
-use crate::errors::{Disposition, RecordFailure, RecordReporter, Retries, Stage, decide};
+use crate::errors::{Disposition, RecordFailure, RecordReporter, Retries, decide};
 use crate::meter::TaskMeter;
 use crate::pipeline::{ErrorPolicy, Failure, PRODUCER, SourcePipeline};
 use crate::tracker::SourcePlace;

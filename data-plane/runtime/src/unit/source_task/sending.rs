@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_connect::ConnectorError;
+use towpath_kafka_api::{ClientError, Delivery, OutgoingRecord, RecordProducer};
 use tracing::warn;
 
-use crate::clients::{ClientError, Delivery, OutgoingRecord, RecordProducer};
 use crate::diagnostics::UnitHistory;
 use crate::meter::TaskMeter;
 use crate::unit::connection::Connection;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use towpath_backoff::Backoff;
 use towpath_connect::{ErrorKind, Result, Topic};
+use towpath_kafka_api::ClientOwner;
 use tracing::warn;
 
-use crate::clients::ClientOwner;
 use crate::topic_creation::TopicCreation;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;

@@ -6,10 +6,10 @@ use std::time::SystemTime;
 
 use towpath_clock::now;
 use towpath_connect::{SourceRecord, Topic};
+use towpath_kafka_api::OutgoingRecord;
 use towpath_telemetry::spans::{Failure, TraceContext};
 
 use super::processing::{Processed, Processing, Unprocessed};
-use crate::clients::OutgoingRecord;
 use crate::traces::{Message, Period, StageTimes, TaskTraces, headers, keep};
 use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use indexmap::IndexMap;
-use towpath_runtime::clients::ConsumedRecord;
+use towpath_kafka_api::ConsumedRecord;
 use towpath_wire::v1;
 
 use super::dead_letters::{context, id_of};

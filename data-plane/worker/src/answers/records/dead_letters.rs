@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use towpath_connect::ConverterRole;
-use towpath_runtime::clients::{ConsumedRecord, OffsetRanges, ReadAs, Subscription, TopicReader};
+use towpath_kafka_api::{ConsumedRecord, OffsetRanges, ReadAs, Subscription, TopicReader};
 use towpath_wire::v1;
 
 use super::causes::by_cause;

@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use towpath_connect::{ConverterRole, TopicPartition};
-use towpath_runtime::clients::{ClientError, ConsumedRecord, Delivery, OutgoingRecord, ReadAs, Subscription};
+use towpath_kafka_api::{ClientError, ConsumedRecord, Delivery, OutgoingRecord, ReadAs, Subscription};
 use towpath_wire::v1;
 
 use super::dead_letters::{CONTEXT_PREFIX, context, id_of};

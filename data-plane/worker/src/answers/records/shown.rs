@@ -6,10 +6,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 use towpath_builtins::converters::JsonConverter;
+use towpath_config::secrets::masked;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, Converter, ConverterRole, Result, SchemaAndValue};
-use towpath_runtime::clients::ConsumedRecord;
-use towpath_runtime::secrets::masked;
+use towpath_kafka_api::ConsumedRecord;
 use towpath_wire::v1;
 
 use super::Subject;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use prost::Message as _;
-use towpath_runtime::clients::{ConsumedRecord, ReadAs, Subscription};
+use towpath_kafka_api::{ConsumedRecord, ReadAs, Subscription};
 use towpath_wire::v1;
 
 use super::shown::Decoder;

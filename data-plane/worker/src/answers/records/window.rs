@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use towpath_connect::TopicPartition;
-use towpath_runtime::clients::{ConsumedRecord, Mark, OffsetRanges, TopicReader};
+use towpath_kafka_api::{ConsumedRecord, Mark, OffsetRanges, TopicReader};
 
 use super::{RecordsError, refuse};
 

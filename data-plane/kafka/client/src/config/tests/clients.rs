@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use towpath_runtime::validation::Client::{self, Admin, Consumer, Producer};
+use towpath_kafka_api::Client::{self, Admin, Consumer, Producer};
 
 use super::super::rules::Rule;
 use super::super::table::ROWS;

@@ -3,8 +3,8 @@
 use std::fs;
 
 use towpath_connect::ConfigMap;
+use towpath_kafka_api::Client::{Admin, Consumer};
 use towpath_key_stores::Login;
-use towpath_runtime::validation::Client::{Admin, Consumer};
 
 use super::super::{Layer, Translated, translate};
 use super::{overrides, problems};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use towpath_connect::ConnectorError;
+use towpath_kafka_api::{ClientError, TransactionalProducer};
 
 use super::stored::StoredOffsets;
 use super::{Ended, SOURCE};
-use crate::clients::{ClientError, TransactionalProducer};
 use crate::offsets::topics::{OffsetsTopics, TopicsError};
 use crate::unit::rerun::confirm_assignment;
 use crate::unit::source_task::offsets::kept;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use towpath_connect::{OffsetMap, OffsetReader, Result, Topic};
+use towpath_kafka_api::{OutgoingRecord, RawHeader};
 use towpath_types::Epoch;
 
 use super::offsets::PartitionOffset;
 use super::transaction::OFFSET_TOKEN;
-use crate::clients::{OutgoingRecord, RawHeader};
 use crate::offsets::KeptOffsets;
 use crate::offsets::newest::newest;
 use crate::offsets::topic_form::{self, TopicOffsets};

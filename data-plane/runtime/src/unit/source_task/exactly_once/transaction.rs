@@ -8,12 +8,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use towpath_connect::ConnectorError;
 use towpath_connect::source::Position;
+use towpath_kafka_api::{ClientError, Delivery, OutgoingRecord, TransactionalProducer};
 use tracing::warn;
 
 use super::Ended;
 use super::offsets::{NewestOffsets, PartitionOffset};
 use super::stored::StoredOffsets;
-use crate::clients::{ClientError, Delivery, OutgoingRecord, TransactionalProducer};
 use crate::meter::TaskMeter;
 use crate::tracker::Committable;
 use crate::unit::source_task::processing::Processed;

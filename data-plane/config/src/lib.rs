@@ -1,0 +1,7 @@
+//! Reads and validates the configurations of workers and connectors, and masks their secrets. Nothing is started here.
+
+pub mod connector_file;
+pub mod plugin_view;
+pub mod secrets;
+pub mod validation;
+pub mod worker_config;

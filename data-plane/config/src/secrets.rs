@@ -1,0 +1,110 @@
+//! Resolves config provider references, and masks a configuration's secrets for as long as it is in use. Hiding values
+//! by type is not enough, because plugins and servers quote their input in messages.
+
+mod mask;
+mod passwords;
+mod scope;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use towpath_connect::{ConfigMap, Result};
+use towpath_plugin_catalog::InstalledPlugins;
+
+pub use mask::{Masking, masked};
+pub use scope::SecretScope;
+
+pub(crate) const HIDDEN: &str = "[hidden]";
+/// A value of at least this length is unlikely to occur inside another by chance.
+const DISTINCTIVE_BYTES: usize = 12;
+
+/// Resolves `${provider:path:key}` references in values. This happens only on the worker, so secrets never leave it.
+pub type Resolve = dyn Fn(&ConfigMap) -> towpath_connect::Result<ConfigMap> + Send + Sync;
+
+/// Resolved values, keyed by their `${provider:path:key}` reference. An unresolved reference maps to itself.
+pub type Provided = BTreeMap<String, String>;
+
+/// A configuration with its references resolved. Its secrets are masked until this is dropped.
+pub struct Resolved {
+    pub config: ConfigMap,
+    pub masking: Masking,
+    pub provided: Provided,
+}
+
+impl Resolved {
+    /// Resolves `raw`. `plugins` determines which keys are passwords.
+    ///
+    /// # Errors
+    /// When a config provider cannot read a referenced value.
+    pub fn new(raw: &ConfigMap, resolve: &Resolve, plugins: &InstalledPlugins) -> Result<Self> {
+        // Resolve the configuration and each bare reference in a single call, because a provider may issue new
+        // credentials on every call.
+        let mut asked = raw.clone();
+        let values = raw.iter().filter_map(|(_, value)| value);
+        for reference in values.flat_map(references) {
+            if !raw.contains_key(reference) {
+                asked.insert(reference, reference);
+            }
+        }
+        let (mut config, mut provided) = (raw.clone(), Provided::new());
+        let mut masking = Masking::default();
+        for (key, value) in resolve(&asked)?.iter() {
+            let Some(value) = value else { continue };
+            if raw.contains_key(key) {
+                config.insert(key, value);
+            } else {
+                masking.add(value, key);
+                provided.insert(key.to_owned(), value.to_owned());
+            }
+        }
+        for password in passwords::find_all(&config, plugins) {
+            if !provided.contains_key(password) {
+                masking.add(password, HIDDEN);
+            }
+        }
+        Ok(Self {
+            config,
+            masking,
+            provided,
+        })
+    }
+}
+
+impl std::fmt::Debug for Resolved {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.config.fmt(f)
+    }
+}
+
+/// Iterates over the `${provider:…}` references in a value.
+pub fn references(value: &str) -> impl Iterator<Item = &str> {
+    value.split_inclusive('}').filter_map(|part| {
+        let reference = part.get(part.find("${")?..)?;
+        (reference.ends_with('}') && reference.contains(':')).then_some(reference)
+    })
+}
+
+/// Keeps only the provided values that contain one of the resolved configuration's passwords.
+pub fn only_passwords(mut provided: Provided, config: &ConfigMap, plugins: &InstalledPlugins) -> Provided {
+    let passwords = passwords::find_all(config, plugins);
+    provided.retain(|_, value| {
+        passwords
+            .iter()
+            .any(|password| !password.is_empty() && value.contains(password))
+    });
+    provided
+}
+
+/// Replaces resolved secrets with their references in a value that a connector derived from them.
+pub fn with_references(value: &str, provided: &Provided) -> String {
+    let is_meant = |secret: &str| {
+        secret.len() >= DISTINCTIVE_BYTES || (secret == value && secret.len() >= mask::SHORTEST_BYTES)
+    };
+    let mut found = Vec::new();
+    for (reference, secret) in provided.iter().filter(|(_, secret)| is_meant(secret)) {
+        let places = value.match_indices(secret.as_str());
+        found.extend(places.map(|(start, _)| (start..start + secret.len(), reference.as_str())));
+    }
+    mask::replaced(value, found)
+}

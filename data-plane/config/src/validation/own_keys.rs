@@ -1,0 +1,104 @@
+//! Connector keys that Kafka Connect does not have. They appear in the response only when set, so that other responses
+//! match Kafka Connect's.
+
+use towpath_connect::config_def::{ConfigValue, Validator, invalid};
+use towpath_connect::{ConfigKey, ConfigMap, Width};
+use towpath_plugin_catalog::{JAVA_HOST, JAVA_OPTIONS, NO_JAVA};
+use towpath_types::Selector;
+
+use super::report::{Checked, Report, evaluate};
+
+/// Defaults to `on-failure`. `none` matches Kafka Connect's behaviour.
+pub const RESTART_POLICY: &str = "restart.policy";
+/// If `false`, the connector's records are not traced and their headers are left unchanged.
+pub const TRACING: &str = "tracing.enable";
+/// The fraction of a source's records that start a trace.
+pub const SAMPLING_RATIO: &str = "tracing.sampling.ratio";
+const WORKER_SELECTOR: &str = "worker.selector";
+
+/// Checks the configuration as submitted, because the control plane reads the selector without resolving references.
+pub(super) fn check(report: &mut Report, raw: &ConfigMap) {
+    for key in keys().into_iter().filter(|key| raw.contains_key(&key.name)) {
+        let found = Some(evaluate(&key, raw));
+        report.put(Checked {
+            key,
+            found,
+            visible: true,
+        });
+    }
+}
+
+pub(super) fn keys() -> [ConfigKey; 6] {
+    [
+        ConfigKey::string(WORKER_SELECTOR)
+            .default_null()
+            .valid(Validator::Custom(selector))
+            .low()
+            .shown("Placement", 1, Width::Long, "Worker selector")
+            .doc(
+                "Restricts the connector and its tasks to workers whose `worker.labels` match: zone=a, zone!=a or \
+                 zone in (a,b). Comma-separated conditions must all match. By default, any worker may run them.",
+            ),
+        ConfigKey::string(RESTART_POLICY)
+            .default("on-failure")
+            .valid(Validator::OneOf(&["on-failure", "none"]))
+            .low()
+            .shown("Error Handling", 9, Width::Short, "Restart policy")
+            .doc(
+                "`on-failure`: a failed connector or task is restarted automatically with backoff, unless its \
+                 configuration or a record must be fixed first. `none`: it stays FAILED until it is restarted, as in \
+                 Kafka Connect.",
+            ),
+        ConfigKey::string(JAVA_HOST)
+            .default("shared")
+            .valid(Validator::OneOf(&["shared", "own", NO_JAVA]))
+            .low()
+            .shown("Java", 1, Width::Short, "Java host")
+            .doc(
+                "`shared`: run the Java class from `plugin.path` in the worker's shared JVM, even if Towpath has a \
+                 native connector. `own`: run it in a separate JVM. `none`: run the native connector, even if a JAR \
+                 is installed.",
+            ),
+        ConfigKey::string(JAVA_OPTIONS)
+            .default_null()
+            .low()
+            .shown("Java", 2, Width::Long, "Java options")
+            .doc("Extra JVM options for `java.host=own`, separated by spaces, for example -Xmx2g."),
+        ConfigKey::boolean(TRACING)
+            .default("true")
+            .low()
+            .shown("Tracing", 1, Width::Short, "Enable tracing")
+            .doc(
+                "If `false`, this connector's records are not traced and their headers are left unchanged. Has no \
+                 effect unless the worker exports traces.",
+            ),
+        ConfigKey::double(SAMPLING_RATIO)
+            .default_null()
+            .valid(Validator::Custom(ratio))
+            .low()
+            .shown("Tracing", 2, Width::Short, "Sampling ratio")
+            .doc(
+                "The fraction of a source's records that start a trace, from 0 to 1. Records that already have a \
+                 trace context keep it. Defaults to the worker's ratio.",
+            ),
+    ]
+}
+
+fn ratio(name: &str, value: &ConfigValue) -> Result<(), String> {
+    match value {
+        ConfigValue::Double(ratio) if !(0.0..=1.0).contains(ratio) => {
+            Err(invalid(name, value, "Value must be between 0 and 1"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn selector(name: &str, value: &ConfigValue) -> Result<(), String> {
+    match value {
+        ConfigValue::String(text) => match text.parse::<Selector>() {
+            Ok(_) => Ok(()),
+            Err(error) => Err(invalid(name, value, &error.to_string())),
+        },
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,58 @@
+//! Warnings about the settings of a connector's Kafka clients: its overrides, and what it inherits from the worker.
+
+use towpath_connect::{ConfigMap, PluginKind};
+use towpath_kafka_api::{Client, ClientSettings};
+
+use super::{Warning, WarningKind, WorkerContext, spelling};
+use crate::validation::sink;
+
+pub(super) const CLIENTS: [Client; 3] = [Client::Producer, Client::Consumer, Client::Admin];
+
+pub(super) fn check(config: &ConfigMap, kind: PluginKind, worker: WorkerContext<'_>) -> Vec<Warning> {
+    let Some(clients) = worker.clients else {
+        return Vec::new();
+    };
+    let is_source = kind == PluginKind::Source;
+    let mut warnings = Vec::new();
+    for client in CLIENTS {
+        let carries_records = match client {
+            Client::Producer => is_source || sink::dead_letter_topic(config).is_some(),
+            Client::Consumer => !is_source,
+            Client::Admin => false,
+        };
+        let overrides = config.with_prefix(client.override_prefix());
+        if !carries_records && overrides.is_empty() {
+            continue;
+        }
+        let found = clients.setting_warnings(ClientSettings {
+            client,
+            overrides: &overrides,
+            is_transactional: client == Client::Producer && is_source && worker.is_exactly_once,
+        });
+        for mut warning in found {
+            warning.is_blocking &= carries_records;
+            let warning = Warning::from_plugin("", warning);
+            if warning.key.starts_with(client.override_prefix()) {
+                warnings.push(with_suggestion(warning, client));
+            } else if carries_records {
+                warnings.push(warning.inherited());
+            }
+        }
+    }
+    warnings
+}
+
+fn with_suggestion(warning: Warning, client: Client) -> Warning {
+    let (prefix, known) = (client.override_prefix(), client.keys());
+    let name = warning.key.strip_prefix(prefix).unwrap_or_default();
+    if CLIENTS.iter().any(|any| any.keys().knows(name)) {
+        return warning;
+    }
+    match spelling::closest(name, known.keys().iter().map(|key| key.name.as_str())) {
+        Some(meant) => {
+            let message = format!("unknown key, so it has no effect; did you mean `{prefix}{meant}`?");
+            Warning::new(warning.key, message, WarningKind::Unknown)
+        }
+        None => warning,
+    }
+}

@@ -1,0 +1,303 @@
+//! Assigns each key to the plugin that reads it, and collects that plugin's warnings and the keys that nothing reads.
+
+use towpath_connect::{ConfigDef, ConfigMap, PluginKind};
+use towpath_plugin_catalog::versions::{self, PLUGIN_VERSION};
+use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS};
+
+use super::clients::CLIENTS;
+use super::{CONVERTERS, Warning, WarningKind, spelling};
+use crate::validation::framework::{self, PREDICATES, TOPIC_CREATION_PREFIX, TRANSFORMS};
+use crate::validation::own_keys;
+
+/// Limits the size of the response for a configuration that is mostly garbage.
+const MAX_UNKNOWN_KEYS: usize = 100;
+const TOPIC_GROUPS: &str = "topic.creation.groups";
+const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
+const REPLACE_FIELD: &str = "org.apache.kafka.connect.transforms.ReplaceField";
+const CHAINS: [(&str, PluginKind); 2] = [
+    (TRANSFORMS, PluginKind::Transformation),
+    (PREDICATES, PluginKind::Predicate),
+];
+
+/// A plugin and the keys under its prefix.
+struct Scope {
+    prefix: String,
+    class: &'static str,
+    def: ConfigDef,
+    /// Keys under the prefix that are valid although the plugin does not declare them.
+    framework_keys: Vec<String>,
+    /// Java plugins read many keys that they do not declare.
+    reads_undeclared_keys: bool,
+}
+
+impl Scope {
+    fn new(prefix: String, plugin: &InstalledPlugin, framework_keys: Vec<String>) -> Self {
+        Self {
+            prefix,
+            class: plugin.class,
+            def: plugin.config_def(),
+            framework_keys,
+            reads_undeclared_keys: plugin.is_hosted(),
+        }
+    }
+
+    fn for_connector(plugin: &InstalledPlugin) -> Self {
+        // A source's key definitions omit the dead letter keys, but sources honor them.
+        let of_sinks = framework::keys(PluginKind::Sink).into_iter();
+        let dead_letters = of_sinks.filter(|key| key.name.starts_with("errors.deadletterqueue."));
+        let keys = framework::keys(plugin.kind()).into_iter();
+        let keys = keys.chain(dead_letters).chain(own_keys::keys());
+        let mut scope = Self::new(String::new(), plugin, keys.map(|key| key.name).collect());
+        scope.reads_undeclared_keys |= scope.def.keys().is_empty();
+        scope
+    }
+
+    /// Creates the scope of a converter, transform or predicate. Returns `None` if its class is not installed, which
+    /// validation reports as an error.
+    fn for_part(
+        config: &ConfigMap,
+        prefix: String,
+        kind: PluginKind,
+        plugins: &InstalledPlugins,
+    ) -> Option<Self> {
+        let (class_key, extra): (_, &[&str]) = match kind {
+            PluginKind::Transformation => (format!("{prefix}type"), &["type", "predicate", "negate"]),
+            PluginKind::Predicate => (format!("{prefix}type"), &["type"]),
+            _ => (prefix.trim_end_matches('.').to_owned(), &["converter.type"]),
+        };
+        let newest = plugins.find(kind, config.get(&class_key)?.trim()).ok()?;
+        let asked = config.get(&format!("{prefix}{PLUGIN_VERSION}"));
+        let plugin = versions::chosen(plugins, newest, asked).unwrap_or(newest);
+        let mut keys = [extra, &[PLUGIN_VERSION]].concat();
+        if plugin.class.starts_with(REPLACE_FIELD) {
+            // Kafka Connect has renamed these two, and the native transform honors them unless the new key is set too.
+            let renamed = [("blacklist", "exclude"), ("whitelist", "include")].into_iter();
+            let honored = renamed.filter(|(_, new)| !config.contains_key(&format!("{prefix}{new}")));
+            keys.extend(honored.map(|(old, _)| old));
+        }
+        Some(Self::new(
+            prefix,
+            plugin,
+            keys.into_iter().map(str::to_owned).collect(),
+        ))
+    }
+
+    fn declared_warnings(&self, config: &ConfigMap) -> Vec<Warning> {
+        let own = config.with_prefix(&self.prefix);
+        let declared = self.def.warnings(&own).into_iter();
+        let mut warnings: Vec<_> = declared
+            .map(|warning| Warning::from_plugin(&self.prefix, warning))
+            .collect();
+        if self.class == FILTER && own.get("predicate").is_none_or(|alias| alias.trim().is_empty()) {
+            let prefix = &self.prefix;
+            let message = format!("Filter without a predicate drops every record; set `{prefix}predicate`");
+            warnings.push(Warning::new(
+                format!("{prefix}type"),
+                message,
+                WarningKind::Advisory,
+            ));
+        }
+        warnings
+    }
+
+    /// Finds the `errors.*` key that has one word more or less at its end. Without a suggestion, a Java connector gets
+    /// no warning, and `errors.deadletterqueue.topic` would silently discard its bad records.
+    fn similar_error_key(&self, name: &str) -> Option<&str> {
+        let extends = |long: &str, short: &str| below(long, short).is_some_and(|word| !word.contains('.'));
+        let mut keys = self.framework_keys.iter().map(String::as_str);
+        keys.find(|key| name.starts_with("errors.") && (extends(key, name) || extends(name, key)))
+    }
+
+    /// Returns a warning message if nothing reads `key`. The key must start with the scope's prefix.
+    fn unknown(&self, key: &str, config: &ConfigMap) -> Option<String> {
+        let (prefix, name) = (&self.prefix, key.strip_prefix(&self.prefix)?);
+        if self.def.knows(name) || self.framework_keys.iter().any(|known| known == name) {
+            return None;
+        }
+        let declared = self.def.keys().iter().filter(|key| !key.internal);
+        let candidates = declared
+            .map(|key| key.name.as_str())
+            .chain(self.framework_keys.iter().map(String::as_str));
+        let meant = spelling::closest(name, candidates).or_else(|| self.similar_error_key(name));
+        let meant = meant.map(|meant| format!("{prefix}{meant}"));
+        let plugin = self.class.rsplit('.').next().unwrap_or(self.class);
+        if self.reads_undeclared_keys || self.def.passes_through(name) {
+            // If both keys are set, the user knows the right spelling and means something else.
+            let meant = meant.filter(|meant| !config.contains_key(meant))?;
+            return Some(format!(
+                "{plugin} does not declare this key; did you mean `{meant}`?"
+            ));
+        }
+        Some(match meant.or_else(|| as_override(key)) {
+            Some(meant) => format!("unknown key, so it has no effect; did you mean `{meant}`?"),
+            None => format!("unknown key of {plugin}, so it has no effect"),
+        })
+    }
+}
+
+/// Suggests `consumer.override.x` for `consumer.x`, which is the spelling for worker configurations.
+fn as_override(key: &str) -> Option<String> {
+    let (client, name) = key.split_once('.')?;
+    let prefix = format!("{client}.override.");
+    let client = CLIENTS
+        .into_iter()
+        .find(|client| client.override_prefix() == prefix)?;
+    client.keys().knows(name).then(|| format!("{prefix}{name}"))
+}
+
+/// The converters, transforms and predicates of a configuration.
+struct Pipeline<'a> {
+    config: &'a ConfigMap,
+    worker: Option<&'a ConfigMap>,
+    scopes: Vec<Scope>,
+}
+
+impl<'a> Pipeline<'a> {
+    fn new(config: &'a ConfigMap, plugins: &InstalledPlugins, worker: Option<&'a ConfigMap>) -> Self {
+        let mut parts = Vec::from(CONVERTERS.map(|(key, kind)| (format!("{key}."), kind)));
+        for (list, kind) in CHAINS {
+            parts.extend(aliases(config, list).map(|alias| (format!("{list}.{alias}."), kind)));
+        }
+        let scopes = parts
+            .into_iter()
+            .filter_map(|(prefix, kind)| Scope::for_part(config, prefix, kind, plugins));
+        Self {
+            config,
+            worker,
+            scopes: scopes.collect(),
+        }
+    }
+
+    fn owns(key: &str) -> bool {
+        let mut parts = CONVERTERS.iter().chain(&CHAINS);
+        parts.any(|(part, _)| below(key, part).is_some())
+    }
+
+    fn declared_warnings(&self) -> impl Iterator<Item = Warning> {
+        self.scopes
+            .iter()
+            .flat_map(|scope| scope.declared_warnings(self.config))
+    }
+
+    /// Returns a warning message if no converter, transform or predicate reads `key`. The key must be one that the
+    /// pipeline [owns](Self::owns).
+    fn unknown(&self, key: &str) -> Option<String> {
+        // An alias may contain dots, so several prefixes can match.
+        let matching = self.scopes.iter().filter(|scope| key.starts_with(&scope.prefix));
+        if let Some(scope) = matching.max_by_key(|scope| scope.prefix.len()) {
+            return scope.unknown(key, self.config);
+        }
+        if let Some((list, _)) = CHAINS.iter().find(|(list, _)| below(key, list).is_some()) {
+            return unlisted(self.config, list, below(key, list)?);
+        }
+        let (converter, _) = CONVERTERS.iter().find(|(name, _)| below(key, name).is_some())?;
+        let is_same_in_worker = self
+            .worker
+            .is_some_and(|worker| worker.get(key) == self.config.get(key));
+        (self.config.get(converter).is_none() && !is_same_in_worker).then(|| {
+            format!(
+                "has no effect, because the worker's converter is used with the worker's settings; set `{converter}` in \
+                 the connector too"
+            )
+        })
+    }
+}
+
+pub(super) fn check_connector(
+    config: &ConfigMap,
+    plugin: &InstalledPlugin,
+    plugins: &InstalledPlugins,
+    worker: Option<&ConfigMap>,
+) -> Vec<Warning> {
+    let (connector, pipeline) = (
+        Scope::for_connector(plugin),
+        Pipeline::new(config, plugins, worker),
+    );
+    let is_source = plugin.kind() == PluginKind::Source;
+    let mut warnings = unknown_keys(config, |key| {
+        let is_for_clients = CLIENTS
+            .iter()
+            .any(|client| key.starts_with(client.override_prefix()));
+        if is_for_clients || key.starts_with("metrics.context.") || connector.def.knows(key) {
+            return None;
+        }
+        if Pipeline::owns(key) {
+            return pipeline.unknown(key);
+        }
+        match key.strip_prefix(TOPIC_CREATION_PREFIX) {
+            Some(rest) if is_source && below(rest, "default").is_some() => None,
+            Some(rest) if is_source && rest.contains('.') => unlisted(config, TOPIC_GROUPS, rest),
+            _ => connector.unknown(key, config),
+        }
+    });
+    warnings.extend(connector.declared_warnings(config));
+    warnings.extend(unused_java_options(config));
+    warnings.extend(pipeline.declared_warnings());
+    warnings
+}
+
+fn unused_java_options(config: &ConfigMap) -> Option<Warning> {
+    let has_options = config
+        .get(JAVA_OPTIONS)
+        .is_some_and(|options| !options.trim().is_empty());
+    (has_options && config.get(JAVA_HOST).map(str::trim) != Some("own")).then(|| {
+        let message = "has no effect without `java.host=own`; the shared JVM has the worker's `java.options`";
+        Warning::new(JAVA_OPTIONS, message, WarningKind::Advisory)
+    })
+}
+
+pub(super) fn check_pipeline(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
+    let pipeline = Pipeline::new(config, plugins, None);
+    let mut warnings = unknown_keys(config, |key| pipeline.unknown(key));
+    warnings.extend(pipeline.declared_warnings());
+    warnings
+}
+
+/// Returns the warnings for one converter, or none if the configuration does not set it.
+pub(super) fn check_converter(
+    config: &ConfigMap,
+    (key, kind): (&str, PluginKind),
+    plugins: &InstalledPlugins,
+) -> Vec<Warning> {
+    let Some(scope) = Scope::for_part(config, format!("{key}."), kind, plugins) else {
+        return Vec::new();
+    };
+    let mut warnings = unknown_keys(config, |key| scope.unknown(key, config));
+    warnings.extend(scope.declared_warnings(config));
+    warnings
+}
+
+fn unknown_keys(config: &ConfigMap, reason: impl Fn(&str) -> Option<String>) -> Vec<Warning> {
+    let keys = config.iter().map(|(key, _)| key);
+    keys.filter_map(|key| Some(Warning::new(key, reason(key)?, WarningKind::Unknown)))
+        .take(MAX_UNKNOWN_KEYS)
+        .collect()
+}
+
+/// Returns a warning message if `rest`, which has the form `ALIAS.KEY`, does not start with an alias in `list`.
+fn unlisted(config: &ConfigMap, list: &str, rest: &str) -> Option<String> {
+    if aliases(config, list).any(|alias| below(rest, alias).is_some()) {
+        return None;
+    }
+    let Some((alias, _)) = rest.split_once('.') else {
+        return Some(format!(
+            "unknown key, so it has no effect; the form is `{list}.ALIAS.KEY`"
+        ));
+    };
+    let advice = match spelling::closest(alias, aliases(config, list)) {
+        Some(meant) => format!("did you mean `{meant}`?"),
+        None => "add it there".to_owned(),
+    };
+    Some(format!(
+        "has no effect, because `{list}` does not list `{alias}`; {advice}"
+    ))
+}
+
+fn aliases<'c>(config: &'c ConfigMap, list: &str) -> impl Iterator<Item = &'c str> + use<'c> {
+    let listed = config.get(list).unwrap_or_default().split(',');
+    listed.map(str::trim).filter(|alias| !alias.is_empty())
+}
+
+fn below<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
+    key.strip_prefix(prefix)?.strip_prefix('.')
+}

@@ -1,0 +1,24 @@
+//! Tests of connector validation and of the files that a worker starts with. `golden` compares validation against Kafka
+//! Connect 4.3.1.
+#![cfg(test)]
+
+mod client_overrides;
+mod connector_files;
+mod converters;
+mod embedded;
+mod fixture;
+mod framework_keys;
+mod golden;
+mod listeners;
+mod local_plugins;
+mod parsing;
+mod plugin_versions;
+mod plugin_views;
+mod properties;
+mod refusals;
+mod secrets;
+mod sinks;
+mod sources;
+mod warnings;
+mod worker_keys;
+mod worker_warnings;

@@ -1,0 +1,428 @@
+//! The Kafka client traits that the task loops use. `towpath-kafka` implements them with librdkafka, and tests use an
+//! in-memory implementation. The async methods work on batches, so there is no await per record.
+
+mod client_keys;
+mod reader;
+mod statistics;
+mod transactions;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use towpath_connect::config_def::ConfigWarning;
+use towpath_connect::sink::ConsumerGroup;
+use towpath_connect::source::Position;
+use towpath_connect::{
+    ConfigMap, ConnectorError, TimestampType, Topic, TopicPartition, TopicPartitionOffsets,
+};
+
+pub use client_keys::Client;
+pub use reader::{Mark, OffsetRanges, ReadAs, TopicReader};
+pub use statistics::{
+    Batches, ClientStatistics, ConsumerStatistics, Count, NodeStatistics, PartitionStatistics,
+    ProducerStatistics, RoleStatistics, Spread, TopicStatistics, Traffic,
+};
+pub use transactions::{CompactedRecord, CompactedTopic, NewTopic, TransactionalProducer};
+
+pub use towpath_connect::RawHeader;
+
+/// An error from a Kafka client. The message names the topic, group or setting concerned and never contains a secret.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ClientError {
+    /// A transient error, such as an unavailable broker or a coordinator change. The call may be retried.
+    #[error("{0}")]
+    Retriable(String),
+    /// The client configuration is invalid. The message names the key.
+    #[error("{0}")]
+    Config(String),
+    /// A permanent error, such as an authorization failure or a topic that may not be created.
+    #[error("{0}")]
+    Fatal(String),
+    /// Kafka rejected this record, for example because it is too large. Other records may still be sent.
+    #[error("{0}")]
+    Refused(String),
+    /// This client is unusable, and the task must restart with a new one. For example, another client took over its
+    /// transactional id or its group membership, or the brokers were unavailable for too long.
+    #[error("{0}")]
+    RestartTask(String),
+    /// The offsets of a consumer group cannot be changed while it has members.
+    #[error("{0}")]
+    GroupInUse(String),
+    /// Kafka aborted a transaction that was open for longer than `transaction.timeout.ms`.
+    #[error("{0}")]
+    TransactionExpired(String),
+}
+
+/// The reason why a client cannot reach its cluster. Clients keep retrying, so report this only after it has lasted
+/// several seconds.
+#[derive(Clone, Debug)]
+pub struct ConnectionFailure {
+    pub since: Instant,
+    /// The connection error, such as a refused connection, a DNS failure or an untrusted certificate.
+    pub reason: String,
+    /// Retrying cannot help: a certificate, credential or ACL must be changed.
+    pub needs_user_action: bool,
+}
+
+/// A record to produce to Kafka.
+#[derive(Clone, Debug)]
+pub struct OutgoingRecord {
+    /// The destination topic.
+    pub topic: Topic,
+    /// If `None`, the partitioner chooses the partition from the key, as the Java producer does.
+    pub partition: Option<i32>,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    /// Milliseconds since the Unix epoch. `None` means the current time.
+    pub timestamp: Option<i64>,
+    pub headers: Vec<RawHeader>,
+    /// Identifies the record in its [`Delivery`]. Must be below 2^48.
+    pub token: u64,
+}
+
+/// The delivery report for a record.
+#[derive(Debug)]
+pub struct Delivery {
+    /// The token of the record.
+    pub token: u64,
+    /// `Ok` once Kafka has acknowledged the record according to `acks`.
+    pub result: Result<Position, ClientError>,
+}
+
+/// The producer of one task. Tasks with identical settings may share the underlying connection.
+#[async_trait]
+pub trait RecordProducer: Send {
+    /// Enqueues as many leading records as fit and returns their number, waiting until at least one fits. Order within
+    /// a partition is preserved, even across retries. Cancel-safe: if the future is dropped, no record was enqueued.
+    ///
+    /// # Errors
+    /// `Fatal` or `Config` for the first record that was not enqueued.
+    async fn send(&mut self, records: &[OutgoingRecord]) -> Result<usize, ClientError>;
+
+    /// Moves the available delivery reports into `out` without waiting.
+    fn drain_deliveries(&mut self, out: &mut Vec<Delivery>);
+
+    /// Waits until `drain_deliveries` has a report to return. Cancel-safe.
+    async fn delivered(&mut self);
+
+    /// Sends the enqueued records without waiting for `linger.ms`. The flush stays in effect until their deliveries are
+    /// reported, even if the brokers are unavailable when it starts.
+    fn flush(&mut self);
+
+    /// Returns the connection error that is delaying records, if any.
+    fn connection_failure(&self) -> Option<ConnectionFailure> {
+        None
+    }
+}
+
+/// A record consumed from Kafka. The key, value and headers are slices of the fetched buffer.
+#[derive(Clone, Debug)]
+pub struct ConsumedRecord {
+    pub topic: Topic,
+    pub partition: i32,
+    pub offset: i64,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    /// `None` if the record has no timestamp (-1).
+    pub timestamp: Option<i64>,
+    pub timestamp_type: TimestampType,
+    pub headers: Vec<RawHeader>,
+}
+
+/// The result of polling a consumer.
+#[derive(Debug)]
+pub enum ConsumerEvent {
+    /// Records were appended to the batch.
+    Records,
+    /// The poll timed out without records.
+    Idle,
+    /// These partitions were assigned. They are not fetched until [`GroupConsumer::complete_assignment`] is called.
+    Assigned(Vec<TopicPartition>),
+    /// These partitions are being revoked. Commit and close them, then call [`GroupConsumer::complete_revocation`].
+    Revoked(Vec<TopicPartition>),
+    /// These partitions were lost. Close them, but do not commit.
+    Lost(Vec<TopicPartition>),
+}
+
+/// The consumer of one sink task, which is a member of the connector's consumer group.
+#[async_trait]
+pub trait GroupConsumer: Send {
+    /// Waits up to `max_wait` for the next event. Records are appended to `batch`, which the caller must clear first.
+    /// Must be called at least every `max.poll.interval.ms`, even while partitions are paused. Cancel-safe.
+    ///
+    /// # Errors
+    /// `Fatal` when the group can no longer be used. Retriable errors are handled and logged internally.
+    async fn next(
+        &mut self,
+        max_wait: Duration,
+        batch: &mut Vec<ConsumedRecord>,
+    ) -> Result<ConsumerEvent, ClientError>;
+
+    /// Completes a [`ConsumerEvent::Assigned`]. Fetching starts at the offsets in `start`, usually the
+    /// [`committed`](GroupConsumer::committed) ones. Other partitions follow `auto.offset.reset`.
+    ///
+    /// # Errors
+    /// When the assignment cannot be applied, or `auto.offset.reset` is `none` and a partition has no offset.
+    async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<(), ClientError>;
+
+    /// Completes a [`ConsumerEvent::Revoked`] or [`ConsumerEvent::Lost`].
+    ///
+    /// # Errors
+    /// When the revocation cannot be applied.
+    async fn complete_revocation(&mut self) -> Result<(), ClientError>;
+
+    /// Stops returning records from these partitions until they are resumed.
+    ///
+    /// # Errors
+    /// When a partition is not assigned.
+    fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError>;
+
+    /// Resumes consuming these partitions.
+    ///
+    /// # Errors
+    /// When a partition is not assigned.
+    fn resume(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError>;
+
+    /// Seeks to these offsets and discards the partitions' buffered records.
+    ///
+    /// # Errors
+    /// When a partition is not assigned.
+    async fn seek(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError>;
+
+    /// Commits the offsets and waits for the response.
+    ///
+    /// # Errors
+    /// `Retriable` when the commit may be retried.
+    async fn commit(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError>;
+
+    /// Returns the committed offsets of these partitions, omitting partitions that have none. Cancel-safe.
+    ///
+    /// # Errors
+    /// `Retriable` when the coordinator does not respond, or responds for only some partitions.
+    async fn committed(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<TopicPartitionOffsets, ClientError>;
+
+    /// Resets the `max.poll.interval.ms` timer without consuming anything.
+    fn stay(&mut self) {}
+
+    /// Returns a handle through which the task can query its consumer group.
+    fn group(&self) -> Option<Arc<dyn ConsumerGroup>> {
+        None
+    }
+
+    /// Leaves the group.
+    async fn close(&mut self);
+
+    /// Returns the connection error that is preventing consumption, if any.
+    fn connection_failure(&self) -> Option<ConnectionFailure> {
+        None
+    }
+
+    /// Returns the consumer lag in records as of the last few seconds, or `None` if it is unknown. Cheap enough to call
+    /// once per batch.
+    fn lag(&self) -> Option<u64> {
+        None
+    }
+}
+
+/// The topics that a sink consumes.
+#[derive(Clone, Debug)]
+pub enum Subscription {
+    /// The topics listed in `topics`.
+    Topics(Vec<String>),
+    /// The Java regex in `topics.regex`. It must match the whole topic name.
+    Pattern(String),
+}
+
+impl Subscription {
+    /// Reads `topics.regex`, or else `topics`, ignoring empty and duplicate items.
+    ///
+    /// # Errors
+    /// `Config` when neither is set.
+    pub fn from_config(config: &ConfigMap) -> towpath_connect::Result<Self> {
+        let text = |key: &str| config.get(key).map(str::trim).filter(|text| !text.is_empty());
+        if let Some(pattern) = text("topics.regex") {
+            return Ok(Self::Pattern(pattern.to_owned()));
+        }
+        let mut topics: Vec<String> = Vec::new();
+        for topic in text("topics")
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|topic| !topic.is_empty())
+        {
+            if !topics.iter().any(|known| known == topic) {
+                topics.push(topic.to_owned());
+            }
+        }
+        if topics.is_empty() {
+            return Err(ConnectorError::config(
+                "Must configure one of topics or topics.regex",
+            ));
+        }
+        Ok(Self::Topics(topics))
+    }
+}
+
+/// The task that a client belongs to, and its connector's client overrides.
+#[derive(Clone, Debug)]
+pub struct ClientOwner {
+    pub connector: Arc<str>,
+    pub task: u32,
+    /// `producer.override.*` or `consumer.override.*` of the connector, prefix removed, secrets resolved.
+    pub overrides: ConfigMap,
+}
+
+/// The settings that one of a connector's clients would be created with.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientSettings<'a> {
+    pub client: Client,
+    /// The connector's overrides for this client, prefix removed, secrets resolved.
+    pub overrides: &'a ConfigMap,
+    /// The client is the producer of an exactly-once source.
+    pub is_transactional: bool,
+}
+
+/// The consumer group of a sink connector.
+#[derive(Clone, Debug)]
+pub struct SinkGroup {
+    /// Includes the consumer overrides, which may set `group.id`.
+    pub consumer: ClientOwner,
+    /// `admin.override.*` of the connector, prefix removed, secrets resolved.
+    pub admin_overrides: ConfigMap,
+}
+
+/// Creates clients for one Kafka cluster from the worker configuration.
+#[async_trait]
+pub trait KafkaClients: Send + Sync {
+    /// Creates a producer for a source task.
+    ///
+    /// # Errors
+    /// `Config` when the settings are invalid.
+    async fn producer(&self, owner: &ClientOwner) -> Result<Box<dyn RecordProducer>, ClientError>;
+
+    /// Creates a transactional producer for an exactly-once source task. When this returns, the previous producer with
+    /// this transactional id has been fenced and its open transaction aborted.
+    ///
+    /// # Errors
+    /// `Config` when the settings are invalid, `Retriable` when no broker responds in time.
+    async fn transactional_producer(
+        &self,
+        owner: &ClientOwner,
+        transactional_id: &str,
+    ) -> Result<Box<dyn TransactionalProducer>, ClientError>;
+
+    /// Creates a compacted topic unless it exists. `owner` holds the connector's admin client overrides.
+    ///
+    /// # Errors
+    /// When the topic can be neither found nor created.
+    async fn ensure_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<(), ClientError>;
+
+    /// Returns whether a topic exists. `owner` holds the connector's admin client overrides.
+    ///
+    /// # Errors
+    /// When the check fails, for example because the principal is not authorized to describe the topic.
+    async fn topic_exists(&self, _owner: &ClientOwner, _topic: &str) -> Result<bool, ClientError> {
+        Ok(true)
+    }
+
+    /// Creates a topic with exactly these settings. Returns `false` if it already exists, regardless of its
+    /// configuration. `owner` holds the connector's admin client overrides.
+    ///
+    /// # Errors
+    /// `Retriable` when no broker responds in time. Other errors carry the broker's reason.
+    async fn create_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<bool, ClientError>;
+
+    /// Reads the latest value of each key in a compacted topic for which `keep` returns true. The result includes
+    /// everything committed before the call, so this waits for open transactions. `owner` holds the connector's
+    /// consumer overrides.
+    ///
+    /// # Errors
+    /// When the topic cannot be read.
+    async fn read_compacted(
+        &self,
+        owner: &ClientOwner,
+        topic: &str,
+        keep: &(dyn for<'k> Fn(&'k [u8]) -> bool + Send + Sync),
+    ) -> Result<CompactedTopic, ClientError>;
+
+    /// Creates a consumer for a sink task. The group is `connect-<connector>` unless `group.id` is overridden.
+    ///
+    /// # Errors
+    /// `Config` when the settings are invalid.
+    async fn consumer(
+        &self,
+        owner: &ClientOwner,
+        subscription: &Subscription,
+    ) -> Result<Box<dyn GroupConsumer>, ClientError>;
+
+    /// Creates a reader for a connector's topics. `owner` holds the overrides of the client whose settings it uses.
+    ///
+    /// # Errors
+    /// `Config` when the settings are invalid.
+    fn reader(&self, _owner: &ClientOwner, _client: ReadAs) -> Result<Box<dyn TopicReader>, ClientError> {
+        Err(ClientError::Fatal(
+            "these Kafka clients do not support reading without a consumer group".to_owned(),
+        ))
+    }
+
+    /// The id of the cluster.
+    ///
+    /// # Errors
+    /// When no broker answers in time.
+    async fn cluster_id(&self) -> Result<String, ClientError>;
+
+    /// Returns the committed offsets of a sink's group in its subscribed topics, for `GET /connectors/{c}/offsets`.
+    ///
+    /// # Errors
+    /// When the coordinator does not respond in time.
+    async fn group_offsets(
+        &self,
+        owner: &ClientOwner,
+        subscription: &Subscription,
+    ) -> Result<TopicPartitionOffsets, ClientError>;
+
+    /// Sets the offsets of a sink's group. `None` deletes a partition's offset.
+    ///
+    /// # Errors
+    /// `GroupInUse` while the group has members. Other errors when a partition is unknown or the coordinator does not
+    /// respond.
+    async fn alter_group_offsets(
+        &self,
+        group: &SinkGroup,
+        offsets: &[(TopicPartition, Option<i64>)],
+    ) -> Result<(), ClientError>;
+
+    /// Deletes a sink's group and all its offsets. Succeeds if the group does not exist.
+    ///
+    /// # Errors
+    /// The same as `alter_group_offsets`.
+    async fn delete_group(&self, group: &SinkGroup) -> Result<(), ClientError>;
+
+    /// Returns warnings, under the full keys, for overrides and worker settings that this client would ignore. Does not
+    /// connect.
+    fn setting_warnings(&self, _settings: ClientSettings<'_>) -> Vec<ConfigWarning> {
+        Vec::new()
+    }
+
+    /// Returns clients that use the worker's own credentials rather than those of its tasks, for the worker's own
+    /// topics. `None` means that `self` already uses them.
+    fn of_worker(&self) -> Option<Arc<dyn KafkaClients>> {
+        None
+    }
+
+    /// Returns the latest statistics of each live client, in no particular order. New clients may not have reported
+    /// yet.
+    fn statistics(&self) -> Vec<Arc<ClientStatistics>> {
+        Vec::new()
+    }
+
+    /// The current number of admin clients. Each one lives for a single operation.
+    fn admin_client_count(&self) -> usize {
+        0
+    }
+}
