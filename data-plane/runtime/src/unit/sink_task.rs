@@ -1,78 +1,63 @@
 //! The loop of a sink task: consume, process, put, and commit the offsets that the task reports as written. Runs in the
 //! unit's Tokio task until the unit's token is cancelled, then commits, closes the task and leaves the group.
+//!
+//! This file handles polls, commits and rebalances, and `deliver` takes a batch to `put`. The other modules are parts
+//! that own their state.
 
 mod assignment;
-mod commit;
+mod batch;
+mod consumer;
 mod deliver;
-mod lookup;
-mod rejected;
-mod slow_call;
+mod processing;
+mod side_output;
+mod task;
 mod topic_writer;
+mod topics;
 mod traced;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_backoff::Backoff;
-use towpath_connect::{ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartitionOffsets};
-use towpath_kafka_api::{ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, Subscription};
+use towpath_clock::now;
+use towpath_connect::error::Chain;
+use towpath_connect::{
+    ConnectorError, Result, SinkTask, SinkTaskContext, TopicPartition, TopicPartitionOffsets,
+};
+use towpath_kafka_api::{ClientError, ConsumerEvent, Subscription};
 use towpath_plugin_catalog::NewSink;
 use towpath_types::UnitState;
-use tracing::info;
+use tracing::{debug, info, warn};
 
-use self::assignment::Assigned;
-use self::deliver::Unprocessed;
-use self::topic_writer::TopicWriter;
+use self::batch::{Batch, State};
+use self::consumer::Consumer;
+use self::processing::Processing;
+use self::side_output::SideOutput;
+use self::task::Task;
+use self::topics::ActiveTopics;
 use self::traced::SinkTraces;
-use super::connection::Connection;
 use super::rerun::{Ended, run_with_restarts};
 use super::supervise::UnitContext;
 use super::task_start::{Activity, TaskStart, start_step};
 use crate::dead_letters::DeadLetterTopic;
-use crate::errors::{RecordReporter, Tolerance};
-use crate::meter::TaskMeter;
-use crate::pipeline::{ErrorPolicy, SinkPipeline};
+use crate::errors::Tolerance;
+use crate::offsets::topics::retry_backoff;
+use crate::pipeline::ErrorPolicy;
 
 /// The maximum duration of one consumer poll. A pause or stop interrupts it.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
-/// The initial delay before a `put` is retried.
-const FIRST_PUT_RETRY: Duration = Duration::from_millis(100);
-/// The maximum delay before a `put` is retried.
-const MAX_PUT_RETRY: Duration = Duration::from_secs(10);
 
+/// [`Processing`] is passed to the methods instead of being a field, because a converter's lookup borrows it while the
+/// loop keeps running.
 struct SinkLoop {
     context: UnitContext,
-    task: Box<dyn SinkTask>,
-    requests: SinkTaskContext,
-    activity: Activity,
     policy: ErrorPolicy,
-    consumer: Box<dyn GroupConsumer>,
-    assigned: Assigned,
-    /// Consumed records that have not been converted yet.
-    consumed: Vec<ConsumedRecord>,
-    /// The remainder of `consumed` while one of its records is being retried.
-    unprocessed: Unprocessed,
-    /// The batch for `put`. It stays unchanged while `put` is retried.
-    records: Vec<SinkRecord>,
-    /// The offset after the last consumed record of each partition. These become the delivered offsets once `put`
-    /// succeeds.
-    positions: TopicPartitionOffsets,
-    /// The time of the next retry of a record or the batch. All partitions are paused while this is set.
-    retry_at: Option<Instant>,
-    put_backoff: Backoff,
+    task: Task,
+    consumer: Consumer,
+    batch: Batch,
+    side_output: SideOutput,
     commit_due_at: Instant,
-    /// The timeout that the task requested through its context. It applies once.
-    requested_timeout: Option<Duration>,
-    /// The target state was RUNNING when the loop last checked.
-    is_wanted: bool,
-    /// The run must restart without committing, for example because another run took over its group membership.
-    needs_restart: bool,
-    meter: Arc<TaskMeter>,
-    connection: Connection,
-    reporter: RecordReporter,
-    dead_letters: Option<DeadLetterTopic>,
-    writer: TopicWriter,
+    topics: ActiveTopics,
     traces: Option<Box<SinkTraces>>,
 }
 
@@ -118,35 +103,22 @@ async fn run_once(
             return Err(super::client_error(error).into());
         }
     };
+    let mut processing = Processing::new(pipeline, context, dead_letters.is_some());
     let mut sink = SinkLoop {
-        connection: Connection::default(),
-        reporter: RecordReporter::new(&policy, Arc::clone(&context.history)),
-        writer: TopicWriter::new(context, &start),
-        traces: traced::for_task(context, &start).map(Box::new),
-        dead_letters,
+        context: context.clone(),
+        task: Task::new(task, requests, context, version),
+        consumer: Consumer::new(consumer),
+        batch: Batch::new(),
+        side_output: SideOutput::new(context, &start, &policy, dead_letters),
         policy,
         commit_due_at: Instant::now() + environment.settings.offset_flush_interval,
-        assigned: Assigned::new(environment.settings.topic_tracking),
-        context: context.clone(),
-        task,
-        requests,
-        activity: Activity::begin(version),
-        consumer,
-        consumed: Vec::new(),
-        unprocessed: Unprocessed::default(),
-        records: Vec::new(),
-        positions: TopicPartitionOffsets::new(),
-        retry_at: None,
-        put_backoff: Backoff::new(FIRST_PUT_RETRY, MAX_PUT_RETRY),
-        requested_timeout: None,
-        is_wanted: false,
-        needs_restart: false,
-        meter: Arc::clone(&context.history.meter),
+        topics: ActiveTopics::default(),
+        traces: traced::for_task(context, &start).map(Box::new),
     };
-    let outcome = sink.follow(&mut pipeline).await;
+    let outcome = sink.run(&mut processing).await;
     sink.finish().await;
     outcome.map_err(|cause| {
-        if sink.needs_restart {
+        if sink.needs_restart() {
             return Ended::Restart(cause);
         }
         let what = "Exiting WorkerSinkTask due to unrecoverable exception.";
@@ -163,28 +135,24 @@ fn requests_of(start: &TaskStart, policy: &ErrorPolicy, has_dead_letters: bool) 
 }
 
 impl SinkLoop {
-    async fn follow(&mut self, pipeline: &mut SinkPipeline) -> Result<()> {
+    async fn run(&mut self, processing: &mut Processing) -> Result<()> {
         if let Some(group) = self.consumer.group() {
-            self.requests.set_consumer_group(group);
+            self.task.requests.set_consumer_group(group);
         }
         let stop = self.context.stop.clone();
         while !stop.is_cancelled() {
             self.housekeep().await?;
-            if self.retry_at.is_some_and(|at| Instant::now() >= at) {
-                self.try_again(pipeline).await?;
+            if let State::Waiting { retry_at } = self.batch.state()
+                && Instant::now() >= retry_at
+            {
+                self.retry_batch(processing).await?;
                 continue;
             }
             if let Some(traces) = &mut self.traces {
                 traces.polls();
             }
             match self.next_event(stop.cancelled()).await? {
-                Some(ConsumerEvent::Records) => {
-                    self.meter.was_read(self.consumed.len(), None);
-                    if let Some(traces) = &mut self.traces {
-                        traces.consumed();
-                    }
-                    self.process(pipeline).await?;
-                }
+                Some(ConsumerEvent::Records) => self.begin_batch(processing).await?,
                 Some(event) => self.handle(event).await?,
                 None => {}
             }
@@ -195,18 +163,12 @@ impl SinkLoop {
     /// Housekeeping between consumer polls, which also runs while records wait for a retry.
     async fn housekeep(&mut self) -> Result<()> {
         self.follow_target().await?;
-        self.take_requests().await?;
-        self.meter.set_partitions(self.assigned.by_partition.len());
-        self.meter.set_active(self.assigned.uncommitted());
-        let failure = self.consumer.connection_failure();
-        // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
-        self.meter
-            .set_lag(self.consumer.lag().filter(|lag| *lag > 0 || failure.is_none()));
-        self.connection.check(failure, &self.context.history)?;
+        self.apply_requests().await?;
+        self.consumer.report_status(&self.context.history)?;
         if Instant::now() >= self.commit_due_at {
             self.commit().await?;
             // A seek or pause from `pre_commit` applies before the next records.
-            self.take_requests().await?;
+            self.apply_requests().await?;
         }
         Ok(())
     }
@@ -214,85 +176,244 @@ impl SinkLoop {
     /// Pauses or resumes according to the target state.
     async fn follow_target(&mut self) -> Result<()> {
         let state = Activity::wanted(&mut self.context);
-        self.is_wanted = state == UnitState::Running;
-        if self.activity.is_new(state) {
-            self.set_paused(state != UnitState::Running).await?;
-            self.activity.report(state, &self.context);
+        self.consumer.is_paused_by_user = state != UnitState::Running;
+        if !self.task.activity.is_new(state) {
+            return Ok(());
         }
+        if self.consumer.is_paused_by_user {
+            self.consumer.pause_all()?;
+            self.commit().await?;
+        } else if !self.batch.is_waiting() {
+            self.consumer.resume()?;
+        }
+        self.task.activity.report(state, &self.context);
         Ok(())
+    }
+
+    /// Applies the requests that the task made through its context.
+    async fn apply_requests(&mut self) -> Result<()> {
+        let requests = self.task.requests.take_requests();
+        self.take_reported().await?;
+        if requests.commit {
+            self.commit_due_at = Instant::now();
+        }
+        self.consumer.apply(requests, self.batch.is_waiting()).await
+    }
+
+    async fn take_reported(&mut self) -> Result<()> {
+        self.side_output.write(self.task.requests.take_outgoing()).await
     }
 
     /// Returns the next consumer event, or `None` if `interrupted` completes or the target state changes first.
     async fn next_event(&mut self, interrupted: impl Future<Output = ()>) -> Result<Option<ConsumerEvent>> {
-        let now = Instant::now();
-        let mut wait = MAX_POLL_WAIT.min(self.commit_due_at.saturating_duration_since(now));
-        if let Some(at) = self.retry_at {
-            wait = wait.min(at.saturating_duration_since(now));
-        }
-        if let Some(timeout) = self.requested_timeout.take() {
-            wait = wait.min(timeout);
-        }
-        let mut late = Vec::new();
+        let due_at = match self.batch.state() {
+            State::Waiting { retry_at } => retry_at.min(self.commit_due_at),
+            State::Idle | State::HasBatch => self.commit_due_at,
+        };
+        let wait = MAX_POLL_WAIT.min(due_at.saturating_duration_since(Instant::now()));
         // All partitions are paused while a retry is pending. Any records that still arrive are consumed again after a
         // seek.
-        let batch = if self.retry_at.is_none() {
-            &mut self.consumed
-        } else {
-            &mut late
-        };
+        let mut late = Vec::new();
+        let buffer = self.batch.buffer_if_idle().unwrap_or(&mut late);
         let event = tokio::select! {
-            event = self.consumer.next(wait, batch) => event,
+            event = self.consumer.next(wait, buffer) => event?,
             () = interrupted => return Ok(None),
             _changed = self.context.target.changed() => return Ok(None),
         };
-        let event = event.map_err(|error| self.consumer_error(error))?;
         if !late.is_empty() {
-            self.put_back(&late).await?;
+            self.consumer.seek_back_to(&late).await?;
             return Ok(Some(ConsumerEvent::Idle));
         }
         Ok(Some(event))
     }
 
-    /// Converts a client error that ends the run, and notes whether the task should restart.
-    fn consumer_error(&mut self, error: ClientError) -> ConnectorError {
-        self.needs_restart |= matches!(error, ClientError::RestartTask(_));
-        super::client_error(error)
-    }
-
     async fn handle(&mut self, event: ConsumerEvent) -> Result<()> {
         match event {
-            // An empty `put` lets the task flush its buffered records.
-            ConsumerEvent::Idle if self.retry_at.is_none() => self.put().await,
+            ConsumerEvent::Idle if self.batch.state() == State::Idle => {
+                // An empty `put` lets the task flush its buffered records.
+                self.batch.begin_empty();
+                self.put().await
+            }
             // `next_event` has already rewound any records that arrived while a retry is pending.
             ConsumerEvent::Idle | ConsumerEvent::Records => Ok(()),
-            ConsumerEvent::Assigned(partitions) => self.open(partitions).await,
+            ConsumerEvent::Assigned(partitions) => self.open(&partitions).await,
             ConsumerEvent::Revoked(partitions) => self.revoke(&partitions).await,
-            ConsumerEvent::Lost(partitions) => self.lose(&partitions).await,
+            ConsumerEvent::Lost(partitions) => {
+                warn!(
+                    partitions = partitions.len(),
+                    "partitions lost: the consumer group rebalanced without this task"
+                );
+                self.close(&partitions).await
+            }
         }
+    }
+
+    async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        info!(partitions = partitions.len(), "partitions assigned");
+        let Some(mut start) = self.fetch_committed(partitions).await? else {
+            return Ok(());
+        };
+        self.consumer.assignment.add(partitions, &start);
+        if !partitions.is_empty() && !self.task.open(partitions, &mut self.consumer).await? {
+            return Ok(());
+        }
+        // A task that stores its own offsets seeks to them in `open`.
+        let sought = self.task.requests.take_seeks(partitions);
+        self.consumer.assignment.record_seeks(&sought);
+        start.extend(sought);
+        self.consumer.complete_assignment(&start).await?;
+        if self.consumer.is_paused_by_user || self.batch.is_waiting() {
+            self.consumer.pause(partitions)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the group's committed offsets, or `None` if the task is stopping. Waits while the coordinator is
+    /// unavailable, because the task cannot know where to resume without them.
+    async fn fetch_committed(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<Option<TopicPartitionOffsets>> {
+        let stop = self.context.stop.clone();
+        let mut backoff = retry_backoff();
+        loop {
+            let fetched = tokio::select! {
+                fetched = self.consumer.committed(partitions) => fetched,
+                () = stop.cancelled() => return Ok(None),
+                _changed = self.context.target.changed() => {
+                    self.follow_target().await?;
+                    continue;
+                }
+            };
+            let error = match fetched {
+                Ok(committed) => return Ok(Some(committed)),
+                Err(ClientError::Retriable(error)) => error,
+                Err(error) => return Err(self.consumer.fail(error)),
+            };
+            if backoff.attempts() == 0 {
+                warn!(
+                    error,
+                    "cannot fetch the committed offsets of the assigned partitions; retrying"
+                );
+            }
+            tokio::select! {
+                () = tokio::time::sleep(backoff.next_wait()) => {}
+                () = stop.cancelled() => return Ok(None),
+                _changed = self.context.target.changed() => self.follow_target().await?,
+            }
+        }
+    }
+
+    /// Invariant: a revoked partition is committed, then closed, and only then released.
+    async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        info!(partitions = partitions.len(), "partitions revoked");
+        if let Err(error) = self.closing_commit(partitions).await {
+            warn!(error = %Chain(&error), "the offsets of revoked partitions were not committed; their records will be redelivered");
+        }
+        self.close(partitions).await
+    }
+
+    /// Closes partitions in the task, discards their pending records and releases them to the group.
+    async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.task.close(partitions, &mut self.consumer).await;
+        self.batch.remove_partitions(partitions);
+        self.consumer.complete_revocation(partitions).await
+    }
+
+    /// The periodic commit. If `pre_commit` fails, the error is logged and the uncommitted records are redelivered.
+    async fn commit(&mut self) -> Result<()> {
+        self.commit_due_at = Instant::now() + self.context.environment.settings.offset_flush_interval;
+        let delivered = self.consumer.assignment.delivered(|_| true);
+        if delivered.is_empty() {
+            return Ok(());
+        }
+        let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
+        self.take_reported().await?;
+        let offsets = match written {
+            Ok(written) => self.consumer.assignment.committable(&delivered, written),
+            Err(error) => {
+                warn!(error = %Chain(&error), "the sink failed to flush before a commit; rewinding to the last committed offsets");
+                return self.rewind().await;
+            }
+        };
+        if !self.side_output.flush().await? {
+            return Ok(());
+        }
+        if let Err(error) = self.commit_offsets(offsets).await {
+            warn!(error = %Chain(&error), "offsets were not committed; trying again at the next commit");
+        }
+        Ok(())
+    }
+
+    /// The commit before partitions are closed.
+    async fn closing_commit(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        let is_closing = |partition: &TopicPartition| partitions.contains(partition);
+        let delivered = self.consumer.assignment.delivered(is_closing);
+        if delivered.is_empty() {
+            return Ok(());
+        }
+        let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
+        self.take_reported().await?;
+        let offsets = self.consumer.assignment.committable(&delivered, written?);
+        if !self.side_output.flush().await? {
+            return Ok(());
+        }
+        self.commit_offsets(offsets).await
+    }
+
+    async fn commit_offsets(&mut self, offsets: TopicPartitionOffsets) -> Result<()> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let timeout = self.context.environment.settings.offset_flush_timeout;
+        let began = Instant::now();
+        let committed = self.consumer.commit(&offsets, timeout).await;
+        self.context
+            .history
+            .meter
+            .committed(began.elapsed(), committed.is_ok());
+        committed?;
+        if let Some(traces) = &mut self.traces {
+            traces.committed(now() - began.elapsed());
+        }
+        debug!(partitions = offsets.len(), "offsets committed");
+        Ok(())
+    }
+
+    /// Rewinds to the last committed offsets. The current batch is discarded, because it will be consumed again.
+    async fn rewind(&mut self) -> Result<()> {
+        let offsets = self.consumer.assignment.rewind_offsets();
+        self.consumer.seek(offsets).await?;
+        self.end_batch()
+    }
+
+    /// Whether the run must restart without committing, for example because another run took over its group membership.
+    fn needs_restart(&self) -> bool {
+        self.consumer.needs_restart() || self.side_output.needs_restart()
     }
 
     /// Commits, closes the task and leaves the group. After an error nothing more is put, but records that the task had
     /// accepted are committed, or every restart would deliver them again.
     async fn finish(&mut self) {
-        let partitions = self.assigned.partitions();
-        self.meter.set_partitions(0);
-        self.meter.set_lag(None);
-        if !self.needs_restart
+        let partitions = self.consumer.assignment.partitions();
+        let meter = Arc::clone(&self.context.history.meter);
+        meter.set_partitions(0);
+        meter.set_lag(None);
+        if !self.needs_restart()
             && let Err(error) = self.closing_commit(&partitions).await
         {
-            tracing::warn!(error = %towpath_connect::error::Chain(&error), "the final offset commit failed; records will be redelivered");
+            warn!(error = %Chain(&error), "the final offset commit failed; records will be redelivered");
         }
         if let Some(traces) = self.traces.take() {
             traces.end();
         }
-        self.task.close(&partitions).await;
-        self.task.stop().await;
+        self.task.stop(&partitions).await;
         self.consumer.close().await;
         info!(
-            consumed = self.meter.read.get(),
-            put = self.meter.delivered.get(),
-            filtered = self.meter.filtered.get(),
-            skipped = self.meter.skipped.get(),
+            consumed = meter.read.get(),
+            put = meter.delivered.get(),
+            filtered = meter.filtered.get(),
+            skipped = meter.skipped.get(),
             "task ended"
         );
     }

@@ -1,0 +1,175 @@
+//! A sink task's Kafka consumer, together with its assignment and the reasons why partitions are paused.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use towpath_connect::sink::{ConsumerGroup, SinkRequests};
+use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::{ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer};
+use tracing::debug;
+
+use super::assignment::Assignment;
+use super::batch::partition_of;
+use crate::diagnostics::UnitHistory;
+use crate::unit::client_error;
+use crate::unit::connection::Connection;
+
+pub(super) struct Consumer {
+    client: Box<dyn GroupConsumer>,
+    pub(super) assignment: Assignment,
+    /// The target state was not RUNNING when the loop last checked.
+    pub(super) is_paused_by_user: bool,
+    /// The poll timeout that the task requested through its context. It applies once.
+    requested_timeout: Option<Duration>,
+    connection: Connection,
+    needs_restart: bool,
+}
+
+impl Consumer {
+    pub(super) fn new(client: Box<dyn GroupConsumer>) -> Self {
+        Self {
+            client,
+            assignment: Assignment::default(),
+            is_paused_by_user: true,
+            requested_timeout: None,
+            connection: Connection::default(),
+            needs_restart: false,
+        }
+    }
+
+    pub(super) fn group(&self) -> Option<Arc<dyn ConsumerGroup>> {
+        self.client.group()
+    }
+
+    /// Waits for the next event, and appends any records to `buffer`. Cancel-safe.
+    pub(super) async fn next(
+        &mut self,
+        max_wait: Duration,
+        buffer: &mut Vec<ConsumedRecord>,
+    ) -> Result<ConsumerEvent> {
+        let requested = self.requested_timeout.take();
+        let wait = requested.map_or(max_wait, |timeout| timeout.min(max_wait));
+        let event = self.client.next(wait, buffer).await;
+        event.map_err(|error| self.fail(error))
+    }
+
+    pub(super) fn keep_alive(&mut self) {
+        self.client.stay();
+    }
+
+    /// Updates the task's gauges, and its status if Kafka is unreachable.
+    ///
+    /// # Errors
+    /// When retrying cannot restore the connection.
+    pub(super) fn report_status(&mut self, history: &UnitHistory) -> Result<()> {
+        let meter = &history.meter;
+        meter.set_partitions(self.assignment.count());
+        meter.set_active(self.assignment.uncommitted());
+        let failure = self.client.connection_failure();
+        // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
+        meter.set_lag(self.client.lag().filter(|lag| *lag > 0 || failure.is_none()));
+        self.connection.check(failure, history)
+    }
+
+    /// Applies the task's timeout, pause, resume and seek requests. Nothing is resumed while a batch is waiting.
+    pub(super) async fn apply(&mut self, mut requests: SinkRequests, is_batch_waiting: bool) -> Result<()> {
+        self.requested_timeout = requests.timeout.or(self.requested_timeout);
+        self.assignment.set_paused_by_task(&requests.pause, true);
+        self.assignment.set_paused_by_task(&requests.resume, false);
+        if !requests.pause.is_empty() {
+            requests
+                .pause
+                .retain(|partition| self.assignment.contains(partition));
+            self.pause(&requests.pause)?;
+        }
+        if !requests.resume.is_empty() && !is_batch_waiting {
+            self.resume()?;
+        }
+        if !requests.seek.is_empty() {
+            self.seek(requests.seek).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn pause(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.client.pause(partitions).map_err(client_error)
+    }
+
+    pub(super) fn pause_all(&mut self) -> Result<()> {
+        self.pause(&self.assignment.partitions())
+    }
+
+    /// Resumes the partitions that neither the task nor the user has paused.
+    pub(super) fn resume(&mut self) -> Result<()> {
+        if self.is_paused_by_user {
+            return Ok(());
+        }
+        let partitions = self.assignment.not_paused_by_task();
+        self.client.resume(&partitions).map_err(client_error)
+    }
+
+    /// Seeks to these offsets, and treats the records before them as delivered.
+    pub(super) async fn seek(&mut self, mut offsets: TopicPartitionOffsets) -> Result<()> {
+        offsets.retain(|partition, _| self.assignment.contains(partition));
+        let sought = self.client.seek(&offsets).await;
+        sought.map_err(|error| self.fail(error))?;
+        self.assignment.record_seeks(&offsets);
+        Ok(())
+    }
+
+    /// Seeks back to records that arrived while their partition was paused, so that they are redelivered in order.
+    pub(super) async fn seek_back_to(&mut self, late: &[ConsumedRecord]) -> Result<()> {
+        let mut first = TopicPartitionOffsets::new();
+        for record in late {
+            first.entry(partition_of(record)).or_insert(record.offset);
+        }
+        debug!(
+            partitions = first.len(),
+            "received records from paused partitions; seeking back to them"
+        );
+        let sought = self.client.seek(&first).await;
+        sought.map_err(|error| self.fail(error))
+    }
+
+    pub(super) async fn committed(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<TopicPartitionOffsets, ClientError> {
+        self.client.committed(partitions).await
+    }
+
+    pub(super) async fn commit(&mut self, offsets: &TopicPartitionOffsets, timeout: Duration) -> Result<()> {
+        let Ok(committed) = tokio::time::timeout(timeout, self.client.commit(offsets)).await else {
+            let what = format!("the group did not answer within {} ms", timeout.as_millis());
+            return Err(ConnectorError::retriable(what));
+        };
+        committed.map_err(client_error)?;
+        self.assignment.record_committed(offsets);
+        Ok(())
+    }
+
+    pub(super) async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<()> {
+        let completed = self.client.complete_assignment(start).await;
+        completed.map_err(|error| self.fail(error))
+    }
+
+    pub(super) async fn complete_revocation(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.assignment.remove(partitions);
+        let completed = self.client.complete_revocation().await;
+        completed.map_err(|error| self.fail(error))
+    }
+
+    /// Converts a client error that ends the run, and notes whether the task should restart.
+    pub(super) fn fail(&mut self, error: ClientError) -> ConnectorError {
+        self.needs_restart |= matches!(error, ClientError::RestartTask(_));
+        client_error(error)
+    }
+
+    pub(super) fn needs_restart(&self) -> bool {
+        self.needs_restart
+    }
+
+    pub(super) async fn close(&mut self) {
+        self.client.close().await;
+    }
+}

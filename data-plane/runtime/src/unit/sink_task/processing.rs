@@ -1,0 +1,104 @@
+//! Runs consumed records through a sink's converters and transforms. The caller decides what a failure leads to.
+
+use std::sync::Arc;
+
+use towpath_connect::SinkRecord;
+use towpath_kafka_api::ConsumedRecord;
+
+use super::side_output::original_of;
+use super::traced::SinkTraces;
+use crate::meter::TaskMeter;
+use crate::pipeline::{Failure, Reached, SinkPipeline};
+use crate::unit::supervise::UnitContext;
+use crate::unit::tries::Tries;
+
+pub(super) struct Processing {
+    pub(super) pipeline: SinkPipeline,
+    meter: Arc<TaskMeter>,
+    /// Each record keeps its consumed bytes, in case the task reports it for the dead letter topic.
+    keeps_originals: bool,
+}
+
+/// A record that could not be processed, and its retry state.
+pub(super) struct FailedRecord {
+    pub(super) record: ConsumedRecord,
+    /// The stage at which a retry resumes. `None` means the first stage.
+    pub(super) reached: Option<Box<Reached>>,
+    pub(super) tries: Tries,
+}
+
+impl FailedRecord {
+    pub(super) fn new(record: ConsumedRecord) -> Self {
+        Self {
+            record,
+            reached: None,
+            tries: Tries::begin(),
+        }
+    }
+}
+
+impl Processing {
+    pub(super) fn new(pipeline: SinkPipeline, context: &UnitContext, keeps_originals: bool) -> Self {
+        Self {
+            pipeline,
+            meter: Arc::clone(&context.history.meter),
+            keeps_originals,
+        }
+    }
+
+    /// Appends the converted record to `records`, or returns the record with its failure. The consumed record is dropped
+    /// here, while it is still in the CPU cache.
+    #[inline]
+    pub(super) fn convert(
+        &mut self,
+        consumed: ConsumedRecord,
+        records: &mut Vec<SinkRecord>,
+        traces: Option<&mut SinkTraces>,
+    ) -> Option<(ConsumedRecord, Failure)> {
+        let before = records.len();
+        // Only records with headers can be traced.
+        let processed = match traces.filter(|_| !consumed.headers.is_empty()) {
+            None => self.pipeline.process(&consumed, records),
+            Some(traces) => traces.process(&mut self.pipeline, &consumed, records),
+        };
+        match processed {
+            Ok(()) => {
+                self.converted(&consumed, records, before);
+                None
+            }
+            Err(failure) => Some((consumed, failure)),
+        }
+    }
+
+    /// Retries a record from the stage that failed.
+    pub(super) fn convert_again(
+        &mut self,
+        failed: &mut FailedRecord,
+        records: &mut Vec<SinkRecord>,
+        traces: Option<&mut SinkTraces>,
+    ) -> Result<(), Failure> {
+        self.meter.retries.add(1);
+        let before = records.len();
+        let processed = self
+            .pipeline
+            .process_again(&failed.record, failed.reached.take(), records);
+        processed.inspect_err(|_| failed.tries.add())?;
+        self.converted(&failed.record, records, before);
+        if let Some(traces) = traces {
+            traces.recovered(&failed.record, records.len() > before);
+        }
+        Ok(())
+    }
+
+    /// `before` is the length of `records` before the conversion.
+    #[inline]
+    fn converted(&self, consumed: &ConsumedRecord, records: &mut Vec<SinkRecord>, before: usize) {
+        if records.len() == before {
+            self.meter.filtered.add(1);
+        } else if self.keeps_originals {
+            let original = Arc::new(original_of(consumed));
+            let record = records.pop().map(|record| record.with_original(original));
+            records.extend(record);
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Handles everything that leaves a sink task other than through `put`. Records that cannot be processed or written are
+//! logged, counted and sent to the dead letter topic. The task's own records are sent to their topics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use towpath_connect::report::{Outgoing, ReportedRecord};
+use towpath_connect::{ConnectorError, OriginalRecord, Result};
+use towpath_kafka_api::{ClientError, ConsumedRecord};
+use towpath_plugin_catalog::stages::Stage;
+use tracing::warn;
+
+use super::topic_writer::{NotWritten, TopicWriter};
+use crate::dead_letters::DeadLetterTopic;
+use crate::diagnostics::{RecordOutcome, RecordSource};
+use crate::errors::{RecordFailure, RecordReporter, Tolerance};
+use crate::meter::TaskMeter;
+use crate::pipeline::{ErrorPolicy, Failure, place_of};
+use crate::unit::supervise::UnitContext;
+use crate::unit::{TaskStart, client_error};
+
+/// The class name in the dead letters of records that `put` reported.
+const SINK_TASK: &str = "org.apache.kafka.connect.sink.SinkTask";
+
+pub(super) struct SideOutput {
+    tolerance: Tolerance,
+    reporter: RecordReporter,
+    dead_letters: Option<DeadLetterTopic>,
+    writer: TopicWriter,
+    /// `offset.flush.timeout.ms`.
+    flush_timeout: Duration,
+    meter: Arc<TaskMeter>,
+    needs_restart: bool,
+}
+
+impl SideOutput {
+    pub(super) fn new(
+        context: &UnitContext,
+        start: &TaskStart,
+        policy: &ErrorPolicy,
+        dead_letters: Option<DeadLetterTopic>,
+    ) -> Self {
+        Self {
+            tolerance: policy.tolerance,
+            reporter: RecordReporter::new(policy, Arc::clone(&context.history)),
+            dead_letters,
+            writer: TopicWriter::new(context, start),
+            flush_timeout: context.environment.settings.offset_flush_timeout,
+            meter: Arc::clone(&context.history.meter),
+            needs_restart: false,
+        }
+    }
+
+    /// Reports a record that a converter or transform could not process, and that is skipped.
+    pub(super) async fn skip(&mut self, consumed: &ConsumedRecord, failure: &Failure) -> Result<()> {
+        let original = self.dead_letters.is_some().then(|| original_of(consumed));
+        self.report(&locate(consumed, failure), original.as_ref(), true)
+            .await
+    }
+
+    /// Reports a record that a converter or transform could not process, and returns the error that fails the task.
+    pub(super) async fn fail(
+        &mut self,
+        consumed: &ConsumedRecord,
+        failure: &Failure,
+    ) -> Result<ConnectorError> {
+        // If the pipeline is broken, nothing is wrong with the record, so it gets no dead letter.
+        let original = (!failure.error.kind().breaks_pipeline()).then(|| original_of(consumed));
+        let failure = locate(consumed, failure);
+        self.report(&failure, original.as_ref(), false).await?;
+        Ok(failure.to_task_error())
+    }
+
+    /// Handles the errant records that the task has reported, and sends the records that it has written.
+    ///
+    /// # Errors
+    /// When a reported record is not tolerated, or a write has failed.
+    pub(super) async fn write(&mut self, outgoing: Outgoing) -> Result<()> {
+        let mut refused = outgoing.failure;
+        for reported in outgoing.reported {
+            let ReportedRecord {
+                record,
+                error,
+                left_out,
+                ..
+            } = reported;
+            let failure = RecordFailure {
+                stage: Stage::TaskPut,
+                class: SINK_TASK,
+                error: &error,
+                origin: RecordSource::Sink(record.place().clone()),
+            };
+            let is_tolerated = left_out || self.tolerance == Tolerance::All;
+            self.report(&failure, record.original().map(Arc::as_ref), is_tolerated)
+                .await?;
+            if is_tolerated {
+                self.meter.given_back.add(1);
+            } else {
+                refused.get_or_insert_with(|| failure.to_task_error());
+            }
+        }
+        for record in outgoing.records {
+            let written = self.writer.write_own(record).await;
+            written.map_err(|error| self.not_written(error))?;
+        }
+        refused.map_or(Ok(()), Err)
+    }
+
+    /// Logs and counts a failed record, and writes its dead letter if there is a topic for it and an `original`.
+    async fn report(
+        &mut self,
+        failure: &RecordFailure<'_>,
+        original: Option<&OriginalRecord>,
+        is_tolerated: bool,
+    ) -> Result<()> {
+        let dead_letter = self.dead_letters.as_ref().zip(original);
+        let dead_letter = dead_letter.map(|(topic, original)| topic.sink_record(original, failure));
+        let outcome = match (is_tolerated, &dead_letter) {
+            (false, _) => RecordOutcome::Failed,
+            (true, Some(_)) => RecordOutcome::DeadLetter,
+            (true, None) => RecordOutcome::Skipped,
+        };
+        self.reporter.report(failure, outcome);
+        if is_tolerated {
+            self.meter.skipped.add(1);
+        }
+        if let Some(dead_letter) = dead_letter {
+            let about = format!("the dead letter of {failure}");
+            let written = self.writer.write(about, dead_letter).await;
+            written.map_err(|error| self.not_written(error))?;
+        }
+        Ok(())
+    }
+
+    /// Flushes the dead letters and the task's own records, waiting up to `offset.flush.timeout.ms`. Offsets may be
+    /// committed only if this returns `true`.
+    pub(super) async fn flush(&mut self) -> Result<bool> {
+        let written = self.writer.written_by(Instant::now() + self.flush_timeout).await;
+        let written = written.map_err(|error| self.not_written(error))?;
+        if !written {
+            warn!("dead letters are not acknowledged yet; offsets are committed when they are");
+        }
+        Ok(written)
+    }
+
+    /// Whether a write has failed in a way that a new producer may fix.
+    pub(super) fn needs_restart(&self) -> bool {
+        self.needs_restart
+    }
+
+    fn not_written(&mut self, failed: NotWritten) -> ConnectorError {
+        if self.dead_letters.is_some() {
+            self.meter.lost_dead_letters.add(1);
+        }
+        self.needs_restart |= matches!(failed.error, ClientError::RestartTask(_));
+        let cause = client_error(failed.error);
+        let topic = self.dead_letters.as_ref().map_or("", |topic| topic.name());
+        let what = format!(
+            "{} could not be written; nothing is committed past it. Check the topic (dead letters go to \
+             \"{topic}\"), its `max.message.bytes`, and the producer's `max.request.size` and ACLs",
+            failed.about
+        );
+        ConnectorError::new(cause.kind(), what).with_source(cause)
+    }
+}
+
+/// Combines a failure with the record's position.
+pub(super) fn locate<'a>(record: &ConsumedRecord, failure: &'a Failure) -> RecordFailure<'a> {
+    RecordFailure {
+        stage: failure.stage,
+        class: failure.class,
+        error: &failure.error,
+        origin: RecordSource::Sink(place_of(record)),
+    }
+}
+
+/// Returns a record's consumed bytes without copying them.
+pub(super) fn original_of(consumed: &ConsumedRecord) -> OriginalRecord {
+    OriginalRecord {
+        key: consumed.key.clone(),
+        value: consumed.value.clone(),
+        timestamp: consumed.timestamp,
+        headers: consumed.headers.clone(),
+    }
+}

@@ -1,0 +1,127 @@
+//! Calls into the plugin's sink task. A call may take minutes, so each one keeps the consumer in its group meanwhile,
+//! and updates the status if the task is paused.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use towpath_connect::error::Chain;
+use towpath_connect::{
+    ErrorKind, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition, TopicPartitionOffsets,
+};
+use tracing::warn;
+
+use super::consumer::Consumer;
+use crate::offsets::topics::retry_backoff;
+use crate::unit::supervise::UnitContext;
+use crate::unit::task_start::Activity;
+
+/// Well below any usable `max.poll.interval.ms`.
+const TICK: Duration = Duration::from_millis(500);
+
+pub(super) struct Task {
+    plugin: Box<dyn SinkTask>,
+    /// The context through which the plugin makes requests.
+    pub(super) requests: SinkTaskContext,
+    pub(super) activity: Activity,
+    context: UnitContext,
+}
+
+impl Task {
+    /// Wraps a task that has been started.
+    pub(super) fn new(
+        plugin: Box<dyn SinkTask>,
+        requests: SinkTaskContext,
+        context: &UnitContext,
+        version: &'static str,
+    ) -> Self {
+        Self {
+            plugin,
+            requests,
+            activity: Activity::begin(version),
+            context: context.clone(),
+        }
+    }
+
+    /// Calls `open`, retrying while the external system is unavailable. Returns `false` if the task is stopping.
+    pub(super) async fn open(
+        &mut self,
+        partitions: &[TopicPartition],
+        consumer: &mut Consumer,
+    ) -> Result<bool> {
+        let mut backoff = retry_backoff();
+        loop {
+            let call = self.plugin.open(partitions);
+            let error = match with_keepalive(call, consumer, &mut self.activity, &self.context).await {
+                Ok(()) => break,
+                Err(error) if error.kind() == ErrorKind::Retriable => error,
+                Err(error) => return Err(error),
+            };
+            if backoff.attempts() == 0 {
+                warn!(error = %Chain(&error), "the sink cannot open its partitions now; trying again until it can");
+            }
+            self.context.history.set_waiting(&error);
+            let pause = tokio::time::timeout(backoff.next_wait(), self.context.stop.cancelled());
+            let stopped = with_keepalive(pause, consumer, &mut self.activity, &self.context).await;
+            if stopped.is_ok() {
+                return Ok(false);
+            }
+        }
+        if backoff.attempts() > 0 {
+            self.context.history.clear_wait();
+        }
+        Ok(true)
+    }
+
+    pub(super) async fn put(&mut self, records: &[SinkRecord], consumer: &mut Consumer) -> Result<()> {
+        let call = self.plugin.put(records);
+        with_keepalive(call, consumer, &mut self.activity, &self.context).await
+    }
+
+    pub(super) async fn pre_commit(
+        &mut self,
+        delivered: &TopicPartitionOffsets,
+        consumer: &mut Consumer,
+    ) -> Result<TopicPartitionOffsets> {
+        let call = self.plugin.pre_commit(delivered);
+        with_keepalive(call, consumer, &mut self.activity, &self.context).await
+    }
+
+    pub(super) async fn close(&mut self, partitions: &[TopicPartition], consumer: &mut Consumer) {
+        let call = self.plugin.close(partitions);
+        with_keepalive(call, consumer, &mut self.activity, &self.context).await;
+    }
+
+    /// Closes the remaining partitions and stops the task. No keepalive is needed, because the consumer leaves next.
+    pub(super) async fn stop(&mut self, partitions: &[TopicPartition]) {
+        self.plugin.close(partitions).await;
+        self.plugin.stop().await;
+    }
+}
+
+async fn with_keepalive<T>(
+    call: impl Future<Output = T>,
+    consumer: &mut Consumer,
+    activity: &mut Activity,
+    context: &UnitContext,
+) -> T {
+    tokio::select! {
+        // Poll the call first, so that no timer is created if it returns immediately.
+        biased;
+        outcome = call => outcome,
+        never = keep_alive(consumer, activity, context) => match never {},
+    }
+}
+
+async fn keep_alive(consumer: &mut Consumer, activity: &mut Activity, context: &UnitContext) -> Infallible {
+    let began = Instant::now();
+    let mut shown = None;
+    loop {
+        tokio::time::sleep(TICK).await;
+        consumer.keep_alive();
+        // PAUSED normally means that everything is flushed, so an ordinary call gets time to finish first.
+        if began.elapsed() >= context.environment.settings.graceful_timeout {
+            activity.report_while_busy(&mut shown, context);
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Reports the topics that a sink task consumes, for `GET /connectors/{name}/topics`.
+
+use towpath_connect::{Topic, TopicPartitionOffsets};
+
+use crate::unit::supervise::UnitContext;
+
+#[derive(Default)]
+pub(super) struct ActiveTopics {
+    reported: Vec<Topic>,
+    /// The value of `topic_resets` when `reported` was filled.
+    resets: u64,
+}
+
+impl ActiveTopics {
+    /// Reports the topics in `offsets` that have not been reported yet.
+    pub(super) fn report(&mut self, offsets: &TopicPartitionOffsets, context: &UnitContext) {
+        let environment = &context.environment;
+        if !environment.settings.topic_tracking {
+            return;
+        }
+        let resets = environment.reports.topic_resets();
+        if std::mem::replace(&mut self.resets, resets) != resets {
+            self.reported.clear();
+        }
+        let known = self.reported.len();
+        for partition in offsets.keys() {
+            if !self.reported.contains(&partition.topic) {
+                self.reported.push(partition.topic.clone());
+            }
+        }
+        if self.reported.len() > known {
+            let new = self.reported[known..].to_vec();
+            environment.reports.topics(&context.spec.unit, new);
+        }
+    }
+}
