@@ -66,10 +66,6 @@ impl DeadLetterTopic {
         })
     }
 
-    pub(crate) fn name(&self) -> &Topic {
-        &self.topic
-    }
-
     async fn ensure(&self, clients: &dyn KafkaClients, admin: &ClientOwner) -> Result<()> {
         let topic = |replication_factor| NewTopic {
             name: self.topic.to_string(),

@@ -18,6 +18,8 @@ mod plugins;
 #[cfg(test)]
 mod records;
 #[cfg(test)]
+mod side_output;
+#[cfg(test)]
 mod sink;
 #[cfg(test)]
 mod source;

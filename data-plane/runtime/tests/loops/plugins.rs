@@ -46,6 +46,8 @@ pub(crate) struct ScriptState {
     pub(crate) ends_after: Vec<(i64, TransactionEnd)>,
     /// Values that the sink reports as errant instead of accepting.
     pub(crate) refused: Vec<String>,
+    /// The sink also writes each accepted value to this topic.
+    pub(crate) echoes_to: Option<&'static str>,
     /// Values that the converter cannot serialize.
     pub(crate) unwritable: Vec<&'static str>,
     /// The values that the transform saw, in order.
@@ -304,6 +306,17 @@ impl ListTask {
         self.script.with(|s| s.events.push(text));
     }
 
+    fn echo(&self, value: &str) {
+        if let Some(topic) = self.script.with(|s| s.echoes_to) {
+            self.context.as_ref().unwrap().write(TopicRecord {
+                topic: topic.into(),
+                key: None,
+                value: Some(value.to_owned().into()),
+                headers: Vec::new(),
+            });
+        }
+    }
+
     fn take(&self, records: &[SinkRecord], values: Vec<String>) -> Result<()> {
         let refused = self.script.with(|s| s.refused.clone());
         for (record, value) in records.iter().zip(values) {
@@ -311,6 +324,7 @@ impl ListTask {
                 let context = self.context.as_ref().unwrap();
                 context.report(&record.reference(), ConnectorError::data("the list is picky"))?;
             } else {
+                self.echo(&value);
                 self.script.with(|s| s.taken.push(value));
             }
         }

@@ -11,7 +11,7 @@ use towpath_kafka_api::{ClientError, ConsumedRecord};
 use towpath_plugin_catalog::stages::Stage;
 use tracing::warn;
 
-use super::topic_writer::{NotWritten, TopicWriter};
+use super::topic_writer::{NotWritten, TopicWriter, Written};
 use crate::dead_letters::DeadLetterTopic;
 use crate::diagnostics::{RecordOutcome, RecordSource};
 use crate::errors::{RecordFailure, RecordReporter, Tolerance};
@@ -126,7 +126,10 @@ impl SideOutput {
             self.meter.skipped.add(1);
         }
         if let Some(dead_letter) = dead_letter {
-            let about = format!("the dead letter of {failure}");
+            let about = Written::DeadLetter {
+                topic: Arc::clone(&dead_letter.topic),
+                record: failure.to_string(),
+            };
             let written = self.writer.write(about, dead_letter).await;
             written.map_err(|error| self.not_written(error))?;
         }
@@ -150,16 +153,18 @@ impl SideOutput {
     }
 
     fn not_written(&mut self, failed: NotWritten) -> ConnectorError {
-        if self.dead_letters.is_some() {
-            self.meter.lost_dead_letters.add(1);
-        }
         self.needs_restart |= matches!(failed.error, ClientError::RestartTask(_));
         let cause = client_error(failed.error);
-        let topic = self.dead_letters.as_ref().map_or("", |topic| topic.name());
+        let (record, hint) = match failed.about {
+            Written::DeadLetter { topic, record } => (
+                format!("the dead letter of {record}"),
+                format!(" (dead letters go to \"{topic}\")"),
+            ),
+            Written::Own { topic } => (format!("a record for topic \"{topic}\""), String::new()),
+        };
         let what = format!(
-            "{} could not be written; nothing is committed past it. Check the topic (dead letters go to \
-             \"{topic}\"), its `max.message.bytes`, and the producer's `max.request.size` and ACLs",
-            failed.about
+            "{record} could not be written; nothing is committed past it. Check the topic{hint}, its \
+             `max.message.bytes`, and the producer's `max.request.size` and ACLs"
         );
         ConnectorError::new(cause.kind(), what).with_source(cause)
     }

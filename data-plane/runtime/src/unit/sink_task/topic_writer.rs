@@ -13,6 +13,7 @@ use towpath_kafka_api::{
     ClientError, ClientOwner, Delivery, KafkaClients, NewTopic, OutgoingRecord, RecordProducer,
 };
 
+use crate::meter::TaskMeter;
 use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
 
@@ -23,10 +24,19 @@ const RETRY: Duration = Duration::from_millis(100);
 /// restarts, which recreates the topic if it was deleted.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A failed write, with a description of the record.
+/// Describes a record for error messages.
+#[derive(Clone)]
+pub(super) enum Written {
+    /// The dead letter of `record`.
+    DeadLetter { topic: Topic, record: String },
+    /// A record for one of the sink's own topics.
+    Own { topic: Topic },
+}
+
+/// A failed write.
 #[derive(Clone)]
 pub(super) struct NotWritten {
-    pub(super) about: String,
+    pub(super) about: Written,
     pub(super) error: ClientError,
 }
 
@@ -37,7 +47,7 @@ pub(super) struct TopicWriter {
     /// Created on first use.
     producer: Option<Box<dyn RecordProducer>>,
     /// Descriptions of the in-flight records, by token.
-    in_flight: HashMap<u64, String>,
+    in_flight: HashMap<u64, Written>,
     next_token: u64,
     /// The first failure. Every later call returns it, so that no offset is committed past it.
     failed: Option<NotWritten>,
@@ -48,6 +58,7 @@ pub(super) struct TopicWriter {
     deliveries: Vec<Delivery>,
     /// The sink's own topics that are known to exist.
     known: HashSet<Topic>,
+    meter: Arc<TaskMeter>,
 }
 
 impl TopicWriter {
@@ -65,12 +76,15 @@ impl TopicWriter {
             stop_grace: context.environment.settings.offset_flush_timeout / 2,
             deliveries: Vec::new(),
             known: HashSet::new(),
+            meter: Arc::clone(&context.history.meter),
         }
     }
 
     /// Writes a record to one of the sink's own topics, creating the topic if necessary.
     pub(super) async fn write_own(&mut self, record: TopicRecord) -> Result<(), NotWritten> {
-        let about = format!("a record for topic \"{}\"", record.topic);
+        let about = Written::Own {
+            topic: Arc::clone(&record.topic),
+        };
         if !self.known.contains(&record.topic) {
             let topic = NewTopic {
                 name: record.topic.to_string(),
@@ -79,7 +93,7 @@ impl TopicWriter {
                 configs: ConfigMap::new(),
             };
             if let Err(error) = self.clients.create_topic(&self.admin, &topic).await {
-                return self.fail(NotWritten { about, error });
+                return Err(self.fail(about, error).clone());
             }
             self.known.insert(Arc::clone(&record.topic));
         }
@@ -96,18 +110,22 @@ impl TopicWriter {
     }
 
     /// Hands a record to the producer, waiting for buffer space.
-    pub(super) async fn write(&mut self, about: String, record: OutgoingRecord) -> Result<(), NotWritten> {
+    pub(super) async fn write(&mut self, about: Written, record: OutgoingRecord) -> Result<(), NotWritten> {
         match self.hand_over(record).await {
             Ok(token) => {
                 self.in_flight.insert(token, about);
                 self.settle()
             }
-            Err(error) => self.fail(NotWritten { about, error }),
+            Err(error) => Err(self.fail(about, error).clone()),
         }
     }
 
-    fn fail(&mut self, failed: NotWritten) -> Result<(), NotWritten> {
-        Err(self.failed.get_or_insert(failed).clone())
+    /// Counts a failed write, and returns the first one.
+    fn fail(&mut self, about: Written, error: ClientError) -> &NotWritten {
+        if matches!(about, Written::DeadLetter { .. }) {
+            self.meter.lost_dead_letters.add(1);
+        }
+        self.failed.get_or_insert(NotWritten { about, error })
     }
 
     async fn hand_over(&mut self, mut record: OutgoingRecord) -> Result<u64, ClientError> {
@@ -172,12 +190,13 @@ impl TopicWriter {
         if let Some(producer) = &mut self.producer {
             producer.drain_deliveries(&mut self.deliveries);
         }
-        for delivery in self.deliveries.drain(..) {
-            let about = self.in_flight.remove(&delivery.token).unwrap_or_default();
-            if let Err(error) = delivery.result {
-                self.failed.get_or_insert(NotWritten { about, error });
+        let mut deliveries = std::mem::take(&mut self.deliveries);
+        for delivery in deliveries.drain(..) {
+            if let (Some(about), Err(error)) = (self.in_flight.remove(&delivery.token), delivery.result) {
+                self.fail(about, error);
             }
         }
+        self.deliveries = deliveries;
         self.failed.clone().map_or(Ok(()), Err)
     }
 }

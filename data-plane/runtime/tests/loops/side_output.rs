@@ -1,0 +1,70 @@
+//! Tests of what a sink task passes to the runtime through its context: errant records, and records for its own topics.
+
+use towpath_types::UnitState;
+
+use crate::harness::Harness;
+
+const DEAD_LETTERS: [(&str, &str); 2] = [
+    ("errors.tolerance", "all"),
+    ("errors.deadletterqueue.topic.name", "dead"),
+];
+
+/// Starts a sink on the records `a`, `b` and `c`.
+fn start(harness: &mut Harness, settings: &[(&str, &str)]) {
+    for value in ["a", "b", "c"] {
+        harness.kafka.append("in", value);
+    }
+    harness.start_sink_with(settings);
+}
+
+/// Waits until the task has failed, and asserts that it has not committed record `b`.
+async fn fails_before_b(harness: &Harness) {
+    harness
+        .until("it has failed", |h| h.last_state() == Some(UnitState::Failed))
+        .await;
+    let committed = harness
+        .kafka
+        .committed(&format!("connect-{}", harness.name()), "in");
+    assert!(committed.is_none_or(|next| next <= 1), "{committed:?}");
+}
+
+fn lost_dead_letters(harness: &Harness) -> u64 {
+    let task = harness.environment.diagnostics.activities().remove(0);
+    task.meter.lost_dead_letters.get()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_write_to_the_sinks_own_topic_is_not_a_lost_dead_letter() {
+    for (name, settings) in [("own-topic", &[][..]), ("own-topic-and-dlq", &DEAD_LETTERS[..])] {
+        let mut harness = Harness::new(name);
+        harness.script.with(|s| s.echoes_to = Some("responses"));
+        harness.kafka.refuse_value("b");
+        start(&mut harness, settings);
+        fails_before_b(&harness).await;
+        let trace = harness.trace();
+        assert!(
+            trace.contains("a record for topic \"responses\" could not be written")
+                && !trace.contains("dead letter"),
+            "{trace}"
+        );
+        assert_eq!(lost_dead_letters(&harness), 0);
+        harness.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_that_kafka_refuses_is_counted_once() {
+    let mut harness = Harness::new("dead-counted-once");
+    harness.script.with(|s| s.refused = vec!["b".to_owned()]);
+    harness.kafka.refuse_value("b");
+    // The task learns of the failure after `put`, so that the final commit runs into it again.
+    harness.kafka.hold_acks(true);
+    start(&mut harness, &DEAD_LETTERS);
+    harness.until("the batch is put", |h| h.taken() == "a c").await;
+    harness.kafka.hold_acks(false);
+    fails_before_b(&harness).await;
+    let trace = harness.trace();
+    assert!(trace.contains("dead letters go to \"dead\""), "{trace}");
+    assert_eq!(lost_dead_letters(&harness), 1);
+    harness.stop().await;
+}
