@@ -80,6 +80,8 @@ pub struct Outgoing {
     /// The first reported error that cannot be tolerated. The task fails with it, and its record is not sent to the
     /// dead letter topic.
     pub failure: Option<ConnectorError>,
+    /// The positions of all reported records that fail the task. No offset may be committed past them.
+    pub failed_at: Vec<SinkPlace>,
 }
 
 impl Outgoing {
@@ -111,7 +113,7 @@ impl Outbox {
 
     pub(crate) fn report(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         if error.kind().breaks_pipeline() {
-            return Err(self.fail(|| located(record, &error)));
+            return Err(self.fail(record, || located(record, &error)));
         }
         let refused = (!self.tolerates_errors).then(|| {
             ConnectorError::new(error.kind(), "Tolerance exceeded in error handler")
@@ -127,7 +129,7 @@ impl Outbox {
         record: &RecordReference,
         error: &ConnectorError,
     ) -> ConnectorError {
-        self.fail(|| {
+        self.fail(record, || {
             let advice = "`errors.tolerance=all` skips a record that this sink cannot write only if \
                           `errors.deadletterqueue.topic.name` or `errors.log.enable` is set";
             ConnectorError::new(error.kind(), advice).with_source(located(record, error))
@@ -135,9 +137,10 @@ impl Outbox {
     }
 
     /// The runtime gets its own copy of the error, so the task fails even if the plugin ignores the returned one.
-    fn fail(&self, error: impl Fn() -> ConnectorError) -> ConnectorError {
+    fn fail(&self, record: &RecordReference, error: impl Fn() -> ConnectorError) -> ConnectorError {
         self.with(|outgoing| {
             outgoing.failure.get_or_insert_with(&error);
+            outgoing.failed_at.push(record.place().clone());
         });
         error()
     }
@@ -145,6 +148,9 @@ impl Outbox {
     pub(crate) fn push(&self, record: &RecordReference, error: ConnectorError, left_out: bool) {
         let record = record.clone();
         self.with(|outgoing| {
+            if !left_out && !self.tolerates_errors {
+                outgoing.failed_at.push(record.place().clone());
+            }
             outgoing.reported.push(ReportedRecord {
                 record,
                 error,

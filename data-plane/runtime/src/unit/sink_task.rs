@@ -201,7 +201,11 @@ impl SinkLoop {
     }
 
     async fn take_reported(&mut self) -> Result<()> {
-        self.side_output.write(self.task.requests.take_outgoing()).await
+        let outgoing = self.task.requests.take_outgoing();
+        for place in &outgoing.failed_at {
+            self.consumer.assignment.record_failure(place);
+        }
+        self.side_output.write(outgoing).await
     }
 
     /// Returns the next consumer event, or `None` if `interrupted` completes or the target state changes first.
@@ -308,6 +312,10 @@ impl SinkLoop {
     async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions revoked");
         if let Err(error) = self.closing_commit(partitions).await {
+            if self.side_output.has_failed_record() {
+                self.close(partitions).await?;
+                return Err(error);
+            }
             warn!(error = %Chain(&error), "the offsets of revoked partitions were not committed; their records will be redelivered");
         }
         self.close(partitions).await

@@ -46,6 +46,8 @@ pub(crate) struct ScriptState {
     pub(crate) ends_after: Vec<(i64, TransactionEnd)>,
     /// Values that the sink reports as errant instead of accepting.
     pub(crate) refused: Vec<String>,
+    /// Values that the sink accepts, and reports as errant in the next `pre_commit`. It ignores the result.
+    pub(crate) refused_late: Vec<String>,
     /// The sink also writes each accepted value to this topic.
     pub(crate) echoes_to: Option<&'static str>,
     /// Values that the converter cannot serialize.
@@ -299,6 +301,7 @@ impl SinkConnector for ListSink {
 struct ListTask {
     script: Arc<Script>,
     context: Option<SinkTaskContext>,
+    to_report: Vec<RecordReference>,
 }
 
 impl ListTask {
@@ -317,13 +320,16 @@ impl ListTask {
         }
     }
 
-    fn take(&self, records: &[SinkRecord], values: Vec<String>) -> Result<()> {
+    fn take(&mut self, records: &[SinkRecord], values: Vec<String>) -> Result<()> {
         let refused = self.script.with(|s| s.refused.clone());
         for (record, value) in records.iter().zip(values) {
             if refused.contains(&value) {
                 let context = self.context.as_ref().unwrap();
                 context.report(&record.reference(), ConnectorError::data("the list is picky"))?;
             } else {
+                if self.script.with(|s| s.refused_late.contains(&value)) {
+                    self.to_report.push(record.reference());
+                }
                 self.echo(&value);
                 self.script.with(|s| s.taken.push(value));
             }
@@ -370,6 +376,10 @@ impl SinkTask for ListTask {
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
         let (error, limit) = self.script.with(|s| (s.pre_commit_errors.pop(), s.written_up_to));
         self.event("pre_commit".to_owned());
+        for record in self.to_report.drain(..) {
+            let context = self.context.as_ref().unwrap();
+            let _ignored = context.report_or_fail(&record, ConnectorError::data("the list is picky"));
+        }
         if let Some(error) = error {
             return Err(error);
         }

@@ -1,5 +1,7 @@
 //! Tests of what a sink task passes to the runtime through its context: errant records, and records for its own topics.
 
+use std::time::Duration;
+
 use towpath_types::UnitState;
 
 use crate::harness::Harness;
@@ -66,5 +68,33 @@ async fn a_dead_letter_that_kafka_refuses_is_counted_once() {
     let trace = harness.trace();
     assert!(trace.contains("dead letters go to \"dead\""), "{trace}");
     assert_eq!(lost_dead_letters(&harness), 1);
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_final_commit_stops_at_a_record_that_failed_after_put_returned() {
+    let unrecorded = [("errors.tolerance", "all")];
+    for (name, settings) in [
+        ("late-untolerated", &[][..]),
+        ("late-unrecorded", &unrecorded[..]),
+    ] {
+        let mut harness = Harness::new(name);
+        harness.script.with(|s| s.refused_late = vec!["b".to_owned()]);
+        start(&mut harness, settings);
+        fails_before_b(&harness).await;
+        assert_eq!(harness.kafka.committed(&format!("connect-{name}"), "in"), Some(1));
+        harness.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_fails_during_a_revocation_fails_the_task() {
+    let mut harness = Harness::new("late-revoked");
+    harness.environment.settings.offset_flush_interval = Duration::from_secs(3600);
+    harness.script.with(|s| s.refused_late = vec!["b".to_owned()]);
+    start(&mut harness, &[]);
+    harness.until("the batch is put", |h| h.taken() == "a b c").await;
+    harness.kafka.rebalance();
+    fails_before_b(&harness).await;
     harness.stop().await;
 }

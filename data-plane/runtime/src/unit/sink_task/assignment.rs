@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use towpath_connect::record::SinkPlace;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use tracing::warn;
 
@@ -13,6 +14,8 @@ struct PartitionState {
     committed: Option<i64>,
     /// The offset at which consumption started. A rewind returns here if nothing has been committed.
     start: Option<i64>,
+    /// The offset of the first record that the task reported with an error that is not tolerated.
+    failed: Option<i64>,
     is_paused_by_task: bool,
 }
 
@@ -83,6 +86,17 @@ impl Assignment {
         });
     }
 
+    /// Prevents commits past a record, which `put` may have accepted before the task reported it.
+    pub(super) fn record_failure(&mut self, place: &SinkPlace) {
+        let partition = TopicPartition {
+            topic: place.topic.clone(),
+            partition: place.partition,
+        };
+        if let Some(state) = self.0.get_mut(&partition) {
+            state.failed = Some(state.failed.map_or(place.offset, |first| first.min(place.offset)));
+        }
+    }
+
     fn update(&mut self, offsets: &TopicPartitionOffsets, update: impl Fn(&mut PartitionState, i64)) {
         for (partition, offset) in offsets {
             if let Some(state) = self.0.get_mut(partition) {
@@ -100,18 +114,20 @@ impl Assignment {
     }
 
     /// Filters the offsets that `pre_commit` returned. Drops those that are for unassigned partitions, are beyond the
-    /// `delivered` offsets that it was given, or are already committed.
+    /// `delivered` offsets that it was given, or are already committed. No offset passes a failed record.
     pub(super) fn committable(
         &self,
         delivered: &TopicPartitionOffsets,
         mut written: TopicPartitionOffsets,
     ) -> TopicPartitionOffsets {
-        written.retain(|partition, &mut offset| {
-            let is_delivered = delivered.get(partition).is_some_and(|most| offset <= *most);
-            if !is_delivered {
-                warn!(topic = %partition.topic, partition = partition.partition, offset, "the sink wants to commit an offset that it was not given; ignored");
-            }
-            is_delivered && self.0.get(partition).is_some_and(|state| state.committed != Some(offset))
+        written.retain(|partition, offset| {
+            let is_delivered = delivered.get(partition).is_some_and(|most| *offset <= *most);
+            let Some(state) = self.0.get(partition).filter(|_| is_delivered) else {
+                warn!(topic = %partition.topic, partition = partition.partition, offset = *offset, "the sink wants to commit an offset that it was not given; ignored");
+                return false;
+            };
+            *offset = state.failed.map_or(*offset, |failed| failed.min(*offset));
+            state.committed != Some(*offset)
         });
         written
     }

@@ -31,6 +31,7 @@ pub(super) struct SideOutput {
     /// `offset.flush.timeout.ms`.
     flush_timeout: Duration,
     meter: Arc<TaskMeter>,
+    has_failed_record: bool,
     needs_restart: bool,
 }
 
@@ -48,6 +49,7 @@ impl SideOutput {
             writer: TopicWriter::new(context, start),
             flush_timeout: context.environment.settings.offset_flush_timeout,
             meter: Arc::clone(&context.history.meter),
+            has_failed_record: false,
             needs_restart: false,
         }
     }
@@ -77,6 +79,7 @@ impl SideOutput {
     /// # Errors
     /// When a reported record is not tolerated, or a write has failed.
     pub(super) async fn write(&mut self, outgoing: Outgoing) -> Result<()> {
+        self.has_failed_record |= !outgoing.failed_at.is_empty();
         let mut refused = outgoing.failure;
         for reported in outgoing.reported {
             let ReportedRecord {
@@ -145,6 +148,11 @@ impl SideOutput {
             warn!("dead letters are not acknowledged yet; offsets are committed when they are");
         }
         Ok(written)
+    }
+
+    /// Whether the task has reported a record with an error that is not tolerated.
+    pub(super) fn has_failed_record(&self) -> bool {
+        self.has_failed_record
     }
 
     /// Whether a write has failed in a way that a new producer may fix.
