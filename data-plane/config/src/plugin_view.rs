@@ -95,7 +95,7 @@ pub fn config_keys(
     let Some(newest) = plugins.find_any(name) else {
         return Err(missing(plugins, name));
     };
-    let plugin = versions::chosen(plugins, newest, version).map_err(|error| match error {
+    let plugin = versions::select(plugins, newest, version).map_err(|error| match error {
         VersionError::NotARange(_) => PluginViewError::VersionRange(version.unwrap_or_default().to_owned()),
         VersionError::NotInstalled { .. } => PluginViewError::OtherVersion(error.to_string()),
     })?;

@@ -190,7 +190,7 @@ pub async fn validate_with(
     let asked = config.get(CONNECTOR_VERSION).unwrap_or(versions::LATEST);
     versions::VersionRange::parse(asked).map_err(ValidationError::VersionRange)?;
     let newest = find_connector(plugins, name, config)?;
-    let chosen = versions::chosen(plugins, newest, Some(asked));
+    let chosen = versions::select(plugins, newest, Some(asked));
     let plugin = *chosen.as_ref().unwrap_or(&newest);
 
     let context = Context {
@@ -207,7 +207,7 @@ pub async fn validate_with(
             .await
             .map_err(|_| ValidationError::TimedOut)?
             .map_err(|error| secrets::hide_in_error(error, request))?,
-        Err(unmet) => context.without_the_version(&unmet),
+        Err(unmet) => context.with_missing_version(&unmet),
     };
     secrets::hide_resolved(&mut validation.infos, request);
     Ok(validation)
@@ -265,7 +265,7 @@ impl Context<'_> {
                 of_converters.extend(converter.own_keys(&mut report, self.config).await);
             }
         }
-        self.own(&mut report, instance).await?;
+        self.check_own_keys(&mut report, instance).await?;
 
         let mut parts = overrides::parts(kind, self.config, self.worker)?;
         parts.extend(of_converters);
@@ -286,7 +286,7 @@ impl Context<'_> {
     }
 
     /// Builds the result for a connector whose requested version is not installed. It lists only the common keys.
-    fn without_the_version(&self, unmet: &VersionError) -> Validation {
+    fn with_missing_version(&self, unmet: &VersionError) -> Validation {
         let mut report = Report::default();
         self.framework(&mut report, framework::common(), None);
         for key in [CONNECTOR_CLASS, CONNECTOR_VERSION] {
@@ -332,7 +332,11 @@ impl Context<'_> {
     }
 
     /// Validates the connector's own keys. For a key that both define, the connector's result replaces the framework's.
-    async fn own(&self, report: &mut Report, instance: ConnectorInstance) -> Result<(), ValidationError> {
+    async fn check_own_keys(
+        &self,
+        report: &mut Report,
+        instance: ConnectorInstance,
+    ) -> Result<(), ValidationError> {
         let def = self.plugin.config_def();
         let internal = |name: &str| def.key(name).is_some_and(|key| key.internal);
         let remote = remote::results(self.plugin, "", self.config, report, CONNECTOR_CLASS).await;
@@ -346,7 +350,7 @@ impl Context<'_> {
             return Ok(());
         }
         let mut results = def.validate(self.config);
-        self.ask(instance, &mut results).await?;
+        self.run_connector_checks(instance, &mut results).await?;
         results.retain(|result| !internal(&result.name));
         for key in def.keys().iter().filter(|key| !key.internal) {
             let found = results
@@ -369,7 +373,7 @@ impl Context<'_> {
     }
 
     /// Runs the connector's own checks, which can span several keys.
-    async fn ask(
+    async fn run_connector_checks(
         &self,
         instance: ConnectorInstance,
         results: &mut Vec<KeyResult>,

@@ -20,7 +20,7 @@ pub struct PluginException {
 
 impl PluginException {
     /// Finds the exception among the causes of `error`.
-    pub fn behind(error: &ConnectorError) -> Option<&Self> {
+    pub fn find_in(error: &ConnectorError) -> Option<&Self> {
         std::iter::successors(error.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref())
     }
 }

@@ -35,7 +35,7 @@ pub enum VersionError {
 pub const PLUGIN_VERSION: &str = "plugin.version";
 
 /// Returns the newest version of a plugin that matches `asked`, or `newest` if no version is requested.
-pub fn chosen<'p>(
+pub fn select<'p>(
     plugins: &'p InstalledPlugins,
     newest: &'p InstalledPlugin,
     asked: Option<&str>,

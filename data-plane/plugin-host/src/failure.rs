@@ -104,7 +104,7 @@ mod tests {
         let error = reported(serde_json::from_str(json).unwrap());
         assert!(!error.kind().breaks_pipeline());
         assert_eq!(Chain(&error).to_string(), "a.Bad: no: at A.java:1");
-        let exception = PluginException::behind(&error).unwrap();
+        let exception = PluginException::find_in(&error).unwrap();
         assert_eq!((&*exception.class, &*exception.stack), ("a.Bad", "the stack"));
     }
 

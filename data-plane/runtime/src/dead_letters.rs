@@ -171,7 +171,7 @@ impl DeadLetterTopic {
             header("class.name", failure.class.to_owned()),
         ]);
         let error = failure.error;
-        let (class, message, trace) = match PluginException::behind(error) {
+        let (class, message, trace) = match PluginException::find_in(error) {
             Some(thrown) => (
                 &*thrown.class,
                 thrown.message.as_deref(),

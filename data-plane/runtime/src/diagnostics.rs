@@ -182,7 +182,7 @@ enum Reason {
 
 impl Diagnostics {
     /// Returns the diagnostics of a connector's units on this worker, with the connector instance first.
-    pub fn of_connector(&self, connector: &ConnectorName) -> Vec<UnitDiagnostics> {
+    pub fn for_connector(&self, connector: &ConnectorName) -> Vec<UnitDiagnostics> {
         let units = self.lock();
         let histories: Vec<_> = units
             .iter()
@@ -249,7 +249,7 @@ impl UnitHistory {
     /// Records a failure. `next_start` is the delay until the automatic restart, if there is one.
     pub(crate) fn failed(&self, message: &str, next_start: Option<Duration>) {
         let time = now();
-        let message = cut(message);
+        let message = truncate(message);
         let mut state = self.lock();
         state.wait = None;
         state.skipping = None;
@@ -305,7 +305,7 @@ impl UnitHistory {
         if !is_skipping {
             state.skipping = None;
         } else if state.skipping.is_none() {
-            state.skipping = state.record_errors.back().map(skips::trace_of);
+            state.skipping = state.record_errors.back().map(skips::skip_trace);
             self.waits.notify_one();
         }
     }
@@ -321,7 +321,7 @@ impl UnitHistory {
             RecordOutcome::Failed => self.meter.failed.add(1),
             RecordOutcome::Skipped => {}
         }
-        error.message = cut(&error.message);
+        error.message = truncate(&error.message);
         let mut state = self.lock();
         state.record_error_count += 1;
         push(&mut state.record_errors, error, MAX_RECORD_ERRORS);
@@ -332,7 +332,7 @@ impl UnitHistory {
         let stands_still = |wait: &&Wait| now().duration_since(wait.since).is_ok_and(|t| t >= STALLED_AFTER);
         let stall = |wait: &Wait| Stall {
             since: wait.since,
-            reason: cut(wait.reason.to_trace().trim_end()),
+            reason: truncate(wait.reason.to_trace().trim_end()),
         };
         UnitDiagnostics {
             unit: self.unit.clone(),
@@ -436,7 +436,7 @@ fn push<T>(list: &mut VecDeque<T>, item: T, limit: usize) {
     list.push_back(item);
 }
 
-fn cut(message: &str) -> String {
+fn truncate(message: &str) -> String {
     let mut end = message.len().min(MAX_MESSAGE_BYTES);
     while !message.is_char_boundary(end) {
         end -= 1;
@@ -488,7 +488,7 @@ mod tests {
                 },
             });
         }
-        let found = diagnostics.of_connector(&ConnectorName::new("a").unwrap());
+        let found = diagnostics.for_connector(&ConnectorName::new("a").unwrap());
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].record_error_count, 250);
         assert_eq!(found[0].record_errors.len(), 100);
@@ -497,7 +497,7 @@ mod tests {
         drop(history);
         assert!(
             diagnostics
-                .of_connector(&ConnectorName::new("a").unwrap())
+                .for_connector(&ConnectorName::new("a").unwrap())
                 .is_empty(),
             "a unit that is gone leaves nothing"
         );

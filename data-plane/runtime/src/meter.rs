@@ -20,9 +20,9 @@ pub struct TaskMeter {
     /// Records that Kafka acknowledged, or that `put` accepted.
     pub delivered: Counter,
     /// Records that `put` accepted but that the sink later reported as errant and skipped.
-    pub given_back: Counter,
-    /// The highest value that [`Self::kept`] has returned.
-    kept: AtomicU64,
+    pub skipped_after_put: Counter,
+    /// The highest value that [`Self::net_delivered`] has returned.
+    max_net_delivered: AtomicU64,
     /// Records that a transform dropped.
     pub filtered: Counter,
     /// Records skipped because of a tolerated error, including those sent to the dead letter topic.
@@ -70,7 +70,7 @@ struct Windows {
 
 /// A task's statistics for the last minute. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Measured {
+pub struct TaskStats {
     /// The sizes of polled or consumed batches.
     pub read: WindowStats,
     /// The sizes of acknowledged or `put` batches.
@@ -97,7 +97,7 @@ pub struct Measured {
 
 impl TaskMeter {
     /// Counts a polled or consumed batch. `took` is `None` if the duration is not meaningful.
-    pub fn was_read(&self, records: usize, took: Option<Duration>) {
+    pub fn record_read(&self, records: usize, took: Option<Duration>) {
         self.read.add_len(records);
         let at = Instant::now();
         let mut windows = self.windows();
@@ -108,7 +108,7 @@ impl TaskMeter {
     }
 
     /// Counts records that Kafka acknowledged or `put` accepted. `took` is the duration, if known.
-    pub fn was_delivered(&self, records: usize, took: Option<Duration>) {
+    pub fn record_delivered(&self, records: usize, took: Option<Duration>) {
         self.delivered.add_len(records);
         let at = Instant::now();
         let mut windows = self.windows();
@@ -118,11 +118,11 @@ impl TaskMeter {
         }
     }
 
-    /// Returns `delivered` minus `given_back`. The value never decreases, because Prometheus would treat that as a
-    /// counter reset. Records given back after a scrape are offset against later deliveries.
-    pub fn kept(&self) -> u64 {
-        let now = self.delivered.get().saturating_sub(self.given_back.get());
-        self.kept.fetch_max(now, Ordering::Relaxed).max(now)
+    /// Returns `delivered` minus `skipped_after_put`. The value never decreases, because Prometheus would treat that as a
+    /// counter reset. Records skipped after a scrape are offset against later deliveries.
+    pub fn net_delivered(&self) -> u64 {
+        let now = self.delivered.get().saturating_sub(self.skipped_after_put.get());
+        self.max_net_delivered.fetch_max(now, Ordering::Relaxed).max(now)
     }
 
     /// Sets the number of in-flight records.
@@ -174,10 +174,10 @@ impl TaskMeter {
     }
 
     /// Returns the statistics for the last minute.
-    pub fn measured(&self) -> Measured {
+    pub fn stats(&self) -> TaskStats {
         let at = Instant::now();
         let windows = self.windows();
-        Measured {
+        TaskStats {
             read: windows.read.stats(at),
             delivered: windows.delivered.stats(at),
             batch_time: windows.batch_time.stats(at),

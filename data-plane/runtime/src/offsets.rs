@@ -36,12 +36,12 @@ pub struct OffsetCommit {
 pub struct KeptOffsets {
     pub offsets: Vec<(OffsetMap, OffsetMap)>,
     /// Set if a run of the connector has written offsets to Kafka.
-    pub in_kafka: Option<KafkaMarks>,
+    pub in_kafka: Option<KafkaOffsetMarks>,
 }
 
 /// Tracks whether the store or Kafka has the latest offsets, for a connector that has written offsets to Kafka.
 #[derive(Clone, Debug, Default)]
-pub struct KafkaMarks {
+pub struct KafkaOffsetMarks {
     /// The topics used by the last run that wrote to Kafka, with the connector's own topic first.
     pub topics: Vec<String>,
     /// Tasks with a number below this one have written to those topics in transactions.

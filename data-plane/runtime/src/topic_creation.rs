@@ -36,7 +36,7 @@ struct Group {
 }
 
 impl Group {
-    fn fits(&self, topic: &str) -> bool {
+    fn matches(&self, topic: &str) -> bool {
         let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.is_full_match(topic));
         self.name == DEFAULT_GROUP || (any(&self.include) && !any(&self.exclude))
     }
@@ -82,7 +82,7 @@ impl TopicCreation {
         if self.known.contains(topic) {
             return Ok(());
         }
-        let Some(group) = self.groups.iter().find(|group| group.fits(topic)) else {
+        let Some(group) = self.groups.iter().find(|group| group.matches(topic)) else {
             return Ok(());
         };
         let new = NewTopic {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     fn group<'c>(creation: &'c TopicCreation, topic: &str) -> &'c Group {
-        creation.groups.iter().find(|group| group.fits(topic)).unwrap()
+        creation.groups.iter().find(|group| group.matches(topic)).unwrap()
     }
 
     #[test]

@@ -27,10 +27,10 @@ pub(crate) struct TaskTraces {
     exporter: Arc<RecordTraces>,
     connector: ConnectorName,
     /// The attributes of every top-level span.
-    of_task: CommonAttributes,
+    task_attributes: CommonAttributes,
     /// The attributes of spans for produced records (`send`) and consumed records (`process`).
-    of_send: CommonAttributes,
-    of_process: CommonAttributes,
+    send_attributes: CommonAttributes,
+    process_attributes: CommonAttributes,
     sampling: Sampling,
     /// Spans that are buffered until [`Self::export`].
     spans: Spans,
@@ -77,12 +77,12 @@ impl TaskTraces {
         let ratio = text(SAMPLING_RATIO).and_then(|text| text.parse().ok());
         let connector = unit.connector_name();
         let task = unit.task_number().map_or(0, TaskNumber::get);
-        let of_task = CommonAttributes::NONE.with(&[
+        let task_attributes = CommonAttributes::NONE.with(&[
             ("towpath.connector", Attribute::Text(connector.as_str())),
             ("towpath.task", Attribute::Number(task.into())),
         ]);
-        let of_message = |operation| {
-            of_task.with(&[
+        let message_attributes = |operation| {
+            task_attributes.with(&[
                 ("messaging.system", Attribute::Text("kafka")),
                 ("messaging.operation.name", Attribute::Text(operation)),
                 ("messaging.operation.type", Attribute::Text(operation)),
@@ -91,15 +91,15 @@ impl TaskTraces {
         Some(Self {
             exporter: Arc::clone(exporter),
             connector: connector.clone(),
-            of_send: of_message("send"),
-            of_process: of_message("process"),
-            of_task,
+            send_attributes: message_attributes("send"),
+            process_attributes: message_attributes("process"),
+            task_attributes,
             sampling: Sampling::new(ratio.unwrap_or(exporter.ratio)),
             spans: Spans::default(),
         })
     }
 
-    /// The fast path for a record without headers. If this returns `false`, the caller must call [`Self::begins`] for
+    /// The fast path for a record without headers. If this returns `false`, the caller must call [`Self::begin_trace`] for
     /// the record.
     #[inline]
     pub(crate) fn skips_next(&mut self) -> bool {
@@ -108,7 +108,7 @@ impl TaskTraces {
 
     /// Returns the context of a source record's first span, or `None` if the record is not traced. A record that
     /// already has a trace context keeps it, along with its sampling decision.
-    pub(crate) fn begins(&mut self, headers: &Headers) -> Option<TraceContext> {
+    pub(crate) fn begin_trace(&mut self, headers: &Headers) -> Option<TraceContext> {
         match headers::from_source_headers(headers) {
             Some(context) => context.is_sampled().then(|| context.child()),
             None => self.sampling.takes_next().then(TraceContext::root),
@@ -118,7 +118,7 @@ impl TaskTraces {
     /// Records the span of a `poll`.
     pub(crate) fn poll(&mut self, context: &TraceContext, period: Period) {
         self.spans.push(&Span {
-            common: &self.of_task,
+            common: &self.task_attributes,
             ..span(context, &["poll ", self.connector.as_str()], period)
         });
     }
@@ -127,7 +127,7 @@ impl TaskTraces {
     pub(crate) fn put(&mut self, parent: &TraceContext, period: Period) {
         self.spans.push(&Span {
             kind: SpanKind::Client,
-            common: &self.of_task,
+            common: &self.task_attributes,
             ..span(&parent.child(), &["put ", self.connector.as_str()], period)
         });
     }
@@ -137,7 +137,7 @@ impl TaskTraces {
         let from = message.since;
         self.spans.push(&Span {
             kind: SpanKind::Producer,
-            common: &self.of_send,
+            common: &self.send_attributes,
             attributes: &[message.destination()],
             failure,
             ..span(&message.context, &["send ", &message.topic], Period { from, to })
@@ -150,7 +150,7 @@ impl TaskTraces {
         let from = message.since;
         self.spans.push(&Span {
             kind: SpanKind::Consumer,
-            common: &self.of_process,
+            common: &self.process_attributes,
             attributes: &[
                 message.destination(),
                 (
@@ -169,7 +169,7 @@ impl TaskTraces {
     }
 
     /// Records an internal child span.
-    pub(crate) fn inside(&mut self, parent: &TraceContext, name: &str, period: Period) {
+    pub(crate) fn child_span(&mut self, parent: &TraceContext, name: &str, period: Period) {
         self.spans.push(&span(&parent.child(), &[name], period));
     }
 
@@ -177,7 +177,7 @@ impl TaskTraces {
     pub(crate) fn stages(&mut self, parent: &TraceContext, stages: StageTimes) {
         for (name, stage) in [("transform", stages.transforms), ("convert", stages.converters)] {
             if let Some(period) = stage {
-                self.inside(parent, name, period);
+                self.child_span(parent, name, period);
             }
         }
     }
@@ -187,7 +187,7 @@ impl TaskTraces {
         let context = TraceContext::root();
         let records = Attribute::Number(i64::try_from(records).unwrap_or(i64::MAX));
         self.spans.push(&Span {
-            common: &self.of_task,
+            common: &self.task_attributes,
             attributes: &[("messaging.batch.message_count", records)],
             links,
             ..span(&context, &["batch ", self.connector.as_str()], period)
@@ -203,7 +203,7 @@ impl TaskTraces {
         }
         let name = ["commit ", self.connector.as_str()];
         self.spans.push(&Span {
-            common: &self.of_task,
+            common: &self.task_attributes,
             links: records,
             ..span(&TraceContext::root(), &name, Period::since(from))
         });
@@ -254,7 +254,7 @@ fn span<'a>(context: &'a TraceContext, name: &'a [&'a str], period: Period) -> S
 }
 
 /// Adds a context to the links of a batch or commit span, unless the limit has been reached.
-pub(crate) fn keep(links: &mut Vec<TraceContext>, context: &TraceContext) {
+pub(crate) fn add_link(links: &mut Vec<TraceContext>, context: &TraceContext) {
     if links.len() < MAX_LINKS {
         links.push(context.clone());
     }

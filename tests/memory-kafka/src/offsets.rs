@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use towpath_connect::{OffsetMap, Result};
 use towpath_types::Epoch;
 
-use towpath_runtime::offsets::{KafkaMarks, KeptOffsets, OffsetCommit, OffsetStore};
+use towpath_runtime::offsets::{KafkaOffsetMarks, KeptOffsets, OffsetCommit, OffsetStore};
 
 /// Stores source offsets with the same semantics as the control plane.
 #[derive(Debug, Default)]
@@ -52,12 +52,12 @@ fn note(kept: &mut KeptOffsets, commit: &OffsetCommit) {
     let is_copy = !commit.in_kafka.is_empty();
     if is_copy {
         let offsets = &kept.offsets;
-        let marks = kept.in_kafka.get_or_insert_with(|| KafkaMarks {
+        let marks = kept.in_kafka.get_or_insert_with(|| KafkaOffsetMarks {
             newer_here: offsets
                 .iter()
                 .map(|(partition, _)| (partition.clone(), Epoch(0)))
                 .collect(),
-            ..KafkaMarks::default()
+            ..KafkaOffsetMarks::default()
         });
         marks.topics.clone_from(&commit.in_kafka);
         let number = commit

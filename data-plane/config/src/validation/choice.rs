@@ -63,7 +63,7 @@ fn java_alternative<'a>(
         Err(missing) if is_kept && asked != Some(context.plugin.version) => return Err(missing.into()),
         Err(_) => return Ok(None),
     };
-    let in_version = versions::chosen(context.plugins, newest, asked).ok();
+    let in_version = versions::select(context.plugins, newest, asked).ok();
     Ok(in_version.filter(|plugin| is_kept || plugin.implementation == Some(Implementation::Java)))
 }
 

@@ -7,7 +7,7 @@ use towpath_plugin_catalog::versions::VersionError;
 use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins};
 
 use super::WorkerDefaults;
-use super::java_hash::{grown, in_map_order};
+use super::java_hash::{buckets_when_grown, in_map_order};
 use super::plugin_keys::{self, Named};
 use super::remote;
 use super::report::{Checked, Part, Report, evaluate};
@@ -132,7 +132,7 @@ impl Converter<'_> {
         let def = plugin.config_def();
         let mut part = Part::default();
         let keys: Vec<&ConfigKey> = def.keys().iter().filter(|key| !key.internal).collect();
-        for key in in_map_order(keys, grown(def.keys().len()), |key| &key.name) {
+        for key in in_map_order(keys, buckets_when_grown(def.keys().len()), |key| &key.name) {
             part.put(&prefix, Some(key), evaluate(key, &own));
         }
         let results = remote::results(plugin, "", &own, report, self.slot.key).await;

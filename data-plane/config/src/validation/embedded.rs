@@ -101,7 +101,7 @@ impl Alias<'_> {
         report.put(shown(type_key, class));
         report.put(shown(version_key, version));
         if let Some(plugin) = plugin.filter(|_| usable) {
-            for (key, result) in self.own(plugin) {
+            for (key, result) in self.check_own_keys(plugin) {
                 report.put(shown(key, result));
             }
             self.check_remotely(plugin, report).await;
@@ -162,7 +162,7 @@ impl Alias<'_> {
 
     /// Validates the plugin's keys and returns them prefixed, sorted and numbered. Parse errors name the full key, and
     /// validator errors name it without the prefix.
-    fn own(&self, plugin: &InstalledPlugin) -> Vec<(ConfigKey, KeyResult)> {
+    fn check_own_keys(&self, plugin: &InstalledPlugin) -> Vec<(ConfigKey, KeyResult)> {
         let mut def = plugin.config_def();
         if self.chain.kind == PluginKind::Transformation {
             def = def.define(predicate_key()).define(negate_key());

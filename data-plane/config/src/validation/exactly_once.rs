@@ -17,7 +17,7 @@ pub(super) fn check(
     if !worker.is_distributed() {
         return;
     }
-    if asks(report, EXACTLY_ONCE, "required") {
+    if has_value(report, EXACTLY_ONCE, "required") {
         if !worker.exactly_once_source {
             report.add_error(
                 EXACTLY_ONCE,
@@ -41,7 +41,7 @@ pub(super) fn check(
             report.add_error(EXACTLY_ONCE, problem);
         }
     }
-    if asks(report, TRANSACTION_BOUNDARY, "connector") {
+    if has_value(report, TRANSACTION_BOUNDARY, "connector") {
         let problem = match connector.can_define_transaction_boundaries(config) {
             Ok(true) => return,
             Ok(false) => "The connector does not support connector-defined transaction boundaries with the given \
@@ -53,7 +53,7 @@ pub(super) fn check(
     }
 }
 
-fn asks(report: &mut Report, key: &str, wanted: &str) -> bool {
+fn has_value(report: &mut Report, key: &str, wanted: &str) -> bool {
     report.found(key).is_some_and(|result| {
         result.errors.is_empty()
             && matches!(&result.value, ConfigValue::String(text) if text.eq_ignore_ascii_case(wanted))

@@ -49,7 +49,7 @@ impl ConfigInfos {
     }
 
     /// Returns the message that rejects the configuration, or `None` if it is valid.
-    pub fn refusal(&self) -> Option<String> {
+    pub fn rejection_message(&self) -> Option<String> {
         if self.error_count == 0 {
             return None;
         }

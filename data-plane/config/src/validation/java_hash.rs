@@ -11,12 +11,12 @@ pub(super) fn in_map_order<T>(mut items: Vec<T>, buckets: usize, key: impl Fn(&T
 }
 
 /// Returns the bucket count of a map that was filled key by key, with a load factor of 0.75.
-pub(super) fn grown(count: usize) -> usize {
+pub(super) fn buckets_when_grown(count: usize) -> usize {
     (count * 4).div_ceil(3).next_power_of_two().max(SMALLEST_GROWN)
 }
 
 /// Returns the bucket count of a map that was created as a copy of another.
-pub(super) fn copied(count: usize) -> usize {
+pub(super) fn buckets_when_copied(count: usize) -> usize {
     (count * 4 / 3 + 1).next_power_of_two()
 }
 
@@ -53,7 +53,7 @@ mod tests {
             "schemas.enable",
             "schema.content",
         ];
-        assert_eq!(ordered(&defined, grown(6)), listed);
+        assert_eq!(ordered(&defined, buckets_when_grown(6)), listed);
     }
 
     #[test]
@@ -72,22 +72,25 @@ mod tests {
             "partition.assignment.strategy",
             "fetch.min.bytes",
         ];
-        assert_eq!(ordered(&submitted, grown(5)), listed);
+        assert_eq!(ordered(&submitted, buckets_when_grown(5)), listed);
     }
 
     #[test]
     fn unknown_keys_are_in_the_order_of_a_map_that_holds_all_keys() {
         assert_eq!(
-            ordered(&["a.x", "b.y", "c", "zz"], grown(28)),
+            ordered(&["a.x", "b.y", "c", "zz"], buckets_when_grown(28)),
             ["zz", "c", "a.x", "b.y"]
         );
     }
 
     #[test]
     fn a_printed_configuration_is_in_the_order_of_a_copied_map() {
-        assert_eq!(ordered(&["file", "name"], copied(2)), ["name", "file"]);
         assert_eq!(
-            ordered(&["name", "connector.class", "topic"], copied(3)),
+            ordered(&["file", "name"], buckets_when_copied(2)),
+            ["name", "file"]
+        );
+        assert_eq!(
+            ordered(&["name", "connector.class", "topic"], buckets_when_copied(3)),
             ["name", "connector.class", "topic"]
         );
     }

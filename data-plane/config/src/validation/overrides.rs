@@ -5,7 +5,7 @@ use towpath_connect::{ConfigMap, PluginKind};
 use towpath_kafka_api::Client;
 
 use super::framework::{OFFSETS_TOPIC, TOPIC_CREATION_PREFIX};
-use super::java_hash::{copied, grown, in_map_order};
+use super::java_hash::{buckets_when_copied, buckets_when_grown, in_map_order};
 use super::report::Part;
 use super::{ValidationError, WorkerDefaults, sink};
 
@@ -115,12 +115,16 @@ fn uses(client: Client, kind: PluginKind, config: &ConfigMap, worker: &WorkerDef
 /// Returns a client's overrides without the prefix, in Kafka Connect's order. Ties within a hash bucket follow the
 /// order of the whole configuration's map, from which they are copied.
 fn in_order(client: Client, config: &ConfigMap) -> Vec<(&str, Option<&str>)> {
-    let whole = in_map_order(config.iter().collect(), copied(config.len()), |(key, _)| key);
+    let whole = in_map_order(
+        config.iter().collect(),
+        buckets_when_copied(config.len()),
+        |(key, _)| key,
+    );
     let picked: Vec<_> = whole
         .into_iter()
         .filter_map(|(key, text)| Some((key.strip_prefix(client.override_prefix())?, text)))
         .collect();
-    let buckets = grown(picked.len());
+    let buckets = buckets_when_grown(picked.len());
     in_map_order(picked, buckets, |(name, _)| name)
 }
 

@@ -89,7 +89,7 @@ pub(super) fn in_version<'p>(
 ) -> Result<Option<&'p InstalledPlugin>, VersionError> {
     match (&result.value, plugin) {
         (ConfigValue::String(asked), Some(plugin)) if config.contains_key(&result.name) => {
-            versions::chosen(plugins, plugin, Some(asked)).map(Some)
+            versions::select(plugins, plugin, Some(asked)).map(Some)
         }
         _ => Ok(plugin),
     }

@@ -5,7 +5,7 @@ use towpath_connect::{ConfigDef, ConfigKey, ConfigMap};
 use towpath_plugin_catalog::ConfigValueInfo;
 
 use super::infos::{ConfigInfo, ConfigInfos, ConfigKeyInfo, value_info};
-use super::java_hash::{grown, in_map_order};
+use super::java_hash::{buckets_when_grown, in_map_order};
 
 const NULL_VALUE: &str = "Null value can not be supplied as the configuration value.";
 
@@ -126,7 +126,7 @@ impl Report {
         for key in keys {
             self.add_error(key, NULL_VALUE);
         }
-        let buckets = grown(self.checked.len() + self.undefined.len());
+        let buckets = buckets_when_grown(self.checked.len() + self.undefined.len());
         let undefined = std::mem::take(&mut self.undefined);
         self.undefined = in_map_order(undefined, buckets, |result| &result.name);
     }

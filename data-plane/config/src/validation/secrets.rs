@@ -6,7 +6,7 @@ use towpath_plugin_catalog::ConfigValueInfo;
 use towpath_types::secrets::is_secret;
 
 use super::infos::ConfigInfos;
-use super::java_hash::{copied, in_map_order};
+use super::java_hash::{buckets_when_copied, in_map_order};
 use super::{Request, ValidationError};
 use crate::secrets::{HIDDEN, masked};
 
@@ -19,7 +19,11 @@ const SHORTEST_SECRET: usize = 4;
 /// Formats the configuration as Java prints a map. It is printed only when its connector, and hence its PASSWORD
 /// keys, are unknown.
 pub(super) fn printed(config: &ConfigMap) -> String {
-    let entries = in_map_order(config.iter().collect(), copied(config.len()), |(key, _)| key);
+    let entries = in_map_order(
+        config.iter().collect(),
+        buckets_when_copied(config.len()),
+        |(key, _)| key,
+    );
     let entries: Vec<String> = entries
         .into_iter()
         .map(|(key, value)| match value {
@@ -51,7 +55,7 @@ pub(super) fn hide_resolved(infos: &mut ConfigInfos, request: Request<'_>) {
 }
 
 /// Removes passwords and provided values from a message. `values` holds the submitted and resolved values of its key.
-pub(super) fn hidden_in(message: &str, values: Option<(&str, &str)>) -> String {
+pub(super) fn redact(message: &str, values: Option<(&str, &str)>) -> String {
     let message = masked(message);
     match values {
         Some((raw, resolved)) if raw != resolved => with_submitted_text(&message, raw, resolved.trim()),

@@ -114,7 +114,7 @@ impl SettingsCheck<'_> {
         let class = config.get(CONNECTOR_CLASS).unwrap_or_default().trim();
         let newest = find_connector(self.plugins, class, config).ok();
         let asked = config.get(CONNECTOR_VERSION);
-        let plugin = newest.and_then(|newest| versions::chosen(self.plugins, newest, asked).ok());
+        let plugin = newest.and_then(|newest| versions::select(self.plugins, newest, asked).ok());
         plugin.map_or_else(Vec::new, |plugin| self.warnings_for(plugin))
     }
 
@@ -133,7 +133,7 @@ impl SettingsCheck<'_> {
         }
         for warning in &mut warnings {
             let values = self.raw.get(&warning.key).zip(config.get(&warning.key));
-            warning.message = secrets::hidden_in(&warning.message, values);
+            warning.message = secrets::redact(&warning.message, values);
         }
         warnings
     }

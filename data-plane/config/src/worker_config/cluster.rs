@@ -9,7 +9,7 @@ use super::{WorkerConfigError, keys};
 
 const PREFIX: &str = "offset.storage.";
 /// The keys under the prefix that are not topic-level configuration.
-const NOT_OF_THE_TOPIC: [&str; 4] = ["topic", "partitions", "replication.factor", "file.filename"];
+const NON_TOPIC_KEYS: [&str; 4] = ["topic", "partitions", "replication.factor", "file.filename"];
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// `exactly.once.source.support`.
@@ -45,7 +45,7 @@ impl OffsetsInKafka {
             .get("offsets.storage.topic")
             .map(str::trim)
             .filter(|name| !name.is_empty());
-        let mut topics: Vec<NewTopic> = own.map(|name| self.like(name)).into_iter().collect();
+        let mut topics: Vec<NewTopic> = own.map(|name| self.topic_named(name)).into_iter().collect();
         topics.extend(
             self.topic
                 .clone()
@@ -55,7 +55,7 @@ impl OffsetsInKafka {
     }
 
     /// Returns an offsets topic with this name and the settings of the worker's offsets topic.
-    pub fn like(&self, name: &str) -> NewTopic {
+    pub fn topic_named(&self, name: &str) -> NewTopic {
         let model = self.topic.clone().unwrap_or(NewTopic {
             name: String::new(),
             partitions: -1,
@@ -142,7 +142,7 @@ fn offsets_topic(parsed: &ParsedConfig, file: &ConfigMap) -> Option<NewTopic> {
     let name = parsed.optional_string(keys::OFFSETS_TOPIC)?;
     let number = |key| parsed.optional_long(key).and_then(|n| i32::try_from(n).ok());
     let mut configs = file.with_prefix(PREFIX);
-    for key in NOT_OF_THE_TOPIC {
+    for key in NON_TOPIC_KEYS {
         configs.remove(key);
     }
     if configs.remove(CLEANUP_POLICY).is_some() {

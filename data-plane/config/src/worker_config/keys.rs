@@ -159,7 +159,7 @@ fn distributed() -> [ConfigKey; 9] {
 
 /// Java worker keys that do not apply to Towpath: group membership and rebalances, internal topics, class loading and
 /// JMX. Kafka client settings are recognized through the client key tables instead.
-const WITHOUT_MEANING: [&str; 25] = [
+const JAVA_ONLY_KEYS: [&str; 25] = [
     "plugin.discovery",
     "metrics.sample.window.ms",
     "metrics.num.samples",
@@ -211,7 +211,7 @@ const REMOVED: [&str; 2] = ["internal.key.converter", "internal.value.converter"
 
 /// Returns whether Kafka Connect or Towpath defines the key for any kind of worker.
 pub(super) fn is_known(key: &str) -> bool {
-    WITHOUT_MEANING.contains(&key)
+    JAVA_ONLY_KEYS.contains(&key)
         || PREFIXES.iter().any(|prefix| key.starts_with(prefix))
         || Client::Admin.keys().key(key).is_some()
         || [WorkerKind::Distributed, WorkerKind::Standalone]

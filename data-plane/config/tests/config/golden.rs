@@ -54,9 +54,12 @@ fn validated(submitted: &ConfigMap) -> (u64, Value) {
 }
 
 /// Returns the response to creating or updating a connector if its configuration is rejected.
-fn refusal(submitted: &ConfigMap) -> Option<(u64, Value)> {
+fn rejection_message(submitted: &ConfigMap) -> Option<(u64, Value)> {
     match fixture::run(submitted, submitted, &fixture::worker()) {
-        Ok(validation) => validation.infos.refusal().map(|message| error(400, &message)),
+        Ok(validation) => validation
+            .infos
+            .rejection_message()
+            .map(|message| error(400, &message)),
         Err(refusal) => Some(refused(&refusal)),
     }
 }
@@ -226,7 +229,7 @@ fn recorded_configurations_are_accepted_and_refused_alike() {
         let Some(submitted) = submitted(&line).filter(|_| writes) else {
             continue;
         };
-        match (line.status, refusal(&submitted)) {
+        match (line.status, rejection_message(&submitted)) {
             (200 | 201, None) => accepted += 1,
             (200 | 201, Some(ours)) => panic!("line {} is accepted by Kafka Connect: {}", line.n, ours.1),
             // These requests are rejected for their body, media type or name rather than for the configuration.
@@ -248,5 +251,5 @@ fn a_recorded_patch_that_takes_a_required_key_away_is_refused() {
     let patch = recorded.iter().find(|line| line.n == 131).unwrap();
     let mut patched = config(&before.answer);
     patched.remove("topic");
-    assert_same(patch, refusal(&patched).unwrap(), &common());
+    assert_same(patch, rejection_message(&patched).unwrap(), &common());
 }

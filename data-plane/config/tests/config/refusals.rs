@@ -68,7 +68,7 @@ fn the_class_behind_an_alias_and_its_kind_are_told() {
 fn the_refusal_lists_every_error_in_order() {
     let answer = sink(json!({"tasks.max": "abc", "errors.tolerance": "some"}));
     assert_eq!(
-        answer.0.refusal().unwrap(),
+        answer.0.rejection_message().unwrap(),
         "Connector configuration is invalid and contains the following 5 error(s):\n\
          Invalid value abc for configuration tasks.max: Not a number of type INT\n\
          Invalid value null for configuration tasks.max: Value must be non-null\n\
@@ -77,5 +77,5 @@ fn the_refusal_lists_every_error_in_order() {
          Must configure one of topics or topics.regex\n\
          You can also find the above list of errors at the endpoint `/connector-plugins/{connectorType}/config/validate`"
     );
-    assert_eq!(source(json!({})).0.refusal(), None);
+    assert_eq!(source(json!({})).0.rejection_message(), None);
 }

@@ -365,7 +365,7 @@ fn sources_that_deliver_exactly_once_need_a_topic_for_their_offsets() {
         names(&[("offsets.storage.topic", "own")]),
         ["own", "connect-offsets"]
     );
-    assert_eq!(found.like("own").partitions, 5);
+    assert_eq!(found.topic_named("own").partitions, 5);
 
     let without = DISTRIBUTED.replace("offset.storage.topic=connect-offsets\n", "");
     let preparing = enabled.replace("enabled", "preparing");

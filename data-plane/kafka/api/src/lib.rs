@@ -22,7 +22,7 @@ pub use client_keys::Client;
 pub use reader::{Mark, OffsetRanges, ReadAs, TopicReader};
 pub use statistics::{
     Batches, ClientStatistics, ConsumerStatistics, Count, NodeStatistics, PartitionStatistics,
-    ProducerStatistics, RoleStatistics, Spread, TopicStatistics, Traffic,
+    ProducerStatistics, RoleStatistics, Summary, TopicStatistics, Traffic,
 };
 pub use transactions::{CompactedRecord, CompactedTopic, NewTopic, TransactionalProducer};
 
@@ -207,7 +207,7 @@ pub trait GroupConsumer: Send {
     ) -> Result<TopicPartitionOffsets, ClientError>;
 
     /// Resets the `max.poll.interval.ms` timer without consuming anything.
-    fn stay(&mut self) {}
+    fn keep_alive(&mut self) {}
 
     /// Returns a handle through which the task can query its consumer group.
     fn group(&self) -> Option<Arc<dyn ConsumerGroup>> {
@@ -411,7 +411,7 @@ pub trait KafkaClients: Send + Sync {
 
     /// Returns clients that use the worker's own credentials rather than those of its tasks, for the worker's own
     /// topics. `None` means that `self` already uses them.
-    fn of_worker(&self) -> Option<Arc<dyn KafkaClients>> {
+    fn worker_clients(&self) -> Option<Arc<dyn KafkaClients>> {
         None
     }
 

@@ -15,7 +15,7 @@ pub struct Count {
 
 /// The average and maximum of the samples since the previous report. Both are `None` if there were no samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Spread {
+pub struct Summary {
     pub average: Option<f64>,
     pub max: Option<f64>,
 }
@@ -30,9 +30,9 @@ pub struct ClientStatistics {
     /// Version of the client library.
     pub library: Arc<str>,
     /// The time of this report, in microseconds on the client's own clock.
-    pub taken: f64,
+    pub reported_at_us: f64,
     /// The time when the client was created, in seconds since the Unix epoch.
-    pub began: f64,
+    pub started_at_s: f64,
     /// The number of open connections.
     pub connections: f64,
     pub connections_opened: Count,
@@ -40,7 +40,7 @@ pub struct ClientStatistics {
     /// The total traffic to and from all brokers.
     pub traffic: Traffic,
     /// How often the client polled its connections for I/O.
-    pub looks: Count,
+    pub io_polls: Count,
     /// The number of requests awaiting a response.
     pub in_flight: f64,
     pub batches: Batches,
@@ -57,14 +57,14 @@ pub struct Traffic {
     pub bytes_sent: Count,
     pub bytes_received: Count,
     /// Request latency in milliseconds.
-    pub latency: Spread,
+    pub latency: Summary,
 }
 
 /// The sizes of the per-partition record batches in requests or responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Batches {
-    pub bytes: Spread,
-    pub records: Spread,
+    pub bytes: Summary,
+    pub records: Summary,
 }
 
 /// A client's statistics for one broker.
@@ -98,11 +98,11 @@ pub struct PartitionStatistics {
     /// transaction with `read_committed`. `None` until the first fetch.
     pub lag: Option<u64>,
     /// `lag` in the previous report.
-    pub lag_before: Option<u64>,
+    pub previous_lag: Option<u64>,
     /// The number of records between the start of the partition and the consumer's position.
     pub lead: Option<u64>,
     /// `lead` in the previous report.
-    pub lead_before: Option<u64>,
+    pub previous_lead: Option<u64>,
     /// The replica that the consumer fetches from, if it is not the leader.
     pub read_replica: Option<i32>,
 }
@@ -123,8 +123,8 @@ pub struct ProducerStatistics {
     pub buffered_bytes: f64,
     pub produce_requests: Count,
     /// How long records waited to be sent.
-    pub queue_time: Spread,
-    pub throttle_time: Spread,
+    pub queue_time: Summary,
+    pub throttle_time: Summary,
     /// The age of the client's cluster metadata, in seconds.
     pub metadata_age: Option<f64>,
 }
@@ -138,8 +138,8 @@ pub struct ConsumerStatistics {
     pub syncs: Count,
     pub commits: Count,
     pub rebalances: Count,
-    pub fetch_latency: Spread,
-    pub throttle_time: Spread,
+    pub fetch_latency: Summary,
+    pub throttle_time: Summary,
     pub assigned_partitions: f64,
     /// Seconds since the last rebalance.
     pub rebalance_age: Option<f64>,
@@ -169,13 +169,13 @@ mod tests {
             client_id: "c".into(),
             task: None,
             library: "".into(),
-            taken: 0.0,
-            began: 0.0,
+            reported_at_us: 0.0,
+            started_at_s: 0.0,
             connections: 0.0,
             connections_opened: Count::default(),
             connections_closed: Count::default(),
             traffic: Traffic::default(),
-            looks: Count::default(),
+            io_polls: Count::default(),
             in_flight: 0.0,
             batches: Batches::default(),
             nodes: Vec::new(),

@@ -45,7 +45,7 @@ pub struct Admin {
     config: ClientConfig,
     timeout: Duration,
     /// Shared by all `Admin`s of a worker. The reference count gives the number of admin clients.
-    _of_worker: Arc<()>,
+    _live_count: Arc<()>,
 }
 
 /// The result of a metadata lookup for a topic.
@@ -61,13 +61,13 @@ enum Found {
 }
 
 impl Admin {
-    pub(crate) fn new(mut translated: Translated, of_worker: Arc<()>) -> Self {
+    pub(crate) fn new(mut translated: Translated, live_count: Arc<()>) -> Self {
         // A metadata request must not auto-create the topic.
         translated.librdkafka.set("allow.auto.create.topics", "false");
         Self {
             config: translated.librdkafka.to_client_config(),
             timeout: translated.local.api_timeout,
-            _of_worker: of_worker,
+            _live_count: live_count,
         }
     }
 

@@ -68,7 +68,7 @@ pub struct RdKafkaClients {
     /// Offsets topics that are known to exist. A std mutex: never held across an await.
     ensured: Mutex<HashSet<String>>,
     /// The factory for the worker's own clients, created on first use.
-    of_worker: OnceLock<Arc<Self>>,
+    worker_clients: OnceLock<Arc<Self>>,
 }
 
 impl RdKafkaClients {
@@ -96,7 +96,7 @@ impl RdKafkaClients {
             batch_sizes: Arc::default(),
             warned: Mutex::default(),
             ensured: Mutex::default(),
-            of_worker: OnceLock::new(),
+            worker_clients: OnceLock::new(),
         }
     }
 
@@ -431,8 +431,10 @@ impl KafkaClients for RdKafkaClients {
         crate::setting_warnings::find(&self.worker, settings)
     }
 
-    fn of_worker(&self) -> Option<Arc<dyn KafkaClients>> {
-        let own = self.of_worker.get_or_init(|| Arc::new(self.with_own_settings()));
+    fn worker_clients(&self) -> Option<Arc<dyn KafkaClients>> {
+        let own = self
+            .worker_clients
+            .get_or_init(|| Arc::new(self.with_own_settings()));
         Some(Arc::clone(own) as _)
     }
 

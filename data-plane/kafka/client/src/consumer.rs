@@ -376,7 +376,7 @@ impl GroupConsumer for TaskConsumer {
         partitions: &[TopicPartition],
     ) -> Result<TopicPartitionOffsets, ClientError> {
         let timeout = self.local.api_timeout.min(COMMITTED_TIMEOUT);
-        self.consumer()?.stay();
+        self.consumer()?.keep_alive();
         let found = self
             .consumer()?
             .committed(&to_rdkafka_partitions(partitions), timeout)
@@ -386,9 +386,9 @@ impl GroupConsumer for TaskConsumer {
             .map_err(|error| self.cause_of(error))
     }
 
-    fn stay(&mut self) {
+    fn keep_alive(&mut self) {
         if let Some(consumer) = &mut self.consumer {
-            consumer.stay();
+            consumer.keep_alive();
         }
     }
 

@@ -248,7 +248,7 @@ impl BatchConsumer {
     }
 
     /// Counts as a poll for `max.poll.interval.ms`, while the caller waits for something else.
-    pub fn stay(&mut self) {
+    pub fn keep_alive(&mut self) {
         self.data.poll_nothing();
     }
 

@@ -6,7 +6,7 @@ use towpath_connect::{ConfigMap, SourceConnector, Topic};
 use towpath_kafka_api::{ClientError, NewTopic, OutgoingRecord, RawHeader, TransactionalProducer};
 
 use super::{AlterOffsetsError, Alteration, Altered, Change, SourceChange, await_connector, input};
-use crate::offsets::KafkaMarks;
+use crate::offsets::KafkaOffsetMarks;
 use crate::offsets::shared::{Change as OffsetChange, OffsetsOwner, SharedOffsets, send_all};
 use crate::offsets::topic_form::{self, TopicOffsets};
 use crate::offsets::topics::{OffsetsTopics, TopicsError};
@@ -14,7 +14,8 @@ use crate::unit::Environment;
 
 /// As in Kafka Connect, the offset records are written with this task's transactional id.
 const FIRST_TASK: u32 = 0;
-const UNFENCED: &str = "Failed to perform zombie fencing for source connector prior to modifying offsets";
+const FENCING_FAILED: &str =
+    "Failed to perform zombie fencing for source connector prior to modifying offsets";
 
 pub(super) async fn alter(
     environment: &Environment,
@@ -118,8 +119,8 @@ impl InKafka {
         let fenced = tokio::time::timeout_at(request.deadline, fence(&topics, &wanted, below)).await;
         let producer = match fenced {
             Ok(Ok(producer)) => producer,
-            Ok(Err(cause)) => return Err(AlterOffsetsError::failed(UNFENCED, cause)),
-            Err(elapsed) => return Err(AlterOffsetsError::failed(UNFENCED, elapsed)),
+            Ok(Err(cause)) => return Err(AlterOffsetsError::failed(FENCING_FAILED, cause)),
+            Err(elapsed) => return Err(AlterOffsetsError::failed(FENCING_FAILED, elapsed)),
         };
         Ok(Some(Self::Fenced(Fenced {
             producer,
@@ -204,14 +205,18 @@ async fn with_deadline<T>(
 }
 
 /// Returns the offsets topics that the next exactly-once run would write to, and those that earlier runs wrote to.
-fn topics_of(settings: &OffsetsInKafka, config: &ConfigMap, marks: Option<&KafkaMarks>) -> Vec<NewTopic> {
+fn topics_of(
+    settings: &OffsetsInKafka,
+    config: &ConfigMap,
+    marks: Option<&KafkaOffsetMarks>,
+) -> Vec<NewTopic> {
     let mut topics = match settings.support {
         ExactlyOnceSource::Disabled => Vec::new(),
         ExactlyOnceSource::Preparing | ExactlyOnceSource::Enabled => settings.topics(config),
     };
     for name in marks.into_iter().flat_map(|marks| &marks.topics) {
         if !topics.iter().any(|topic| topic.name == *name) {
-            topics.push(settings.like(name));
+            topics.push(settings.topic_named(name));
         }
     }
     topics

@@ -14,7 +14,7 @@ const MIN_STREAK: u64 = 5;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sample {
     delivered: u64,
-    given_back: u64,
+    skipped_after_put: u64,
     skipped: u64,
 }
 
@@ -22,7 +22,7 @@ impl From<&TaskMeter> for Sample {
     fn from(meter: &TaskMeter) -> Self {
         Self {
             delivered: meter.delivered.get(),
-            given_back: meter.given_back.get(),
+            skipped_after_put: meter.skipped_after_put.get(),
             skipped: meter.skipped.get(),
         }
     }
@@ -43,7 +43,7 @@ impl SkipStreak {
     pub(crate) fn new(start: Sample) -> Self {
         Self {
             previous: start,
-            written: start.delivered.saturating_sub(start.given_back),
+            written: start.delivered.saturating_sub(start.skipped_after_put),
             skipped_before: start.skipped,
         }
     }
@@ -52,10 +52,10 @@ impl SkipStreak {
     /// it afterwards, so a record counts as written only if it has not come back by the next sample.
     pub(crate) fn observe(&mut self, now: Sample) -> bool {
         let previous = std::mem::replace(&mut self.previous, now);
-        let written = previous.delivered.saturating_sub(now.given_back);
+        let written = previous.delivered.saturating_sub(now.skipped_after_put);
         if written > self.written {
             // Late reports concern records from the same `put` as the written ones.
-            let late_reports = now.given_back - previous.given_back;
+            let late_reports = now.skipped_after_put - previous.skipped_after_put;
             (self.written, self.skipped_before) = (written, previous.skipped + late_reports);
         }
         previous.skipped.saturating_sub(self.skipped_before) >= MIN_STREAK
@@ -63,7 +63,7 @@ impl SkipStreak {
 }
 
 /// Builds the status trace of a task that skips every record. `example` is the error of one such record.
-pub(super) fn trace_of(example: &RecordError) -> String {
+pub(super) fn skip_trace(example: &RecordError) -> String {
     let fate = match example.outcome {
         RecordOutcome::DeadLetter => "They go to the dead letter topic",
         RecordOutcome::Skipped | RecordOutcome::Failed => {
@@ -89,10 +89,10 @@ mod tests {
     /// Each sample is (delivered, given back, skipped). An `S` stands for a sample after which the task is skipping.
     fn verdicts(samples: &[(u64, u64, u64)]) -> String {
         let mut streak = SkipStreak::new(Sample::default());
-        let verdict = |&(delivered, given_back, skipped)| {
+        let verdict = |&(delivered, skipped_after_put, skipped)| {
             let sample = Sample {
                 delivered,
-                given_back,
+                skipped_after_put,
                 skipped,
             };
             if streak.observe(sample) { 'S' } else { '.' }

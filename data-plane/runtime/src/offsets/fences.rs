@@ -15,9 +15,9 @@ use tracing::info;
 use crate::unit::FenceOrder;
 
 /// The number of producers fenced concurrently. Each needs a short-lived client.
-const FENCED_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_FENCES: usize = 8;
 /// The maximum number of connectors in the cache. At the limit the cache is cleared, which only costs an extra fencing.
-const REMEMBERED: usize = 10_000;
+const MAX_CACHED_CONNECTORS: usize = 10_000;
 
 /// Records the task sets for which this worker has completed fencing. Tasks that start together share one round of
 /// fencing, because separate rounds would fence each other's new producers.
@@ -49,7 +49,7 @@ impl Fences {
 
     fn cell(&self, connector: &Arc<str>, task_set: Epoch) -> Arc<OnceCell<()>> {
         let mut done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
-        if done.len() >= REMEMBERED {
+        if done.len() >= MAX_CACHED_CONNECTORS {
             done.clear();
         }
         let entry = done
@@ -76,7 +76,7 @@ pub(crate) async fn fence(
             let id = settings.transactional_id(&owner.connector, number);
             clients.transactional_producer(owner, &id).await.map(drop)
         })
-        .buffer_unordered(FENCED_AT_ONCE)
+        .buffer_unordered(MAX_CONCURRENT_FENCES)
         .try_collect::<()>()
         .await
 }

@@ -72,7 +72,7 @@ fn in_topics<'a>(
 mod tests {
     use bytes::Bytes;
 
-    use super::super::KafkaMarks;
+    use super::super::KafkaOffsetMarks;
     use super::super::topic_form::{header, key, value};
     use super::*;
     use towpath_kafka_api::{CompactedRecord, CompactedTopic};
@@ -98,13 +98,13 @@ mod tests {
     fn kept(n: Option<i64>, newer_here: Option<u64>) -> KeptOffsets {
         KeptOffsets {
             offsets: n.map(|n| (partition(), offset(n))).into_iter().collect(),
-            in_kafka: Some(KafkaMarks {
+            in_kafka: Some(KafkaOffsetMarks {
                 newer_here: newer_here
                     .map(|epoch| (partition(), Epoch(epoch)))
                     .into_iter()
                     .collect(),
                 topics: vec!["offsets".to_owned()],
-                ..KafkaMarks::default()
+                ..KafkaOffsetMarks::default()
             }),
         }
     }

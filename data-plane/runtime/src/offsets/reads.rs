@@ -14,10 +14,10 @@ pub struct TopicReads {
     /// The number of reads started.
     begun: AtomicU64,
     /// The last read of each topic, kept while callers are waiting for it. A std mutex: never held across an await.
-    topics: Mutex<HashMap<String, Arc<Last>>>,
+    topics: Mutex<HashMap<String, Arc<LastRead>>>,
 }
 
-type Last = tokio::sync::Mutex<Option<Read>>;
+type LastRead = tokio::sync::Mutex<Option<Read>>;
 
 #[derive(Debug)]
 struct Read {
@@ -56,7 +56,7 @@ impl TopicReads {
         answer
     }
 
-    fn last(&self, topic: &str) -> Arc<Last> {
+    fn last(&self, topic: &str) -> Arc<LastRead> {
         let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(topics.entry(topic.to_owned()).or_default())
     }

@@ -171,7 +171,7 @@ type Opened = Option<(Arc<CompactedTopic>, Writer)>;
 
 /// Opens the worker's offsets topic with the worker's credentials. Tasks that start together share one read.
 async fn open_worker_topic(environment: &Environment, topic: &NewTopic) -> Result<Opened, ClientError> {
-    let own = environment.clients.of_worker();
+    let own = environment.clients.worker_clients();
     let clients = own.unwrap_or_else(|| Arc::clone(&environment.clients));
     let worker = ClientOwner {
         connector: "".into(),

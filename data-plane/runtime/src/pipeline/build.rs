@@ -195,7 +195,7 @@ impl Plugins {
             .find(kind, name.trim())
             .map_err(|source| PipelineError::Plugin { key: key(), source })?;
         let version = own.get(PLUGIN_VERSION);
-        let plugin = versions::chosen(&plugins, newest, version)
+        let plugin = versions::select(&plugins, newest, version)
             .map_err(|source| PipelineError::Version { key: key(), source })?;
         Ok(StagePlugin {
             key: key(),

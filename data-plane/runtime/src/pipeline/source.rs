@@ -45,7 +45,7 @@ impl SourcePipeline {
     /// Call this if the task stamps every record with the current time. The Kafka client then sets the timestamps,
     /// which is cheaper than passing one with each record. Has no effect if there are transforms, which might read the
     /// timestamp.
-    pub fn leave_timestamps_to_the_client(&mut self) {
+    pub fn use_client_timestamps(&mut self) {
         self.client_stamps = self.transforms.is_empty();
     }
 

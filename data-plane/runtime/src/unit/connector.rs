@@ -133,7 +133,7 @@ impl ConnectorUnit {
     async fn follow(&mut self) -> Result<()> {
         while !self.context.stop.is_cancelled() {
             let target = *self.context.target.borrow_and_update();
-            let retry = match self.reach(target).await? {
+            let retry = match self.move_to_state(target).await? {
                 None if self.started && self.tasks_due => self.publish_tasks().await?,
                 wait => wait,
             };
@@ -166,7 +166,7 @@ impl ConnectorUnit {
     }
 
     /// Moves the instance to the target state. `Some(wait)` means that the caller should retry after `wait`.
-    async fn reach(&mut self, target: TargetState) -> Result<Option<Duration>> {
+    async fn move_to_state(&mut self, target: TargetState) -> Result<Option<Duration>> {
         let state = match target {
             TargetState::Running => UnitState::Running,
             TargetState::Paused => UnitState::Paused,
@@ -281,7 +281,7 @@ impl ConnectorUnit {
         let passwords = only_passwords(self.context.secrets.provided(), &self.config, &plugins);
         let configs = configs
             .into_iter()
-            .map(|config| self.complete(config, &passwords))
+            .map(|config| self.prepare_for_storage(config, &passwords))
             .collect();
         self.context.environment.reports.task_configs(TaskConfigsReport {
             connector: self.context.spec.unit.clone(),
@@ -318,7 +318,7 @@ impl ConnectorUnit {
 
     /// Prepares a task configuration for storage: adds the task class and a sink's topics, and restores references to
     /// secrets.
-    fn complete(&self, mut config: ConfigMap, passwords: &Provided) -> ConfigMap {
+    fn prepare_for_storage(&self, mut config: ConfigMap, passwords: &Provided) -> ConfigMap {
         config.insert("task.class", self.instance.task_class());
         // The tasks run where the connector does.
         for key in [JAVA_HOST, JAVA_OPTIONS] {

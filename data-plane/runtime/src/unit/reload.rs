@@ -15,7 +15,7 @@ use super::Environment;
 const RELOAD: &str = "config.action.reload";
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A change must be stable for this long, so that a half-written file is not used.
-const SETTLE: Duration = Duration::from_millis(500);
+const DEBOUNCE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct UnitSecrets {
@@ -83,7 +83,7 @@ impl UnitSecrets {
             let Ok(Some(new)) = found else {
                 continue;
             };
-            tokio::time::sleep(SETTLE).await;
+            tokio::time::sleep(DEBOUNCE).await;
             if new_values(environment, &watched)
                 .await
                 .is_ok_and(|again| again == Some(new))

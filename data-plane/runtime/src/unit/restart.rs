@@ -23,7 +23,7 @@ pub(super) struct Restarts {
     is_enabled: bool,
     backoff: Backoff,
     /// The number of consecutive failures that are not known to be either transient or permanent.
-    unexplained: u32,
+    unknown_failures: u32,
 }
 
 impl Restarts {
@@ -32,7 +32,7 @@ impl Restarts {
         Self {
             is_enabled: policy != Some("none"),
             backoff: Backoff::new(FIRST_WAIT, MAX_WAIT),
-            unexplained: 0,
+            unknown_failures: 0,
         }
     }
 
@@ -40,13 +40,13 @@ impl Restarts {
     pub(super) fn next_wait(&mut self, failure_kind: FailureKind, ran_for: Duration) -> Option<Duration> {
         if ran_for >= RECOVERED_AFTER {
             self.backoff.reset();
-            self.unexplained = 0;
+            self.unknown_failures = 0;
         }
         let should_restart = match failure_kind {
             FailureKind::Permanent => false,
             FailureKind::Unknown => {
-                self.unexplained = self.unexplained.saturating_add(1);
-                self.unexplained <= MAX_RESTARTS
+                self.unknown_failures = self.unknown_failures.saturating_add(1);
+                self.unknown_failures <= MAX_RESTARTS
             }
             FailureKind::ServiceUnavailable => true,
         };

@@ -84,7 +84,7 @@ async fn run_once(
     let Some(dead_letters) = start_step(opened, &context.stop).await? else {
         return Ok(());
     };
-    let requests = requests_of(&start, &policy, dead_letters.is_some());
+    let requests = task_context(&start, &policy, dead_letters.is_some());
     if start_step(task.start(requests.clone(), &start.task_config), &context.stop)
         .await?
         .is_none()
@@ -127,7 +127,7 @@ async fn run_once(
 }
 
 /// Creates the context through which the task makes requests.
-fn requests_of(start: &TaskStart, policy: &ErrorPolicy, has_dead_letters: bool) -> SinkTaskContext {
+fn task_context(start: &TaskStart, policy: &ErrorPolicy, has_dead_letters: bool) -> SinkTaskContext {
     SinkTaskContext::new(Arc::clone(&start.connector), start.number)
         .tolerating_errors(policy.tolerance == Tolerance::All)
         .keeping_reports(policy.log || has_dead_letters)
@@ -149,7 +149,7 @@ impl SinkLoop {
                 continue;
             }
             if let Some(traces) = &mut self.traces {
-                traces.polls();
+                traces.mark_poll_start();
             }
             match self.next_event(stop.cancelled()).await? {
                 Some(ConsumerEvent::Records) => self.begin_batch(processing).await?,

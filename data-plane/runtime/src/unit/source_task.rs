@@ -169,7 +169,7 @@ impl SourceLoop {
             return polled.await;
         }
         if let Some(traces) = &mut self.traces {
-            traces.polls();
+            traces.mark_poll_start();
         }
         loop {
             let are_traced = self.traces.as_ref().is_some_and(SourceTraces::are_in_flight);
@@ -197,7 +197,7 @@ impl SourceLoop {
             .settle(|delivery| acknowledged.take(delivery, outcomes));
         acknowledged.count(&outcomes.meter);
         acknowledged.end_spans(self.traces.as_mut());
-        if acknowledged.tracker.in_flight() == 0 || self.topics.has_news() {
+        if acknowledged.tracker.in_flight() == 0 || self.topics.has_unreported() {
             self.topics.report(&self.context, outcomes.meter.delivered.get());
         }
         self.acknowledged.check()

@@ -293,7 +293,7 @@ async fn run_until_reload(context: &UnitContext) -> RunEnd {
     let mut run = Box::pin(run_to_end(&this_run));
     tokio::select! {
         ended = &mut run => return ended.map_or(RunEnd::Stopped, RunEnd::Failed),
-        never = show_waits(context) => match never {},
+        never = report_waits(context) => match never {},
         never = watch_skips(&context.history, streak), if context.spec.unit.task_number().is_some() => match never {},
         () = context.secrets.changed(&context.environment, &context.spec.connector_config) => {}
     }
@@ -310,7 +310,7 @@ async fn run_until_reload(context: &UnitContext) -> RunEnd {
 const SHOWN_AFTER: Duration = Duration::from_secs(3);
 
 /// While the unit is blocked, shows the reason in its status.
-async fn show_waits(context: &UnitContext) -> Infallible {
+async fn report_waits(context: &UnitContext) -> Infallible {
     loop {
         context.history.wait_begins().await;
         let mut shown: Option<(UnitState, String)> = None;
@@ -339,7 +339,7 @@ async fn show_waits(context: &UnitContext) -> Infallible {
     }
 }
 
-/// Flags the task while it skips every record. `show_waits` adds the flag to its status.
+/// Flags the task while it skips every record. `report_waits` adds the flag to its status.
 async fn watch_skips(history: &UnitHistory, mut streak: SkipStreak) -> Infallible {
     loop {
         tokio::time::sleep(SHOWN_AFTER).await;

@@ -274,7 +274,7 @@ impl Harness {
     /// Returns the unit's diagnostics.
     pub(crate) fn diagnostics(&self) -> UnitDiagnostics {
         let name = ConnectorName::new(self.name).unwrap();
-        self.environment.diagnostics.of_connector(&name).remove(0)
+        self.environment.diagnostics.for_connector(&name).remove(0)
     }
 
     /// Returns the produced values as numbers.

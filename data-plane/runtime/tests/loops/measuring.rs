@@ -21,7 +21,7 @@ async fn a_source_counts_what_it_reads_and_what_kafka_has() {
     harness.start_source(&[]);
     harness
         .until("all are on their way", |h| {
-            activity(h).meter.measured().active_now == 300
+            activity(h).meter.stats().active_now == 300
         })
         .await;
     let meter = Arc::clone(&activity(&harness).meter);
@@ -31,7 +31,7 @@ async fn a_source_counts_what_it_reads_and_what_kafka_has() {
         .until("the offset is stored", |h| h.stored() == Some(299))
         .await;
     let now = activity(&harness);
-    let measured = meter.measured();
+    let measured = meter.stats();
     assert_eq!((meter.delivered.get(), measured.active_now), (300, 0));
     assert!((measured.read.sum - 300.0).abs() < 0.5, "{measured:?}");
     assert!(meter.commits.get() >= 1);
@@ -49,7 +49,7 @@ async fn a_source_that_delivers_exactly_once_counts_its_transactions() {
     harness.start_source(&[]);
     harness
         .until("all are committed", |h| {
-            activity(h).meter.measured().transactions.sum > 39.5
+            activity(h).meter.stats().transactions.sum > 39.5
         })
         .await;
     let meter = activity(&harness).meter;
@@ -62,7 +62,7 @@ async fn a_sink_that_is_paused_shows_how_far_it_is_behind() {
     let mut harness = Harness::new("measured-sink");
     harness.kafka.append("in", "0");
     harness.start_sink();
-    let lag_of = |h: &Harness| activity(h).meter.measured().lag;
+    let lag_of = |h: &Harness| activity(h).meter.stats().lag;
     harness
         .until("it has all", |h| h.taken() == "0" && lag_of(h) == Some(0))
         .await;

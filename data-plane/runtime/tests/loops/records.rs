@@ -91,7 +91,7 @@ async fn a_record_that_the_sink_reports_is_kept_too() {
     // Each record has one outcome.
     let meter = harness.environment.diagnostics.activities().remove(0).meter;
     assert_eq!(
-        (meter.read.get(), meter.kept(), meter.dead_letters.get()),
+        (meter.read.get(), meter.net_delivered(), meter.dead_letters.get()),
         (3, 2, 1)
     );
     harness.stop().await;

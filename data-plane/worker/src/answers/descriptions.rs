@@ -14,7 +14,7 @@ impl Answering {
     pub(super) fn describe(&self, connector: &str) -> Answer {
         // An invalid connector name has no units.
         let units =
-            ConnectorName::new(connector).map(|name| self.environment.diagnostics.of_connector(&name));
+            ConnectorName::new(connector).map(|name| self.environment.diagnostics.for_connector(&name));
         let mut units: Vec<_> = units.iter().flatten().map(unit).collect();
         shorten(&mut units);
         Answer::UnitsDescribed(v1::UnitsDescribed { units })

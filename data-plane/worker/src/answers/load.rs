@@ -36,7 +36,7 @@ impl Answering {
 
 fn task(activity: &UnitActivity) -> v1::MeasuredTask {
     let meter = &activity.meter;
-    let measured = meter.measured();
+    let measured = meter.stats();
     v1::MeasuredTask {
         unit: Some((&activity.unit).into()),
         load: Some(v1::TaskLoad {

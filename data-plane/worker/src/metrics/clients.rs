@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use towpath_kafka_api::{
     Batches, ClientStatistics, ConsumerStatistics, Count, PartitionStatistics, ProducerStatistics,
-    RoleStatistics, Spread, TopicStatistics, Traffic,
+    RoleStatistics, Summary, TopicStatistics, Traffic,
 };
 use towpath_telemetry::metrics::{Kind, Label, Samples, number};
 
@@ -118,7 +118,7 @@ fn write_application(
                 "Start time of the client, since the Unix epoch",
             );
             for row in clients {
-                out.sample(&row.labels, row.subject.began);
+                out.sample(&row.labels, row.subject.started_at_s);
             }
         }
         Names::Confluent => {
@@ -126,7 +126,7 @@ fn write_application(
             out.family(&name, Kind::Untyped, "Always 1; the labels describe the client");
             for row in clients {
                 version(row, out);
-                let began = format!("{:.0}", row.subject.began * 1_000.0);
+                let began = format!("{:.0}", row.subject.started_at_s * 1_000.0);
                 out.sample(&with(("start_time_ms", began.into()), &row.labels), 1.0);
             }
         }
@@ -251,12 +251,12 @@ fn each(part: Count, of: Count) -> Option<f64> {
     measured((of.recent > 0.0).then(|| part.recent / of.recent))
 }
 
-fn average(spread: Spread) -> Option<f64> {
-    measured(spread.average)
+fn average(summary: Summary) -> Option<f64> {
+    measured(summary.average)
 }
 
-fn max(spread: Spread) -> Option<f64> {
-    measured(spread.max)
+fn max(summary: Summary) -> Option<f64> {
+    measured(summary.max)
 }
 
 /// Attributes common to producers and consumers.
@@ -288,8 +288,8 @@ fn connections<'a>() -> Vec<Attribute<&'a ClientStatistics>> {
         full("network-io-rate", |c| {
             Some(c.traffic.requests.per_second + c.traffic.responses.per_second)
         }),
-        both("select-total", |c| Some(c.looks.total)),
-        full("select-rate", |c| Some(c.looks.per_second)),
+        both("select-total", |c| Some(c.io_polls.total)),
+        full("select-rate", |c| Some(c.io_polls.per_second)),
     ]
 }
 
@@ -443,20 +443,20 @@ fn fetched<'a>() -> Vec<Attribute<Fetched<'a>>> {
     vec![
         both("records-lag", |f| measured(f.partition()?.lag.map(number))),
         both("records-lag-avg", |f| {
-            f.partition().and_then(|p| mean(p.lag, p.lag_before))
+            f.partition().and_then(|p| mean(p.lag, p.previous_lag))
         }),
         full("records-lag-max", |f| {
             let partitions = f.partitions()?.into_iter();
-            let values = partitions.flat_map(|p| both_times(p.lag, p.lag_before));
+            let values = partitions.flat_map(|p| both_times(p.lag, p.previous_lag));
             measured(values.reduce(f64::max))
         }),
         both("records-lead", |f| measured(f.partition()?.lead.map(number))),
         both("records-lead-avg", |f| {
-            f.partition().and_then(|p| mean(p.lead, p.lead_before))
+            f.partition().and_then(|p| mean(p.lead, p.previous_lead))
         }),
         full("records-lead-min", |f| {
             let partitions = f.partitions()?.into_iter();
-            let values = partitions.flat_map(|p| both_times(p.lead, p.lead_before));
+            let values = partitions.flat_map(|p| both_times(p.lead, p.previous_lead));
             measured(values.reduce(f64::min))
         }),
         both("preferred-read-replica", |f| {

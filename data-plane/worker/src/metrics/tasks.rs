@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use towpath_connect::PluginKind;
 use towpath_runtime::diagnostics::UnitActivity;
-use towpath_runtime::meter::{Measured, TaskMeter, WindowStats};
+use towpath_runtime::meter::{TaskMeter, TaskStats, WindowStats};
 use towpath_telemetry::metrics::{Kind, Label, Samples, number};
 use towpath_types::UnitState;
 
@@ -37,7 +37,7 @@ const OUTCOME: &str = "outcome";
 /// A task and its measurements over the last minute.
 pub(super) struct Task<'a> {
     pub(super) activity: &'a UnitActivity,
-    measured: Measured,
+    measured: TaskStats,
 }
 
 impl Task<'_> {
@@ -64,7 +64,7 @@ pub(super) fn rows(units: &[UnitActivity]) -> Vec<Row<'_, Task<'_>>> {
             ],
             subject: Task {
                 activity,
-                measured: activity.meter.measured(),
+                measured: activity.meter.stats(),
             },
         })
     });
@@ -140,7 +140,7 @@ fn write_outcomes(out: &mut dyn Samples, tasks: &[Row<'_, Task<'_>>]) {
         let meter = row.subject.meter();
         let (skipped, letters) = (meter.skipped.get(), meter.dead_letters.get());
         let outcomes = [
-            ("delivered", meter.kept()),
+            ("delivered", meter.net_delivered()),
             ("filtered", meter.filtered.get()),
             ("skipped", skipped.saturating_sub(letters)),
             ("dead_letter", letters),

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Topic};
-use towpath_runtime::offsets::{KafkaMarks, KeptOffsets, OffsetCommit};
+use towpath_runtime::offsets::{KafkaOffsetMarks, KeptOffsets, OffsetCommit};
 use towpath_runtime::unit::{FenceOrder, TaskConfigsReport, UnitReport, UnitSpec};
 use towpath_telemetry::{PropagatedContext, SpanContext};
 use towpath_types::{ConnectorKind, Epoch, Revision, TargetState, UnitId};
@@ -199,7 +199,7 @@ pub(crate) fn kept_offsets(
             newer_here.push((partition, Epoch(newer.epoch)));
         }
     }
-    kept.in_kafka = Some(KafkaMarks {
+    kept.in_kafka = Some(KafkaOffsetMarks {
         topics: in_kafka.topics,
         tasks: in_kafka.tasks,
         newer_here,

@@ -67,7 +67,7 @@ impl Scope {
         };
         let newest = plugins.find(kind, config.get(&class_key)?.trim()).ok()?;
         let asked = config.get(&format!("{prefix}{PLUGIN_VERSION}"));
-        let plugin = versions::chosen(plugins, newest, asked).unwrap_or(newest);
+        let plugin = versions::select(plugins, newest, asked).unwrap_or(newest);
         let mut keys = [extra, &[PLUGIN_VERSION]].concat();
         if plugin.class.starts_with(REPLACE_FIELD) {
             // Kafka Connect has renamed these two, and the native transform honors them unless the new key is set too.

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use serde::Deserialize;
 use towpath_kafka_api::{
     Batches, ClientStatistics, ConsumerStatistics, Count, NodeStatistics, PartitionStatistics,
-    ProducerStatistics, RoleStatistics, Spread, TopicStatistics, Traffic,
+    ProducerStatistics, RoleStatistics, Summary, TopicStatistics, Traffic,
 };
 use towpath_librdkafka::TopicPartition;
 
@@ -131,7 +131,7 @@ pub(super) fn read(
         client: &client,
         info,
         before,
-        seconds: before.map_or(client.age, |before| client.ts - before.taken) / MICROS_IN_SECOND,
+        seconds: before.map_or(client.age, |before| client.ts - before.reported_at_us) / MICROS_IN_SECOND,
     };
     let is_producer = client.cgrp.is_none();
     let brokers = || client.brokers.values();
@@ -143,13 +143,16 @@ pub(super) fn read(
         client_id: Arc::clone(&info.client_id),
         task: info.task.clone(),
         library: Arc::clone(&LIBRARY),
-        taken: client.ts,
-        began: seconds_of(now) - client.age / MICROS_IN_SECOND,
+        reported_at_us: client.ts,
+        started_at_s: seconds_of(now) - client.age / MICROS_IN_SECOND,
         connections,
         connections_opened: reader.count(connections + closed, known(|c| c.connections_opened)),
         connections_closed: reader.count(closed, known(|c| c.connections_closed)),
         traffic: reader.traffic(brokers(), before.map(|before| &before.traffic)),
-        looks: reader.count(brokers().map(|broker| broker.wakeups).sum(), known(|c| c.looks)),
+        io_polls: reader.count(
+            brokers().map(|broker| broker.wakeups).sum(),
+            known(|c| c.io_polls),
+        ),
         in_flight: brokers().map(|broker| broker.waitresp_cnt).sum(),
         batches: batches(client.topics.values()),
         nodes: reader.nodes(),
@@ -197,7 +200,7 @@ impl Reader<'_> {
             responses: self.count(sum(|b| b.rx), before.map(|b| b.responses)),
             bytes_sent: self.count(sum(|b| b.txbytes), before.map(|b| b.bytes_sent)),
             bytes_received: self.count(sum(|b| b.rxbytes), before.map(|b| b.bytes_received)),
-            latency: spread(brokers.map(|broker| broker.rtt), MICROS_IN_MILLI),
+            latency: summary(brokers.map(|broker| broker.rtt), MICROS_IN_MILLI),
         }
     }
 
@@ -288,9 +291,9 @@ impl Reader<'_> {
                 PartitionStatistics {
                     partition: partition.partition,
                     lag: distance(position, end),
-                    lag_before: before.and_then(|before| before.lag),
+                    previous_lag: before.and_then(|before| before.lag),
                     lead: distance(partition.lo_offset, position),
-                    lead_before: before.and_then(|before| before.lead),
+                    previous_lead: before.and_then(|before| before.lead),
                     read_replica: Some(partition.broker).filter(|&id| id >= 0 && id != partition.leader),
                 }
             })
@@ -314,7 +317,7 @@ impl Reader<'_> {
             buffer_bytes: self.client.msg_size_max,
             buffered_bytes: self.client.msg_size,
             produce_requests: self.count(self.requests(|r| r.produce), before.map(|b| b.produce_requests)),
-            queue_time: spread(brokers.clone().map(|broker| broker.int_latency), MICROS_IN_MILLI),
+            queue_time: summary(brokers.clone().map(|broker| broker.int_latency), MICROS_IN_MILLI),
             throttle_time: throttled(brokers),
             metadata_age: ages.reduce(f64::min),
         }
@@ -344,7 +347,7 @@ impl Reader<'_> {
             syncs: counted(|r| r.sync_group, |c| c.syncs),
             commits: counted(|r| r.offset_commit, |c| c.commits),
             rebalances: self.count(rebalances, before.map(|before| before.rebalances)),
-            fetch_latency: spread(leaders.clone().map(|broker| broker.rtt), MICROS_IN_MILLI),
+            fetch_latency: summary(leaders.clone().map(|broker| broker.rtt), MICROS_IN_MILLI),
             throttle_time: throttled(leaders),
             assigned_partitions: group.map_or(0.0, |group| group.assignment_size),
             rebalance_age: group
@@ -364,13 +367,13 @@ impl Partition {
 
 /// Returns the broker throttle time in milliseconds, averaged over all responses. librdkafka records only throttled
 /// ones.
-fn throttled<'a>(brokers: impl Iterator<Item = &'a Broker> + Clone) -> Spread {
+fn throttled<'a>(brokers: impl Iterator<Item = &'a Broker> + Clone) -> Summary {
     let answers: f64 = brokers.clone().map(|broker| broker.rtt.cnt).sum();
     let throttled = brokers.map(|broker| broker.throttle);
     let (sum, max) = throttled.fold((0.0, 0.0), |(sum, max): (f64, f64), window| {
         (sum + window.sum, max.max(window.max))
     });
-    Spread {
+    Summary {
         average: (answers > 0.0).then(|| sum / answers),
         max: (answers > 0.0).then_some(max),
     }
@@ -383,20 +386,20 @@ fn distance(from: i64, to: i64) -> Option<u64> {
 
 fn batches<'a>(topics: impl Iterator<Item = &'a Topic> + Clone) -> Batches {
     Batches {
-        bytes: spread(topics.clone().map(|topic| topic.batchsize), 1.0),
-        records: spread(topics.map(|topic| topic.batchcnt), 1.0),
+        bytes: summary(topics.clone().map(|topic| topic.batchsize), 1.0),
+        records: summary(topics.map(|topic| topic.batchcnt), 1.0),
     }
 }
 
 /// Merges several windows and divides the result by `unit`.
-fn spread(windows: impl Iterator<Item = Window>, unit: f64) -> Spread {
+fn summary(windows: impl Iterator<Item = Window>, unit: f64) -> Summary {
     let (mut all, mut max) = (Window::default(), None::<f64>);
     for window in windows.filter(|window| window.cnt > 0.0) {
         all.sum += window.sum;
         all.cnt += window.cnt;
         max = Some(max.map_or(window.max, |max| max.max(window.max)));
     }
-    Spread {
+    Summary {
         average: max.map(|_| all.sum / all.cnt / unit),
         max: max.map(|max| max / unit),
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use towpath_kafka_api::{Count, RoleStatistics, Spread};
+use towpath_kafka_api::{Count, RoleStatistics, Summary};
 use towpath_librdkafka::{BatchConsumer, BatchProducer, GroupEvent, MockBroker, ReadLimits, RecordRef};
 
 use super::*;
@@ -187,7 +187,7 @@ fn numbers_are_those_of_javas_clients() {
         per_second: 15.0,
     };
     assert_eq!(latest.traffic.requests, requests);
-    let milliseconds = Spread {
+    let milliseconds = Summary {
         average: Some(10.0),
         max: Some(20.0),
     };
@@ -196,7 +196,7 @@ fn numbers_are_those_of_javas_clients() {
     let partitions = &latest.topics[0].partitions;
     assert_eq!(partitions.len(), 1, "the other one is not assigned");
     let partition = partitions[0];
-    assert_eq!((partition.lag, partition.lag_before), (Some(50), Some(50)));
+    assert_eq!((partition.lag, partition.previous_lag), (Some(50), Some(50)));
     assert_eq!((partition.lead, partition.read_replica), (Some(30), Some(2)));
     let RoleStatistics::Consumer(role) = latest.role else {
         panic!("{latest:?}");

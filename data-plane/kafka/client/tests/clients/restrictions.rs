@@ -193,7 +193,7 @@ async fn a_refused_producer_id_names_the_right_and_the_setting() {
     );
 
     let tasks = clients(&servers, &[("producer.enable.idempotence", "false")]);
-    let workers_own = tasks.of_worker().unwrap();
+    let workers_own = tasks.worker_clients().unwrap();
     for clients in [&tasks as &dyn KafkaClients, &*workers_own] {
         let mut producer = clients.producer(&owner("old", &[])).await.unwrap();
         deliver(producer.as_mut(), &records).await;

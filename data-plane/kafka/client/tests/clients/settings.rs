@@ -59,7 +59,7 @@ async fn a_workers_own_settings_are_the_admin_clients_but_not_the_tasks() {
 #[tokio::test]
 async fn the_workers_own_clients_name_a_key_without_a_prefix() {
     let clients = clients("127.0.0.1:1", &[("retry.backoff.ms", "soon")]);
-    let own = clients.of_worker().unwrap();
+    let own = clients.worker_clients().unwrap();
     let error = own.producer(&owner("", &[])).await.err().unwrap().to_string();
     assert!(error.contains("`retry.backoff.ms`"), "{error}");
 }

@@ -10,7 +10,7 @@ use towpath_types::Epoch;
 use crate::offsets::newest::newest;
 use crate::offsets::shared::{OffsetsOwner, SharedOffsets};
 use crate::offsets::topics::TopicsError;
-use crate::unit::source_task::offsets::kept;
+use crate::unit::source_task::offsets::read_from_store;
 use crate::unit::{Environment, client_error};
 
 pub(super) struct ConnectorOffsets {
@@ -23,7 +23,7 @@ pub(super) struct ConnectorOffsets {
 #[async_trait]
 impl OffsetReader for ConnectorOffsets {
     async fn offsets(&self, partitions: &[OffsetMap]) -> Result<Vec<Option<OffsetMap>>> {
-        let kept = kept(&self.environment, &self.connector).await?;
+        let kept = read_from_store(&self.environment, &self.connector).await?;
         let offsets_owner = OffsetsOwner {
             connector: &self.connector,
             task: 0,

@@ -54,7 +54,7 @@ impl Consumer {
     }
 
     pub(super) fn keep_alive(&mut self) {
-        self.client.stay();
+        self.client.keep_alive();
     }
 
     /// Updates the task's gauges, and its status if Kafka is unreachable.

@@ -21,9 +21,9 @@ impl SinkLoop {
     /// Converts the consumed records and puts them.
     pub(super) async fn begin_batch(&mut self, processing: &mut Processing) -> Result<()> {
         let count = self.batch.begin(&mut self.consumer.assignment);
-        self.context.history.meter.was_read(count, None);
+        self.context.history.meter.record_read(count, None);
         if let Some(traces) = &mut self.traces {
-            traces.consumed();
+            traces.mark_consumed();
         }
         let failed = self.batch.convert(processing, self.traces.as_deref_mut());
         self.topics.report(self.batch.positions(), &self.context);
@@ -204,7 +204,7 @@ impl SinkLoop {
             self.context
                 .history
                 .meter
-                .was_delivered(count, Some(began.elapsed()));
+                .record_delivered(count, Some(began.elapsed()));
         }
         if let Some(traces) = &mut self.traces {
             traces.put(count, now() - began.elapsed());

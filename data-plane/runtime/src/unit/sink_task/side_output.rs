@@ -11,7 +11,7 @@ use towpath_kafka_api::{ClientError, ConsumedRecord};
 use towpath_plugin_catalog::stages::Stage;
 use tracing::warn;
 
-use super::topic_writer::{NotWritten, TopicWriter, Written};
+use super::topic_writer::{TopicWriter, WriteError, WriteTarget};
 use crate::dead_letters::DeadLetterTopic;
 use crate::diagnostics::{RecordOutcome, RecordSource};
 use crate::errors::{RecordFailure, RecordReporter, Tolerance};
@@ -98,14 +98,14 @@ impl SideOutput {
             self.report(&failure, record.original().map(Arc::as_ref), is_tolerated)
                 .await?;
             if is_tolerated {
-                self.meter.given_back.add(1);
+                self.meter.skipped_after_put.add(1);
             } else {
                 refused.get_or_insert_with(|| failure.to_task_error());
             }
         }
         for record in outgoing.records {
             let written = self.writer.write_own(record).await;
-            written.map_err(|error| self.not_written(error))?;
+            written.map_err(|error| self.write_error(error))?;
         }
         refused.map_or(Ok(()), Err)
     }
@@ -129,12 +129,12 @@ impl SideOutput {
             self.meter.skipped.add(1);
         }
         if let Some(dead_letter) = dead_letter {
-            let about = Written::DeadLetter {
+            let about = WriteTarget::DeadLetter {
                 topic: Arc::clone(&dead_letter.topic),
                 record: failure.to_string(),
             };
             let written = self.writer.write(about, dead_letter).await;
-            written.map_err(|error| self.not_written(error))?;
+            written.map_err(|error| self.write_error(error))?;
         }
         Ok(())
     }
@@ -142,8 +142,8 @@ impl SideOutput {
     /// Flushes the dead letters and the task's own records, waiting up to `offset.flush.timeout.ms`. Offsets may be
     /// committed only if this returns `true`.
     pub(super) async fn flush(&mut self) -> Result<bool> {
-        let written = self.writer.written_by(Instant::now() + self.flush_timeout).await;
-        let written = written.map_err(|error| self.not_written(error))?;
+        let written = self.writer.flush_until(Instant::now() + self.flush_timeout).await;
+        let written = written.map_err(|error| self.write_error(error))?;
         if !written {
             warn!("dead letters are not acknowledged yet; offsets are committed when they are");
         }
@@ -160,15 +160,15 @@ impl SideOutput {
         self.needs_restart
     }
 
-    fn not_written(&mut self, failed: NotWritten) -> ConnectorError {
+    fn write_error(&mut self, failed: WriteError) -> ConnectorError {
         self.needs_restart |= matches!(failed.error, ClientError::RestartTask(_));
         let cause = client_error(failed.error);
         let (record, hint) = match failed.about {
-            Written::DeadLetter { topic, record } => (
+            WriteTarget::DeadLetter { topic, record } => (
                 format!("the dead letter of {record}"),
                 format!(" (dead letters go to \"{topic}\")"),
             ),
-            Written::Own { topic } => (format!("a record for topic \"{topic}\""), String::new()),
+            WriteTarget::Own { topic } => (format!("a record for topic \"{topic}\""), String::new()),
         };
         let what = format!(
             "{record} could not be written; nothing is committed past it. Check the topic{hint}, its \

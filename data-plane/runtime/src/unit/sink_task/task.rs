@@ -17,7 +17,7 @@ use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::Activity;
 
 /// Well below any usable `max.poll.interval.ms`.
-const TICK: Duration = Duration::from_millis(500);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Task {
     plugin: Box<dyn SinkTask>,
@@ -117,7 +117,7 @@ async fn keep_alive(consumer: &mut Consumer, activity: &mut Activity, context: &
     let began = Instant::now();
     let mut shown = None;
     loop {
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(KEEPALIVE_INTERVAL).await;
         consumer.keep_alive();
         // PAUSED normally means that everything is flushed, so an ordinary call gets time to finish first.
         if began.elapsed() >= context.environment.settings.graceful_timeout {

@@ -18,7 +18,7 @@ use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
 
 /// The delay before a failed send is retried.
-const RETRY: Duration = Duration::from_millis(100);
+const SEND_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long to wait for the producer to accept a record. The group would not wait much longer, so the task then
 /// restarts, which recreates the topic if it was deleted.
@@ -26,7 +26,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Describes a record for error messages.
 #[derive(Clone)]
-pub(super) enum Written {
+pub(super) enum WriteTarget {
     /// The dead letter of `record`.
     DeadLetter { topic: Topic, record: String },
     /// A record for one of the sink's own topics.
@@ -35,8 +35,8 @@ pub(super) enum Written {
 
 /// A failed write.
 #[derive(Clone)]
-pub(super) struct NotWritten {
-    pub(super) about: Written,
+pub(super) struct WriteError {
+    pub(super) about: WriteTarget,
     pub(super) error: ClientError,
 }
 
@@ -47,10 +47,10 @@ pub(super) struct TopicWriter {
     /// Created on first use.
     producer: Option<Box<dyn RecordProducer>>,
     /// Descriptions of the in-flight records, by token.
-    in_flight: HashMap<u64, Written>,
+    in_flight: HashMap<u64, WriteTarget>,
     next_token: u64,
     /// The first failure. Every later call returns it, so that no offset is committed past it.
-    failed: Option<NotWritten>,
+    failed: Option<WriteError>,
     stop: CancellationToken,
     /// How long a record may still wait for the producer once the task is asked to stop. The last commit depends on it.
     stop_grace: Duration,
@@ -81,8 +81,8 @@ impl TopicWriter {
     }
 
     /// Writes a record to one of the sink's own topics, creating the topic if necessary.
-    pub(super) async fn write_own(&mut self, record: TopicRecord) -> Result<(), NotWritten> {
-        let about = Written::Own {
+    pub(super) async fn write_own(&mut self, record: TopicRecord) -> Result<(), WriteError> {
+        let about = WriteTarget::Own {
             topic: Arc::clone(&record.topic),
         };
         if !self.known.contains(&record.topic) {
@@ -110,8 +110,12 @@ impl TopicWriter {
     }
 
     /// Hands a record to the producer, waiting for buffer space.
-    pub(super) async fn write(&mut self, about: Written, record: OutgoingRecord) -> Result<(), NotWritten> {
-        match self.hand_over(record).await {
+    pub(super) async fn write(
+        &mut self,
+        about: WriteTarget,
+        record: OutgoingRecord,
+    ) -> Result<(), WriteError> {
+        match self.enqueue(record).await {
             Ok(token) => {
                 self.in_flight.insert(token, about);
                 self.settle()
@@ -121,14 +125,14 @@ impl TopicWriter {
     }
 
     /// Counts a failed write, and returns the first one.
-    fn fail(&mut self, about: Written, error: ClientError) -> &NotWritten {
-        if matches!(about, Written::DeadLetter { .. }) {
+    fn fail(&mut self, about: WriteTarget, error: ClientError) -> &WriteError {
+        if matches!(about, WriteTarget::DeadLetter { .. }) {
             self.meter.lost_dead_letters.add(1);
         }
-        self.failed.get_or_insert(NotWritten { about, error })
+        self.failed.get_or_insert(WriteError { about, error })
     }
 
-    async fn hand_over(&mut self, mut record: OutgoingRecord) -> Result<u64, ClientError> {
+    async fn enqueue(&mut self, mut record: OutgoingRecord) -> Result<u64, ClientError> {
         record.token = self.next_token;
         self.next_token += 1;
         let producer = match &mut self.producer {
@@ -153,7 +157,7 @@ impl TopicWriter {
                 Ok(Ok(0)) => {}
                 Ok(Ok(_)) => return Ok(record.token),
                 Ok(Err(ClientError::Retriable(_))) if Instant::now() < deadline => {
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(SEND_RETRY_DELAY).await;
                 }
                 Ok(Err(error @ (ClientError::Fatal(_) | ClientError::Config(_)))) => return Err(error),
                 Ok(Err(error)) => return Err(ClientError::RestartTask(error.to_string())),
@@ -170,7 +174,7 @@ impl TopicWriter {
     }
 
     /// Waits until Kafka has acknowledged every record. Returns `false` if the deadline passes first.
-    pub(super) async fn written_by(&mut self, deadline: Instant) -> Result<bool, NotWritten> {
+    pub(super) async fn flush_until(&mut self, deadline: Instant) -> Result<bool, WriteError> {
         self.settle()?;
         while !self.in_flight.is_empty() {
             let Some(producer) = &mut self.producer else { break };
@@ -186,7 +190,7 @@ impl TopicWriter {
         Ok(true)
     }
 
-    fn settle(&mut self) -> Result<(), NotWritten> {
+    fn settle(&mut self) -> Result<(), WriteError> {
         if let Some(producer) = &mut self.producer {
             producer.drain_deliveries(&mut self.deliveries);
         }

@@ -8,7 +8,7 @@ use towpath_kafka_api::ConsumedRecord;
 use towpath_telemetry::spans::{self, TraceContext};
 
 use crate::pipeline::{Failure, SinkPipeline};
-use crate::traces::{Consumed, Message, Period, StageTimes, TaskTraces, headers, keep};
+use crate::traces::{Consumed, Message, Period, StageTimes, TaskTraces, add_link, headers};
 use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
 
@@ -17,17 +17,17 @@ pub(super) struct SinkTraces {
     polled_at: SystemTime,
     consumed_at: SystemTime,
     /// Records that `put` has not accepted yet.
-    waiting: Vec<Followed>,
+    waiting: Vec<TracedRecord>,
     /// Records that `put` has accepted but whose offsets are not committed.
     uncommitted: Vec<TraceContext>,
 }
 
 /// A traced record.
-struct Followed {
+struct TracedRecord {
     consumed: Consumed,
     stages: StageTimes,
     /// The record is passed to `put`. False if a transform dropped it or it could not be processed.
-    is_given: bool,
+    is_passed_to_put: bool,
     /// The stage and class that failed on the record, if any.
     failed: Option<String>,
 }
@@ -48,12 +48,12 @@ pub(super) fn for_task(context: &UnitContext, start: &TaskStart) -> Option<SinkT
 
 impl SinkTraces {
     /// Marks the start of a consumer poll.
-    pub(super) fn polls(&mut self) {
+    pub(super) fn mark_poll_start(&mut self) {
         self.polled_at = now();
     }
 
     /// Marks the arrival of records.
-    pub(super) fn consumed(&mut self) {
+    pub(super) fn mark_consumed(&mut self) {
         self.consumed_at = now();
     }
 
@@ -72,8 +72,8 @@ impl SinkTraces {
         let before = records.len();
         let processed = pipeline.process_timed(consumed, records, &mut stages);
         let failed = processed.as_ref().err();
-        self.waiting.push(Followed {
-            is_given: records.len() > before,
+        self.waiting.push(TracedRecord {
+            is_passed_to_put: records.len() > before,
             failed: failed.map(|failure| format!("{} in {}", failure.stage.name(), failure.class)),
             consumed: Consumed {
                 message: Message {
@@ -90,10 +90,10 @@ impl SinkTraces {
     }
 
     /// Clears the failure of the last processed record after a successful retry.
-    pub(super) fn recovered(&mut self, consumed: &ConsumedRecord, is_given: bool) {
+    pub(super) fn recovered(&mut self, consumed: &ConsumedRecord, is_passed_to_put: bool) {
         let last = self.waiting.last_mut();
         if let Some(record) = last.filter(|record| record.is(consumed)) {
-            record.is_given = is_given;
+            record.is_passed_to_put = is_passed_to_put;
             record.failed = None;
         }
     }
@@ -108,10 +108,10 @@ impl SinkTraces {
         for record in self.waiting.drain(..) {
             let context = &record.consumed.message.context;
             self.task.stages(context, record.stages);
-            if record.is_given {
+            if record.is_passed_to_put {
                 self.task.put(context, put);
             } else {
-                self.task.inside(context, "left out", Period::at(began));
+                self.task.child_span(context, "left out", Period::at(began));
             }
             let failure = record.failed.as_deref().map(|message| spans::Failure {
                 kind: "not_processed",
@@ -119,8 +119,8 @@ impl SinkTraces {
             });
             self.task.process(&record.consumed, put.to, failure);
             self.task.export();
-            keep(&mut self.uncommitted, context);
-            keep(&mut links, context);
+            add_link(&mut self.uncommitted, context);
+            add_link(&mut links, context);
         }
         let from = self.polled_at;
         let batch = self.task.batch(Period { from, ..put }, records, &links);
@@ -130,7 +130,7 @@ impl SinkTraces {
             ("put", began, put.to),
         ];
         for (part, from, to) in parts {
-            self.task.inside(&batch, part, Period { from, to });
+            self.task.child_span(&batch, part, Period { from, to });
         }
         self.task.export();
     }
@@ -153,7 +153,7 @@ impl SinkTraces {
     }
 }
 
-impl Followed {
+impl TracedRecord {
     fn is(&self, record: &ConsumedRecord) -> bool {
         let Consumed {
             message,

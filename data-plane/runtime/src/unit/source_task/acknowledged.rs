@@ -70,7 +70,7 @@ impl Acknowledged {
     pub(super) fn count(&mut self, meter: &TaskMeter) {
         let delivered = std::mem::take(&mut self.delivered);
         if delivered > 0 {
-            meter.was_delivered(delivered, None);
+            meter.record_delivered(delivered, None);
         }
         meter.set_active(self.tracker.in_flight());
     }

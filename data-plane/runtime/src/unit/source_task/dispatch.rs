@@ -123,7 +123,7 @@ impl SourceLoop {
         let refused = std::mem::take(&mut self.acknowledged.refused);
         let mut dead_letters = Vec::with_capacity(refused.len());
         for refused in &refused {
-            self.processing.outcomes.kept(refused);
+            self.processing.outcomes.report_dead_letter(refused);
             dead_letters.extend(self.processing.dead_letter_for(refused));
             self.acknowledged.dead_letters.insert(refused.token);
         }

@@ -145,7 +145,7 @@ impl ExactlyOnceLoop {
 
     async fn copy_batch(&mut self, stop: &CancellationToken) -> Result<(), Ended> {
         if let Some(traces) = &mut self.traces {
-            traces.polls();
+            traces.mark_poll_start();
         }
         let wait = self.boundary.max_wait(MAX_POLL_WAIT);
         let polled = self
@@ -159,7 +159,7 @@ impl ExactlyOnceLoop {
         let records = polled.unwrap_or_default();
         if let Boundary::Connector(transactions) = &self.boundary {
             let requests = transactions.take_requests();
-            return self.dispatch_to_ends(records, &requests, stop).await;
+            return self.dispatch_with_boundaries(records, &requests, stop).await;
         }
         self.dispatch(records, stop).await?;
         if self.boundary.is_reached() {
@@ -253,7 +253,7 @@ impl ExactlyOnceLoop {
     }
 
     /// Sends a batch, committing or aborting at the transaction boundaries that the task requested.
-    async fn dispatch_to_ends(
+    async fn dispatch_with_boundaries(
         &mut self,
         records: Vec<SourceRecord>,
         requests: &towpath_connect::TransactionRequests,

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use crate::offsets::newest::newest;
 use crate::offsets::shared::{Change, OffsetsOwner, SharedOffsets};
 use crate::offsets::topics::{OffsetsTopics, TopicsError, retry_backoff};
-use crate::offsets::{KafkaMarks, KeptOffsets, OffsetCommit};
+use crate::offsets::{KafkaOffsetMarks, KeptOffsets, OffsetCommit};
 use crate::tracker::Committable;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
@@ -25,7 +25,10 @@ const TOPIC_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads a connector's offsets from the control plane. Waits while it is unavailable, because a task may start during a
 /// leader election.
-pub(in crate::unit) async fn kept(environment: &Environment, connector: &str) -> Result<KeptOffsets> {
+pub(in crate::unit) async fn read_from_store(
+    environment: &Environment,
+    connector: &str,
+) -> Result<KeptOffsets> {
     let mut backoff = retry_backoff();
     loop {
         match environment.offsets.read(connector).await {
@@ -99,7 +102,7 @@ impl SourceOffsets {
             let topics = match known {
                 Some(topics) => topics,
                 None => {
-                    let kept = kept(&self.environment, &self.start.connector).await?;
+                    let kept = read_from_store(&self.environment, &self.start.connector).await?;
                     self.open(&kept).await?
                 }
             };
@@ -148,7 +151,7 @@ impl SourceOffsets {
     }
 
     /// Reads the offsets topics after exactly-once runs, when they may hold the only copy of the latest offsets.
-    async fn after_transactions(&self, marks: &KafkaMarks) -> Result<SharedOffsets, TopicsError> {
+    async fn after_transactions(&self, marks: &KafkaOffsetMarks) -> Result<SharedOffsets, TopicsError> {
         let Some(topics) = OffsetsTopics::for_task(&self.environment, &self.start) else {
             warn!("the connector has offsets in Kafka, which only a distributed worker can read");
             return SharedOffsets::open(&self.environment, self.offsets_owner()).await;
@@ -157,7 +160,7 @@ impl SourceOffsets {
         let wanted: Vec<_> = marks
             .topics
             .iter()
-            .map(|name| topics.settings.like(name))
+            .map(|name| topics.settings.topic_named(name))
             .collect();
         topics.ensure(&wanted).await?;
         if let Err(error) = self.end_transactions(&topics).await {
@@ -224,7 +227,9 @@ impl OffsetReader for SourceOffsets {
             let what = format!("could not read the source offsets of connector \"{connector}\"");
             ConnectorError::new(cause.kind(), what).with_source(cause)
         };
-        let kept = kept(&self.environment, connector).await.map_err(unreadable)?;
+        let kept = read_from_store(&self.environment, connector)
+            .await
+            .map_err(unreadable)?;
         let in_kafka = self.read_topics(&kept).await.map_err(unreadable)?;
         let topics = in_kafka.as_deref().map(SharedOffsets::topics).unwrap_or_default();
         let find = |partition| newest(topics, &kept, partition).map(|found| found.offset.clone());

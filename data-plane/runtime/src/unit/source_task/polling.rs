@@ -58,7 +58,7 @@ impl Polling {
                 if records.is_empty() {
                     return Ok(None);
                 }
-                meter.was_read(records.len(), Some(began.elapsed()));
+                meter.record_read(records.len(), Some(began.elapsed()));
                 Ok(Some(records))
             }
             Err(error)

@@ -128,7 +128,7 @@ impl Processing {
     pub(super) fn begin(&mut self, task: &dyn SourceTask) {
         self.commits_filtered_offsets = task.commits_filtered_offsets();
         if task.stamps_with_now() {
-            self.pipeline.leave_timestamps_to_the_client();
+            self.pipeline.use_client_timestamps();
         }
     }
 
@@ -225,10 +225,10 @@ impl Processing {
         let (failure, policy) = (&unprocessed.failure, self.outcomes.policy);
         if let Some(lookup) = self.pipeline.lookup(failure) {
             if tries.is_first_failure() {
-                history.set_waiting(&unprocessed.named().to_wait_reason());
+                history.set_waiting(&unprocessed.to_record_failure().to_wait_reason());
             }
             let answer = lookup.await;
-            let next = tries.after_lookup(answer, unprocessed.named(), &policy, history);
+            let next = tries.after_lookup(answer, unprocessed.to_record_failure(), &policy, history);
             return next.map(Some);
         }
         let wait = tries.next_wait(&policy);
@@ -265,13 +265,13 @@ impl Processing {
     }
 
     fn refuse(&self, unprocessed: &Unprocessed) -> ConnectorError {
-        let failure = unprocessed.named();
+        let failure = unprocessed.to_record_failure();
         self.outcomes.reporter.report(&failure, RecordOutcome::Failed);
         failure.to_task_error()
     }
 
     fn give_up(&mut self, unprocessed: Unprocessed) -> Recovered {
-        let failure = unprocessed.named();
+        let failure = unprocessed.to_record_failure();
         self.outcomes.meter.skipped.add(1);
         let (Some(dead_letters), Some(original)) = (&mut self.dead_letters, &unprocessed.original) else {
             self.outcomes.reporter.report(&failure, RecordOutcome::Skipped);
@@ -295,7 +295,7 @@ impl Processing {
     /// Builds the dead letter for a record that Kafka rejected.
     pub(super) fn dead_letter_for(&mut self, refused: &RejectedRecord) -> Option<OutgoingRecord> {
         let dead_letters = self.dead_letters.as_mut()?;
-        let failure = refused.named();
+        let failure = refused.to_record_failure();
         let mut dead_letter = dead_letters
             .topic
             .source_record(dead_letters.json.serialize(&refused.original), &failure);
@@ -313,13 +313,13 @@ pub(super) struct RejectedRecord {
 }
 
 impl RejectedRecord {
-    fn named(&self) -> RecordFailure<'_> {
+    fn to_record_failure(&self) -> RecordFailure<'_> {
         let topic = Some(Arc::clone(&self.original.topic));
-        by_kafka(&self.error, topic, self.place.clone())
+        produce_failure(&self.error, topic, self.place.clone())
     }
 }
 
-fn by_kafka(error: &ConnectorError, topic: Option<Topic>, place: SourcePlace) -> RecordFailure<'_> {
+fn produce_failure(error: &ConnectorError, topic: Option<Topic>, place: SourcePlace) -> RecordFailure<'_> {
     let (partition, offset) = place;
     RecordFailure {
         stage: Stage::KafkaProduce,
@@ -338,18 +338,19 @@ impl Outcomes {
     pub(super) fn report_skipped(&self, error: &ConnectorError, place: SourcePlace) {
         self.meter.skipped.add(1);
         self.reporter
-            .report(&by_kafka(error, None, place), RecordOutcome::Skipped);
+            .report(&produce_failure(error, None, place), RecordOutcome::Skipped);
     }
 
     /// Reports a record that Kafka rejected and that goes to the dead letter topic.
-    pub(super) fn kept(&self, refused: &RejectedRecord) {
+    pub(super) fn report_dead_letter(&self, refused: &RejectedRecord) {
         self.meter.skipped.add(1);
-        self.reporter.report(&refused.named(), RecordOutcome::DeadLetter);
+        self.reporter
+            .report(&refused.to_record_failure(), RecordOutcome::DeadLetter);
     }
 
     /// Reports a rejected record that is not tolerated, and returns the error that fails the task.
     pub(super) fn refuse(&self, error: &ConnectorError, place: SourcePlace) -> ConnectorError {
-        let failure = by_kafka(error, None, place);
+        let failure = produce_failure(error, None, place);
         self.reporter.report(&failure, RecordOutcome::Failed);
         failure.to_task_error()
     }
@@ -361,7 +362,7 @@ impl Unprocessed {
         self.failure.error.kind() == ErrorKind::Retriable
     }
 
-    fn named(&self) -> RecordFailure<'_> {
+    fn to_record_failure(&self) -> RecordFailure<'_> {
         let reached = self.failure.reached.as_ref().map(|reached| reached.topic());
         let topic = reached.or(self.topic.as_ref());
         RecordFailure {

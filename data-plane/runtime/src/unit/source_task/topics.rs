@@ -21,7 +21,7 @@ const RETRY: (std::time::Duration, std::time::Duration) = (
 pub(super) struct TaskTopics {
     known: Vec<Topic>,
     /// Topics that have not been reported yet.
-    news: Vec<Topic>,
+    unreported: Vec<Topic>,
     /// Topics that have not been created yet.
     wanted: Vec<Topic>,
     creation: Option<TopicCreation>,
@@ -41,7 +41,7 @@ impl TaskTopics {
         };
         Ok(Self {
             known: Vec::new(),
-            news: Vec::new(),
+            unreported: Vec::new(),
             wanted: Vec::new(),
             creation,
             admin: start.owner("admin.override."),
@@ -57,19 +57,19 @@ impl TaskTopics {
         }
     }
 
-    pub(super) fn has_news(&self) -> bool {
-        !self.news.is_empty()
+    pub(super) fn has_unreported(&self) -> bool {
+        !self.unreported.is_empty()
     }
 
     /// Reports the new topics, once at least one record has been acknowledged.
     pub(super) fn report(&mut self, context: &UnitContext, delivered: u64) {
-        if self.news.is_empty() || delivered == 0 || !context.environment.settings.topic_tracking {
+        if self.unreported.is_empty() || delivered == 0 || !context.environment.settings.topic_tracking {
             return;
         }
         context
             .environment
             .reports
-            .topics(&context.spec.unit, std::mem::take(&mut self.news));
+            .topics(&context.spec.unit, std::mem::take(&mut self.unreported));
     }
 
     /// Notes that a record is being sent to this topic.
@@ -79,7 +79,7 @@ impl TaskTopics {
         let is_same = |known: &Topic| Arc::ptr_eq(known, topic) || known == topic;
         if !self.known.iter().rev().any(is_same) {
             self.known.push(Topic::clone(topic));
-            self.news.push(Topic::clone(topic));
+            self.unreported.push(Topic::clone(topic));
             if self.creation.is_some() {
                 self.wanted.push(Topic::clone(topic));
             }

@@ -10,7 +10,7 @@ use towpath_kafka_api::OutgoingRecord;
 use towpath_telemetry::spans::{Failure, TraceContext};
 
 use super::processing::{Processed, Processing, Unprocessed};
-use crate::traces::{Message, Period, StageTimes, TaskTraces, headers, keep};
+use crate::traces::{Message, Period, StageTimes, TaskTraces, add_link, headers};
 use crate::unit::TaskStart;
 use crate::unit::supervise::UnitContext;
 
@@ -84,7 +84,7 @@ impl SourceTraces {
     }
 
     /// Marks the start of a poll.
-    pub(super) fn polls(&mut self) {
+    pub(super) fn mark_poll_start(&mut self) {
         self.polled.from = now();
     }
 
@@ -101,10 +101,10 @@ impl SourceTraces {
         }
         let whole = Period::since(self.polled.from);
         let batch = self.task.batch(whole, records, &self.batch);
-        self.task.inside(&batch, "poll", self.polled);
+        self.task.child_span(&batch, "poll", self.polled);
         let from = self.polled.to;
         self.task
-            .inside(&batch, "process and send", Period { from, ..whole });
+            .child_span(&batch, "process and send", Period { from, ..whole });
         self.task.export();
         self.batch.clear();
     }
@@ -135,7 +135,7 @@ impl SourceTraces {
             self.task
                 .send(&message, *answered_at.get_or_insert_with(now), None);
             self.task.export();
-            keep(&mut self.uncommitted, &message.context);
+            add_link(&mut self.uncommitted, &message.context);
         }
     }
 
@@ -178,7 +178,7 @@ impl SourceTraces {
         self.task.poll(&context, self.polled);
         self.task.stages(&context, stages);
         self.task.export();
-        keep(&mut self.batch, &context);
+        add_link(&mut self.batch, &context);
         self.current = Some(context);
         processed
     }
@@ -201,7 +201,7 @@ impl SourceTraces {
     #[cold]
     fn end_skipped(&mut self) {
         if let Some(poll) = self.current.take() {
-            self.task.inside(&poll, "left out", Period::at(now()));
+            self.task.child_span(&poll, "left out", Period::at(now()));
             self.task.export();
         }
     }
@@ -222,7 +222,7 @@ impl TraceHooks for SourceTraces {
         if self.current.is_some() {
             self.end_skipped();
         }
-        let Some(context) = self.task.begins(&source.record.headers) else {
+        let Some(context) = self.task.begin_trace(&source.record.headers) else {
             return processing.process(source);
         };
         self.process_sampled(processing, source, context)

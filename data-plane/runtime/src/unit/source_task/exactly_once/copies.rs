@@ -37,7 +37,7 @@ impl Copies {
     pub(super) fn new(context: &UnitContext, stored: &StoredOffsets) -> Self {
         let settings = context.environment.settings;
         let mut pending = NewestOffsets::default();
-        for missing in stored.missing_at_control_plane() {
+        for missing in stored.missing_from_store() {
             pending.put(missing);
         }
         Self {
@@ -69,7 +69,7 @@ impl Copies {
     pub(super) fn send_if_due(&mut self) {
         if Instant::now() >= self.due_at {
             self.due_at = Instant::now() + self.interval;
-            self.take_answer();
+            self.take_result();
             self.send();
         }
     }
@@ -91,13 +91,13 @@ impl Copies {
         self.sending.spawn(async move { store.commit(commit).await });
     }
 
-    fn take_answer(&mut self) {
+    fn take_result(&mut self) {
         if let Some(answer) = self.sending.try_join_next() {
-            self.answered(answer);
+            self.on_result(answer);
         }
     }
 
-    fn answered(&mut self, answer: Result<Result<()>, tokio::task::JoinError>) {
+    fn on_result(&mut self, answer: Result<Result<()>, tokio::task::JoinError>) {
         let sent = std::mem::take(&mut self.sent);
         let error = match answer {
             Ok(Ok(())) => return,
@@ -118,11 +118,11 @@ impl Copies {
         let timeout = self.timeout;
         let last = async {
             while let Some(answer) = self.sending.join_next().await {
-                self.answered(answer);
+                self.on_result(answer);
             }
             self.send();
             while let Some(answer) = self.sending.join_next().await {
-                self.answered(answer);
+                self.on_result(answer);
             }
         };
         if tokio::time::timeout(timeout, last).await.is_err() {

@@ -66,7 +66,7 @@ impl StoredOffsets {
 
     /// Returns the offsets that the control plane lacks: the last ones of a killed task, or those that Kafka Connect
     /// wrote.
-    pub(super) fn missing_at_control_plane(&self) -> Vec<PartitionOffset> {
+    pub(super) fn missing_from_store(&self) -> Vec<PartitionOffset> {
         let mut missing: Vec<PartitionOffset> = Vec::new();
         for (partition, _) in self.topics.iter().flat_map(|(_, offsets)| offsets.iter()) {
             let Some(found) = newest(&self.topics, &self.kept, partition).filter(|found| found.is_in_kafka)

@@ -118,7 +118,7 @@ impl Transaction {
             .into());
         }
         self.begin().await?;
-        let sent = self.hand_over(&batch.records, meter, stop).await?;
+        let sent = self.enqueue(&batch.records, meter, stop).await?;
         self.sent += sent;
         meter.set_active(self.sending.in_flight());
         let filtered = batch.filtered.partition_point(|before| *before <= sent);
@@ -127,7 +127,7 @@ impl Transaction {
         Ok(())
     }
 
-    async fn hand_over(
+    async fn enqueue(
         &mut self,
         records: &[OutgoingRecord],
         meter: &TaskMeter,
@@ -149,7 +149,7 @@ impl Transaction {
     fn count(&mut self, meter: &TaskMeter) {
         let delivered = std::mem::take(&mut self.reports.delivered);
         if delivered > 0 {
-            meter.was_delivered(delivered, None);
+            meter.record_delivered(delivered, None);
         }
     }
 
@@ -225,7 +225,7 @@ impl Transaction {
             .collect();
         // All offsets must be sent, so ignore a stop here. `commit` limits how long a stopping task waits.
         let to_the_end = CancellationToken::new();
-        self.hand_over(&records, meter, &to_the_end).await.map(drop)
+        self.enqueue(&records, meter, &to_the_end).await.map(drop)
     }
 
     /// Waits for all delivery reports.
