@@ -22,6 +22,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic_prost::ProstCodec;
+use towpath_tls_roots::{default_root_store, default_roots};
 use towpath_types::Chain;
 
 use crate::settings::{Protocol, Target};
@@ -202,7 +203,7 @@ fn gzip(plain: &[u8]) -> std::io::Result<Vec<u8>> {
     gzip.finish()
 }
 
-/// Reads the CA certificate to trust in addition to the public roots, if one is configured.
+/// Reads the CA certificate to trust in addition to the default roots, if one is configured.
 fn certificate(target: &Target) -> Result<Option<Vec<u8>>, ExporterError> {
     let Some((variable, file)) = &target.certificate else {
         return Ok(None);
@@ -230,7 +231,7 @@ fn grpc_client(
         .connect_timeout(target.timeout)
         .timeout(target.timeout);
     if target.url.scheme() == "https" {
-        let mut tls = ClientTlsConfig::new().with_enabled_roots();
+        let mut tls = ClientTlsConfig::new().trust_anchors(default_root_store().roots.clone());
         if let Some(pem) = certificate {
             tls = tls.ca_certificate(Certificate::from_pem(pem));
         }
@@ -248,7 +249,12 @@ fn grpc_client(
 }
 
 fn http_client(target: &Target, certificate: Option<Vec<u8>>) -> Result<reqwest::Client, reqwest::Error> {
-    let mut client = reqwest::Client::builder().timeout(target.timeout);
+    let mut client = reqwest::Client::builder()
+        .timeout(target.timeout)
+        .tls_built_in_root_certs(false);
+    for root in default_roots() {
+        client = client.add_root_certificate(reqwest::Certificate::from_der(root)?);
+    }
     if let Some(pem) = certificate {
         client = client.add_root_certificate(reqwest::Certificate::from_pem(&pem)?);
     }

@@ -136,7 +136,7 @@ pub(crate) struct Target {
     pub(crate) headers: HeaderMap,
     pub(crate) timeout: Duration,
     pub(crate) is_compressed: bool,
-    /// The variable name and path of a PEM file with a CA to trust in addition to the public roots.
+    /// The variable name and path of a PEM file with a CA to trust in addition to the default roots.
     pub(crate) certificate: Option<(&'static str, String)>,
 }
 
