@@ -54,9 +54,10 @@ fn start_a_task() {
     let start = Operation::begin("start task");
     start.in_scope(|| {
         let _unit = unit.enter();
-        // As rdkafka does through `log` whenever it creates a client.
-        assert!(!tracing::enabled!(target: "librdkafka", tracing::Level::TRACE));
+        // A query without an event, as rdkafka makes for each client, must not affect the next line or span.
+        let _is_enabled = tracing::enabled!(tracing::Level::DEBUG);
         warn!("starting");
+        let _is_enabled = tracing::enabled!(tracing::Level::ERROR);
         let _connect = info_span!(target: "plugin", "connect", host = "db").entered();
         let _detail = debug_span!(target: "plugin", "detail").entered();
         let _noise = info_span!(target: "h2::proto", "connection").entered();
