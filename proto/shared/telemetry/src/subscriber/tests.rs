@@ -106,15 +106,21 @@ fn the_log_is_the_same_with_and_without_a_collector() {
 
 #[test]
 fn a_long_lived_span_neither_holds_its_command_open_nor_extends_its_trace() {
-    let mut reader = tracing::Span::none();
     let (_, spans) = run_exporting("info", 1.0, || {
-        Operation::begin("start task").in_scope(|| {
-            reader = info_span!("reader");
+        let reader = Operation::begin("start task").in_scope(|| {
+            let reader = info_span!("reader");
             reader.in_scope(|| drop(info_span!("first read")));
+            reader
         });
         reader.in_scope(|| info_span!("later read").in_scope(|| drop(info_span!("decode"))));
     });
-    let expected = ["first read", "start task", "later read > decode", "later read"];
+    let expected = [
+        "reader > first read",
+        "start task",
+        "later read > decode",
+        "later read",
+        "start task > reader",
+    ];
     assert_eq!(edges(&spans), expected);
     assert_eq!(spans[0].trace_id, spans[1].trace_id);
     assert_ne!(spans[3].trace_id, spans[1].trace_id);
