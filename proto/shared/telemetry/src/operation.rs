@@ -98,8 +98,10 @@ impl Operation {
             traceparent: traceparent.unwrap_or_default(),
             tracestate: tracestate.unwrap_or_default(),
         };
-        let parent = carried.context().unwrap_or(SpanContext::NONE);
-        Self::continuing(parent, name)
+        match carried.context() {
+            Some(parent) => Self::continuing(parent, name),
+            None => Self::within(Context::new(), name, INTERNAL),
+        }
     }
 
     /// Starts a span for an outgoing HTTP request. `key` is `url.full`, for a URL without credentials, or `url.path`.

@@ -134,6 +134,12 @@ fn spans_outside_of_commands_are_sampled_at_the_record_ratio() {
 }
 
 #[test]
+fn a_program_without_a_parent_starts_a_sampled_trace() {
+    let run = || drop(Operation::for_program("kcctl apply", (None, None)));
+    assert_eq!(edges(&run_exporting("off", 0.0, run).1), ["kcctl apply"]);
+}
+
+#[test]
 fn secrets_in_spans_are_masked() {
     crate::mask_log_with(|text| text.replace("hunter2", "[hidden]").into());
     let (_, spans) = run_exporting("info", 1.0, || {
