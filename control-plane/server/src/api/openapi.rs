@@ -153,8 +153,12 @@ impl Schemas {
 /// and handle `oneOf` better than `anyOf`.
 fn simplify(schema: &mut Schema) {
     if schema.get("format").is_some_and(|format| format != "date-time") {
-        for keyword in ["format", "minimum", "maximum"] {
-            schema.remove(keyword);
+        let format = schema.remove("format").unwrap_or_default();
+        schema.remove("minimum");
+        schema.remove("maximum");
+        // Generators default to 32-bit integers, which cannot hold a timestamp or an offset.
+        if format == "int64" || format == "uint64" {
+            schema.insert("format".to_owned(), "int64".into());
         }
     }
     if let Some(alternatives) = schema.remove("anyOf") {
