@@ -20,6 +20,8 @@ pub(super) struct MemoryConsumer {
     paused: BTreeSet<TopicPartition>,
     assignment_is_open: bool,
     revocations_seen: u64,
+    /// The partition that a cooperative revocation in progress takes away.
+    revoking: Option<TopicPartition>,
     /// The value of `fenced_members` when this consumer was created.
     came_after: u64,
 }
@@ -44,6 +46,7 @@ impl MemoryConsumer {
             paused: BTreeSet::new(),
             assignment_is_open: false,
             revocations_seen,
+            revoking: None,
             came_after,
         }
     }
@@ -58,7 +61,7 @@ impl MemoryConsumer {
     }
 
     fn look(&mut self, batch: &mut Vec<ConsumedRecord>) -> Option<ConsumerEvent> {
-        let state = self.shared.lock();
+        let mut state = self.shared.lock();
         if !self.assignment_is_open {
             return self
                 .positions
@@ -68,6 +71,14 @@ impl MemoryConsumer {
         if state.revocations > self.revocations_seen {
             self.revocations_seen = state.revocations;
             return Some(ConsumerEvent::Revoked(self.topics.clone()));
+        }
+        if let Some(topic) = &state.topic_to_revoke
+            && let Some(index) = self.topics.iter().position(|own| *own.topic == **topic)
+        {
+            state.topic_to_revoke = None;
+            let partition = self.topics.remove(index);
+            self.revoking = Some(partition.clone());
+            return Some(ConsumerEvent::Revoked(vec![partition]));
         }
         let limit = state.batch_limit.unwrap_or(usize::MAX);
         for (partition, position) in &mut self.positions {
@@ -149,6 +160,11 @@ impl GroupConsumer for MemoryConsumer {
     }
 
     async fn complete_revocation(&mut self) -> Result<(), ClientError> {
+        if let Some(partition) = self.revoking.take() {
+            self.positions.remove(&partition);
+            self.paused.remove(&partition);
+            return Ok(());
+        }
         self.positions.clear();
         self.paused.clear();
         self.assignment_is_open = false;

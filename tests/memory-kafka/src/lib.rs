@@ -57,6 +57,8 @@ struct State {
     groups_are_in_use: bool,
     /// Incremented to revoke all partitions from all consumers once.
     revocations: u64,
+    /// The topic that its consumer must give up next, while it keeps its other topics.
+    topic_to_revoke: Option<String>,
     /// Incremented to fence all existing producers.
     lost_producers: u64,
     /// Incremented to fence all existing consumers.
@@ -162,6 +164,11 @@ impl MemoryKafka {
     /// Revokes all partitions from their consumers, and immediately reassigns them.
     pub fn rebalance(&self) {
         self.change(|state| state.revocations += 1);
+    }
+
+    /// Revokes one topic from its consumer, which keeps its other topics, as in a cooperative rebalance.
+    pub fn revoke_topic(&self, topic: &str) {
+        self.change(|state| state.topic_to_revoke = Some(topic.to_owned()));
     }
 
     /// Fences the existing producers, failing their in-flight records. New producers work normally.

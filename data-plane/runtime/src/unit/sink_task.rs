@@ -336,6 +336,10 @@ impl SinkLoop {
             return Ok(());
         }
         let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
+        if written.is_err() {
+            // The task may fail before the rewind below is complete.
+            self.consumer.assignment.forget_delivered();
+        }
         self.take_reported().await?;
         let offsets = match written {
             Ok(written) => self.consumer.assignment.committable(&delivered, written),
@@ -353,7 +357,8 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// The commit before partitions are closed.
+    /// The commit before partitions are closed. If `pre_commit` reports a record that fails the task, the offsets up to
+    /// that record are committed before the error is returned, because there is no later commit for these partitions.
     async fn closing_commit(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let is_closing = |partition: &TopicPartition| partitions.contains(partition);
         let delivered = self.consumer.assignment.delivered(is_closing);
@@ -361,12 +366,19 @@ impl SinkLoop {
             return Ok(());
         }
         let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
-        self.take_reported().await?;
-        let offsets = self.consumer.assignment.committable(&delivered, written?);
-        if !self.side_output.flush().await? {
-            return Ok(());
+        let reported = self.take_reported().await;
+        if written.is_err() && reported.is_err() {
+            // The final commit follows, for the partitions that a cooperative revocation leaves assigned.
+            self.consumer.assignment.forget_delivered();
         }
-        self.commit_offsets(offsets).await
+        let committed = async {
+            let offsets = self.consumer.assignment.committable(&delivered, written?);
+            if !self.side_output.flush().await? {
+                return Ok(());
+            }
+            self.commit_offsets(offsets).await
+        };
+        reported.and(committed.await)
     }
 
     async fn commit_offsets(&mut self, offsets: TopicPartitionOffsets) -> Result<()> {
@@ -410,7 +422,7 @@ impl SinkLoop {
         if !self.needs_restart()
             && let Err(error) = self.closing_commit(&partitions).await
         {
-            warn!(error = %Chain(&error), "the final offset commit failed; records will be redelivered");
+            warn!(error = %Chain(&error), "the final offset commit failed or stopped at a failed record; uncommitted records will be redelivered");
         }
         if let Some(traces) = self.traces.take() {
             traces.end();

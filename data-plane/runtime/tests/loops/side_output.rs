@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use towpath_connect::ConnectorError;
 use towpath_types::UnitState;
 
 use crate::harness::Harness;
@@ -96,5 +97,53 @@ async fn a_record_that_fails_during_a_revocation_fails_the_task() {
     harness.until("the batch is put", |h| h.taken() == "a b c").await;
     harness.kafka.rebalance();
     fails_before_b(&harness).await;
+    assert_eq!(harness.kafka.committed("connect-late-revoked", "in"), Some(1));
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_fails_during_a_stop_caps_the_final_commit() {
+    let mut harness = Harness::new("late-stopped");
+    harness.environment.settings.offset_flush_interval = Duration::from_secs(3600);
+    harness.script.with(|s| s.refused_late = vec!["b".to_owned()]);
+    start(&mut harness, &[]);
+    harness.until("the batch is put", |h| h.taken() == "a b c").await;
+    harness.stop().await;
+    assert_eq!(harness.kafka.committed("connect-late-stopped", "in"), Some(1));
+}
+
+/// Starts a sink on the topics `in` and `other`. Its first `pre_commit` reports `b` and fails, and a second one would
+/// claim that every record is written, like a sink that has dropped its buffer.
+async fn start_with_failing_flush(harness: &mut Harness) {
+    harness.script.with(|s| {
+        s.refused_late = vec!["b".to_owned()];
+        s.pre_commit_errors = vec![ConnectorError::data("the flush ended early")];
+    });
+    harness.kafka.append("other", "x");
+    start(harness, &[("topics", "in,other")]);
+    harness.until("all are put", |h| h.taken() == "a b c x").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_committed_after_pre_commit_reports_a_record_and_fails() {
+    let mut harness = Harness::new("late-unflushed");
+    start_with_failing_flush(&mut harness).await;
+    fails_before_b(&harness).await;
+    for topic in ["other", "in"] {
+        assert_eq!(harness.kafka.committed("connect-late-unflushed", topic), None);
+    }
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn retained_partitions_are_not_committed_after_pre_commit_reports_a_record_and_fails() {
+    let mut harness = Harness::new("late-retained");
+    harness.environment.settings.offset_flush_interval = Duration::from_secs(3600);
+    start_with_failing_flush(&mut harness).await;
+    harness.kafka.revoke_topic("in");
+    fails_before_b(&harness).await;
+    for topic in ["other", "in"] {
+        assert_eq!(harness.kafka.committed("connect-late-retained", topic), None);
+    }
     harness.stop().await;
 }

@@ -74,6 +74,14 @@ impl Assignment {
         self.update(offsets, |state, offset| state.delivered = Some(offset));
     }
 
+    /// Prevents commits of the records delivered so far. A task whose `pre_commit` failed may have dropped them, and
+    /// would report them as written if it were asked again.
+    pub(super) fn forget_delivered(&mut self) {
+        for state in self.0.values_mut() {
+            state.delivered = None;
+        }
+    }
+
     pub(super) fn record_committed(&mut self, offsets: &TopicPartitionOffsets) {
         self.update(offsets, |state, offset| state.committed = Some(offset));
     }
