@@ -3,10 +3,13 @@
 
 use towpath_connect::Result;
 use towpath_connect::data::{Schema, Value};
-use towpath_json::{DecimalFormat, Format, MapFormat, Text};
+use towpath_json::{DecimalFormat, Format, MapFormat, Nulls, Text};
 
 /// The format for records whose schema is ignored.
-pub(crate) const PLAIN: Format = Format::LENIENT;
+pub(crate) const PLAIN: Format = Format {
+    nulls: Nulls::DefaultIfRequired,
+    ..Format::LENIENT
+};
 
 /// The format that matches the derived mapping. Decimals become numbers, and dates become milliseconds, which is how the
 /// type `date` reads numbers. Map entries have named keys and values, so that they are searchable.

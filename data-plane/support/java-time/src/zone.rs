@@ -57,7 +57,7 @@ impl Zone {
             .iter()
             .find(|(short, _)| *short == id)
             .map_or(id, |(_, id)| id);
-        if matches!(id, "UTC" | "GMT" | "UT" | "Z") {
+        if matches!(id, "UTC" | "GMT" | "UT" | "Z" | "z") {
             return Some(UTC);
         }
         let offset = ["UTC", "GMT", "UT"]

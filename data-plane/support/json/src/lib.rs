@@ -19,5 +19,5 @@ pub use kind::{Kind, ReadError, SyntaxError};
 pub use number::Number;
 pub use scalar::read_scalar;
 pub use text::Text;
-pub use value::{Format, MapFormat, Notation, big_integer};
+pub use value::{Format, MapFormat, Notation, Nulls, big_integer};
 pub use write::DecimalFormat;

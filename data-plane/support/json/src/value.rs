@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use bytes::Bytes;
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Decimal, Map, Result, Schema, SchemaRef, Struct, Type, Value};
 
@@ -19,8 +20,7 @@ pub struct Format {
     pub dates_as_millis: bool,
     pub maps: MapFormat,
     pub notation: Notation,
-    /// Whether a null in an optional field is replaced with the field's default.
-    pub replace_null_with_default: bool,
+    pub nulls: Nulls,
     /// Whether a value must match its schema, as in JsonConverter. Otherwise it is written according to its own type,
     /// so that structs, decimals and timestamps also work without a schema.
     pub is_strict: bool,
@@ -38,6 +38,18 @@ pub enum MapFormat {
     Object,
 }
 
+/// How a null with a schema is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Nulls {
+    /// As the schema's default if `use_default` is set. Otherwise it is an error unless the schema is optional.
+    Checked { use_default: bool },
+    /// As null if the schema is optional. Otherwise as its default, and without a default it is an error.
+    DefaultIfRequired,
+    /// As null, except that a struct's required field gets its default, and so does an optional one if `use_default` is
+    /// set.
+    Allowed { use_default: bool },
+}
+
 /// How numbers and strings are spelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notation {
@@ -49,13 +61,13 @@ pub enum Notation {
 }
 
 impl Format {
-    /// The output of JsonConverter with `replace.null.with.default=false`, without its type checks.
+    /// The output of JsonConverter with `replace.null.with.default=false`, without its checks.
     pub const LENIENT: Self = Self {
         decimals: DecimalFormat::Base64,
         dates_as_millis: false,
         maps: MapFormat::Pairs,
         notation: Notation::Jackson,
-        replace_null_with_default: false,
+        nulls: Nulls::Allowed { use_default: false },
         is_strict: false,
     };
 
@@ -136,6 +148,9 @@ impl Writer<'_> {
             (Type::Array, Value::Array(elements)) => self.array(part(schema.value_schema()), elements),
             (Type::Map, Value::Map(map)) => self.map(Some(schema), map),
             (Type::Struct, Value::Struct(inner)) if is_same(schema, inner.schema()) => self.structure(inner),
+            (_, Value::Decimal(number)) if self.is_encoded_zero(number) => {
+                self.out.primitive(&Value::Bytes(Bytes::from_static(&[0])))
+            }
             _ if !self.format.is_strict => self.schemaless(value),
             (Type::Struct, Value::Struct(_)) => Err(ConnectorError::data("Mismatching schema.")),
             (kind, value) if value.natural_type() == Some(kind) => self.out.primitive(value),
@@ -157,10 +172,20 @@ impl Writer<'_> {
     fn checks_logical_type(&self, name: &str, value: &Value) -> bool {
         self.format.is_strict
             || match value {
-                Value::Decimal(_) => self.format.notation == Notation::Jackson,
+                Value::Decimal(number) => {
+                    self.format.notation == Notation::Jackson && !self.is_encoded_zero(number)
+                }
                 Value::Instant(_) => name == logical::DATE && !self.format.dates_as_millis,
                 _ => false,
             }
+    }
+
+    /// Zero has the same bytes at every scale, so its scale need not match the schema. `MaskField` produces such zeros.
+    fn is_encoded_zero(&self, number: &Decimal) -> bool {
+        !self.format.is_strict
+            && self.format.notation == Notation::Jackson
+            && self.format.decimals == DecimalFormat::Base64
+            && number.unscaled().bits() == 0
     }
 
     fn schemaless(&mut self, value: &Value) -> Result<()> {
@@ -197,11 +222,14 @@ impl Writer<'_> {
     }
 
     fn null(&mut self, schema: &Schema) -> Result<()> {
-        let takes_default =
-            self.format.replace_null_with_default || (!self.format.is_strict && !schema.is_optional());
+        let (takes_default, is_allowed) = match self.format.nulls {
+            Nulls::Checked { use_default } => (use_default, schema.is_optional()),
+            Nulls::DefaultIfRequired => (!schema.is_optional(), schema.is_optional()),
+            Nulls::Allowed { .. } => (false, true),
+        };
         match schema.default_value() {
             Some(default) if takes_default && !default.is_null() => self.value(Some(schema), default),
-            _ if schema.is_optional() => {
+            _ if is_allowed => {
                 self.out.push(b"null");
                 Ok(())
             }
@@ -291,6 +319,14 @@ impl Writer<'_> {
             self.comma(index);
             self.string(&field.name);
             self.out.push_byte(b':');
+            let value = match (value, self.format.nulls) {
+                (Value::Null, Nulls::Allowed { use_default })
+                    if use_default || !field.schema.is_optional() =>
+                {
+                    field.schema.default_value().unwrap_or(value)
+                }
+                _ => value,
+            };
             self.value(Some(&field.schema), value)?;
         }
         Ok(())
@@ -321,4 +357,58 @@ fn part(schema: Option<&SchemaRef>) -> Option<&Schema> {
 
 fn is_same(schema: &Schema, other: &Schema) -> bool {
     std::ptr::eq(schema, other) || schema == other
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_connect::SchemaBuilder;
+
+    use super::*;
+
+    fn json(format: Format, schema: &Schema, value: &Value) -> Result<String> {
+        let mut out = Text::default();
+        format.write(&mut out, Some(schema), value)?;
+        Ok(String::from_utf8(out.take()).unwrap())
+    }
+
+    #[test]
+    fn only_zero_may_have_another_scale_than_its_schema() {
+        let schema = logical::decimal(2).build().unwrap();
+        let written = |unscaled: i32| {
+            json(
+                Format::LENIENT,
+                &schema,
+                &Value::Decimal(Decimal::new(unscaled, 0)),
+            )
+        };
+        assert_eq!(written(0).unwrap(), "\"AA==\"");
+        assert!(written(1).is_err(), "a reader would get 0.01");
+    }
+
+    #[test]
+    fn allowed_nulls_get_a_default_only_in_fields() {
+        let text = SchemaBuilder::new(Type::String)
+            .optional()
+            .default_value("x".into())
+            .build()
+            .unwrap();
+        let schema = SchemaBuilder::new_struct()
+            .field("tags", SchemaBuilder::array(text.clone()).build().unwrap())
+            .field("note", text)
+            .field("id", Schema::required(Type::Int32))
+            .build()
+            .unwrap();
+        let values = vec![Value::Array(vec![Value::Null]), Value::Null, Value::Null];
+        let value = Value::Struct(Struct::of(schema.clone(), values).unwrap());
+        for (use_default, expected) in [
+            (true, r#"{"tags":[null],"note":"x","id":null}"#),
+            (false, r#"{"tags":[null],"note":null,"id":null}"#),
+        ] {
+            let format = Format {
+                nulls: Nulls::Allowed { use_default },
+                ..Format::LENIENT
+            };
+            assert_eq!(json(format, &schema, &value).unwrap(), expected);
+        }
+    }
 }

@@ -51,7 +51,8 @@ type Read<T> = std::result::Result<T, ReadError>;
 
 impl Reader {
     pub(super) fn new(settings: &Settings) -> Result<Self> {
-        let replace_null_with_default = settings.format.replace_null_with_default;
+        let replace_null_with_default =
+            settings.format.nulls == towpath_json::Nulls::Checked { use_default: true };
         let content = settings.schema_content.as_deref().unwrap_or_default();
         let form = if !settings.schemas_enable {
             Form::Schemaless(MapLayout::default())

@@ -2,7 +2,7 @@
 
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConverterRole, Result, Width};
-use towpath_json::{DecimalFormat, Format};
+use towpath_json::{DecimalFormat, Format, Nulls};
 
 const SCHEMAS_ENABLE: &str = "schemas.enable";
 const SCHEMAS_CACHE_SIZE: &str = "schemas.cache.size";
@@ -77,7 +77,9 @@ impl Settings {
                 } else {
                     DecimalFormat::Base64
                 },
-                replace_null_with_default: parsed.boolean(REPLACE_NULL),
+                nulls: Nulls::Checked {
+                    use_default: parsed.boolean(REPLACE_NULL),
+                },
                 is_strict: true,
                 ..Format::LENIENT
             },

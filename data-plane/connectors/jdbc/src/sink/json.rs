@@ -2,13 +2,13 @@
 
 use bytestring::ByteString;
 use towpath_connect::Value;
-use towpath_json::{Format, MapFormat, Notation, Text};
+use towpath_json::{Format, MapFormat, Notation, Nulls, Text};
 
 const FORMAT: Format = Format {
     dates_as_millis: true,
     maps: MapFormat::Object,
     notation: Notation::Plain,
-    replace_null_with_default: true,
+    nulls: Nulls::Allowed { use_default: true },
     ..Format::LENIENT
 };
 
@@ -19,7 +19,7 @@ pub(crate) fn text(value: &Value) -> Result<ByteString, &'static str> {
         .write(&mut out, None, value)
         .ok()
         .and_then(|()| out.take().try_into().ok())
-        .ok_or("a map with non-scalar keys, or a struct with null in a required field")
+        .ok_or("a map with non-scalar keys")
 }
 
 #[cfg(test)]
