@@ -72,11 +72,10 @@ impl StartTrace {
 
     /// Awaits a connector's `task_configs` call. Only the first call is part of the command's trace.
     pub(super) async fn task_configs<F: Future>(&self, question: F) -> F::Output {
-        let operation = if self.has_traced_task_configs.swap(true, Ordering::Relaxed) {
-            Operation::default()
-        } else {
-            Operation::continuing(self.parent.clone(), "task_configs")
-        };
-        operation.run(question).await
+        if self.has_traced_task_configs.swap(true, Ordering::Relaxed) {
+            return question.await;
+        }
+        let operation = Operation::continuing(self.parent.clone(), "task_configs");
+        operation.run_as_parent(question).await
     }
 }

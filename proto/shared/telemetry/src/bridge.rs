@@ -8,7 +8,7 @@ use opentelemetry::trace::{Link, SpanBuilder, SpanKind, TraceContextExt as _, Tr
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::{Sampler, SamplingResult, ShouldSample};
 use tracing::subscriber::Interest;
-use tracing::{Level, Metadata, Span};
+use tracing::{Event, Level, Metadata, Span};
 use tracing_subscriber::layer::{self, Filter};
 use tracing_subscriber::{Layer, Registry};
 
@@ -76,6 +76,12 @@ impl Filter<Registry> for ExportFilter {
 
     fn callsite_enabled(&self, _: &'static Metadata<'static>) -> Interest {
         Interest::sometimes()
+    }
+
+    /// Rejects events again. The result of `enabled` is kept in a thread-local, which is reset if evaluating the
+    /// event's fields logs or opens a span.
+    fn event_enabled(&self, _: &Event<'_>, _: &layer::Context<'_, Registry>) -> bool {
+        false
     }
 }
 

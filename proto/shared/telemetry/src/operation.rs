@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use http::{HeaderMap, Method, StatusCode};
-use opentelemetry::trace::{SpanContext, Status, TraceContextExt as _};
+use opentelemetry::trace::{FutureExt as _, SpanContext, Status, TraceContextExt as _};
 use opentelemetry::{Context, Value, global};
 use opentelemetry_http::{HeaderExtractor, HeaderInjector};
 use tracing::Span;
@@ -172,6 +172,12 @@ impl Operation {
     pub async fn run<F: Future>(&self, part: F) -> F::Output {
         let mut part = pin!(part);
         poll_fn(|task| self.in_scope(|| part.as_mut().poll(task))).await
+    }
+
+    /// Like [`Operation::run`], but leaves `Span::current()` unchanged. The log hides command spans, so a task spawned
+    /// with `in_current_span` within `run` would lose the fields of the enclosing spans in its log lines.
+    pub async fn run_as_parent<F: Future>(&self, part: F) -> F::Output {
+        part.with_context(self.context.clone()).await
     }
 
     /// Runs a function within this operation, like [`Operation::run`].

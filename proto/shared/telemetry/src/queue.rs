@@ -8,7 +8,7 @@ use std::time::Duration;
 use opentelemetry::trace::Status;
 use opentelemetry::{Array, Context, StringValue, Value};
 use opentelemetry_sdk::error::OTelSdkResult;
-use opentelemetry_sdk::trace::{Span, SpanData, SpanProcessor};
+use opentelemetry_sdk::trace::{Span, SpanData, SpanEvents, SpanProcessor};
 use tokio::sync::Notify;
 
 use crate::log_lines::masked;
@@ -108,6 +108,8 @@ impl SpanProcessor for Queue {
     fn on_start(&self, _span: &mut Span, _context: &Context) {}
 
     fn on_end(&self, mut span: SpanData) {
+        // Events are not masked, and a library can add them to a span directly, bypassing the export filter.
+        span.events = SpanEvents::default();
         for attribute in &mut span.attributes {
             match &mut attribute.value {
                 Value::String(text) => mask(text),

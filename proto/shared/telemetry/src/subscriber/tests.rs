@@ -1,11 +1,14 @@
 //! Tests which spans are exported, and that exporting them leaves the log unchanged.
 
+use std::pin::pin;
+use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_proto::tonic::trace::v1::{ScopeSpans, Span};
 use prost::Message as _;
 use tracing::{debug, debug_span, error, error_span, info, info_span, warn};
+use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 use tracing_subscriber::EnvFilter;
 
 use super::*;
@@ -149,4 +152,63 @@ fn secrets_in_spans_are_masked() {
     let spans = format!("{spans:?}");
     assert_eq!(spans.matches("[hidden]").count(), 2, "{spans}");
     assert!(!spans.contains("hunter2"), "{spans}");
+}
+
+#[test]
+fn an_event_whose_field_logs_is_not_exported() {
+    let describe = || {
+        info!("describing");
+        "db://u:hunter2@h"
+    };
+    let (log, spans) = run_exporting("info", 1.0, || {
+        info_span!("connect").in_scope(|| error!(url = %describe(), "refused"));
+    });
+    assert!(log.contains("describing") && log.contains("refused"), "{log}");
+    assert_eq!(spans[0].events, []);
+    // The export layer marks a span as failed if it receives an error event.
+    assert_eq!(spans[0].status.as_ref().map_or(0, |status| status.code), 0);
+}
+
+#[test]
+fn events_added_directly_to_a_span_are_not_exported() {
+    let (_, spans) = run_exporting("info", 1.0, || {
+        info_span!("connect").add_event("password hunter2", Vec::new());
+    });
+    assert_eq!(spans[0].events, []);
+}
+
+/// Calls `spawn` in a unit, then logs a warning in the span that it returns, as a background task does.
+fn warn_in_background(spawn: impl FnOnce() -> tracing::Span) {
+    let span = error_span!(target: "towpath_runtime", "unit", connector = "a").in_scope(spawn);
+    span.in_scope(|| warn!("lost"));
+}
+
+#[test]
+fn a_task_spawned_below_an_operation_keeps_its_unit() {
+    for levels in ["warn", "info"] {
+        let (log, spans) = run_exporting(levels, 0.0, || {
+            warn_in_background(|| {
+                let operation = Operation::begin("task_configs");
+                let call = pin!(operation.run_as_parent(async {
+                    drop(info_span!("list tables"));
+                    tracing::Span::current()
+                }));
+                match call.poll(&mut task::Context::from_waker(Waker::noop())) {
+                    Poll::Ready(span) => span,
+                    Poll::Pending => panic!("the call awaits nothing"),
+                }
+            });
+        });
+        assert!(log.contains(r#"unit{connector="a"}"#), "{levels}: {log}");
+        assert_eq!(edges(&spans), ["task_configs > list tables", "task_configs"]);
+    }
+}
+
+/// Checks the advice in `docs/traces.md`.
+#[test]
+fn a_task_with_its_own_error_span_keeps_its_unit_below_a_hidden_span() {
+    let (log, _) = run_exporting("warn", 0.0, || {
+        warn_in_background(|| info_span!("start").in_scope(|| error_span!("reader")));
+    });
+    assert!(log.contains(r#"unit{connector="a"}:reader:"#), "{log}");
 }
