@@ -311,14 +311,22 @@ impl SinkLoop {
     /// Invariant: a revoked partition is committed, then closed, and only then released.
     async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions revoked");
+        let mut must_rewind = false;
         if let Err(error) = self.closing_commit(partitions).await {
             if self.side_output.has_failed_record() {
                 self.close(partitions).await?;
                 return Err(error);
             }
             warn!(error = %Chain(&error), "the offsets of revoked partitions were not committed; their records will be redelivered");
+            // Only a failed `pre_commit` makes the assignment forget what was delivered.
+            must_rewind = self.consumer.assignment.delivered(|_| true).is_empty();
         }
-        self.close(partitions).await
+        self.close(partitions).await?;
+        // The task may also have dropped records of the partitions that a cooperative revocation leaves assigned.
+        if must_rewind && !self.consumer.assignment.partitions().is_empty() {
+            self.rewind().await?;
+        }
+        Ok(())
     }
 
     /// Closes partitions in the task, discards their pending records and releases them to the group.
@@ -367,8 +375,7 @@ impl SinkLoop {
         }
         let written = self.task.pre_commit(&delivered, &mut self.consumer).await;
         let reported = self.take_reported().await;
-        if written.is_err() && reported.is_err() {
-            // The final commit follows, for the partitions that a cooperative revocation leaves assigned.
+        if written.is_err() {
             self.consumer.assignment.forget_delivered();
         }
         let committed = async {

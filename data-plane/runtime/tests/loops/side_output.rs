@@ -147,3 +147,19 @@ async fn retained_partitions_are_not_committed_after_pre_commit_reports_a_record
     }
     harness.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn retained_partitions_are_redelivered_after_pre_commit_fails_in_a_revocation() {
+    let mut harness = Harness::new("retained-rewound");
+    harness.environment.settings.offset_flush_interval = Duration::from_secs(3600);
+    let failure = ConnectorError::retriable("the buffer was lost");
+    harness.script.with(|s| s.pre_commit_errors = vec![failure]);
+    harness.kafka.append("other", "x");
+    start(&mut harness, &[("topics", "in,other")]);
+    harness.until("all are put", |h| h.taken() == "a b c x").await;
+    harness.kafka.revoke_topic("in");
+    harness
+        .until("x is put again", |h| h.taken().matches('x').count() == 2)
+        .await;
+    harness.stop().await;
+}
