@@ -168,7 +168,7 @@ impl ClusterState {
         }
     }
 
-    /// Returns the exclusive upper bound of the task numbers that may still run on disconnected workers.
+    /// Returns how many task numbers to fence: any task with a lower number may still run on a disconnected worker.
     pub fn task_numbers_in_use(&self, name: &str) -> u32 {
         let of_connector = self.connector(name).map_or(0, |connector| {
             // Snapshots written before `most_tasks` existed know only the current tasks.

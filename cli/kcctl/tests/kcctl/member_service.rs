@@ -53,7 +53,7 @@ impl Members for FakeMembers {
         Ok(Response::new(v1::ListMembersResponse { members }))
     }
 
-    /// The identity is tested against a real control plane.
+    /// Not implemented here: the end-to-end tests run `kcctl cluster identity` against a real control plane.
     async fn get_identity(&self, _request: Request<v1::GetIdentityRequest>) -> Answer<v1::ClusterIdentity> {
         Err(Status::unimplemented("get_identity"))
     }

@@ -20,7 +20,8 @@ use crate::sessions::LiveSession;
 const DEADLINE: Duration = Duration::from_secs(5);
 
 impl App {
-    /// Asks every worker that runs a part of the connector, because one of them may lack a config provider.
+    /// Returns the warnings about a connector's stored configuration. Asks every worker that runs the connector or one of
+    /// its tasks, because workers may have different config providers.
     pub(crate) async fn warnings(&self, name: &str) -> Result<Vec<ConfigWarning>, ApiError> {
         self.leader_only()?;
         let found =

@@ -175,7 +175,7 @@ impl ResilientConsumer {
         let consumer: BaseConsumer<LoggingContext> = config.create_with_context(LoggingContext)?;
         let rk =
             NonNull::new(consumer.client().native_ptr()).expect("the crate checks that there is a client");
-        // SAFETY: the consumer owns the client and is dropped after the value; moving the consumer does not move the client.
+        // SAFETY: the consumer owns the client and is dropped after the guard. Moving the consumer does not move the client.
         let guard = unsafe { RebootstrapGuard::new(rk, config) };
         Ok(Self(DropOnThread::new(Watching {
             _guard: guard,

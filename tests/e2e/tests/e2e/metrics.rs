@@ -189,8 +189,8 @@ impl Worker {
     }
 }
 
-/// Creates the same connectors as in the recording: a source, a sink, a sink whose records all become dead letters, and
-/// a sink with two failing tasks.
+/// Creates the connectors that Kafka Connect ran when `tests/golden/metrics-*-rules.prom` were captured: a source, a
+/// sink, a sink whose records all become dead letters, and a sink with two failing tasks.
 async fn create_connectors(cluster: &Cluster, topic: &str) {
     let text: String = (0..LINES).map(|n| format!("{n} {{\n")).collect();
     let (input, output) = (cluster.file("metrics-in.txt"), cluster.file("metrics-out.txt"));

@@ -142,7 +142,7 @@ fn config_in(event: &Event) -> Option<TopicConfig> {
     if count == 0 {
         return None;
     }
-    // SAFETY: an array that is not empty.
+    // SAFETY: `resources` points to `count` elements, and `count` is not zero.
     let resource = unsafe { *resources };
     // SAFETY: the resource lives as long as the event. A resource that the client may not read has no entries.
     let entries = unsafe { sys::rd_kafka_ConfigResource_configs(resource, &raw mut count) };

@@ -33,8 +33,8 @@ thread_local! {
     static SEEN: Cell<Option<Layout>> = const { Cell::new(None) };
 }
 
-/// Returns `None` if librdkafka has no current metadata for the topic. It then queues the probe, and later reports it
-/// as failed.
+/// Reads the topic's partitions from librdkafka's cache by producing a probe message. Returns `None` if there is no
+/// current metadata; librdkafka then queues the probe and later reports it as failed.
 pub(super) fn probe(topic: &Topic) -> Result<Option<Layout>, RDKafkaErrorCode> {
     let probe = Outgoing {
         opaque: PROBE,

@@ -18,7 +18,8 @@ pub(super) const FIRST_PUT_RETRY: Duration = Duration::from_millis(100);
 /// The maximum delay before a `put` is retried.
 pub(super) const MAX_PUT_RETRY: Duration = Duration::from_secs(10);
 
-/// A batch's state. [`Batch::begin`] sets `HasBatch`, [`Batch::wait_until`] `Waiting`, and [`Batch::end`] `Idle`.
+/// A batch's state. [`Batch::begin`] sets it to `HasBatch`, [`Batch::wait_until`] sets it to `Waiting`, and
+/// [`Batch::end`] resets it to `Idle`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// There is no batch. This is the only state in which records are consumed.
