@@ -1,8 +1,8 @@
 //! Makes one authenticated request attempt. `sender` decides how to handle the outcome.
 
 use bytes::Bytes;
-use reqwest::Client;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::{Client, Method};
 use towpath_connect::error::Chain;
 use towpath_connector_kit::SettingError;
 use towpath_http_client::{Credentials, FailureKind};
@@ -27,6 +27,8 @@ pub(crate) struct Request {
 pub(crate) enum RequestError {
     Status(Response),
     NoResponse(reqwest::Error),
+    /// The connection broke, and a request without records got no response either. Holds the latter's error.
+    ProbeFailed(reqwest::Error),
     NoToken(String),
 }
 
@@ -34,12 +36,13 @@ impl RequestError {
     pub(crate) fn response(&self) -> Option<&Response> {
         match self {
             Self::Status(response) => Some(response),
-            Self::NoResponse(_) | Self::NoToken(_) => None,
+            Self::NoResponse(_) | Self::ProbeFailed(_) | Self::NoToken(_) => None,
         }
     }
 
     pub(crate) fn is_handshake_rejected(&self) -> bool {
-        matches!(self, Self::NoResponse(cause) if FailureKind::from_error(cause) == FailureKind::HandshakeRejected)
+        matches!(self, Self::NoResponse(cause) | Self::ProbeFailed(cause)
+            if FailureKind::from_error(cause) == FailureKind::HandshakeRejected)
     }
 
     /// Whether other records would fail in the same way, so that `errors.tolerance` must not skip this request.
@@ -54,7 +57,7 @@ impl RequestError {
             },
             // Only connection failures affect all records. A sent request may get no response because of its record.
             Self::NoResponse(cause) => cause.is_connect(),
-            Self::NoToken(_) => true,
+            Self::ProbeFailed(_) | Self::NoToken(_) => true,
         }
     }
 
@@ -67,11 +70,16 @@ impl RequestError {
                 "{server} answered {status}; configure the final URL, since only 307 and 308 within one server are followed"
             ),
             Self::Status(Response { status, .. }) => format!("{server} answered {status}"),
-            Self::NoResponse(cause) if self.is_handshake_rejected() => format!(
+            Self::NoResponse(cause) | Self::ProbeFailed(cause) if self.is_handshake_rejected() => format!(
                 "{server} rejected the TLS handshake; check the client certificate in the key store: {}",
                 Chain(cause)
             ),
             Self::NoResponse(cause) => format!("{server} did not answer: {}", Chain(cause)),
+            Self::ProbeFailed(cause) => format!(
+                "{server} closed the connection and did not answer `OPTIONS /` either; it may be down or reject the \
+                 client certificate: {}",
+                Chain(cause)
+            ),
             Self::NoToken(reason) => {
                 format!("could not get an OAuth2 token: {reason}; check the `oauth2.*` keys")
             }
@@ -110,6 +118,24 @@ impl Endpoint {
         } else {
             Err(RequestError::Status(response))
         }
+    }
+
+    /// Makes the attempt after which the records may be skipped. With TLS 1.3, a server rejects a client certificate
+    /// while the client is already writing, and a failed write hides the server's alert. So if an HTTPS connection
+    /// breaks, the records are blamed only if the server responds, with any status, to a request without them.
+    pub(crate) async fn send_last(&self, request: &Request) -> Result<Response, RequestError> {
+        let outcome = self.send(request).await;
+        let url = &request.target.url;
+        if url.scheme() == "https"
+            && matches!(&outcome, Err(RequestError::NoResponse(cause))
+                if FailureKind::from_error(cause) == FailureKind::Interrupted)
+        {
+            let probe = self
+                .client
+                .request(Method::OPTIONS, url.origin().ascii_serialization());
+            client::exchange(probe).await.map_err(RequestError::ProbeFailed)?;
+        }
+        outcome
     }
 
     async fn exchange(&self, Request { target, body }: &Request) -> Result<Response, RequestError> {

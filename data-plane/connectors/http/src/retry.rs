@@ -48,10 +48,14 @@ impl RetryPolicy {
         })
     }
 
+    pub(crate) fn is_exhausted(&self, retries: u32) -> bool {
+        i64::from(retries) >= self.max_retries
+    }
+
     /// Returns the delay before the next attempt, or `None` if the request must not be retried.
     pub(crate) fn wait(&self, retries: u32, response: Option<&Response>) -> Option<Duration> {
         let is_listed = |response: &Response| self.statuses.contains(response.status);
-        if i64::from(retries) >= self.max_retries || !response.is_none_or(is_listed) {
+        if self.is_exhausted(retries) || !response.is_none_or(is_listed) {
             return None;
         }
         let mut wait = self.backoff;

@@ -121,9 +121,15 @@ impl Sender {
                     sleep_until(batch.due_at).await;
                 }
                 let (endpoint, request) = (Arc::clone(&self.settings.endpoint), batch.request.clone());
-                batch
-                    .in_flight
-                    .spawn(async move { endpoint.send(&request).await });
+                if self.settings.retry.is_exhausted(batch.retries) {
+                    batch
+                        .in_flight
+                        .spawn(async move { endpoint.send_last(&request).await });
+                } else {
+                    batch
+                        .in_flight
+                        .spawn(async move { endpoint.send(&request).await });
+                }
             }
             if let Ok(Some(joined)) = timeout_at(end + TURN, batch.in_flight.join_next()).await {
                 self.settle(joined.map_err(|cause| {

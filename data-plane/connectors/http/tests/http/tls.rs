@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use rustls::server::WebPkiClientVerifier;
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use towpath_connect::error::Chain;
+use towpath_testkit::conformance::{SinkRun, Violation};
 
 use crate::harness::{Server, aiven, confluent, failure, records, reported_offsets};
 
@@ -82,8 +84,19 @@ async fn a_self_signed_certificate_needs_the_trust_store_and_the_right_host_name
     assert_eq!(server.bodies(), ["a"; 4]);
 }
 
-#[tokio::test]
-async fn a_client_certificate_that_is_rejected_under_tls_1_3_skips_no_record() {
+/// What a TLS 1.3 server does with one connection.
+#[derive(Clone, Copy)]
+enum Step {
+    /// Rejects the missing client certificate with an alert.
+    Alert,
+    /// Closes without an alert, which is what the client sees if its write fails before it reads the alert.
+    Close,
+    /// Expects the sink's probe, and responds with 404.
+    AnswerProbe,
+}
+
+/// Sends one record, with errors tolerated, to a server that handles its connections as `steps` says.
+async fn send_to_script(steps: Vec<Step>, max_retries: &str) -> (SinkRun, JoinSet<()>) {
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(own.cert.der().clone()).unwrap();
@@ -95,28 +108,78 @@ async fn a_client_certificate_that_is_rejected_under_tls_1_3_skips_no_record() {
         tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()))
     };
     let demanding = acceptor(WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap());
-    let silent = acceptor(WebPkiClientVerifier::no_client_auth());
+    let lenient = acceptor(WebPkiClientVerifier::no_client_auth());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
     let mut serving = JoinSet::new();
     serving.spawn(async move {
-        // The first attempt gets the alert. The second loses its connection without one, as a large request can.
-        let (stream, _) = listener.accept().await.unwrap();
-        let (_, mut rejected) = demanding.accept(stream).into_fallible().await.unwrap_err();
-        rejected.read_to_end(&mut Vec::new()).await.ok();
-        let (stream, _) = listener.accept().await.unwrap();
-        silent.accept(stream).await.unwrap().read_u8().await.unwrap();
+        for step in steps {
+            let (stream, _) = listener.accept().await.unwrap();
+            match step {
+                Step::Alert => {
+                    let (_, mut rejected) = demanding.accept(stream).into_fallible().await.unwrap_err();
+                    rejected.read_to_end(&mut Vec::new()).await.ok();
+                }
+                Step::Close => {
+                    lenient.accept(stream).await.unwrap().read_u8().await.unwrap();
+                }
+                Step::AnswerProbe => {
+                    let mut stream = lenient.accept(stream).await.unwrap();
+                    let mut head = Vec::new();
+                    while !head.ends_with(b"\r\n\r\n") {
+                        head.push(stream.read_u8().await.unwrap());
+                    }
+                    assert!(head.starts_with(b"OPTIONS / "));
+                    let response = b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
+                    stream.write_all(response).await.unwrap();
+                    stream.shutdown().await.unwrap();
+                }
+            }
+        }
     });
-
     let keys = [
         ("http.url", url.as_str()),
         ("http.ssl.trust.all.certs", "true"),
-        ("max.retries", "1"),
+        ("max.retries", max_retries),
         ("errors.tolerance", "all"),
         ("errors.log.enable", "true"),
     ];
     let server = Server::accepting().await;
-    let mut run = server.sink(aiven(), &keys, &records(&["a"])).await;
-    assert!(failure(&mut run).await.contains("could not deliver"));
-    assert!(reported_offsets(&run).is_empty());
+    (server.sink(aiven(), &keys, &records(&["a"])).await, serving)
+}
+
+#[tokio::test]
+async fn a_client_certificate_that_is_rejected_under_tls_1_3_skips_no_record() {
+    for (steps, max_retries, reason) in [
+        (vec![Step::Alert], "0", "rejected the TLS handshake"),
+        (vec![Step::Close, Step::Alert], "0", "rejected the TLS handshake"),
+        (
+            vec![Step::Close, Step::Close],
+            "0",
+            "did not answer `OPTIONS /` either",
+        ),
+        (
+            vec![Step::Alert, Step::Close, Step::AnswerProbe],
+            "1",
+            "did not answer:",
+        ),
+    ] {
+        let (mut run, _serving) = send_to_script(steps, max_retries).await;
+        let Err(Violation::Failed(error)) = run.flush().await else {
+            panic!("the task did not fail with: {reason}");
+        };
+        let message = Chain(&error).to_string();
+        assert!(
+            message.contains("could not deliver") && message.contains(reason),
+            "{message}"
+        );
+        assert!(reported_offsets(&run).is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_record_that_breaks_the_connection_of_a_working_server_is_skipped() {
+    let (mut run, _serving) = send_to_script(vec![Step::Close, Step::AnswerProbe], "0").await;
+    run.flush().await.unwrap();
+    assert_eq!(reported_offsets(&run), [0]);
 }
