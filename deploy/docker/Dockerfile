@@ -5,7 +5,7 @@
 FROM rust:1.95-bookworm AS build
 # The image has a C and C++ compiler, make and perl; TLS, compression and curl are built from source.
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends cmake maven default-jdk-headless \
+    && apt-get install --yes --no-install-recommends cmake jq maven unzip default-jdk-headless \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
@@ -13,7 +13,9 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo install --locked --profile dist --path cli/towpath --features programs --root /programs
-RUN --mount=type=cache,target=/root/.m2 deploy/stage /programs/bin /staged
+RUN --mount=type=cache,target=/usr/local/cargo/registry \
+    --mount=type=cache,target=/root/.m2 \
+    deploy/stage /programs/bin /staged
 
 FROM debian:bookworm-slim
 # Set it to nothing for a smaller image that cannot run Java plugins.
