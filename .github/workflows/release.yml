@@ -13,21 +13,23 @@ jobs:
   build:
     strategy:
       matrix:
-        # The C library of Ubuntu 22.04 is older than that of Debian 12, on which the image is based. GitHub retires
-        # these runners on 2027-04-17; newer ones must build in a Debian 12 container, or the image will not start.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    # The programs need the C library that they were built with, or a newer one. That of Ubuntu 22.04 (glibc 2.35) is
+    # older than that of Debian 12, on which the image is based. The runner mounts its Docker socket into the container.
+    container: ubuntu:22.04
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: "17"
       - name: Install the build tools
+        env:
+          DEBIAN_FRONTEND: noninteractive
         run: |
-          sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends cmake dpkg-dev maven
-          rustup default 1.95
+          apt-get update
+          apt-get install --yes --no-install-recommends build-essential ca-certificates cmake curl docker-buildx \
+            docker.io git jq maven openjdk-17-jdk-headless pkg-config unzip
+          curl --proto '=https' --tlsv1.2 --silent --show-error --fail --output /tmp/rustup.sh https://sh.rustup.rs
+          sh /tmp/rustup.sh -y --profile minimal --default-toolchain 1.95
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+      - uses: actions/checkout@v5
       - name: Build
         run: deploy/release release
       - name: Run the demo from the archive
