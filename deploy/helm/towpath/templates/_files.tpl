@@ -16,7 +16,12 @@ case $ordinal in
 {{- range $ordinal, $number := .Values.nodes.replaced }}
   {{ $ordinal }}) set -- "$@" --node-id {{ int $number }} --join {{ $.Release.Name }}.{{ $.Release.Namespace }}.svc:7083 ;;
 {{- end }}
-  *) set -- "$@" --node-id $((ordinal + 1)) --initial-members {{ join "," $members }} ;;
+  *)
+    set -- "$@" --node-id $((ordinal + 1)) --initial-members {{ join "," $members }}
+    {{- if (.Values.restore).file }}
+    {{- include "towpath.restoreScript" .Values.restore | nindent 4 }}
+    {{- end }}
+    ;;
 esac
 exec towpath-control-plane --peer-address 0.0.0.0:7084 --advertised-host "$pod.{{ $domain }}" "$@"
 {{- end }}
@@ -44,8 +49,22 @@ exec towpath-control-plane --peer-address 0.0.0.0:7084 --advertised-host "$pod.{
   "control.plane.ssl.truststore.location" "/etc/towpath-security/ca.pem"
   "control.plane.ssl.crl.location" "/etc/towpath-security/crl.pem") }}
 {{- end }}
+{{- /* As in Kafka Connect, the clients of connectors do not inherit the worker's own settings. */}}
+{{- range $key, $value := include "towpath.kafkaClient" . | fromYaml }}
+{{- range list "" "admin." "consumer." "producer." }}
+{{- $_ := set $keys (print . $key) $value }}
+{{- end }}
+{{- end }}
+{{- $keys = mergeOverwrite $keys .Values.workers.config }}
+{{- /* Added last, so that a `config.providers` in `workers.config` does not remove it. */}}
+{{- if include "towpath.kafkaSecrets" . }}
+{{- $keys = mergeOverwrite $keys (dict
+  "config.providers" (list (get $keys "config.providers") "kafka-login" | compact | join ",")
+  "config.providers.kafka-login.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
+  "config.providers.kafka-login.param.allowed.paths" "/etc/towpath-kafka") }}
+{{- end }}
 {{- /* JSON escapes as a properties file does, and writes large numbers without an exponent. */}}
-{{- range $key, $value := mergeOverwrite $keys .Values.workers.config }}
+{{- range $key, $value := $keys }}
 {{ $key }}={{ toRawJson $value | trimPrefix "\"" | trimSuffix "\"" }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,7 @@
-{{/* What the pods of nodes and workers share. Each template takes (list $ "node") or (list $ "worker"). */}}
+{{/*
+What the chart's pods share. Each template takes (list $ COMPONENT), where COMPONENT is "node", "worker" or "backup".
+Any value may be missing, because `helm upgrade --reuse-values` does not add the defaults of a newer chart.
+*/}}
 
 {{- define "towpath.labels" -}}
 app.kubernetes.io/name: towpath
@@ -6,10 +9,32 @@ app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
+{{/* Selectors are immutable, so they never include `podLabels`. */}}
+{{- define "towpath.podLabels" -}}
+{{- $labels := include "towpath.labels" . }}
+{{- $labels }}
+{{- range $key, $value := (get (first .).Values (print (last .) "s")).podLabels }}
+{{- if hasKey (fromYaml $labels) $key }}
+{{- fail (printf "remove `%s` from `podLabels`: the chart selects its pods by that label" $key) }}
+{{- end }}
+{{ quote $key }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+
+{{/* Empty for the namespace's default account. */}}
+{{- define "towpath.serviceAccountName" -}}
+{{- with (get (first .).Values (print (last .) "s")).serviceAccount }}
+{{- .name | default (empty .create | ternary "" (print (first $).Release.Name "-" (last $))) }}
+{{- end }}
+{{- end }}
+
 {{- define "towpath.pod" -}}
 {{- $values := (first .).Values }}
 {{- $own := get $values (print (last .) "s") -}}
-automountServiceAccountToken: false
+automountServiceAccountToken: {{ ($own.serviceAccount).mountToken | default false }}
+{{- with include "towpath.serviceAccountName" . }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 # Kubernetes would add variables that begin with TOWPATH_, as settings do.
 enableServiceLinks: false
 terminationGracePeriodSeconds: 60
@@ -18,15 +43,27 @@ nodeSelector: {{ toJson $own.nodeSelector }}
 tolerations: {{ toJson $own.tolerations }}
 securityContext:
   runAsNonRoot: true
+  {{- if not $values.openshift }}
   fsGroup: 999
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
+{{- end }}
+
+{{- define "towpath.spread" -}}
+{{- $selector := dict "matchLabels" (include "towpath.labels" . | fromYaml) | toJson -}}
 topologySpreadConstraints:
   - maxSkew: 1
     topologyKey: kubernetes.io/hostname
     whenUnsatisfiable: ScheduleAnyway
-    labelSelector:
-      matchLabels: {{- include "towpath.labels" . | nindent 8 }}
+    labelSelector: {{ $selector }}
+  {{- /* Off by default: the scheduler does not spread over hosts that lack the label of any constraint. */}}
+  {{- with (get (first .).Values (print (last .) "s")).zoneSpread }}
+  - maxSkew: 1
+    topologyKey: topology.kubernetes.io/zone
+    whenUnsatisfiable: {{ eq . "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+    labelSelector: {{ $selector }}
+  {{- end }}
 {{- end }}
 
 {{- define "towpath.container" -}}
@@ -39,6 +76,9 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+{{- end }}
+
+{{- define "towpath.restartProbes" -}}
 # Not /health: it fails while Kafka or the majority is down, and a restart would not help.
 startupProbe: { tcpSocket: { port: http }, periodSeconds: 2, failureThreshold: 150 }
 livenessProbe: { tcpSocket: { port: http } }

@@ -12,6 +12,10 @@ spec:
     - from: [{ podSelector: {{ $nodes }} }]
     - from: [{ podSelector: {{ $workers }} }]
       ports: [{ port: 7083 }]
+    {{- if (.Values.backups).schedule }}
+    - from: [{ podSelector: {{ dict "matchLabels" (include "towpath.labels" (list . "backup") | fromYaml) | toJson }} }]
+      ports: [{ port: 7083 }]
+    {{- end }}
     {{- with .Values.networkPolicy.clients }}
     - from: {{ toJson . }}
       ports: [{ port: 8083 }, { port: 7083 }]

@@ -1,6 +1,7 @@
 {{- $worker := list . "worker" }}
 {{- $file := include "towpath.workerFile" . }}
-# A Secret, because the worker's file may hold passwords.
+{{- $kafkaSecrets := include "towpath.kafkaSecrets" . }}
+# A Secret, because the worker configuration may hold passwords.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -22,17 +23,17 @@ spec:
     matchLabels: {{- include "towpath.labels" $worker | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "towpath.labels" $worker | nindent 8 }}
-      annotations:
-        # Workers read their file once, so a change has to replace them.
-        checksum/config: {{ sha256sum $file | quote }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "8084"
+      labels: {{- include "towpath.podLabels" $worker | nindent 8 }}
+      {{- /* Workers read their configuration once, so a change has to replace them. */}}
+      {{- $annotations := dict "checksum/config" (sha256sum $file) "prometheus.io/scrape" "true" "prometheus.io/port" "8084" }}
+      annotations: {{- mergeOverwrite $annotations (.Values.workers.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "towpath.pod" $worker | nindent 6 }}
+      {{- include "towpath.spread" $worker | nindent 6 }}
       containers:
         - name: worker
           {{- include "towpath.container" $worker | nindent 10 }}
+          {{- include "towpath.restartProbes" . | nindent 10 }}
           command: [towpath-worker, /etc/towpath/worker.properties]
           ports:
             - { name: http, containerPort: 8084 }
@@ -45,6 +46,9 @@ spec:
             {{- if .Values.security.workerSecret }}
             - { name: security, mountPath: /etc/towpath-security, readOnly: true }
             {{- end }}
+            {{- if $kafkaSecrets }}
+            - { name: kafka-login, mountPath: /etc/towpath-kafka, readOnly: true }
+            {{- end }}
             {{- range $index, $name := .Values.workers.secrets }}
             - { name: secret-{{ $index }}, mountPath: {{ print "/etc/secrets/" $name | quote }}, readOnly: true }
             {{- end }}
@@ -56,6 +60,9 @@ spec:
         - { name: config, secret: { secretName: {{ .Release.Name }}-worker } }
         {{- with .Values.security.workerSecret }}
         - { name: security, secret: { secretName: {{ quote . }} } }
+        {{- end }}
+        {{- with $kafkaSecrets }}
+        - { name: kafka-login, projected: { sources: {{ fromYamlArray . | toJson }} } }
         {{- end }}
         {{- range $index, $name := .Values.workers.secrets }}
         - { name: secret-{{ $index }}, secret: { secretName: {{ quote $name }} } }
