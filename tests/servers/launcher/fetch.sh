@@ -90,3 +90,9 @@ maven_jars() { # POM FOLDER
     cp "$1" "$2/pom.xml"
     mvn -q -B -f "$2/pom.xml" dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$2/lib"
 }
+
+# Installs programs from conda-forge into FOLDER/env/bin.
+conda_packages() { # FOLDER PACKAGE...
+    command -v micromamba >/dev/null || echo "micromamba is needed to install these packages from conda-forge: ${*:2}"
+    micromamba create -y -p "$1/env" --override-channels -c conda-forge "${@:2}"
+}
