@@ -100,14 +100,19 @@ impl ExtractField {
 }
 
 impl Transform for ExtractField {
-    fn apply(&mut self, mut record: ConnectRecord, _origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
-        let (schema, value) = self.side.take(&mut record);
+    fn apply(&mut self, mut record: ConnectRecord, origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
+        let is_kept = self.apply_in_place(&mut record, origin)?;
+        Ok(is_kept.then_some(record))
+    }
+
+    fn apply_in_place(&mut self, record: &mut ConnectRecord, _origin: RecordOrigin) -> Result<bool> {
+        let (schema, value) = self.side.take(record);
         let (schema, value) = match schema {
             None => (None, self.schemaless(value)?),
             Some(schema) => self.with_schema(schema, value)?,
         };
-        self.side.put(&mut record, schema, value);
-        Ok(Some(record))
+        self.side.put(record, schema, value);
+        Ok(true)
     }
 }
 

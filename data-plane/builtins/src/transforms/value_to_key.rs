@@ -92,7 +92,12 @@ fn plan(schema: &SchemaRef, names: &[String]) -> Result<Arc<Plan>> {
 }
 
 impl Transform for ValueToKey {
-    fn apply(&mut self, mut record: ConnectRecord, _origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
+    fn apply(&mut self, mut record: ConnectRecord, origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
+        let is_kept = self.apply_in_place(&mut record, origin)?;
+        Ok(is_kept.then_some(record))
+    }
+
+    fn apply_in_place(&mut self, record: &mut ConnectRecord, _origin: RecordOrigin) -> Result<bool> {
         (record.key_schema, record.key) = match &record.value_schema {
             Some(schema) => {
                 let (schema, key) = self.key_struct(schema, &record.value)?;
@@ -100,7 +105,7 @@ impl Transform for ValueToKey {
             }
             None => (None, self.key_map(&record.value)?),
         };
-        Ok(Some(record))
+        Ok(true)
     }
 }
 

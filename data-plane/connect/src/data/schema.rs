@@ -12,6 +12,9 @@ mod builder;
 
 pub use builder::SchemaBuilder;
 
+/// The largest struct for which comparing field names is faster than hashing the name.
+const MAX_LINEAR_SCAN: usize = 8;
+
 /// A schema shared between records. Compare with [`Schema::same`], which checks pointer equality first.
 pub type SchemaRef = Arc<Schema>;
 
@@ -141,6 +144,9 @@ impl Schema {
 
     /// Looks up a field of a struct schema by name.
     pub fn field(&self, name: &str) -> Option<&Field> {
+        if self.fields.len() <= MAX_LINEAR_SCAN {
+            return self.fields.iter().find(|field| *field.name == *name);
+        }
         self.index_by_name.get(name).map(|&index| &self.fields[index])
     }
 
