@@ -2,6 +2,7 @@
 
 pub mod key;
 mod setting_error;
+pub mod slots;
 mod values;
 
 pub use setting_error::SettingError;
