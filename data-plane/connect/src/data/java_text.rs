@@ -47,13 +47,30 @@ pub fn to_string(value: &Value) -> String {
     out
 }
 
+/// Like [`append`], but handles the most common values without a recursive call.
+#[inline(always)]
+fn append_member(out: &mut String, value: &Value) {
+    match value {
+        Value::String(text) => out.push_str(text),
+        Value::Int64(n) => append_integer(out, *n),
+        Value::Int32(n) => append_integer(out, i64::from(*n)),
+        Value::Boolean(true) => out.push_str("true"),
+        Value::Boolean(false) => out.push_str("false"),
+        other => append(out, other),
+    }
+}
+
+fn append_integer(out: &mut String, number: i64) {
+    out.push_str(itoa::Buffer::new().format(number));
+}
+
 fn append_list(out: &mut String, elements: &[Value]) {
     out.push('[');
     for (index, element) in elements.iter().enumerate() {
         if index > 0 {
             out.push_str(", ");
         }
-        append(out, element);
+        append_member(out, element);
     }
     out.push(']');
 }
@@ -64,9 +81,9 @@ fn append_entries<'a>(out: &mut String, open: &str, entries: impl Iterator<Item 
         if index > 0 {
             out.push_str(", ");
         }
-        append(out, key);
+        append_member(out, key);
         out.push('=');
-        append(out, value);
+        append_member(out, value);
     }
     out.push('}');
 }
@@ -74,8 +91,7 @@ fn append_entries<'a>(out: &mut String, open: &str, entries: impl Iterator<Item 
 fn append_struct(out: &mut String, value: &Struct) {
     out.push_str("Struct{");
     let mut first = true;
-    for field in value.schema().fields() {
-        let stored = &value.values()[field.index];
+    for (field, stored) in value.schema().fields().iter().zip(value.values()) {
         if stored.is_null() {
             continue;
         }
@@ -85,7 +101,7 @@ fn append_struct(out: &mut String, value: &Struct) {
         first = false;
         out.push_str(&field.name);
         out.push('=');
-        append(out, stored);
+        append_member(out, stored);
     }
     out.push('}');
 }
@@ -191,7 +207,6 @@ struct FewDecimals {
 }
 
 impl FewDecimals {
-    const DECIMALS: usize = 4;
     const SCALE: u64 = 10_000;
 
     fn from_f64(value: f64) -> Option<Self> {
@@ -212,21 +227,18 @@ impl FewDecimals {
             out.write_char('-')?;
         }
         out.write_str(itoa::Buffer::new().format(self.scaled / Self::SCALE))?;
-        let mut decimals = *b".0000";
+        out.write_char('.')?;
+        // Write at least one decimal place, and no trailing zeros.
         let mut rest = self.scaled % Self::SCALE;
-        for digit in decimals.iter_mut().skip(1).rev() {
-            *digit += (rest % 10).to_le_bytes()[0];
-            rest /= 10;
+        loop {
+            rest *= 10;
+            let digit = (rest / Self::SCALE).to_le_bytes()[0] & 0xf;
+            out.write_char(char::from(b'0' + digit))?;
+            rest %= Self::SCALE;
+            if rest == 0 {
+                return Ok(());
+            }
         }
-        // Strip trailing zeros, but keep at least one decimal place.
-        let zeros = decimals
-            .iter()
-            .skip(2)
-            .rev()
-            .take_while(|&&digit| digit == b'0')
-            .count();
-        let decimals = decimals.get(..=Self::DECIMALS - zeros).unwrap_or_default();
-        out.write_str(std::str::from_utf8(decimals).unwrap_or_default())
     }
 }
 

@@ -44,6 +44,7 @@ impl Map {
 
     /// Like [`Map::from_entries`], but faster because it skips the duplicate check. The caller must ensure that all
     /// keys are distinct.
+    #[inline]
     pub fn of_distinct(entries: Vec<(Value, Value)>) -> Self {
         debug_assert!(first_indexes(&entries).iter().copied().eq(0..entries.len()));
         Self { entries }

@@ -33,11 +33,7 @@ impl Struct {
     #[inline]
     pub fn of(schema: SchemaRef, values: Vec<Value>) -> Result<Self> {
         if values.len() != schema.fields().len() {
-            return Err(ConnectorError::bug(format!(
-                "a struct of {} fields was given {} values",
-                schema.fields().len(),
-                values.len()
-            )));
+            return Err(wrong_length(schema.fields().len(), values.len()));
         }
         Ok(Self { schema, values })
     }
@@ -53,6 +49,7 @@ impl Struct {
     }
 
     /// Consumes the struct and returns the stored values in field order.
+    #[inline]
     pub fn into_values(self) -> Vec<Value> {
         self.values
     }
@@ -133,6 +130,11 @@ impl Struct {
             .field(name)
             .ok_or_else(|| ConnectorError::data(format!("{name} is not a valid field name")))
     }
+}
+
+#[cold]
+fn wrong_length(fields: usize, values: usize) -> ConnectorError {
+    ConnectorError::bug(format!("a struct of {fields} fields was given {values} values"))
 }
 
 impl PartialEq for Struct {
