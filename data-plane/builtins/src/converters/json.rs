@@ -3,6 +3,7 @@
 mod directed;
 mod envelope;
 mod layout;
+mod names;
 mod schema_cache;
 mod schema_reader;
 mod schema_text;

@@ -34,6 +34,7 @@ pub struct Cursor<'a> {
 
 impl<'a> Cursor<'a> {
     /// Creates a cursor at the start of `text`, skipping any byte order mark.
+    #[inline]
     pub fn new(text: &'a ByteString) -> Self {
         let bytes = text.as_bytes();
         let at = if text.starts_with('\u{feff}') { 3 } else { 0 };

@@ -1,18 +1,21 @@
 //! Escapes JSON strings as Jackson does: control characters and characters outside the Basic Multilingual Plane are
 //! escaped, and other text is written as UTF-8.
 
-use crate::scan::{Ends, run_length};
+use crate::scan::{Ends, is_one_run, run_length};
 use crate::text::Text;
 
 /// Appends `text` as a quoted JSON string, and escapes the characters in `ends`.
-#[inline]
+#[inline(always)]
 pub(crate) fn append_string(out: &mut Text, text: &str, ends: Ends) {
     out.push_byte(b'"');
-    append_escaped(out, text, ends);
+    if is_one_run(text.as_bytes(), ends) {
+        out.push(text.as_bytes());
+    } else {
+        append_escaped(out, text, ends);
+    }
     out.push_byte(b'"');
 }
 
-#[inline]
 fn append_escaped(out: &mut Text, text: &str, ends: Ends) {
     let mut rest = text;
     loop {

@@ -17,12 +17,21 @@ pub(crate) enum Ends {
 }
 
 impl Ends {
+    #[inline]
     fn contains(self, byte: u8) -> bool {
         (byte < b' ') | (byte == b'"') | (byte == b'\\') | ((self == Self::ForJackson) & (byte >= 0xf0))
     }
 
+    #[inline]
+    fn is_in(self, block: &[u8; BLOCK]) -> bool {
+        block
+            .iter()
+            .fold(false, |found, &byte| found | self.contains(byte))
+    }
+
     /// Tests eight bytes at once. The lowest set bit of the result lies in the first byte that ends a run, and higher
     /// bits are meaningless. Returns 0 if no byte ends the run.
+    #[inline]
     fn first_of(self, word: u64) -> u64 {
         let zero = |word: u64| word.wrapping_sub(ONES) & !word & HIGHS;
         let control = word.wrapping_sub(ONES * 0x20) & !word & HIGHS;
@@ -35,22 +44,35 @@ impl Ends {
     }
 }
 
+/// Whether no byte ends the run. This is faster than [`run_length`], because it can test overlapping pieces.
+#[inline(always)]
+pub(crate) fn is_one_run(bytes: &[u8], ends: Ends) -> bool {
+    let is_clean = |word| ends.first_of(u64::from_le_bytes(word)) == 0;
+    if let Some(last) = bytes.last_chunk() {
+        !ends.is_in(last) && !bytes.as_chunks().0.iter().any(|block| ends.is_in(block))
+    } else if let (Some(&first), Some(&last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        is_clean(first) && is_clean(last)
+    } else if let (Some(&[a, b, c, d]), Some(&[e, f, g, h])) = (bytes.first_chunk(), bytes.last_chunk()) {
+        is_clean([a, b, c, d, e, f, g, h])
+    } else {
+        !bytes.iter().any(|&byte| ends.contains(byte))
+    }
+}
+
 /// Returns the number of bytes before the first byte that ends the run.
-#[inline]
+#[inline(always)]
 pub(crate) fn run_length(bytes: &[u8], ends: Ends) -> usize {
     // Scan whole blocks first, because the compiler vectorizes this loop.
     let (blocks, tail) = bytes.as_chunks::<BLOCK>();
     for (index, block) in blocks.iter().enumerate() {
-        if block
-            .iter()
-            .fold(false, |found, &byte| found | ends.contains(byte))
-        {
+        if ends.is_in(block) {
             return index * BLOCK + run_in_words(block, ends);
         }
     }
     blocks.len() * BLOCK + run_in_words(tail, ends)
 }
 
+#[inline(always)]
 fn run_in_words(bytes: &[u8], ends: Ends) -> usize {
     let (words, tail) = bytes.as_chunks::<WORD>();
     for (index, word) in words.iter().enumerate() {
@@ -69,6 +91,22 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn one_special_byte_is_found_at_every_position() {
+        for length in 0..=3 * BLOCK {
+            assert!(is_one_run(&vec![b'a'; length], Ends::ForJackson));
+            for place in 0..length {
+                for byte in 0..=u8::MAX {
+                    let mut bytes = vec![b'a'; length];
+                    bytes[place] = byte;
+                    for ends in [Ends::InJson, Ends::ForJackson] {
+                        assert_eq!(is_one_run(&bytes, ends), !ends.contains(byte), "{bytes:?}");
+                    }
+                }
+            }
+        }
+    }
 
     proptest! {
         #[test]

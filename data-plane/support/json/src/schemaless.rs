@@ -19,16 +19,16 @@ enum Open {
 
 /// Reads the next JSON value without a schema.
 pub fn read(cursor: &mut Cursor<'_>) -> Result<Value, SyntaxError> {
-    read_within(cursor, 0)
+    read_any(cursor, 0)
 }
 
-/// Reads a value that is nested inside `depth` arrays and objects.
+/// Reads a value that is nested inside `depth` arrays and objects, and stores it in `slot`, which must be null.
 #[inline]
-pub fn read_within(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError> {
-    match cursor.plain_scalar() {
-        Some(value) => Ok(value),
-        None => read_any(cursor, depth),
+pub fn read_into(cursor: &mut Cursor<'_>, depth: usize, slot: &mut Value) -> Result<(), SyntaxError> {
+    if cursor.plain_scalar_into(slot).is_none() {
+        *slot = read_any(cursor, depth)?;
     }
+    Ok(())
 }
 
 /// Reads any value. Uses an explicit stack instead of recursion, so deep nesting cannot overflow the call stack.

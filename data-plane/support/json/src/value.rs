@@ -328,7 +328,18 @@ impl Writer<'_> {
                 }
                 _ => value,
             };
-            self.value(Some(&field.schema), value)?;
+            // The most common fields bypass the checks in `value`, which has the same result for them.
+            match (
+                value,
+                field.schema.kind(),
+                field.schema.name(),
+                self.format.notation,
+            ) {
+                (Value::String(text), Type::String, None, Notation::Jackson) => self.out.string(text),
+                (Value::Int32(n), Type::Int32, None, _) => self.out.integer(i64::from(*n)),
+                (Value::Int64(n), Type::Int64, None, _) => self.out.integer(*n),
+                _ => self.value(Some(&field.schema), value)?,
+            }
         }
         Ok(())
     }

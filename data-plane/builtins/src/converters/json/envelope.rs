@@ -211,7 +211,8 @@ fn no_envelope(role: ConverterRole) -> ConnectorError {
 }
 
 fn schemaless_root(cursor: &mut Cursor<'_>, layout: &mut MapLayout) -> Read<SchemaAndValue> {
-    if let Some(value) = layout.read(&mut cursor.clone()) {
+    if let Some(map) = layout.read(&mut cursor.clone()) {
+        let value = Value::Map(map);
         return Ok(SchemaAndValue { schema: None, value });
     }
     if cursor.is_blank() {

@@ -4,9 +4,11 @@
 
 use bytestring::ByteString;
 use towpath_connect::{Map, SchemaRef, Struct, Type, Value};
+use towpath_connector_kit::slots::nulls;
 use towpath_json::{Cursor, Text, schemaless};
 
 use super::directed::Directed;
+use super::names::Names;
 
 /// The number of records that must miss the cached layout before a new one is learned. Learning a layout costs more
 /// than parsing a record.
@@ -63,18 +65,17 @@ impl StructLayout {
 
     /// Reads the next value as a struct. Returns `None` if the value has a different layout or is invalid.
     pub(super) fn read(&self, cursor: &mut Cursor<'_>, replace_null_with_default: bool) -> Option<Value> {
-        let mut values = Vec::with_capacity(self.fields.len());
-        for (index, field) in self.fields.iter().enumerate() {
+        let mut values = nulls(self.fields.len());
+        for (index, (field, slot)) in self.fields.iter().zip(&mut values).enumerate() {
             if !cursor.eat_text(&field.before) {
                 return None;
             }
-            let plain = field.plain.and_then(|wanted| cursor.plain(wanted));
-            values.push(match plain {
-                Some(value) => value,
-                None => Directed::new(cursor, replace_null_with_default)
+            let plain = field.plain.and_then(|wanted| cursor.plain_into(wanted, slot));
+            if plain.is_none() {
+                *slot = Directed::new(cursor, replace_null_with_default)
                     .field_or_null(&self.schema, index)
-                    .ok()?,
-            });
+                    .ok()?;
+            }
         }
         if !cursor.eat_text(b"}") {
             return None;
@@ -88,29 +89,32 @@ impl StructLayout {
 /// The layout of schemaless objects, learned from a recent record.
 #[derive(Debug, Default)]
 pub(super) struct MapLayout {
-    members: Vec<(Box<[u8]>, ByteString)>,
+    /// The bytes before each member's value.
+    before: Vec<Box<[u8]>>,
+    names: Names,
     throttle: LearnThrottle,
 }
 
 impl MapLayout {
     /// Reads the next value as a map. Returns `None` if the value has a different layout or is invalid.
-    pub(super) fn read(&self, cursor: &mut Cursor<'_>) -> Option<Value> {
-        if self.members.is_empty() {
+    #[inline]
+    pub(super) fn read(&mut self, cursor: &mut Cursor<'_>) -> Option<Map> {
+        // Check the first name before creating the entries, because most other layouts already differ there.
+        if !cursor.rest().as_bytes().starts_with(self.before.first()?) {
             return None;
         }
-        let mut entries = Vec::with_capacity(self.members.len());
-        for (before, name) in &self.members {
+        let mut entries = self.names.entries();
+        for (before, (_, slot)) in self.before.iter().zip(&mut entries) {
             if !cursor.eat_text(before) {
                 return None;
             }
-            entries.push((
-                Value::String(name.clone()),
-                schemaless::read_within(cursor, 1).ok()?,
-            ));
+            schemaless::read_into(cursor, 1, slot).ok()?;
         }
-        cursor
-            .eat_text(b"}")
-            .then(|| Value::Map(Map::of_distinct(entries)))
+        if !cursor.eat_text(b"}") {
+            return None;
+        }
+        self.names.record_use();
+        Some(Map::of_distinct(entries))
     }
 
     /// Learns the layout of a value that missed the cached layout, subject to throttling.
@@ -122,12 +126,11 @@ impl MapLayout {
             .as_map()
             .into_iter()
             .flat_map(Map::iter)
-            .map(|(name, _)| name.as_str());
-        let members = names.enumerate().map(|(index, name)| {
-            let name = name?;
-            Some((before(index, name), ByteString::from(name)))
-        });
-        self.members = members.collect::<Option<_>>().unwrap_or_default();
+            .map(|(name, _)| name.as_str().map(ByteString::from));
+        let names: Vec<ByteString> = names.collect::<Option<_>>().unwrap_or_default();
+        let numbered = names.iter().enumerate();
+        self.before = numbered.map(|(index, name)| before(index, name)).collect();
+        self.names = Names::new(names);
     }
 }
 

@@ -3,6 +3,7 @@
 
 use bytestring::ByteString;
 use towpath_connect::{Type, Value};
+use towpath_connector_kit::slots::fill;
 
 use super::Cursor;
 use crate::scan::{Ends, run_length};
@@ -33,48 +34,67 @@ impl Cursor<'_> {
     /// Reads the next value if it is a simple literal of the wanted type.
     #[inline]
     pub fn plain(&mut self, wanted: Type) -> Option<Value> {
+        let mut value = Value::Null;
+        self.plain_into(wanted, &mut value).map(|()| value)
+    }
+
+    /// Like [`Cursor::plain`], but stores the value in `slot`, which must be null.
+    #[inline]
+    pub fn plain_into(&mut self, wanted: Type, slot: &mut Value) -> Option<()> {
         let rest = self.bytes.get(self.at..)?;
-        let (value, length) = match wanted {
-            Type::String => return self.plain_string(b"\"").map(Value::String),
-            Type::Int64 => {
-                let number = Digits::parse(rest);
-                (Value::Int64(number.integer()?), number.length)
-            }
-            Type::Int32 => {
-                let number = Digits::parse(rest);
-                (Value::Int32(number.integer()?.try_into().ok()?), number.length)
-            }
-            Type::Float64 => {
-                let number = Digits::parse(rest);
-                (Value::Float64(number.float()?), number.length)
-            }
-            Type::Boolean if rest.starts_with(b"true") => (Value::Boolean(true), 4),
-            Type::Boolean if rest.starts_with(b"false") => (Value::Boolean(false), 5),
+        match wanted {
+            Type::String => fill(slot, Value::String(self.plain_string(b"\"")?)),
+            Type::Int32 | Type::Int64 | Type::Float64 => self.plain_number(rest, Some(wanted), slot)?,
+            Type::Boolean => fill(slot, Value::Boolean(self.plain_boolean(rest)?)),
             _ => return None,
-        };
-        self.consume_scalar(rest, length).then_some(value)
+        }
+        Some(())
     }
 
     /// Reads the next value if it is a simple scalar literal of any type.
     #[inline]
     pub(crate) fn plain_scalar(&mut self) -> Option<Value> {
+        let mut value = Value::Null;
+        self.plain_scalar_into(&mut value).map(|()| value)
+    }
+
+    /// Like [`Cursor::plain_scalar`], but stores the value in `slot`, which must be null.
+    #[inline]
+    pub(crate) fn plain_scalar_into(&mut self, slot: &mut Value) -> Option<()> {
         let rest = self.bytes.get(self.at..)?;
-        let (value, length) = match rest.first()? {
-            b'"' => return self.plain_string(b"\"").map(Value::String),
-            b'-' | b'0'..=b'9' => {
-                let number = Digits::parse(rest);
-                let value = match number.integer() {
-                    Some(integer) => Value::Int64(integer),
-                    None => Value::Float64(number.float()?),
-                };
-                (value, number.length)
-            }
-            b't' if rest.starts_with(b"true") => (Value::Boolean(true), 4),
-            b'f' if rest.starts_with(b"false") => (Value::Boolean(false), 5),
-            b'n' if rest.starts_with(b"null") => (Value::Null, 4),
+        match rest.first()? {
+            b'"' => fill(slot, Value::String(self.plain_string(b"\"")?)),
+            b'-' | b'0'..=b'9' => self.plain_number(rest, None, slot)?,
+            b'n' if rest.starts_with(b"null") => self.consume_scalar(rest, 4)?,
+            _ => fill(slot, Value::Boolean(self.plain_boolean(rest)?)),
+        }
+        Some(())
+    }
+
+    /// Reads a number into `slot`. Without a wanted type, an integer becomes INT64 and any other number FLOAT64.
+    #[inline(always)]
+    fn plain_number(&mut self, rest: &[u8], wanted: Option<Type>, slot: &mut Value) -> Option<()> {
+        let number = Digits::parse(rest);
+        if !is_delimiter(rest.get(number.length)) {
+            return None;
+        }
+        match (wanted, number.integer()) {
+            (None | Some(Type::Int64), Some(integer)) => fill(slot, Value::Int64(integer)),
+            (Some(Type::Int32), Some(integer)) => fill(slot, Value::Int32(integer.try_into().ok()?)),
+            (None | Some(Type::Float64), _) => fill(slot, Value::Float64(number.float()?)),
             _ => return None,
-        };
-        self.consume_scalar(rest, length).then_some(value)
+        }
+        self.at += number.length;
+        Some(())
+    }
+
+    #[inline]
+    fn plain_boolean(&mut self, rest: &[u8]) -> Option<bool> {
+        match rest {
+            [b't', b'r', b'u', b'e', ..] => self.consume_scalar(rest, 4).map(|()| true),
+            [b'f', b'a', b'l', b's', b'e', ..] => self.consume_scalar(rest, 5).map(|()| false),
+            _ => None,
+        }
     }
 
     /// Reads a member name that has no escapes, and the colon after it.
@@ -84,16 +104,13 @@ impl Cursor<'_> {
     }
 
     /// Consumes a scalar of `length` bytes, but only if a delimiter follows it.
-    fn consume_scalar(&mut self, rest: &[u8], length: usize) -> bool {
-        let is_over = matches!(rest.get(length), Some(b',' | b'}' | b']'));
-        if is_over {
-            self.at += length;
-        }
-        is_over
+    #[inline]
+    fn consume_scalar(&mut self, rest: &[u8], length: usize) -> Option<()> {
+        is_delimiter(rest.get(length)).then(|| self.at += length)
     }
 
     /// Reads a string that has no escapes and is terminated by `end`.
-    #[inline]
+    #[inline(always)]
     fn plain_string(&mut self, end: &[u8]) -> Option<ByteString> {
         let text = self.bytes.get(self.at..)?.strip_prefix(b"\"")?;
         let length = run_length(text, Ends::InJson);
@@ -104,6 +121,26 @@ impl Cursor<'_> {
         self.at = start + length + end.len();
         Some(self.text.slice_ref(self.text.get(start..start + length)?))
     }
+}
+
+#[inline]
+fn is_delimiter(byte: Option<&u8>) -> bool {
+    matches!(byte, Some(b',' | b'}' | b']'))
+}
+
+/// Parses eight digits at once, or returns `None` if any byte is not a digit.
+#[inline]
+fn eight_digits(text: [u8; 8]) -> Option<i64> {
+    let repeated = |byte| u64::from_ne_bytes([byte; 8]);
+    let digits = u64::from_le_bytes(text) ^ repeated(b'0');
+    // Adding 0x76 sets the high bit of every byte from 10 to 0x7f.
+    if (digits | digits.wrapping_add(repeated(0x76))) & repeated(0x80) != 0 {
+        return None;
+    }
+    // The first digit is in the lowest byte. Each step merges neighbouring groups of digits.
+    let twos = (digits * 10 + (digits >> 8)) & 0x00ff_00ff_00ff_00ff;
+    let fours = (twos * 100 + (twos >> 16)) & 0x0000_ffff_0000_ffff;
+    Some(((fours * 10_000 + (fours >> 32)) & 0xffff_ffff).cast_signed())
 }
 
 /// A number without an exponent, parsed from the start of some text.
@@ -120,7 +157,7 @@ struct Digits {
 }
 
 impl Digits {
-    #[inline]
+    #[inline(always)]
     fn parse(text: &[u8]) -> Self {
         let is_negative = text.first() == Some(&b'-');
         let mut digits = Self {
@@ -130,6 +167,12 @@ impl Digits {
             decimals: None,
             length: usize::from(is_negative),
         };
+        let start = text.get(digits.length..).and_then(<[u8]>::first_chunk);
+        if let Some(number) = start.copied().and_then(eight_digits) {
+            digits.number = number;
+            digits.count = 8;
+            digits.length += 8;
+        }
         digits.read(text);
         if digits.count > 0 && text.get(digits.length) == Some(&b'.') {
             let whole = digits.count;
@@ -140,19 +183,20 @@ impl Digits {
         digits
     }
 
-    #[inline]
+    #[inline(always)]
     fn read(&mut self, text: &[u8]) {
-        for byte in text.get(self.length..).unwrap_or_default() {
-            let digit = byte.wrapping_sub(b'0');
-            if digit > 9 || self.count == INTEGER_DIGITS {
-                break;
-            }
+        let rest = text.get(self.length..).unwrap_or_default();
+        let rest = rest.get(..INTEGER_DIGITS - self.count).unwrap_or(rest);
+        let mut count = 0;
+        while let Some(digit @ 0..=9) = rest.get(count).map(|byte| byte.wrapping_sub(b'0')) {
             self.number = self.number * 10 + i64::from(digit);
-            self.count += 1;
-            self.length += 1;
+            count += 1;
         }
+        self.count += count;
+        self.length += count;
     }
 
+    #[inline]
     fn integer(&self) -> Option<i64> {
         let is_one = self.decimals.is_none() && self.count > 0;
         is_one.then_some(if self.is_negative {
@@ -162,6 +206,7 @@ impl Digits {
         })
     }
 
+    #[inline]
     fn float(&self) -> Option<f64> {
         if !(1..=FLOAT_DIGITS).contains(&self.count) || self.decimals == Some(0) {
             return None;
@@ -249,6 +294,21 @@ mod tests {
         fn texts_and_words_too(text in "\"[ -~é\\x00-\\x03]{0,20}\"?|true|false|null|nul|t") {
             check(&text)?;
         }
+    }
+
+    #[test]
+    fn eight_digits_are_parsed_only_if_every_byte_is_a_digit() {
+        for place in 0..8 {
+            for byte in 0..=u8::MAX {
+                let mut text = *b"90817263";
+                text[place] = byte;
+                let expected = byte
+                    .is_ascii_digit()
+                    .then(|| std::str::from_utf8(&text).unwrap().parse().unwrap());
+                assert_eq!(eight_digits(text), expected, "{text:?}");
+            }
+        }
+        assert_eq!(eight_digits(*b"99999999"), Some(99_999_999));
     }
 
     #[test]

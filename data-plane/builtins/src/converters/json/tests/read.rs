@@ -104,6 +104,39 @@ fn members_are_told_by_their_names_in_any_order() {
     }
 }
 
+/// A converter that has learned a layout uses the fast paths, and a new converter does not.
+#[test]
+fn a_learned_layout_does_not_change_results_or_errors() {
+    let literals = r#"0 -0 007 -12345678 123456789012345678 1234567890123456789 2147483648 12345678.5 1234567.5 1. 1e3
+        12345678x - true truex false null nul "" "é" "a\"b" "a [1,{"a":2}] {} 1}"#;
+    let envelope = |kind| {
+        let fields =
+            ["a", "b"].map(|name| format!(r#"{{"type":"{kind}","optional":true,"field":"{name}"}}"#));
+        let start = format!(
+            r#"{{"schema":{{"type":"struct","fields":[{}]}},"payload":"#,
+            fields.join(",")
+        );
+        ("true", start, "}")
+    };
+    let envelopes = ["int32", "int64", "double", "boolean", "string"].map(envelope);
+    for (schemas, start, end) in envelopes.into_iter().chain([("false", String::new(), "")]) {
+        let message = |a, b| Bytes::from(format!(r#"{start}{{"a":{a},"b":{b}}}{end}"#));
+        for literal in literals.split_whitespace() {
+            for text in [message(literal, "null"), message("null", literal)] {
+                let mut used = converter(&[("schemas.enable", schemas)]);
+                used.to_connect("t", Some(&message("null", "null"))).unwrap();
+                let [fast, general] =
+                    [used, converter(&[("schemas.enable", schemas)])].map(|mut converter| {
+                        let read = converter.to_connect("t", Some(&text));
+                        read.map(|read| describe::value(&read.value))
+                            .map_err(|error| towpath_connect::error::Chain(&error).to_string())
+                    });
+                assert_eq!(fast, general, "{text:?}");
+            }
+        }
+    }
+}
+
 #[test]
 fn an_integer_of_more_than_64_bits_keeps_its_value() {
     let mut converter = converter(&[("schemas.enable", "false")]);
