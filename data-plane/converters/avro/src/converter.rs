@@ -104,18 +104,22 @@ impl PayloadConverter for AvroConverter {
 
     fn read(&mut self, topic: &str, headers: &[RawHeader], bytes: &Bytes) -> Result<SchemaAndValue> {
         let failed = || format!("Failed to deserialize data for topic {topic} to Avro:");
-        let payload = self
+        let resolved = self
             .registry
-            .reader_schema(topic, headers, bytes)
+            .resolve(topic, headers, bytes)
             .map_err(|error| prefix_data_error(error, failed))?;
+        let compile = || compile_reader(resolved.schema, resolved.wanted(), &self.settings);
         let reader = self
             .readers
-            .get(&payload.schema, || Ok(BySchema::new(MAX_READER_SCHEMAS)))?
-            .get(payload.wanted(), || compile_reader(&payload, &self.settings))
-            .map_err(|error| unreadable_schema(topic, &payload, error))?;
+            .get(resolved.schema, || Ok(BySchema::new(MAX_READER_SCHEMAS)))?
+            .get(resolved.wanted(), compile);
+        let reader = match reader {
+            Ok(reader) => reader,
+            Err(error) => return Err(unreadable_schema(topic, &resolved.into_payload(bytes), error)),
+        };
         let value = reader
-            .read(&payload.bytes)
-            .map_err(|error| unreadable(error, &payload.schema, failed))?;
+            .read_from(bytes, resolved.start)
+            .map_err(|error| unreadable(error, resolved.schema, failed))?;
         Ok(SchemaAndValue {
             schema: reader.schema.clone(),
             value,
@@ -135,7 +139,8 @@ impl PayloadConverter for AvroConverter {
 #[doc(hidden)]
 pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndValue> {
     let keys = settings::define(ConfigDef::new()).parse(config)?;
-    let reader = compile_reader(payload, &Settings::new(&keys, Dialect::Confluent))?;
+    let settings = Settings::new(&keys, Dialect::Confluent);
+    let reader = compile_reader(&payload.schema, payload.wanted(), &settings)?;
     Ok(SchemaAndValue {
         value: reader.read(&payload.bytes).map_err(ValueError::into_error)?,
         schema: reader.schema.clone(),
@@ -170,10 +175,13 @@ fn can_read(reader: &KnownSchema, writer: &SchemaText) -> std::result::Result<()
     schemas().map_err(|error| towpath_connect::error::Chain(&error).to_string())
 }
 
-fn compile_reader(payload: &Payload, settings: &Settings) -> Result<Reader> {
-    let writer = Arc::new(schema::from_known(&payload.schema)?);
-    let wanted = payload.wanted();
-    let reader = match Arc::ptr_eq(&payload.schema, wanted) {
+fn compile_reader(
+    written: &Arc<KnownSchema>,
+    wanted: &Arc<KnownSchema>,
+    settings: &Settings,
+) -> Result<Reader> {
+    let writer = Arc::new(schema::from_known(written)?);
+    let reader = match Arc::ptr_eq(written, wanted) {
         true => Arc::clone(&writer),
         false => Arc::new(schema::from_known(wanted)?),
     };

@@ -18,6 +18,8 @@ const FREE_VALUES: usize = 4_000_000;
 pub(crate) struct Input<'a> {
     /// The whole message. Decoded strings and bytes are zero-copy slices of it.
     whole: &'a Bytes,
+    /// The length of the payload, which is the end of `whole`.
+    payload_length: usize,
     at: usize,
     /// The remaining budget for zero-length array elements, which stops a few bytes from expanding without limit.
     free_elements: usize,
@@ -26,12 +28,15 @@ pub(crate) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    pub(crate) fn new(whole: &'a Bytes) -> Self {
+    /// Creates a cursor for the payload that begins at offset `start` of the message.
+    pub(crate) fn new(whole: &'a Bytes, start: usize) -> Self {
+        let payload_length = whole.len() - start;
         Self {
             whole,
-            at: 0,
-            free_elements: whole.len().saturating_add(FREE_ELEMENTS),
-            room: whole.len().saturating_add(FREE_VALUES),
+            payload_length,
+            at: start,
+            free_elements: payload_length.saturating_add(FREE_ELEMENTS),
+            room: payload_length.saturating_add(FREE_VALUES),
         }
     }
 
@@ -47,7 +52,7 @@ impl<'a> Input<'a> {
             None => {
                 return Err(ValueError::encoding(format!(
                     "a message of {} bytes has more than {FREE_VALUES} values that were not written",
-                    self.whole.len()
+                    self.payload_length
                 )));
             }
         }
@@ -106,7 +111,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads an Avro `int` or `long`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn long(&mut self) -> Read<i64> {
         let rest = self.whole.get(self.at..).unwrap_or_default();
         if let Some(&first) = rest.first()
@@ -118,6 +123,7 @@ impl<'a> Input<'a> {
         self.long_of_many_bytes(rest)
     }
 
+    #[inline(never)]
     fn long_of_many_bytes(&mut self, rest: &[u8]) -> Read<i64> {
         let mut number = 0_u64;
         for (index, &byte) in rest.iter().take(10).enumerate() {
@@ -146,6 +152,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a length prefix and checks that enough bytes follow.
+    #[inline(always)]
     fn length(&mut self) -> Read<usize> {
         let length = self.long()?;
         match usize::try_from(length) {
@@ -162,6 +169,7 @@ impl<'a> Input<'a> {
         self.fixed(length)
     }
 
+    #[inline(always)]
     pub(crate) fn fixed(&mut self, length: usize) -> Read<Bytes> {
         let from = self.at;
         self.take(length)?;
@@ -178,7 +186,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a string. Invalid UTF-8 is replaced, as in Java.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn text(&mut self) -> Read<ByteString> {
         let length = self.length()?;
         let bytes = self.fixed(length)?;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use towpath_connect::data::logical;
 use towpath_connect::{Map, SchemaRef, Struct, Value};
+use towpath_connector_kit::slots::{fill, nulls};
 
 pub(crate) use compile::{can_read, compile};
 
@@ -116,9 +117,14 @@ impl Reader {
     /// # Errors
     /// Fails if the bytes do not match the schema.
     pub(crate) fn read(&self, bytes: &Bytes) -> Read<Value> {
+        self.read_from(bytes, 0)
+    }
+
+    /// Like [`Reader::read`], for a payload that begins at offset `start`.
+    pub(crate) fn read_from(&self, bytes: &Bytes, start: usize) -> Read<Value> {
         match &self.step {
             step if !self.bare => {
-                let mut input = Input::new(bytes);
+                let mut input = Input::new(bytes, start);
                 let value = step.read(&mut input);
                 if self.refuses_trailing_data && value.is_ok() && input.left() > 0 {
                     return Err(ValueError::encoding(format!(
@@ -128,8 +134,8 @@ impl Reader {
                 }
                 value
             }
-            Step::Bytes => Ok(Value::Bytes(bytes.clone())),
-            Step::Decimal { scale, .. } => decimal(bytes, *scale),
+            Step::Bytes => Ok(Value::Bytes(bytes.slice(start..))),
+            Step::Decimal { scale, .. } => decimal(&bytes[start..], *scale),
             _ => Err(ValueError::encoding(
                 "a top-level bytes value can only be read as bytes",
             )),
@@ -138,22 +144,32 @@ impl Reader {
 }
 
 impl Step {
+    /// Like [`Step::read`], but stores the value in `slot`, which must be null. This is faster for the most common types.
+    #[inline]
+    fn read_into(&self, input: &mut Input<'_>, slot: &mut Value) -> Read<()> {
+        let step = match self {
+            Self::Union(types) => branch(types, input)?,
+            step => step,
+        };
+        match step {
+            Self::Null => {}
+            Self::String => fill(slot, Value::String(input.text()?)),
+            Self::Int32 => fill(slot, Value::Int32(input.int()?)),
+            Self::Int64 => fill(slot, Value::Int64(input.long()?)),
+            Self::Float64 => fill(slot, Value::Float64(input.double()?)),
+            Self::Boolean => fill(slot, Value::Boolean(input.boolean()?)),
+            Self::Timestamp => fill(slot, Value::Instant(input.long()?)),
+            other => fill(slot, other.read(input)?),
+        }
+        Ok(())
+    }
+
     fn read(&self, input: &mut Input<'_>) -> Read<Value> {
         Ok(match self {
             Self::String => Value::String(input.text()?),
             Self::Int32 => Value::Int32(input.int()?),
             Self::Int64 => Value::Int64(input.long()?),
-            Self::Union(types) => {
-                let place = input.long()?;
-                let step = usize::try_from(place).ok().and_then(|place| types.get(place));
-                return match step {
-                    Some(step) => step.read(input),
-                    None => Err(ValueError::encoding(format!(
-                        "branch index {place} is out of range for a union of {} types",
-                        types.len()
-                    ))),
-                };
-            }
+            Self::Union(types) => return branch(types, input)?.read(input),
             Self::Null => Value::Null,
             Self::Record(record) => return record.read(input),
             Self::Float64 => Value::Float64(input.double()?),
@@ -221,6 +237,19 @@ impl Step {
     }
 }
 
+/// Reads a union's branch index and returns the step for that branch.
+#[inline]
+fn branch<'a>(types: &'a [Step], input: &mut Input<'_>) -> Read<&'a Step> {
+    let place = input.long()?;
+    let step = usize::try_from(place).ok().and_then(|place| types.get(place));
+    step.ok_or_else(|| {
+        ValueError::encoding(format!(
+            "branch index {place} is out of range for a union of {} types",
+            types.len()
+        ))
+    })
+}
+
 fn decimal(bytes: &[u8], scale: i32) -> Read<Value> {
     if bytes.is_empty() {
         return Err(ValueError::conversion(
@@ -234,10 +263,11 @@ impl Record {
     fn read(&self, input: &mut Input<'_>) -> Read<Value> {
         input.charge_values(self.weight)?;
         let values = if self.in_order {
-            let mut values = Vec::with_capacity(self.parts.len());
-            for part in &self.parts {
+            let mut values = nulls(self.parts.len());
+            for (part, slot) in self.parts.iter().zip(&mut values) {
                 if let Part::Field { index, step } = part {
-                    values.push(step.read(input).map_err(|error| self.within(error, *index))?);
+                    step.read_into(input, slot)
+                        .map_err(|error| self.within(error, *index))?;
                 }
             }
             values

@@ -137,6 +137,25 @@ impl Writer {
 }
 
 impl Step {
+    /// Like [`Step::write`], but handles the most common values without a recursive call.
+    #[inline]
+    fn write_field(&self, value: &Value, out: &mut Vec<u8>) -> Written {
+        let step = match self {
+            Self::Choice(choice) if !value.is_null() => {
+                output::long(out, choice.index);
+                &choice.step
+            }
+            step => step,
+        };
+        match (step, value) {
+            (Self::String, Value::String(text)) => output::bytes(out, text.as_bytes()),
+            (Self::Int32, Value::Int32(n)) => output::long(out, i64::from(*n)),
+            (Self::Int64, Value::Int64(n)) | (Self::Timestamp, Value::Instant(n)) => output::long(out, *n),
+            (step, value) => return step.write(value, out),
+        }
+        Ok(())
+    }
+
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Written {
         match (self, value) {
             (Self::Anything, value) => return anything::write(value, out),
@@ -299,7 +318,7 @@ impl Record {
                         (Value::Null, Some(default)) => default,
                         (value, _) => value,
                     };
-                    step.write(value, out)
+                    step.write_field(value, out)
                         .map_err(|error| error.within(&self.schema.fields()[*index].name))?;
                 }
                 Field::Constant(bytes) => out.extend_from_slice(bytes),

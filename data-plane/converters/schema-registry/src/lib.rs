@@ -24,5 +24,5 @@ pub use converter::{
     Outgoing, PayloadConverter, RegistryConverter, prefix_data_error, unreadable_schema, unwritable_schema,
 };
 pub use keys::{config_keys, transport_keys};
-pub use registry_serde::{Format, Payload, RegistrySerde};
+pub use registry_serde::{Format, Payload, RegistrySerde, Resolved};
 pub use schema::{KnownSchema, Reference, SchemaText, SchemaType};

@@ -46,27 +46,38 @@ impl Recent {
         }
     }
 
-    pub(crate) fn find(&mut self, topic: &str, key: Key) -> Option<&LookupResult> {
+    /// Makes the entry for `topic` and `key` the [selected](Self::selected) one. Returns false if there is no such entry
+    /// or it has expired.
+    #[inline]
+    pub(crate) fn select(&mut self, topic: &str, key: Key) -> bool {
         let is_last = |last: &(Arc<str>, Key, CacheEntry)| last.1 == key && *last.0 == *topic;
         if !self.last.as_ref().is_some_and(is_last) {
-            let (topic, kept) = self.topics.get_key_value(topic)?;
-            self.last = Some((Arc::clone(topic), key, kept.get(&key)?.clone()));
+            self.last = self.find(topic, key);
         }
-        let (_, _, kept) = self.last.as_ref()?;
-        if kept.until.is_some_and(|until| Instant::now() >= until) {
-            return None;
-        }
-        Some(&kept.answer)
+        let is_valid = |entry: &CacheEntry| entry.until.is_none_or(|until| Instant::now() < until);
+        self.last.as_ref().is_some_and(|(_, _, entry)| is_valid(entry))
     }
 
-    /// Inserts an entry. A full cache is cleared first, which is cheap: an entry is restored by one lookup by schema
-    /// text.
+    fn find(&self, topic: &str, key: Key) -> Option<(Arc<str>, Key, CacheEntry)> {
+        let (topic, entries) = self.topics.get_key_value(topic)?;
+        Some((Arc::clone(topic), key, entries.get(&key)?.clone()))
+    }
+
+    /// The result of the entry that was just selected or inserted.
+    #[inline]
+    pub(crate) fn selected(&self) -> &LookupResult {
+        let (_, _, entry) = self.last.as_ref().expect("an entry was selected or inserted");
+        &entry.answer
+    }
+
+    /// Inserts and selects an entry. A full cache is cleared first, which is cheap: an entry is restored by one lookup
+    /// by schema text.
     pub(crate) fn keep(&mut self, topic: Arc<str>, key: Key, kept: CacheEntry) {
         if self.count >= self.limit {
             self.topics.clear();
             self.count = 0;
         }
-        self.last = None;
+        self.last = Some((Arc::clone(&topic), key, kept.clone()));
         let before = self.topics.entry(topic).or_default().insert(key, kept);
         self.count += usize::from(before.is_none());
     }

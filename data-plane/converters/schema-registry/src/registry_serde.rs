@@ -58,6 +58,34 @@ impl Payload {
     }
 }
 
+/// The schemas of a message and the position of its payload: a [`Payload`] that borrows from the cache.
+#[derive(Debug)]
+pub struct Resolved<'a> {
+    /// The writer schema.
+    pub schema: &'a Arc<KnownSchema>,
+    reader: Option<&'a Arc<KnownSchema>>,
+    /// The offset of the serialized value in the message.
+    pub start: usize,
+    message_indexes: Vec<i32>,
+}
+
+impl Resolved<'_> {
+    /// See [`Payload::wanted`].
+    pub fn wanted(&self) -> &Arc<KnownSchema> {
+        self.reader.unwrap_or(self.schema)
+    }
+
+    /// Creates the payload of `message`, which must be the message that was resolved.
+    pub fn into_payload(self, message: &Bytes) -> Payload {
+        Payload {
+            schema: Arc::clone(self.schema),
+            reader: self.reader.cloned(),
+            bytes: message.slice(self.start..),
+            message_indexes: self.message_indexes,
+        }
+    }
+}
+
 /// The registry state of one converter: subjects, IDs, schemas, the wire format and caches. Its methods never block.
 /// Only the future from [`RegistrySerde::lookup`] waits.
 #[derive(Debug)]
@@ -125,6 +153,7 @@ impl RegistrySerde {
     /// # Errors
     /// `Retriable` if [`RegistrySerde::lookup`] must run first. `Data` or `Config`, with the registry's message, if the
     /// registry rejected the request.
+    #[inline]
     pub fn writer_schema(
         &mut self,
         topic: &str,
@@ -132,19 +161,20 @@ impl RegistrySerde {
         schema: &Arc<SchemaText>,
     ) -> Result<Arc<KnownSchema>> {
         let key = Key::Schema(Arc::as_ptr(schema).addr());
-        if let Some(answer) = self.recent.find(topic, key) {
-            return Ok(Arc::clone(&answer.schema));
+        if !self.recent.select(topic, key) {
+            let request = LookupRequest::Write {
+                topic: topic.into(),
+                record_name: record_name.map(Into::into),
+                schema: Arc::clone(schema),
+            };
+            self.select_or_queue(request, key)?;
         }
-        let request = LookupRequest::Write {
-            topic: topic.into(),
-            record_name: record_name.map(Into::into),
-            schema: Arc::clone(schema),
-        };
-        self.cached_or_queue(request, key).map(|answer| answer.schema)
+        Ok(Arc::clone(&self.recent.selected().schema))
     }
 
     /// Writes the schema ID, either as a prefix in `out` or as a header in `headers`, as configured. `message_indexes`
     /// is `None` for formats other than Protobuf.
+    #[inline]
     pub fn begin(
         &self,
         known: &KnownSchema,
@@ -171,24 +201,31 @@ impl RegistrySerde {
     /// # Errors
     /// The same as [`RegistrySerde::writer_schema`], plus `Data` if the message has no schema ID.
     pub fn reader_schema(&mut self, topic: &str, headers: &[RawHeader], bytes: &Bytes) -> Result<Payload> {
+        Ok(self.resolve(topic, headers, bytes)?.into_payload(bytes))
+    }
+
+    /// Like [`RegistrySerde::reader_schema`], but changes no reference counts.
+    ///
+    /// # Errors
+    /// The same as [`RegistrySerde::reader_schema`].
+    #[inline]
+    pub fn resolve(&mut self, topic: &str, headers: &[RawHeader], bytes: &Bytes) -> Result<Resolved<'_>> {
         let prefix = self
             .prefix(headers, bytes)
             .map_err(|problem| ConnectorError::data(format!("Error deserializing schema ID: {problem}")))?;
         let key = Key::Id(prefix.id);
-        let answer = match self.recent.find(topic, key) {
-            Some(answer) => answer.clone(),
-            None => {
-                let request = LookupRequest::Read {
-                    topic: topic.into(),
-                    id: prefix.id,
-                };
-                self.cached_or_queue(request, key)?
-            }
-        };
-        Ok(Payload {
-            schema: answer.schema,
-            reader: answer.reader,
-            bytes: bytes.slice(prefix.length..),
+        if !self.recent.select(topic, key) {
+            let request = LookupRequest::Read {
+                topic: topic.into(),
+                id: prefix.id,
+            };
+            self.select_or_queue(request, key)?;
+        }
+        let answer = self.recent.selected();
+        Ok(Resolved {
+            schema: &answer.schema,
+            reader: answer.reader.as_ref(),
+            start: prefix.length,
             message_indexes: prefix.message_indexes,
         })
     }
@@ -245,8 +282,8 @@ impl RegistrySerde {
         }
     }
 
-    /// Returns the cached result, or queues the lookup and returns a `Retriable` error.
-    fn cached_or_queue(&mut self, request: LookupRequest, key: Key) -> Result<LookupResult> {
+    /// Selects the cached result in `recent`, or queues the lookup and returns a `Retriable` error.
+    fn select_or_queue(&mut self, request: LookupRequest, key: Key) -> Result<()> {
         let now = Instant::now();
         if let Some(cached) = self.cached.get(&request) {
             let first_used = *cached.first_used.get_or_insert(now);
@@ -262,7 +299,7 @@ impl RegistrySerde {
                     .map_err(|refusal| ConnectorError::new(refusal.kind, &*refusal.message))?;
                 let (LookupRequest::Write { topic, .. } | LookupRequest::Read { topic, .. }) = &request;
                 let kept = CacheEntry {
-                    answer: answer.clone(),
+                    answer,
                     until,
                     _schema: match &request {
                         LookupRequest::Write { schema, .. } => Some(Arc::clone(schema)),
@@ -270,7 +307,7 @@ impl RegistrySerde {
                     },
                 };
                 self.recent.keep(Arc::clone(topic), key, kept);
-                return Ok(answer);
+                return Ok(());
             }
         }
         // If the queue is full, drop the request. It is queued again when the record is retried.
@@ -280,6 +317,7 @@ impl RegistrySerde {
         Err(ConnectorError::retriable("waiting for a schema registry lookup"))
     }
 
+    #[inline]
     fn prefix(&self, headers: &[RawHeader], bytes: &Bytes) -> Result<Prefix, &'static str> {
         let schema_type = self.registry.schema_type();
         let header = match &self.registry.settings().id_from {
@@ -303,6 +341,7 @@ impl RegistrySerde {
     }
 
     /// Returns the value of the last schema ID header.
+    #[inline]
     fn last_header<'a>(&self, headers: &'a [RawHeader]) -> Option<&'a Option<Bytes>> {
         let mut from_last = headers.iter().rev();
         let (_, value) = from_last.find(|(name, _)| *name == self.header)?;

@@ -27,6 +27,7 @@ pub(crate) struct Prefix {
 impl Prefix {
     /// # Errors
     /// A description of why the prefix is invalid.
+    #[inline]
     pub(crate) fn read(bytes: &[u8], schema_type: SchemaType) -> Result<Self, &'static str> {
         const CUT: &str = "the message ends within its schema id";
         let (&magic, rest) = bytes.split_first().ok_or("the message is empty")?;
@@ -58,6 +59,7 @@ impl Prefix {
     }
 }
 
+#[inline]
 pub(crate) fn write_id(id: i32, message_indexes: Option<&[i32]>, out: &mut Vec<u8>) {
     out.push(ID);
     out.extend(id.to_be_bytes());

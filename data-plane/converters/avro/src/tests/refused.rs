@@ -300,3 +300,20 @@ fn schemas_of_very_many_names_are_compared_in_little_time() {
     };
     assert!(read::can_read(&fields("a"), &fields("b")).is_ok());
 }
+
+#[test]
+fn the_schema_id_before_a_payload_changes_neither_values_nor_errors() {
+    let record = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"string"}]}"#;
+    let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}"#;
+    for schema in [record, decimal, r#""bytes""#].map(avro) {
+        let reader = read::compile(&schema, &schema, None, &Settings::default()).unwrap();
+        for payload in ["", "0261", "02ff", "0661"] {
+            let read = |prefix: &str| {
+                let bytes = from_hex(&format!("{prefix}{payload}"));
+                let value = reader.read_from(&bytes, prefix.len() / 2);
+                value.map_err(|error| message(&error.into_error()))
+            };
+            assert_eq!(read("0000000007"), read(""), "{payload}");
+        }
+    }
+}
