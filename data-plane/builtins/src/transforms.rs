@@ -143,6 +143,7 @@ fn regex(key: &str, value: &ConfigValue) -> Result<(), String> {
 ///
 /// # Errors
 /// See [`check_required`].
+#[inline]
 fn resolve_nulls(fields: &[Field], values: &mut [Value], replace: bool) -> Result<()> {
     if !have_nulls(values) {
         return Ok(());

@@ -2,7 +2,7 @@
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, Map, Result, SchemaBuilder, SchemaRef, Struct, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, Map, Result, SchemaBuilder, SchemaRef, Value,
 };
 
 use super::schema_cache::SchemaCache;
@@ -45,26 +45,21 @@ impl Transform for HoistField {
 
     fn apply_in_place(&mut self, record: &mut ConnectRecord, _origin: RecordOrigin) -> Result<bool> {
         let (schema, value) = self.side.take(record);
-        let (schema, value) = match schema {
-            None => {
-                let entries = vec![(self.field.clone(), value)];
-                (None, Value::Map(Map::from_entries(entries)))
-            }
-            Some(schema) => {
-                let field = self.field.as_str().unwrap_or_default();
-                let after = self.schemas.get_or_make(&schema, |schema| {
-                    SchemaBuilder::new_struct()
-                        .field(field, SchemaRef::clone(schema))
-                        .build()
-                })?;
-                let mut values = Vec::with_capacity(RESERVED_FIELDS);
-                values.push(value);
-                super::resolve_nulls(after.fields(), &mut values, false)?;
-                let value = Struct::of(SchemaRef::clone(after), values)?;
-                (Some(SchemaRef::clone(after)), Value::Struct(value))
-            }
+        let Some(schema) = schema else {
+            let entries = vec![(self.field.clone(), value)];
+            self.side.put(record, None, Value::Map(Map::of_distinct(entries)));
+            return Ok(true);
         };
-        self.side.put(record, schema, value);
+        let field = self.field.as_str().unwrap_or_default();
+        let after = self.schemas.get_or_make(&schema, |schema| {
+            SchemaBuilder::new_struct()
+                .field(field, SchemaRef::clone(schema))
+                .build()
+        })?;
+        let mut values = Vec::with_capacity(RESERVED_FIELDS);
+        values.push(value);
+        super::resolve_nulls(after.fields(), &mut values, false)?;
+        self.side.put_struct(record, after, values)?;
         Ok(true)
     }
 }

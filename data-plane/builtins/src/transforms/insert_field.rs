@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use bytestring::ByteString;
 use towpath_connect::data::logical;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigMap, ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Struct,
-    Topic, Type, Value,
+    ConfigDef, ConfigMap, ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Topic,
+    Type, Value,
 };
 use towpath_connector_kit::key::{DefineAll, optional};
+use towpath_connector_kit::slots::fill;
 
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_struct};
@@ -27,8 +29,8 @@ pub(super) struct InsertField {
     insertions: Vec<Insertion>,
     replace_null_with_default: bool,
     schemas: SchemaCache<SchemaRef>,
-    /// The previous record's topic and its `Value`, which is reused while the topic stays the same.
-    last_topic: Option<(Topic, Value)>,
+    /// The previous record's topic and its text, which is reused while the topic stays the same.
+    last_topic: Option<(Topic, ByteString)>,
 }
 
 #[derive(Debug)]
@@ -45,7 +47,7 @@ enum Content {
     Partition,
     Offset,
     Timestamp,
-    Static(Value),
+    Static(ByteString),
 }
 
 pub(super) fn config_def() -> ConfigDef {
@@ -103,34 +105,34 @@ impl InsertField {
         &mut self,
         schema: &SchemaRef,
         value: Value,
-        record: &ConnectRecord,
+        record: &mut ConnectRecord,
         origin: RecordOrigin,
-    ) -> Result<(Option<SchemaRef>, Value)> {
+    ) -> Result<()> {
         let mut values = require_struct(value, PURPOSE)?.into_values();
         let insertions = &self.insertions;
         let after = self
             .schemas
             .get_or_make(schema, |schema| extended(schema, insertions))?;
         super::resolve_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
+        let kept = values.len();
         values.reserve_exact(insertions.len());
-        for insertion in insertions {
-            values.push(
-                insertion
-                    .content
-                    .value_for(record, origin, &mut self.last_topic)?,
-            );
+        values.resize_with(kept + insertions.len(), Value::default);
+        for (insertion, slot) in insertions.iter().zip(&mut values[kept..]) {
+            insertion
+                .content
+                .store(slot, record, origin, &mut self.last_topic)?;
         }
-        let value = Struct::of(SchemaRef::clone(after), values)?;
-        Ok((Some(SchemaRef::clone(after)), Value::Struct(value)))
+        self.side.put_struct(record, after, values)
     }
 
     fn schemaless(&mut self, value: Value, record: &ConnectRecord, origin: RecordOrigin) -> Result<Value> {
         let mut map = require_map(value, PURPOSE)?;
         for insertion in &self.insertions {
-            let content = match insertion
+            let mut content = Value::Null;
+            insertion
                 .content
-                .value_for(record, origin, &mut self.last_topic)?
-            {
+                .store(&mut content, record, origin, &mut self.last_topic)?;
+            let content = match content {
                 Value::Null => continue,
                 Value::Instant(millis) => Value::Int64(millis),
                 content => content,
@@ -152,11 +154,13 @@ impl Transform for InsertField {
             return Ok(true);
         }
         let (schema, value) = self.side.take(record);
-        let (schema, value) = match schema {
-            None => (None, self.schemaless(value, record, origin)?),
+        match schema {
+            None => {
+                let value = self.schemaless(value, record, origin)?;
+                self.side.put(record, None, value);
+            }
             Some(schema) => self.with_schema(&schema, value, record, origin)?,
-        };
-        self.side.put(record, schema, value);
+        }
         Ok(true)
     }
 }
@@ -187,39 +191,44 @@ impl Insertion {
 }
 
 impl Content {
-    /// Returns the value to insert, which is null if the record has no partition or timestamp.
-    fn value_for(
+    /// Stores the value to insert in `slot`, which stays null if the record has no partition or timestamp.
+    #[inline(always)]
+    fn store(
         &self,
+        slot: &mut Value,
         record: &ConnectRecord,
         origin: RecordOrigin,
-        last_topic: &mut Option<(Topic, Value)>,
-    ) -> Result<Value> {
-        Ok(match self {
-            Self::Topic => topic(&record.topic, last_topic),
-            Self::Partition => record.partition.map_or(Value::Null, Value::Int32),
+        last_topic: &mut Option<(Topic, ByteString)>,
+    ) -> Result<()> {
+        match self {
+            Self::Topic => fill(slot, Value::String(topic(&record.topic, last_topic).clone())),
+            Self::Partition => fill(slot, record.partition.map_or(Value::Null, Value::Int32)),
             Self::Offset => match origin {
-                RecordOrigin::Sink { offset } => Value::Int64(offset),
+                RecordOrigin::Sink { offset } => fill(slot, Value::Int64(offset)),
                 RecordOrigin::Source => {
                     return Err(ConnectorError::data(format!(
                         "Only SinkRecord supported for [{PURPOSE}], found: org.apache.kafka.connect.source.SourceRecord"
                     )));
                 }
             },
-            Self::Timestamp => record.timestamp.map_or(Value::Null, Value::Instant),
-            Self::Static(text) => text.clone(),
-        })
+            Self::Timestamp => {
+                if let Some(millis) = record.timestamp {
+                    fill(slot, Value::Instant(millis));
+                }
+            }
+            Self::Static(text) => fill(slot, Value::String(text.clone())),
+        }
+        Ok(())
     }
 }
 
-fn topic(topic: &Topic, last: &mut Option<(Topic, Value)>) -> Value {
-    if let Some((known, text)) = last
-        && Arc::ptr_eq(known, topic)
-    {
-        return text.clone();
+fn topic<'a>(topic: &Topic, last: &'a mut Option<(Topic, ByteString)>) -> &'a ByteString {
+    if last.as_ref().is_some_and(|(known, _)| !Arc::ptr_eq(known, topic)) {
+        *last = None;
     }
-    let text = Value::from(topic.as_ref());
-    *last = Some((Arc::clone(topic), text.clone()));
-    text
+    &last
+        .get_or_insert_with(|| (Arc::clone(topic), ByteString::from(&**topic)))
+        .1
 }
 
 fn extended(schema: &Schema, insertions: &[Insertion]) -> Result<SchemaRef> {

@@ -26,27 +26,40 @@ impl<T: Clone> SchemaCache<T> {
     ///
     /// # Errors
     /// Any error from `make`.
+    #[inline]
     pub fn get_or_make(
         &mut self,
         schema: &SchemaRef,
         make: impl FnOnce(&SchemaRef) -> Result<T>,
     ) -> Result<&T> {
-        let known = self.entries.iter().position(|(key, _)| Arc::ptr_eq(key, schema));
-        match known {
-            // Consecutive records almost always share a schema.
-            Some(0) => {}
-            Some(index) => self.entries[..=index].rotate_right(1),
-            None => {
-                let equal = self.entries.iter().find(|(key, _)| key == schema);
-                let result = match equal {
-                    Some((_, result)) => result.clone(),
-                    None => make(schema)?,
-                };
-                self.entries.truncate(LIMIT - 1);
-                self.entries.insert(0, (Arc::clone(schema), result));
-            }
+        // Consecutive records almost always share a schema.
+        if !self
+            .entries
+            .first()
+            .is_some_and(|(key, _)| Arc::ptr_eq(key, schema))
+        {
+            self.move_to_front(schema, make)?;
         }
         Ok(&self.entries[0].1)
+    }
+
+    #[cold]
+    fn move_to_front(
+        &mut self,
+        schema: &SchemaRef,
+        make: impl FnOnce(&SchemaRef) -> Result<T>,
+    ) -> Result<()> {
+        if let Some(index) = self.entries.iter().position(|(key, _)| Arc::ptr_eq(key, schema)) {
+            self.entries[..=index].rotate_right(1);
+            return Ok(());
+        }
+        let result = match self.entries.iter().find(|(key, _)| key == schema) {
+            Some((_, result)) => result.clone(),
+            None => make(schema)?,
+        };
+        self.entries.truncate(LIMIT - 1);
+        self.entries.insert(0, (Arc::clone(schema), result));
+        Ok(())
     }
 }
 

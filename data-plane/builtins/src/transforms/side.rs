@@ -28,14 +28,30 @@ impl Side {
     }
 
     /// Moves the key or value out of the record, leaving null until `put` is called.
+    #[inline(always)]
     pub(super) fn take(self, record: &mut ConnectRecord) -> (Option<SchemaRef>, Value) {
         let (schema, value) = self.get_mut(record);
         (schema.take(), std::mem::take(value))
     }
 
+    #[inline(always)]
     pub(super) fn put(self, record: &mut ConnectRecord, schema: Option<SchemaRef>, value: Value) {
         let side = self.get_mut(record);
         (*side.0, *side.1) = (schema, value);
+    }
+
+    /// Sets this side of the record to a struct of `values`, with `schema` as its schema.
+    #[inline(always)]
+    pub(super) fn put_struct(
+        self,
+        record: &mut ConnectRecord,
+        schema: &SchemaRef,
+        values: Vec<Value>,
+    ) -> Result<()> {
+        let side = self.get_mut(record);
+        *side.1 = Value::Struct(Struct::of(SchemaRef::clone(schema), values)?);
+        *side.0 = Some(SchemaRef::clone(schema));
+        Ok(())
     }
 
     pub(super) fn is_null(self, record: &ConnectRecord) -> bool {
@@ -62,6 +78,7 @@ pub(super) fn not_a_map(value: &Value, purpose: &str) -> ConnectorError {
 ///
 /// # Errors
 /// [`not_a_struct`] for any other value.
+#[inline]
 pub fn require_struct(value: Value, purpose: &str) -> Result<Struct> {
     match value {
         Value::Struct(value) => Ok(value),
@@ -70,6 +87,7 @@ pub fn require_struct(value: Value, purpose: &str) -> Result<Struct> {
 }
 
 /// Kafka Connect's `Data` error for a value that a transform needs as a struct.
+#[cold]
 pub fn not_a_struct(value: &Value, purpose: &str) -> ConnectorError {
     ConnectorError::data(format!(
         "Only Struct objects supported for [{purpose}], found: {}",

@@ -6,11 +6,11 @@ use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Map, Result, SchemaBuilder, SchemaRef,
-    Struct, Value,
+    Value,
 };
 
 use super::schema_cache::SchemaCache;
-use super::side::{not_a_map, not_a_struct};
+use super::side::{Side, not_a_map, not_a_struct};
 
 const FIELDS: &str = "fields";
 const PURPOSE: &str = "copying fields from value to key";
@@ -51,7 +51,9 @@ impl ValueToKey {
         })
     }
 
-    fn key_struct(&mut self, schema: &SchemaRef, value: &Value) -> Result<(SchemaRef, Value)> {
+    /// Returns the schema and the field values of the key.
+    #[inline]
+    fn key_struct(&mut self, schema: &SchemaRef, value: &Value) -> Result<(&SchemaRef, Vec<Value>)> {
         let value = value.as_struct().ok_or_else(|| not_a_struct(value, PURPOSE))?;
         let fields = &self.fields;
         let plan = self.plans.get_or_make(schema, |schema| plan(schema, fields))?;
@@ -61,8 +63,7 @@ impl ValueToKey {
             .map(|&index| value.values()[index].clone())
             .collect();
         super::resolve_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
-        let key = Struct::of(SchemaRef::clone(&plan.schema), values)?;
-        Ok((SchemaRef::clone(&plan.schema), Value::Struct(key)))
+        Ok((&plan.schema, values))
     }
 
     fn key_map(&self, value: &Value) -> Result<Value> {
@@ -98,13 +99,13 @@ impl Transform for ValueToKey {
     }
 
     fn apply_in_place(&mut self, record: &mut ConnectRecord, _origin: RecordOrigin) -> Result<bool> {
-        (record.key_schema, record.key) = match &record.value_schema {
+        match &record.value_schema {
             Some(schema) => {
-                let (schema, key) = self.key_struct(schema, &record.value)?;
-                (Some(schema), key)
+                let (schema, values) = self.key_struct(schema, &record.value)?;
+                Side::Key.put_struct(record, schema, values)?;
             }
-            None => (None, self.key_map(&record.value)?),
-        };
+            None => (record.key_schema, record.key) = (None, self.key_map(&record.value)?),
+        }
         Ok(true)
     }
 }

@@ -1,6 +1,6 @@
 //! Tests for ValueToKey.
 
-use towpath_connect::{Schema, Topic, Type};
+use towpath_connect::{Schema, Struct, Topic, Type};
 
 use super::*;
 use crate::describe;
