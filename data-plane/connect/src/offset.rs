@@ -30,11 +30,34 @@ pub enum OffsetValue {
 /// Equality ignores the order of the keys.
 #[derive(Clone, Debug, Default)]
 pub struct OffsetMap {
-    entries: SmallVec<[(Arc<str>, OffsetValue); 2]>,
+    entries: SmallVec<[(Key, OffsetValue); 2]>,
+}
+
+#[derive(Clone)]
+enum Key {
+    Shared(Arc<str>),
+    Static(&'static str),
+}
+
+impl Key {
+    #[inline]
+    fn as_str(&self) -> &str {
+        match self {
+            Self::Shared(key) => key,
+            Self::Static(key) => key,
+        }
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.as_str(), f)
+    }
 }
 
 impl OffsetMap {
     /// An empty map.
+    #[inline]
     pub fn new() -> Self {
         Self::default()
     }
@@ -42,7 +65,7 @@ impl OffsetMap {
     /// Creates a map with one entry, without allocating.
     pub fn single(key: Arc<str>, value: OffsetValue) -> Self {
         let mut entries = SmallVec::new();
-        entries.push((key, value));
+        entries.push((Key::Shared(key), value));
         Self { entries }
     }
 
@@ -54,8 +77,18 @@ impl OffsetMap {
 
     /// Adds or replaces an entry.
     pub fn insert(&mut self, key: impl Into<Arc<str>>, value: impl Into<OffsetValue>) {
-        let (key, value) = (key.into(), value.into());
-        match self.entries.iter_mut().find(|(k, _)| *k == key) {
+        self.set(Key::Shared(key.into()), value.into());
+    }
+
+    /// Like [`OffsetMap::insert`], but cheaper for a constant key, which needs no allocation or reference count.
+    #[inline]
+    pub fn insert_static(&mut self, key: &'static str, value: impl Into<OffsetValue>) {
+        self.set(Key::Static(key), value.into());
+    }
+
+    #[inline]
+    fn set(&mut self, key: Key, value: OffsetValue) {
+        match self.entries.iter_mut().find(|(k, _)| k.as_str() == key.as_str()) {
             Some((_, old)) => *old = value,
             None => self.entries.push((key, value)),
         }
@@ -65,7 +98,7 @@ impl OffsetMap {
     pub fn get(&self, key: &str) -> Option<&OffsetValue> {
         self.entries
             .iter()
-            .find(|(k, _)| k.as_ref() == key)
+            .find(|(k, _)| k.as_str() == key)
             .map(|(_, value)| value)
     }
 
@@ -79,7 +112,7 @@ impl OffsetMap {
 
     /// The entries in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &OffsetValue)> {
-        self.entries.iter().map(|(key, value)| (key.as_ref(), value))
+        self.entries.iter().map(|(key, value)| (key.as_str(), value))
     }
 
     /// Whether the map has no entries.
@@ -90,7 +123,7 @@ impl OffsetMap {
 
 impl PartialEq for OffsetMap {
     fn eq(&self, other: &Self) -> bool {
-        self.entries.len() == other.entries.len() && self.entries.iter().all(|(k, v)| other.get(k) == Some(v))
+        self.entries.len() == other.entries.len() && self.iter().all(|(k, v)| other.get(k) == Some(v))
     }
 }
 
@@ -128,7 +161,7 @@ impl<'de> Deserialize<'de> for OffsetValue {
 impl Serialize for OffsetMap {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(Some(self.entries.len()))?;
-        for (key, value) in &self.entries {
+        for (key, value) in self.iter() {
             map.serialize_entry(key, value)?;
         }
         map.end()

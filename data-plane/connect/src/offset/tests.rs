@@ -13,6 +13,18 @@ fn written(map: &OffsetMap) -> String {
 }
 
 #[test]
+fn a_static_key_is_the_same_as_a_shared_one() {
+    let mut map = OffsetMap::new().with("position", 1);
+    map.insert_static("position", 2);
+    map.insert_static("fingerprint", 3);
+    map.insert("fingerprint", 4);
+    let json = r#"{"position":2,"fingerprint":4}"#;
+    assert_eq!(written(&map), json);
+    assert_eq!(map, read(json));
+    assert_eq!(format!("{map:?}"), format!("{:?}", read(json)));
+}
+
+#[test]
 fn the_json_is_that_of_kafka_connect() {
     for json in [
         r#"{"filename":"in.txt"}"#,

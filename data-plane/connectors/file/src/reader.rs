@@ -48,8 +48,6 @@ struct Shared {
     topic: Topic,
     schema: SchemaRef,
     partition: Arc<OffsetMap>,
-    position_key: Arc<str>,
-    fingerprint_key: Arc<str>,
     /// Whether lines have positions: standard input has none.
     positions: bool,
 }
@@ -72,9 +70,10 @@ impl Shared {
         } else {
             OffsetValue::Null
         };
-        let mut offset = OffsetMap::single(Arc::clone(&self.position_key), position);
+        let mut offset = OffsetMap::new();
+        offset.insert_static(POSITION_FIELD, position);
         if let Some(fingerprint) = place.fingerprint {
-            offset.insert(Arc::clone(&self.fingerprint_key), fingerprint);
+            offset.insert_static(FINGERPRINT_FIELD, fingerprint);
         }
         offset
     }
@@ -97,8 +96,6 @@ impl Reader {
                 topic: job.topic,
                 schema: Schema::required(Type::String),
                 partition: Arc::new(job.partition),
-                position_key: POSITION_FIELD.into(),
-                fingerprint_key: FINGERPRINT_FIELD.into(),
                 positions: job.file.is_some(),
             },
             follower: Follower::new(job.file.as_ref().map(PathBuf::from), job.start, job.max_line),
