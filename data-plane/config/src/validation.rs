@@ -26,7 +26,8 @@ use towpath_connect::config_def::KeyResult;
 use towpath_connect::{ConfigKey, ConfigMap, ConverterRole, LookupError, PluginKind};
 use towpath_plugin_catalog::versions::{self, VersionError};
 use towpath_plugin_catalog::{
-    CONNECTOR_CLASS, CONNECTOR_VERSION, ConnectorInstance, InstalledPlugin, InstalledPlugins, find_connector,
+    CONNECTOR_CLASS, CONNECTOR_VERSION, ConnectorInstance, InstalledPlugin, InstalledPlugins, JAVA_HOST,
+    find_connector,
 };
 use towpath_types::Implementation;
 
@@ -192,7 +193,12 @@ pub async fn validate_with(
     let asked = config.get(CONNECTOR_VERSION).unwrap_or(versions::LATEST);
     versions::VersionRange::parse(asked).map_err(ValidationError::VersionRange)?;
     let newest = find_connector(plugins, name, config)?;
-    let chosen = versions::select(plugins, newest, Some(asked));
+    // A connector that runs in Java must not become native because its version is missing.
+    let chosen = if options.kept == Some(Implementation::Java) && config.get(JAVA_HOST).is_none() {
+        versions::select(plugins, newest, Some(asked))
+    } else {
+        versions::select_connector(plugins, newest, Some(asked))
+    };
     let plugin = *chosen.as_ref().unwrap_or(&newest);
 
     let context = Context {

@@ -62,7 +62,7 @@ impl PluginCatalog {
         let unusable = || ConnectorError::config("the connector's class cannot be used");
         let newest =
             find_connector(&plugins, class, config).map_err(|cause| unusable().with_source(cause))?;
-        let chosen = versions::select(&plugins, newest, config.get(CONNECTOR_VERSION));
+        let chosen = versions::select_connector(&plugins, newest, config.get(CONNECTOR_VERSION));
         chosen.cloned().map_err(|cause| unusable().with_source(cause))
     }
 

@@ -69,6 +69,20 @@ pub fn select<'p>(
     })
 }
 
+/// Like [`select`], for a connector. Towpath's native connectors carry Towpath's version, which is unrelated to that of
+/// the original connector, so they also run if the requested version is not installed.
+pub fn select_connector<'p>(
+    plugins: &'p InstalledPlugins,
+    newest: &'p InstalledPlugin,
+    asked: Option<&str>,
+) -> Result<&'p InstalledPlugin, VersionError> {
+    let has_towpath_version = !newest.is_hosted() && newest.version == env!("CARGO_PKG_VERSION");
+    match select(plugins, newest, asked) {
+        Err(VersionError::NotInstalled { .. }) if has_towpath_version => Ok(newest),
+        selected => selected,
+    }
+}
+
 /// Every version of a plugin's class.
 pub fn available(plugins: &InstalledPlugins, plugin: &InstalledPlugin) -> Vec<String> {
     let same = |listed: &&InstalledPlugin| listed.class == plugin.class && listed.kind() == plugin.kind();

@@ -14,6 +14,7 @@ pub const RESTART_POLICY: &str = "restart.policy";
 pub const TRACING: &str = "tracing.enable";
 /// The key for the fraction of a source's records that start a trace.
 pub const SAMPLING_RATIO: &str = "tracing.sampling.ratio";
+const APPLY_SOURCE: &str = "kcctl.source";
 const WORKER_SELECTOR: &str = "worker.selector";
 
 /// Validates these keys in the unresolved configuration, because the control plane reads `worker.selector` unresolved.
@@ -24,7 +25,7 @@ pub(super) fn check(report: &mut Report, raw: &ConfigMap) {
     }
 }
 
-pub(super) fn keys() -> [ConfigKey; 6] {
+pub(super) fn keys() -> [ConfigKey; 7] {
     [
         ConfigKey::string(WORKER_SELECTOR)
             .default_null()
@@ -77,6 +78,11 @@ pub(super) fn keys() -> [ConfigKey; 6] {
                 "The fraction of a source's records that start a trace, from 0 to 1. Records that already have a \
                  trace context keep it. Defaults to the worker's ratio.",
             ),
+        ConfigKey::string(APPLY_SOURCE)
+            .default_null()
+            .low()
+            .shown("Deployment", 1, Width::Long, "Applied from")
+            .doc("Set by `kcctl apply`: the source directory whose `--prune` may delete this connector."),
     ]
 }
 

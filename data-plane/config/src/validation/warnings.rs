@@ -114,13 +114,14 @@ impl SettingsCheck<'_> {
         let class = config.get(CONNECTOR_CLASS).unwrap_or_default().trim();
         let newest = find_connector(self.plugins, class, config).ok();
         let asked = config.get(CONNECTOR_VERSION);
-        let plugin = newest.and_then(|newest| versions::select(self.plugins, newest, asked).ok());
+        let plugin = newest.and_then(|newest| versions::select_connector(self.plugins, newest, asked).ok());
         plugin.map_or_else(Vec::new, |plugin| self.warnings_for(plugin))
     }
 
     pub fn warnings_for(&self, connector: &InstalledPlugin) -> Vec<Warning> {
         let config = self.config();
         let mut warnings = keys::check_connector(config, connector, self.plugins, self.worker.config);
+        warnings.extend(self.unmet_version(connector));
         warnings.extend(self.unresolved_references());
         warnings.extend(clients::check(config, connector.kind(), self.worker));
         if let Some(worker) = self.worker.config {
@@ -140,6 +141,15 @@ impl SettingsCheck<'_> {
 
     fn config(&self) -> &ConfigMap {
         self.resolved.unwrap_or(self.raw)
+    }
+
+    /// Warns if a native connector runs in place of the requested version of the original.
+    fn unmet_version(&self, connector: &InstalledPlugin) -> Option<Warning> {
+        let range = versions::VersionRange::parse(self.config().get(CONNECTOR_VERSION)?).ok()??;
+        let message = "this version is not installed, so Towpath's native connector runs; to run the original, put its \
+                       JARs on `plugin.path`";
+        (!range.contains(connector.version))
+            .then(|| Warning::new(CONNECTOR_VERSION, message, WarningKind::Advisory))
     }
 
     /// Warns about unresolved references. The message does not quote the value, because a password may look like a

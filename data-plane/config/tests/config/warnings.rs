@@ -32,7 +32,7 @@ fn partial_def() -> ConfigDef {
         })
 }
 
-/// Adds a source, a converter and a transform with unsupported keys, and two sources that simulate JARs.
+/// Adds a source, a converter and a transform with unsupported keys, and sources that simulate JARs.
 fn plugins() -> InstalledPlugins {
     let mut all = fixture::plugins().list(false).to_vec();
     let constructor = |name| fixture::plugins().find_any(name).unwrap().constructor.clone();
@@ -46,6 +46,8 @@ fn plugins() -> InstalledPlugins {
         InstalledPlugin::new("test.Format", "1", partial_def, Constructor::Converter(converter)),
         InstalledPlugin::new("test.Both", "1", partial_def, source()),
         InstalledPlugin::new("test.Both", "2", java_def, source()).in_java(),
+        InstalledPlugin::new("test.Ported", env!("CARGO_PKG_VERSION"), partial_def, source()),
+        InstalledPlugin::new("test.Ported", "10.8", java_def, source()).in_java(),
         InstalledPlugin::new("test.Jar", "1", java_def, source()).in_java(),
     ]);
     InstalledPlugins::of(all)
@@ -195,7 +197,7 @@ fn a_consumer_override_of_a_source_gets_a_warning_unless_the_source_has_a_consum
 #[test]
 fn a_correct_configuration_has_no_warning() {
     let found = warnings(&json!({
-        "file": "in", "errors.deadletterqueue.topic.name": "dead", "restart.policy": "none",
+        "file": "in", "errors.deadletterqueue.topic.name": "dead", "restart.policy": "none", "kcctl.source": "a/x",
         "transforms": "a, a.b", "transforms.a.type": FILTER, "transforms.a.predicate": "p", "transforms.a.negate": "true",
         "transforms.a.b.type": REPLACE, "transforms.a.b.blacklist": "x", "transforms.a.b.renames": "${topic}:y",
         "predicates": "p", "predicates.p.type": TOMBSTONE,
@@ -321,4 +323,28 @@ fn a_renamed_key_of_replace_field_is_named_if_its_successor_overrides_it() {
         "transforms": "r", "transforms.r.type": REPLACE, "transforms.r.blacklist": "a", "transforms.r.exclude": "b",
     }));
     assert_eq!(kinds(&found), [("transforms.r.blacklist", WarningKind::Unknown)]);
+}
+
+#[tokio::test]
+async fn the_version_of_the_original_does_not_block_a_native_connector() {
+    let key = "connector.plugin.version";
+    let ported = |version: &str| json!({"name": "x", "connector.class": "test.Ported", key: version});
+    let native = validate(&ported("10.7"), Options::default()).await;
+    assert_eq!(
+        (native.infos.error_count, native.implementation),
+        (0, Some(Implementation::Native))
+    );
+    assert_eq!(kinds(&native.warnings), [(key, WarningKind::Advisory)]);
+
+    let installed = validate(&ported("10.8"), Options::default()).await;
+    assert_eq!(
+        (installed.implementation, installed.warnings),
+        (Some(Implementation::Java), vec![])
+    );
+
+    let runs_in_java = Options {
+        kept: Some(Implementation::Java),
+        ..Options::default()
+    };
+    assert_eq!(validate(&ported("10.7"), runs_in_java).await.infos.error_count, 2);
 }
