@@ -115,6 +115,15 @@ pub(crate) fn find_grpc(path: &str) -> Option<&'static Operation> {
         .find(|operation| operation.grpc.contains(&method))
 }
 
+/// Whether a request to the REST port is a gRPC call that this port serves too. These services have no REST routes, and
+/// serving them here lets `kcctl` use one address. A web page cannot send this content type to another origin.
+pub(crate) fn is_grpc_on_rest_port(path: &str, headers: &http::HeaderMap) -> bool {
+    let method = path.strip_prefix('/').and_then(|path| path.strip_prefix(PACKAGE));
+    let content_type = headers.get(http::header::CONTENT_TYPE);
+    method.is_some_and(|method| matches!(service_of(method), "Workers" | "Members"))
+        && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
 /// Whether a gRPC request must be forwarded to the leader. An unknown method is forwarded if its service's methods are,
 /// because the leader may run a newer version that has it.
 pub(crate) fn is_for_leader(path: &str) -> bool {

@@ -85,7 +85,9 @@ async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Reques
 fn requested(port: Port, head: &Parts) -> (RequestedAction, Option<NameInBody>) {
     let path = head.uri.path();
     let grpc_rule = || api::find_grpc(path).map(|operation| operation.rule);
+    let is_grpc = port != Port::Rest || api::is_grpc_on_rest_port(path, &head.headers);
     let rule = match (port, path.strip_prefix(REST_PREFIX)) {
+        (Port::Rest, _) if is_grpc => grpc_rule().unwrap_or(UNLISTED),
         (Port::Rest, _) if path == "/metrics" => METRICS,
         (Port::Rest, _) => return requested_by_rest(&head.method, path),
         (Port::Grpc, Some("")) => return requested_by_rest(&head.method, "/"),
@@ -97,7 +99,7 @@ fn requested(port: Port, head: &Parts) -> (RequestedAction, Option<NameInBody>) 
     };
     let asked = RequestedAction {
         rule,
-        is_grpc: port != Port::Rest,
+        is_grpc,
         route: None,
         target: None,
     };

@@ -119,7 +119,8 @@ impl ControlPlane {
             parts.spawn(authorize::server(&guard, port, routes, protection).run(listener, stop.clone()));
         };
         for listener in rest_listeners {
-            serve(Port::Rest, metrics.instrument_rest(rest()), listener);
+            let routes = router::with_grpc(metrics.instrument_rest(rest()), grpc.clone());
+            serve(Port::Rest, routes, listener);
         }
         serve(Port::Grpc, grpc, (grpc_listener, security.protection()));
         if let Some(peers) = opened.peers {

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use http::header::HOST;
 use http::{HeaderMap, Method, Request};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use tower::Service as _;
 
 use crate::api::{self, Call, Executor};
 use crate::app::{Node, REQUEST_DEADLINE};
@@ -41,6 +43,19 @@ pub(crate) fn router(node: Arc<Node>, forward: Forward) -> Router {
         forward,
         slots: Arc::new(Semaphore::new(MAX_REQUESTS)),
     })
+}
+
+/// The routes of the REST port: the REST API, and the gRPC services that it lacks.
+pub(crate) fn with_grpc(rest: Router, grpc: Router) -> Router {
+    rest.layer(from_fn_with_state(grpc, divert_grpc))
+}
+
+async fn divert_grpc(State(mut grpc): State<Router>, request: Request<Body>, next: Next) -> Response {
+    if !api::is_grpc_on_rest_port(request.uri().path(), request.headers()) {
+        return next.run(request).await;
+    }
+    let Ok(response) = grpc.call(request).await;
+    response
 }
 
 async fn handle(State(rest): State<RestApi>, request: Request<Body>) -> Response {

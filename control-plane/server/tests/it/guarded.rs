@@ -53,6 +53,7 @@ struct Client {
     base: String,
     rest: reqwest::Client,
     grpc: Channel,
+    grpc_on_rest_port: Channel,
     peer: Channel,
     headers: http::HeaderMap,
 }
@@ -169,6 +170,7 @@ impl Guarded {
             base: format!("https://{}", self.node.rest_address),
             rest,
             grpc: channel(self.node.grpc_address),
+            grpc_on_rest_port: channel(self.node.rest_address),
             peer: channel(self.peer),
             headers: authorization
                 .iter()

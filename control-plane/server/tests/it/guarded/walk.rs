@@ -204,7 +204,7 @@ async fn every_operation_lets_in_exactly_whom_the_manual_says() {
     let (routes, methods) = (rest_routes(&cluster).await, grpc_methods());
     let refusal =
         |status: http::StatusCode| Some(status.as_u16()).filter(|status| [401, 403, 429].contains(status));
-    for (index, (who, client)) in clients(&cluster).into_iter().enumerate() {
+    for (index, (who, mut client)) in clients(&cluster).into_iter().enumerate() {
         for (method, pattern) in &routes {
             let operation = format!("{method}:{}", pattern.replace("/connectors/{name}", "C"));
             let expected = expected(who, &operation);
@@ -236,6 +236,15 @@ async fn every_operation_lets_in_exactly_whom_the_manual_says() {
                 "client {index}, {who}: {path}"
             );
         }
+        client.grpc = client.grpc_on_rest_port.clone();
+        let is_on_rest_port = |path: &&String| path.contains(".Workers/") || path.contains(".Members/");
+        for path in methods.iter().filter(is_on_rest_port) {
+            assert_eq!(
+                client.call(path).await,
+                expected(who, path.rsplit('.').next().unwrap()),
+                "client {index}, {who}: {path} at the REST port"
+            );
+        }
     }
 }
 
@@ -260,5 +269,22 @@ async fn only_a_node_can_forward_a_request_for_someone_else() {
             .await;
         assert_eq!(answer.status, expected, "{certificate:?}");
         assert!(client.get("/admin/audit").await.status.is_client_error());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rest_port_serves_no_worker_session_and_no_grpc_call_from_a_web_page() {
+    let cluster = Guarded::start().await;
+    let mut admin = cluster.user("admin");
+    admin.grpc = admin.grpc_on_rest_port.clone();
+    for (path, content_type, status) in [
+        ("/towpath.v1.Members/List", "application/grpc", 200),
+        ("/towpath.v1.Members/List", "text/plain", 404),
+        ("/towpath.v1.WorkerSessions/Open", "application/grpc", 404),
+    ] {
+        let answer = admin
+            .over_http2((Method::POST, path), content_type, vec![0; 5])
+            .await;
+        assert_eq!(answer.status, status, "{path} as {content_type}");
     }
 }
