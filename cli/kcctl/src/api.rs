@@ -21,6 +21,8 @@ mod plugins;
 mod records;
 mod rest;
 mod retry_policy;
+mod same_port;
+mod stored;
 mod traced;
 mod warnings;
 mod workers;
@@ -39,6 +41,7 @@ pub(crate) use model::{
     ConfigInfos, ConnectorInfo, ConnectorStatus, Offset, Offsets, TaskConfig, TaskStatus, UnitStatus,
 };
 pub(crate) use monitoring::LogQuery;
+pub(crate) use stored::{StoredConnector, StoredConnectors};
 pub(crate) use warnings::{ConfigWarning, WarningKind};
 pub(crate) use workers::{Worker, WorkerUnit};
 

@@ -2,14 +2,17 @@
 
 mod apply;
 mod backup;
+mod batch;
 mod config;
 mod dead_letters;
+mod delete;
 mod describe;
 mod diagnosis;
 mod diff;
 mod events;
 mod get;
 mod history;
+mod input;
 mod lifecycle;
 mod loggers;
 mod logs;
@@ -32,6 +35,7 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use self::apply::ApplyArgs;
 use self::config::ConfigCommand;
 use self::dead_letters::{DeadLettersArgs, ReplayArgs};
+use self::delete::DeleteFilesArgs;
 use self::describe::DescribeConnectorArgs;
 use self::diff::DiffArgs;
 use self::events::EventsArgs;
@@ -97,7 +101,7 @@ pub(crate) enum Command {
     /// Keys: c, t and w switch to connectors, tasks and workers; s changes the sort column; the arrow keys scroll; q
     /// quits.
     Top(TopArgs),
-    /// Creates or updates connectors from files or standard input
+    /// Creates, updates and prunes connectors so that they match files, directories or standard input
     Apply(ApplyArgs),
     /// Compares a connector's configuration with a file, or two of its revisions
     Diff(DiffArgs),
@@ -236,12 +240,14 @@ pub(crate) enum StopCommand {
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
-    override_usage = "kcctl delete <connector|offsets> [OPTIONS] <CONNECTOR NAME>..."
+    override_usage = "kcctl delete <connector|offsets> [OPTIONS] <CONNECTOR NAME>...\n       kcctl delete [OPTIONS] -f <FILE>..."
 )]
 pub(crate) struct DeleteArgs {
     #[command(subcommand)]
     pub(crate) noun: Option<DeleteNoun>,
-    #[arg(hide = true)]
+    #[command(flatten)]
+    pub(crate) from_files: DeleteFilesArgs,
+    #[arg(hide = true, conflicts_with = "files")]
     pub(crate) words: Vec<String>,
 }
 
@@ -264,7 +270,9 @@ pub(crate) async fn run(printer: &Printer, cli: Cli) -> Result<(), CommandError>
             completion::print(printer, shell, Cli::command());
             return Ok(());
         }
-        Command::Delete(ref args) if args.noun.is_none() => return Err(CommandError::DeleteWithoutNoun),
+        Command::Delete(ref args) if args.noun.is_none() && args.from_files.files.is_empty() => {
+            return Err(CommandError::DeleteWithoutNoun);
+        }
         Command::Cluster(MembersCommand::Restore { file }) => {
             return Err(CommandError::RestoreUnsupported { file });
         }
@@ -316,7 +324,7 @@ async fn with_cluster(
         Command::Delete(args) => match args.noun {
             Some(DeleteNoun::Connector(noun)) => lifecycle::change(session, lifecycle::DELETE, noun).await,
             Some(DeleteNoun::Offsets(args)) => offsets::delete(session, &args).await,
-            None => Err(CommandError::DeleteWithoutNoun),
+            None => delete::run(session, &args.from_files).await,
         },
         Command::ConnectorNameCompletions => names::connectors(session).await,
         Command::TaskNameCompletions => names::tasks(session).await,

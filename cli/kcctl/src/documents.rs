@@ -1,75 +1,286 @@
 //! Reads connector documents from files, directories or standard input. A file holds one or more JSON or YAML
-//! documents.
+//! documents, or one configuration as Java properties.
 
-use std::io;
+mod error;
+mod fields;
+mod strimzi;
+mod walk;
+mod yaml;
+
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
-use towpath_config_files::text;
+use serde_json::{Map, Value};
+use towpath_config_files::{properties, text};
 use towpath_types::{ConnectorConfig, TargetState};
 
-const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
-const STDIN: &str = "-";
+pub(crate) use self::error::DocumentError;
+pub(crate) use self::walk::SOURCE_FILE;
 
-#[derive(Debug, Clone, PartialEq)]
+const STDIN: &str = "-";
+const CLASS: &str = "connector.class";
+/// The fields that `describe` prints besides `name` and `config`. They are ignored without a warning.
+const DESCRIBED: [&str; 8] = [
+    "tasks",
+    "type",
+    "status",
+    "implementation",
+    "task_configs",
+    "topics",
+    "diagnostics",
+    "warnings",
+];
+
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Document {
-    /// The source of the document, for error messages.
+    /// The file and position of the document, for messages.
     pub(crate) origin: String,
     pub(crate) name: Option<String>,
     pub(crate) config: ConnectorConfig,
+    /// The state in which the connector is created. It does not affect an existing connector.
     pub(crate) initial_state: Option<TargetState>,
+    /// The state that every `apply` enforces.
+    pub(crate) state: Option<TargetState>,
+    /// The name in the nearest [`SOURCE_FILE`].
+    pub(crate) source: Option<String>,
+    /// Whether the file is in a subdirectory of a given directory.
+    pub(crate) is_nested: bool,
+    /// The label `strimzi.io/cluster` of a `KafkaConnector`.
+    pub(crate) strimzi_cluster: Option<String>,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DocumentError {
-    #[error("Given file does not exist: {}", .0.display())]
-    Missing(PathBuf),
-    #[error("{origin} cannot be read")]
-    Read { origin: String, source: io::Error },
-    #[error("directory `{}` holds no file that ends in .json, .yaml or .yml", .0.display())]
-    EmptyDirectory(PathBuf),
-    #[error("{origin} holds no document")]
-    Empty { origin: String },
-    #[error("{origin} is not valid JSON")]
-    Json {
-        origin: String,
-        source: serde_json::Error,
-    },
-    #[error("{origin} is not valid YAML, or a configuration value is not a string, number or boolean")]
-    Yaml {
-        origin: String,
-        source: serde_yaml_ng::Error,
-    },
-    #[error(
-        "{origin} is not a connector: it must be an object with `name` and `config`, or a plain configuration"
-    )]
-    Shape { origin: String },
-    #[error("{origin}: the value of `{key}` must be a string, a number or a boolean")]
-    Value { origin: String, key: String },
-    #[error("{origin}: the `initial_state` cannot be used")]
-    State {
-        origin: String,
-        source: towpath_types::UnknownWord,
-    },
+/// Everything that was found in the given files and directories.
+#[derive(Debug, Default)]
+pub(crate) struct Input {
+    pub(crate) documents: Vec<Document>,
+    pub(crate) skipped: Vec<Skipped>,
+    /// Messages about fields that are not honored.
+    pub(crate) warnings: Vec<String>,
+    /// The source names of the given directories.
+    pub(crate) sources: BTreeSet<String>,
+    /// The given paths that are not directories with a [`SOURCE_FILE`].
+    pub(crate) without_source: Vec<PathBuf>,
 }
 
-/// Reads all documents in `files` up front, so that a malformed one is found before any is applied.
-pub(crate) fn read(files: &[PathBuf]) -> Result<Vec<Document>, DocumentError> {
-    let mut documents = Vec::new();
-    for file in files {
-        if file.as_os_str() == STDIN {
-            documents.extend(parse(&read_stdin()?, "standard input", false)?);
-        } else if file.is_dir() {
-            for file in files_of(file)? {
-                documents.extend(read_file(&file)?);
+/// A file, directory or document that is not applied.
+#[derive(Debug)]
+pub(crate) struct Skipped {
+    pub(crate) origin: String,
+    pub(crate) reason: String,
+    pub(crate) may_hold: MayHold,
+}
+
+/// The connectors that something skipped may define. `--prune` must not delete them.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum MayHold {
+    Nothing,
+    Connector(String),
+    Anything,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Syntax {
+    Json,
+    Yaml,
+    Properties,
+}
+
+/// How a file was reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Found {
+    /// The user named it, so any object in it counts as a connector.
+    Named,
+    InDirectory,
+    /// A hidden file in a directory. Such files usually configure other tools.
+    Hidden,
+}
+
+impl Input {
+    /// Reads all documents in `files` up front, so that a malformed one is found before any is applied.
+    pub(crate) fn read(&mut self, files: &[PathBuf]) -> Result<(), DocumentError> {
+        for file in files {
+            if file.as_os_str() == STDIN {
+                self.parse(&read_stdin()?, "standard input", None, Found::Named)?;
+            } else if file.is_dir() {
+                walk::read_directory(self, file)?;
+                continue;
+            } else {
+                self.read_file(file, Found::Named)?;
             }
+            self.without_source.push(file.clone());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn skip(&mut self, origin: String, reason: impl Into<String>, may_hold: MayHold) {
+        self.skipped.push(Skipped {
+            origin,
+            reason: reason.into(),
+            may_hold,
+        });
+    }
+
+    fn read_file(&mut self, path: &Path, found: Found) -> Result<(), DocumentError> {
+        let (text, origin) = read_text(path)?;
+        self.parse(&text, &origin, Syntax::from_path(path), found)
+    }
+
+    fn parse(
+        &mut self,
+        text: &str,
+        origin: &str,
+        syntax: Option<Syntax>,
+        found: Found,
+    ) -> Result<(), DocumentError> {
+        let mut values = Vec::new();
+        for value in parse_values(text, origin, syntax)? {
+            flatten(value, &mut values);
+        }
+        if values.is_empty() {
+            let origin = origin.to_owned();
+            return Err(DocumentError::Empty { origin });
+        }
+        let several = values.len() > 1;
+        for (number, value) in (1..).zip(values) {
+            let origin = if several {
+                format!("{origin}, document {number}")
+            } else {
+                origin.to_owned()
+            };
+            match value {
+                Value::Object(members) => self.add(members, origin, found)?,
+                _ if found == Found::Named => return Err(DocumentError::Shape { origin }),
+                _ => self.skip_unrecognized(origin, found),
+            }
+        }
+        Ok(())
+    }
+
+    fn add(
+        &mut self,
+        members: Map<String, Value>,
+        origin: String,
+        found: Found,
+    ) -> Result<(), DocumentError> {
+        if members.contains_key(CLASS) {
+            self.add_bare(&members, origin)
+        } else if members.contains_key("apiVersion") && members.contains_key("kind") {
+            strimzi::add(self, &members, origin)
+        } else if members.get("cases").is_some_and(Value::is_array) {
+            self.skip(origin, "it is a file for `kcctl test`", MayHold::Nothing);
+            Ok(())
+        } else if found != Found::Named && !resembles_connector(&members) {
+            self.skip_unrecognized(origin, found);
+            Ok(())
+        } else if members.contains_key("config") {
+            self.add_named(&members, origin)
         } else {
-            documents.extend(read_file(file)?);
+            self.add_bare(&members, origin)
         }
     }
-    Ok(documents)
+
+    fn skip_unrecognized(&mut self, origin: String, found: Found) {
+        // It could be a connector's file that was truncated or encrypted.
+        let may_hold = if found == Found::Hidden {
+            MayHold::Nothing
+        } else {
+            MayHold::Anything
+        };
+        self.skip(origin, "it has no `connector.class`", may_hold);
+    }
+
+    fn add_bare(&mut self, members: &Map<String, Value>, origin: String) -> Result<(), DocumentError> {
+        self.documents.push(Document {
+            config: fields::config(members, &origin)?,
+            origin,
+            ..Document::default()
+        });
+        Ok(())
+    }
+
+    fn add_named(&mut self, members: &Map<String, Value>, origin: String) -> Result<(), DocumentError> {
+        let Some(Value::Object(config)) = members.get("config") else {
+            return Err(DocumentError::Shape { origin });
+        };
+        for key in members.keys().map(String::as_str) {
+            let is_read = ["name", "config", "state", "initial_state"].contains(&key);
+            // By convention, fields with these prefixes hold YAML anchors.
+            let is_anchor = key.starts_with("x-") || key.starts_with('.');
+            if !is_read && !is_anchor && !DESCRIBED.contains(&key) {
+                self.warnings
+                    .push(format!("{origin}: unknown field `{key}` is ignored"));
+            }
+        }
+        self.documents.push(Document {
+            name: fields::text(members, "name", &origin)?,
+            config: fields::config(config, &origin)?,
+            initial_state: fields::state(members, "initial_state", &origin)?,
+            state: fields::state(members, "state", &origin)?,
+            origin,
+            ..Document::default()
+        });
+        Ok(())
+    }
+}
+
+/// Whether an object without `connector.class` is meant as a connector, so that a typo in it is an error.
+fn resembles_connector(members: &Map<String, Value>) -> bool {
+    members.contains_key("tasks.max")
+        || (members.contains_key("name") && members.contains_key("config"))
+        || members.values().any(|value| value.get(CLASS).is_some())
+        || members
+            .get("spec")
+            .is_some_and(|spec| spec.get("class").is_some())
+}
+
+/// Appends the items of an array or a Kubernetes `List`, or else the value itself.
+fn flatten(mut value: Value, values: &mut Vec<Value>) {
+    let kind = value.get("kind").and_then(Value::as_str);
+    if matches!(kind, Some("List" | "KafkaConnectorList"))
+        && let Some(items) = value.get_mut("items")
+    {
+        value = items.take();
+    }
+    match value {
+        Value::Array(items) => items.into_iter().for_each(|item| flatten(item, values)),
+        value => values.push(value),
+    }
+}
+
+/// Parses `text` as JSON if it starts like JSON, and otherwise as properties or YAML. A YAML file may also contain JSON.
+fn parse_values(text: &str, origin: &str, syntax: Option<Syntax>) -> Result<Vec<Value>, DocumentError> {
+    let origin = origin.to_owned();
+    let start = text.trim_start();
+    if start.starts_with(['{', '[']) || (syntax == Some(Syntax::Json) && start.starts_with('/')) {
+        match serde_json::Deserializer::from_str(text).into_iter().collect() {
+            Ok(values) => return Ok(values),
+            Err(_) if syntax == Some(Syntax::Yaml) => {}
+            Err(source) => return Err(DocumentError::Json { origin, source }),
+        }
+    }
+    let assigns_class = |line: &str| line.split_once('=').is_some_and(|(key, _)| key.trim() == CLASS);
+    if syntax == Some(Syntax::Properties) || (syntax.is_none() && text.lines().any(assigns_class)) {
+        let entries =
+            properties::parse(text).map_err(|source| DocumentError::Properties { origin, source })?;
+        let entries = entries
+            .into_iter()
+            .map(|(key, value)| (key, Value::String(value)));
+        let members: Map<String, Value> = entries.collect();
+        return Ok(Vec::from_iter((!members.is_empty()).then_some(members.into())));
+    }
+    yaml::parse(text).map_err(|source| DocumentError::Yaml { origin, source })
+}
+
+impl Syntax {
+    fn from_path(path: &Path) -> Option<Self> {
+        match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
+            "json" => Some(Self::Json),
+            "yaml" | "yml" => Some(Self::Yaml),
+            "properties" => Some(Self::Properties),
+            _ => None,
+        }
+    }
 }
 
 /// Reads one JSON document from a file or standard input.
@@ -89,14 +300,6 @@ fn read_stdin() -> Result<String, DocumentError> {
     })
 }
 
-fn read_file(path: &Path) -> Result<Vec<Document>, DocumentError> {
-    let (text, origin) = read_text(path)?;
-    let is_yaml = path
-        .extension()
-        .is_some_and(|extension| extension == "yaml" || extension == "yml");
-    parse(&text, &origin, is_yaml)
-}
-
 /// Returns the contents of a file and a description of the file for error messages.
 fn read_text(path: &Path) -> Result<(String, String), DocumentError> {
     if !path.exists() {
@@ -112,197 +315,15 @@ fn read_text(path: &Path) -> Result<(String, String), DocumentError> {
     Ok((text, origin))
 }
 
-/// Lists the JSON and YAML files in `directory` (not recursively), sorted by name.
-fn files_of(directory: &Path) -> Result<Vec<PathBuf>, DocumentError> {
-    let entries = std::fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let origin = format!("directory `{}`", directory.display());
-    let entries = entries.map_err(|source| DocumentError::Read { origin, source })?;
-    let known = |path: &PathBuf| {
-        let extension = path.extension().and_then(|extension| extension.to_str());
-        path.is_file() && extension.is_some_and(|extension| EXTENSIONS.contains(&extension))
-    };
-    let mut files: Vec<PathBuf> = entries
-        .into_iter()
-        .map(|entry| entry.path())
-        .filter(known)
-        .collect();
-    if files.is_empty() {
-        return Err(DocumentError::EmptyDirectory(directory.to_owned()));
-    }
-    files.sort();
-    Ok(files)
-}
-
-/// Parses `text` as JSON if it starts with a brace or bracket, otherwise as YAML. A YAML file may also contain JSON.
-fn parse(text: &str, origin: &str, is_yaml: bool) -> Result<Vec<Document>, DocumentError> {
-    let documents = if text.trim_start().starts_with(['{', '[']) {
-        let json = parse_json(text, origin);
-        if is_yaml && matches!(json, Err(DocumentError::Json { .. })) {
-            parse_yaml(text, origin)
-        } else {
-            json
-        }
-    } else {
-        parse_yaml(text, origin)
-    }?;
-    if documents.is_empty() {
-        return Err(DocumentError::Empty {
-            origin: origin.to_owned(),
-        });
-    }
-    Ok(documents)
-}
-
-fn parse_json(text: &str, origin: &str) -> Result<Vec<Document>, DocumentError> {
-    let mut values = Vec::new();
-    for value in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
-        match value.map_err(|source| DocumentError::Json {
-            origin: origin.to_owned(),
-            source,
-        })? {
-            Value::Array(items) => values.extend(items),
-            value => values.push(value),
-        }
-    }
-    let several = values.len() > 1;
-    let document = |(index, value)| from_json(value, origin_of(origin, index, several));
-    values.into_iter().enumerate().map(document).collect()
-}
-
-fn from_json(value: Value, origin: String) -> Result<Document, DocumentError> {
-    let Value::Object(mut members) = value else {
-        return Err(DocumentError::Shape { origin });
-    };
-    let is_named = members.contains_key("config") && !members.contains_key("connector.class");
-    let config = if is_named {
-        members.shift_remove("config")
-    } else {
-        None
-    };
-    let mut named = Named::default();
-    let entries = match config {
-        Some(Value::Object(config)) => {
-            let member = |key| {
-                members
-                    .get(key)
-                    .map_or(Ok(None), |value| scalar(value, key, &origin))
-            };
-            named.name = member("name")?;
-            named.initial_state = member("initial_state")?;
-            config
-        }
-        Some(_) => return Err(DocumentError::Shape { origin }),
-        None => members,
-    };
-    let mut config = ConnectorConfig::new();
-    for (key, value) in &entries {
-        config.extend([(key.clone(), scalar(value, key, &origin)?)]);
-    }
-    named.config = config;
-    named.document(origin)
-}
-
-/// Returns a scalar as the text that was written, or `None` for `null`.
-fn scalar(value: &Value, key: &str, origin: &str) -> Result<Option<String>, DocumentError> {
-    match value {
-        Value::Null => Ok(None),
-        Value::String(text) => Ok(Some(text.clone())),
-        Value::Number(number) => Ok(Some(number.to_string())),
-        Value::Bool(value) => Ok(Some(value.to_string())),
-        Value::Array(_) | Value::Object(_) => Err(DocumentError::Value {
-            origin: origin.to_owned(),
-            key: key.to_owned(),
-        }),
-    }
-}
-
-/// A document with `name` and `config`. Other fields, such as those in the output of `describe`, are ignored.
-#[derive(Debug, Default, Deserialize)]
-struct Named {
-    #[serde(default)]
-    name: Option<String>,
-    config: ConnectorConfig,
-    #[serde(default)]
-    initial_state: Option<String>,
-}
-
-impl Named {
-    fn document(self, origin: String) -> Result<Document, DocumentError> {
-        let state = self.initial_state.as_deref().map(str::parse).transpose();
-        match state {
-            Ok(initial_state) => Ok(Document {
-                name: self.name,
-                config: self.config,
-                initial_state,
-                origin,
-            }),
-            Err(source) => Err(DocumentError::State { origin, source }),
-        }
-    }
-}
-
-/// Parses each document twice: first to detect its structure, then with all scalars as strings, so that values such as
-/// `1.50` and `yes` are preserved verbatim.
-fn parse_yaml(text: &str, origin: &str) -> Result<Vec<Document>, DocumentError> {
-    let wrong = |source| DocumentError::Yaml {
-        origin: origin.to_owned(),
-        source,
-    };
-    let mut connectors = Vec::new();
-    for (shape, document) in
-        serde_yaml_ng::Deserializer::from_str(text).zip(serde_yaml_ng::Deserializer::from_str(text))
-    {
-        let shape = serde_yaml_ng::Value::deserialize(shape).map_err(wrong)?;
-        let read = match &shape {
-            serde_yaml_ng::Value::Null => continue,
-            serde_yaml_ng::Value::Sequence(items) if items.iter().all(is_named) => {
-                Vec::<Named>::deserialize(document)
-            }
-            serde_yaml_ng::Value::Sequence(_) => Vec::<ConnectorConfig>::deserialize(document).map(bare),
-            shape if is_named(shape) => Named::deserialize(document).map(|named| vec![named]),
-            serde_yaml_ng::Value::Mapping(_) => {
-                ConnectorConfig::deserialize(document).map(|config| bare(vec![config]))
-            }
-            _ => {
-                return Err(DocumentError::Shape {
-                    origin: origin.to_owned(),
-                });
-            }
-        };
-        connectors.extend(read.map_err(wrong)?);
-    }
-    let several = connectors.len() > 1;
-    let document = |(index, named): (usize, Named)| named.document(origin_of(origin, index, several));
-    connectors.into_iter().enumerate().map(document).collect()
-}
-
-fn bare(configs: Vec<ConnectorConfig>) -> Vec<Named> {
-    configs
-        .into_iter()
-        .map(|config| Named {
-            config,
-            ..Named::default()
-        })
-        .collect()
-}
-
-fn is_named(value: &serde_yaml_ng::Value) -> bool {
-    value.get("config").is_some() && value.get("connector.class").is_none()
-}
-
-fn origin_of(origin: &str, index: usize, several: bool) -> String {
-    if several {
-        format!("{origin}, document {}", index + 1)
-    } else {
-        origin.to_owned()
-    }
-}
-
 impl Document {
+    /// Returns the connector name: the document's own, or else `given`, or else the one in the configuration.
+    pub(crate) fn name_or<'a>(&'a self, given: Option<&'a str>) -> Option<&'a str> {
+        self.name.as_deref().or(given).or_else(|| self.config.get("name"))
+    }
+
     /// Returns the connector name, or the document's origin if it has no name.
     pub(crate) fn label(&self, given: Option<&str>) -> String {
-        let name = self.name.as_deref().or(given).or_else(|| self.config.get("name"));
-        name.unwrap_or(&self.origin).to_owned()
+        self.name_or(given).unwrap_or(&self.origin).to_owned()
     }
 }
 

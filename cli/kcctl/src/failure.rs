@@ -1,14 +1,17 @@
 //! The ways a command can fail, with their messages, hints and exit codes.
 
+mod apply;
 mod migrate;
 mod revisions;
 
+pub(crate) use apply::ApplyError;
 pub(crate) use migrate::{MigrateError, Side};
 pub(crate) use revisions::HistoryError;
 
 use crate::api::{ApiError, WorkerUnit};
 use crate::contexts::ContextsError;
 use crate::documents::DocumentError;
+use crate::printer::Printer;
 use crate::target::TargetError;
 
 /// The most names listed in a hint; the rest are counted.
@@ -29,6 +32,8 @@ pub(crate) enum CommandError {
     Api(#[from] ApiError),
     #[error(transparent)]
     Target(#[from] TargetError),
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
     #[error(transparent)]
     Migrate(#[from] MigrateError),
     #[error(transparent)]
@@ -169,6 +174,7 @@ impl CommandError {
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Documents(_)
+            | Self::Apply(ApplyError::NoSource(_) | ApplyError::Incomplete(_))
             | Self::Test { .. }
             | Self::NotCompared(_)
             | Self::DeleteWithoutNoun
@@ -182,6 +188,10 @@ impl CommandError {
         }
     }
 
+    pub(crate) fn print(&self, printer: &Printer) {
+        printer.error(&self.message(), &self.details(), self.hint().as_deref());
+    }
+
     /// The message with all its causes.
     pub(crate) fn message(&self) -> String {
         towpath_types::Chain(self).to_string()
@@ -193,6 +203,7 @@ impl CommandError {
             Self::ConnectorNotFound { available, .. } | Self::UnknownClass { available } => {
                 vec![available.clone()]
             }
+            Self::Apply(ApplyError::Summary { done, .. }) if !done.is_empty() => vec![done.clone()],
             Self::NotDrained { left, .. } => shortened(left),
             Self::NotDone {
                 source,
@@ -214,8 +225,9 @@ impl CommandError {
             Self::Target(error) => error.hint().map(str::to_owned),
             Self::Migrate(error) => Some(error.hint().to_owned()),
             Self::Contexts(error) => error.hint().map(str::to_owned),
-Self::NotCompared(failure) => failure.hint(),
-Self::History(HistoryError::NotRestored { revision, .. }) => Some(format!("to try again, pass `--to {revision}`: if this attempt did take effect, a plain `rollback` would undo it")),
+            Self::Apply(error) => error.hint(),
+            Self::NotCompared(failure) => failure.hint(),
+            Self::History(HistoryError::NotRestored { revision, .. }) => Some(format!("to try again, pass `--to {revision}`: if this attempt did take effect, a plain `rollback` would undo it")),
             Self::ClientConfig(_) => Some("write `-o KEY=VALUE,KEY=VALUE`".into()),
             Self::NotDrained { name, .. } => Some(format!(
                 "the remaining units keep running there and move when another worker can take them; \

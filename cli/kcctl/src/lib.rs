@@ -43,7 +43,7 @@ pub fn run() -> ExitCode {
         Ok(()) => Exit::Success,
         Err(CommandError::Reported) => Exit::Failure,
         Err(failure) => {
-            printer.error(&failure.message(), &failure.details(), failure.hint().as_deref());
+            failure.print(&printer);
             failure.exit()
         }
     };

@@ -20,6 +20,7 @@ pub(crate) enum Protocol {
     Grpc,
 }
 
+#[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) protocol: Protocol,
     /// The cluster URL with credentials removed, because it appears in output.

@@ -29,7 +29,7 @@ pub(crate) struct Saved {
 impl Cluster {
     /// Starts streaming a backup of the cluster state. The caller must read it to the end.
     pub(crate) async fn backup(&self) -> Result<Backup, ApiError> {
-        let grpc = self.grpc("a backup")?;
+        let grpc = self.grpc("a backup").await?;
         let parts = grpc.ask(MembersClient::backup, v1::BackupRequest {}).await?;
         Ok(Backup {
             parts,

@@ -24,14 +24,13 @@ impl Cluster {
         })
     }
 
-    /// Returns the gRPC client, for a request that REST does not support. `what` names the request in the error.
-    pub(super) fn grpc(&self, what: &'static str) -> Result<&Grpc, ApiError> {
+    /// Returns the gRPC client, for a request that REST does not support. A control plane node also serves these requests
+    /// on its REST port. `what` names the request in the error.
+    pub(super) async fn grpc(&self, what: &'static str) -> Result<&Grpc, ApiError> {
         match self {
             Self::Grpc(grpc) => Ok(grpc),
-            Self::Rest(rest) => Err(ApiError::NeedsGrpc {
-                url: rest.url().to_owned(),
-                what,
-            }),
+            // Boxed to keep the futures of the commands small.
+            Self::Rest(rest) => Box::pin(rest.grpc.get(what)).await,
         }
     }
 }

@@ -95,8 +95,9 @@ impl ApiError {
             Self::Connect { cause, .. } if cause.contains(NOT_TLS) => {
                 Some("this port does not use TLS; start the URL with `http://` or `grpc://`".into())
             }
-            Self::Lost { url, cause } if url.starts_with("http://") => Some(format!(
-                "{cause}; try again, or if this is Towpath's gRPC port, start the URL with `grpc://`"
+            Self::Lost { url, cause } if url.starts_with("http") => Some(format!(
+                "{cause}; try again, or if this is Towpath's gRPC port, start the URL with `{}://`",
+                if url.starts_with("https") { "grpcs" } else { "grpc" }
             )),
             Self::Connect { cause, .. } => Some(format!(
                 "{cause}; start the cluster, or choose another with `--cluster URL` or `--context NAME`"
@@ -113,7 +114,7 @@ impl ApiError {
             ),
             Self::UnexpectedResponse { .. } | Self::NoSuchMethod { .. } => Some("check the URL of the cluster, `kcctl config current-context` shows it".into()),
             Self::NeedsGrpc { .. } => Some(
-                "use `--cluster grpc://HOST:7083` or a context with such a URL; plain Kafka Connect cannot do it".into(),
+                "use `--cluster grpc://HOST:7083` or the REST address of a control plane node; a worker's port, an HTTP/1 proxy and plain Kafka Connect cannot do it".into(),
             ),
             Self::NeedsTowpath { .. } => Some(
                 "`kcctl describe connector NAME` shows states, errors and workers of any Kafka Connect; the rest is in the \

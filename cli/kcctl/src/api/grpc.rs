@@ -95,6 +95,13 @@ impl Grpc {
             let what = "this is not a gRPC port; a REST URL starts with `http://` or `https://`".to_owned();
             return ApiError::UnexpectedResponse { url, what };
         }
+        // A REST port with a password file answers in plain HTTP, which tonic reports only in the message.
+        if status
+            .message()
+            .ends_with("response with status: 401 Unauthorized")
+        {
+            return ApiError::Unauthorized;
+        }
         let code = match status.code() {
             Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => 400,
             Code::Unauthenticated => 401,

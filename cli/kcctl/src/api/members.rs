@@ -37,24 +37,24 @@ impl Client for MembersClient<TracedChannel> {
 
 impl Cluster {
     pub(crate) async fn members(&self) -> Result<Vec<Member>, ApiError> {
-        let grpc = self.grpc("listing the nodes of the control plane")?;
+        let grpc = self.grpc("listing the nodes of the control plane").await?;
         let answer = grpc.ask(MembersClient::list, v1::ListMembersRequest {}).await?;
         Ok(answer.members.into_iter().map(Into::into).collect())
     }
 
     pub(crate) async fn add_member(&self, request: v1::AddMemberRequest) -> Result<(), ApiError> {
-        let grpc = self.grpc(CHANGING)?;
+        let grpc = self.grpc(CHANGING).await?;
         grpc.ask(MembersClient::add, request).await.map(drop)
     }
 
     pub(crate) async fn remove_member(&self, node: u64) -> Result<(), ApiError> {
-        let (grpc, request) = (self.grpc(CHANGING)?, v1::RemoveMemberRequest { node });
+        let (grpc, request) = (self.grpc(CHANGING).await?, v1::RemoveMemberRequest { node });
         grpc.ask(MembersClient::remove, request).await.map(drop)
     }
 
     /// Updates the fields that are set in `change`, if any, and returns the cluster's identity.
     pub(crate) async fn identity(&self, change: Identity) -> Result<Identity, ApiError> {
-        let grpc = self.grpc("the identity of the cluster")?;
+        let grpc = self.grpc("the identity of the cluster").await?;
         let change = v1::ClusterIdentity {
             group_id: change.group_id.unwrap_or_default(),
             kafka_cluster_id: change.kafka_cluster_id.unwrap_or_default(),

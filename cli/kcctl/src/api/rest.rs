@@ -10,6 +10,7 @@ use towpath_telemetry::Operation;
 
 use super::error::root_cause;
 use super::retry_policy::RetryPolicy;
+use super::same_port::SamePortGrpc;
 use super::{ApiError, CONNECT_TIMEOUT, USER_AGENT, late_body};
 use crate::target::Target;
 
@@ -31,6 +32,7 @@ pub(crate) struct Rest {
     base: String,
     authorization: Option<http::HeaderValue>,
     retry_policy: RetryPolicy,
+    pub(super) grpc: Box<SamePortGrpc>,
 }
 
 pub(super) struct Answer {
@@ -69,6 +71,7 @@ impl Rest {
             client,
             base,
             authorization: target.authorization.clone(),
+            grpc: Box::new(SamePortGrpc::new(target, retry_policy.timeout())),
             retry_policy,
         })
     }

@@ -54,14 +54,14 @@ impl Client for WorkersClient<TracedChannel> {
 
 impl Cluster {
     pub(crate) async fn workers(&self) -> Result<Vec<Worker>, ApiError> {
-        let grpc = self.grpc("listing workers")?;
+        let grpc = self.grpc("listing workers").await?;
         let answer = grpc.ask(WorkersClient::list, v1::ListWorkersRequest {}).await?;
         Ok(answer.workers.into_iter().map(Into::into).collect())
     }
 
     /// Returns a worker and the connector instances and tasks that run on it.
     pub(crate) async fn worker(&self, name: &str) -> Result<(Worker, Vec<WorkerUnit>), ApiError> {
-        let grpc = self.grpc("describing a worker")?;
+        let grpc = self.grpc("describing a worker").await?;
         let request = v1::GetWorkerRequest { name: name.into() };
         let mut worker = grpc.ask(WorkersClient::get, request).await?;
         let units = std::mem::take(&mut worker.units);
@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     pub(crate) async fn set_draining(&self, name: &str, draining: bool) -> Result<(), ApiError> {
-        let grpc = self.grpc("draining a worker")?;
+        let grpc = self.grpc("draining a worker").await?;
         let name = name.to_owned();
         if draining {
             let process_id = String::new();

@@ -7,6 +7,7 @@ use towpath_rest::diagnostics::UnitDiagnostics;
 
 use super::diagnosis;
 use super::get::connector_table;
+use super::secrets::Secrets;
 use super::selection::{self, Selection};
 use crate::api::{
     ApiError, ConfigWarning, ConnectorInfo, ConnectorStatus, TaskConfig, TaskStatus, UnitStatus, if_found,
@@ -17,7 +18,7 @@ use crate::output::{Documents, Format};
 use crate::session::{CONCURRENT_REQUESTS, Session};
 use crate::style::Style;
 use crate::table::Pairs;
-use crate::untrusted_text::sanitize_trace;
+use crate::untrusted_text::{sanitize_line, sanitize_trace};
 
 /// The state shown for a newly created connector that has no status yet.
 const NO_STATE: &str = "UNASSIGNED";
@@ -29,8 +30,18 @@ pub(crate) struct DescribeConnectorArgs {
     /// Show the configurations of the tasks too
     #[arg(long)]
     pub(crate) tasks_config: bool,
+    /// Also show secrets
+    #[arg(long)]
+    pub(crate) show_secrets: bool,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
+}
+
+/// The optional parts of a description.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shown {
+    pub(super) task_configs: bool,
+    pub(super) secrets: bool,
 }
 
 /// Everything that `describe` prints for one connector.
@@ -52,19 +63,23 @@ pub(super) async fn connectors(
 ) -> Result<(), CommandError> {
     let names = selection::names(session, &args.selection).await?;
     let format = args.output.format();
-    describe(session, &names, args.tasks_config, format).await
+    let shown = Shown {
+        task_configs: args.tasks_config,
+        secrets: args.show_secrets,
+    };
+    describe(session, &names, shown, format).await
 }
 
 /// Describes connectors in the given order.
 pub(super) async fn describe(
     session: &Session<'_>,
     names: &[String],
-    with_tasks: bool,
+    shown: Shown,
     format: Format,
 ) -> Result<(), CommandError> {
     let mut documents = Documents::new(session.printer, format);
     let requests = stream::iter(names)
-        .map(|name| ask(session, name, with_tasks))
+        .map(|name| ask(session, name, shown))
         .buffered(CONCURRENT_REQUESTS);
     let mut requests = std::pin::pin!(requests);
     while let Some(description) = requests.try_next().await? {
@@ -78,11 +93,11 @@ pub(super) async fn describe(
     Ok(())
 }
 
-async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Description, CommandError> {
+async fn ask(session: &Session<'_>, name: &str, shown: Shown) -> Result<Description, CommandError> {
     let cluster = &session.cluster;
     let status = async { if_found(cluster.status(name).await) };
     let task_configs = async {
-        if with_tasks {
+        if shown.task_configs {
             cluster.task_configs(name).await.map(Some)
         } else {
             Ok(None)
@@ -112,14 +127,18 @@ async fn ask(session: &Session<'_>, name: &str, with_tasks: bool) -> Result<Desc
         None
     });
     let units = diagnostics.into_iter().flat_map(|diagnostics| diagnostics.units);
-    Ok(Description {
+    let mut description = Description {
         info,
         status,
         task_configs,
         topics,
         diagnostics: units.filter(UnitDiagnostics::has_findings).collect(),
         warnings: session.warnings_of(name).await,
-    })
+    };
+    if !shown.secrets {
+        description.hide_secrets(session).await;
+    }
+    Ok(description)
 }
 
 /// Adds the list of existing connectors to a not-found error.
@@ -137,6 +156,24 @@ async fn not_found(session: &Session<'_>, name: &str, error: ApiError) -> Comman
 }
 
 impl Description {
+    /// Masks secrets. If the class cannot be described, as when its workers are down, only the heuristics apply, because
+    /// the configuration is then needed to find the cause.
+    async fn hide_secrets(&mut self, session: &Session<'_>) {
+        let of_tasks = self.task_configs.iter().flatten().map(|task| &task.config);
+        let mut secrets = Secrets::guess(&Vec::from_iter(of_tasks.chain([&self.info.config])));
+        if let Some(class) = self.info.config.get("connector.class")
+            && let Err(error) = if_found(secrets.add_declared(session, class).await)
+        {
+            session.printer.warning(&sanitize_line(&format!(
+                "only values that look like secrets are hidden, because `{class}` cannot be described: {error}"
+            )));
+        }
+        secrets.hide_in_config(&mut self.info.config);
+        for task in self.task_configs.iter_mut().flatten() {
+            secrets.hide_in_config(&mut task.config);
+        }
+    }
+
     /// Builds the JSON output: the fields that the Java kcctl prints, followed by the additional ones.
     fn document(&self) -> Map<String, Value> {
         let Value::Object(mut document) = json!(self.info) else {

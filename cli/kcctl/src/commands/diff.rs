@@ -9,17 +9,21 @@ use towpath_rest::events::KeyChange;
 use towpath_types::ConnectorConfig;
 use towpath_types::secrets::HIDDEN;
 
-use super::apply::read_connectors;
+use super::apply::plan::{self, Plan};
 use super::events::difference;
 use super::history::{History, changes};
+use super::input::{self, StrimziArgs};
 use super::secrets::Secrets;
-use crate::api::NewConnector;
 use crate::args::OutputArgs;
+use crate::documents::Document;
 use crate::failure::{CommandError, HistoryError};
 use crate::output::{self, Format};
 use crate::printer::Printer;
 use crate::session::{CONCURRENT_REQUESTS, Session};
 use crate::untrusted_text::sanitize_line;
+
+/// The key under which a change of the target state is listed.
+const STATE: &str = "(state)";
 
 #[derive(Debug, Args)]
 pub(crate) struct DiffArgs {
@@ -41,6 +45,8 @@ pub(crate) struct DiffArgs {
     /// Exit with 1 if there is a difference, and with 2 on an error
     #[arg(long)]
     pub(crate) exit_code: bool,
+    #[command(flatten)]
+    pub(crate) strimzi: StrimziArgs,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
@@ -72,7 +78,10 @@ async fn compare(session: &Session<'_>, args: &DiffArgs) -> Result<Vec<Compariso
     match &args.name {
         Some(name) if args.files.is_empty() => Ok(vec![between_revisions(session, name, args).await?]),
         _ => {
-            let each = stream::iter(in_files(args)?).map(|wanted| with_cluster(session, wanted, args));
+            let documents = in_files(session, args)?;
+            let stored = plan::fetch(session, &documents).await?;
+            let plan = |document| Plan::new(document, None, &stored, session.printer);
+            let each = stream::iter(documents.iter().map(plan)).map(|plan| with_cluster(session, plan, args));
             each.buffered(CONCURRENT_REQUESTS).try_collect().await
         }
     }
@@ -93,43 +102,47 @@ async fn between_revisions(
     })
 }
 
-fn in_files(args: &DiffArgs) -> Result<Vec<NewConnector>, CommandError> {
-    let mut connectors = match read_connectors(&args.files, args.name.as_deref()) {
-        Err(CommandError::NoName { origin }) => return Err(HistoryError::Unnamed(origin).into()),
-        read => read?,
-    };
+/// Reads the documents to compare. Each of them has a name.
+fn in_files(session: &Session<'_>, args: &DiffArgs) -> Result<Vec<Document>, CommandError> {
+    let mut documents = input::read(session.printer, &args.files, &args.strimzi)?.documents;
+    for document in &mut documents {
+        let name = document.name_or(None).or(args.name.as_deref());
+        let name = name.ok_or_else(|| HistoryError::Unnamed(document.origin.clone()))?;
+        document.name = Some(name.to_owned());
+    }
     if let Some(name) = &args.name {
-        connectors.retain(|connector| connector.name == *name);
-        if connectors.is_empty() {
+        documents.retain(|document| document.name == args.name);
+        if documents.is_empty() {
             return Err(HistoryError::NotInFiles(name.clone()).into());
         }
     }
-    Ok(connectors)
+    Ok(documents)
 }
 
 async fn with_cluster(
     session: &Session<'_>,
-    wanted: NewConnector,
+    plan: Plan<'_>,
     args: &DiffArgs,
 ) -> Result<Comparison, CommandError> {
-    let NewConnector { name, mut config, .. } = wanted;
-    let (from, current) = match session.cluster.connector(&name).await {
-        Ok(connector) => ("cluster", connector.config),
-        Err(error) if error.is_not_found() => ("absent", ConnectorConfig::new()),
-        Err(error) => return Err(error.into()),
+    let absent = ConnectorConfig::new();
+    let (from, current, state) = match plan.stored {
+        Some(stored) => ("cluster", &stored.config, plan.state_change()),
+        None => ("absent", &absent, plan.state_at_creation()),
     };
     if current.iter().any(|(_, value)| value == Some(HIDDEN)) {
-        return Err(HistoryError::Hidden(name).into());
+        return Err(HistoryError::Hidden(plan.label).into());
     }
-    // The server adds `name` on apply, so its absence is not a difference.
-    if config.get("name").is_none() {
-        config.insert("name", &name);
-    }
+    let mut changes = shown_changes(session, [current, &plan.config_with_name()], args).await;
+    changes.extend(state.map(|state| KeyChange {
+        key: STATE.to_owned(),
+        before: plan.stored_state().map(|state| state.to_string()),
+        after: Some(state.to_string()),
+    }));
     Ok(Comparison {
-        name,
+        name: plan.label,
         from: from.to_owned(),
         to: "file".to_owned(),
-        changes: shown_changes(session, [&current, &config], args).await,
+        changes,
     })
 }
 

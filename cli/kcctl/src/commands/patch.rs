@@ -3,7 +3,7 @@
 use clap::Args;
 use towpath_types::ConnectorConfig;
 
-use super::describe;
+use super::describe::{self, Shown};
 use super::selection::{self, Selection};
 use crate::args::OutputArgs;
 use crate::failure::CommandError;
@@ -20,6 +20,9 @@ pub(crate) struct PatchArgs {
     /// Remove a key
     #[arg(short, long, value_name = "KEY")]
     pub(crate) remove: Vec<String>,
+    /// Also show secrets in the new configuration
+    #[arg(long)]
+    pub(crate) show_secrets: bool,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
@@ -46,6 +49,10 @@ pub(super) async fn connectors(session: &Session<'_>, args: &PatchArgs) -> Resul
     }
     let names = selection::names(session, &args.selection).await?;
     let format = args.output.format();
+    let shown = Shown {
+        task_configs: false,
+        secrets: args.show_secrets,
+    };
     for (index, name) in names.iter().enumerate() {
         if let Err(error) = session.cluster.patch_config(name, &patch).await {
             return Err(CommandError::not_done(&names, index, "patched", error.into()));
@@ -53,7 +60,7 @@ pub(super) async fn connectors(session: &Session<'_>, args: &PatchArgs) -> Resul
         if format == Format::Table {
             session.printer.note("New connector configuration:");
         }
-        describe::describe(session, std::slice::from_ref(name), false, format).await?;
+        describe::describe(session, std::slice::from_ref(name), shown, format).await?;
     }
     Ok(())
 }

@@ -2,8 +2,14 @@
 
 use super::*;
 
+fn parse(text: &str, is_yaml: bool) -> Result<Input, DocumentError> {
+    let mut input = Input::default();
+    input.parse(text, "file `x`", is_yaml.then_some(Syntax::Yaml), Found::Named)?;
+    Ok(input)
+}
+
 fn parsed(text: &str) -> Vec<Document> {
-    parse(text, "file `x`", true).unwrap_or_else(|error| panic!("{text}: {error:?}"))
+    parse(text, true).unwrap().documents
 }
 
 fn texts(document: &Document) -> Vec<(&str, Option<&str>)> {
@@ -106,7 +112,7 @@ fn what_describe_prints_can_be_applied() {
 
 #[test]
 fn what_is_no_connector_is_refused_with_the_reason() {
-    let error = |text: &str, is_yaml| parse(text, "file `x`", is_yaml).unwrap_err();
+    let error = |text: &str, is_yaml| parse(text, is_yaml).unwrap_err();
     assert!(matches!(error("", false), DocumentError::Empty { .. }));
     assert!(matches!(error("# nothing\n", true), DocumentError::Empty { .. }));
     assert!(matches!(error("[1]", false), DocumentError::Shape { .. }));
@@ -119,8 +125,8 @@ fn what_is_no_connector_is_refused_with_the_reason() {
     assert!(matches!(error("a: [unclosed", true), DocumentError::Yaml { .. }));
     assert!(matches!(error("a: 1\na: 2\n", true), DocumentError::Yaml { .. }));
     assert!(matches!(
-        error("topics: [a, b]", true),
-        DocumentError::Yaml { .. }
+        error("topics: ['a,b', c]", true),
+        DocumentError::Value { .. }
     ));
     assert!(matches!(
         error(r#"{"name":"a","config":{},"initial_state":"STOPED"}"#, false),
@@ -129,6 +135,95 @@ fn what_is_no_connector_is_refused_with_the_reason() {
     let nested = error(r#"{"name":"a","config":{"nested":{"a":1}}}"#, false);
     assert_eq!(
         nested.to_string(),
-        "file `x`: the value of `nested` must be a string, a number or a boolean"
+        "file `x`: the value of `nested` must be a string, a number, a boolean or a list"
     );
+}
+
+#[test]
+fn lists_anchors_and_merge_keys_are_resolved() {
+    let yaml = "
+x-first: &first {a: 1.50, b: first}
+x-second: &second {b: second, c: &list [x, 010]}
+name: n
+config: {own: before, <<: [*first, *second, {own: merged}], a: after, topics: *list}
+stat: paused
+";
+    let input = parse(yaml, true).unwrap();
+    let expected = [
+        ("own", "before"),
+        ("a", "after"),
+        ("b", "first"),
+        ("c", "x,010"),
+        ("topics", "x,010"),
+    ];
+    assert_eq!(
+        texts(&input.documents[0]),
+        expected.map(|(key, value)| (key, Some(value)))
+    );
+    assert_eq!(input.warnings, ["file `x`: unknown field `stat` is ignored"]);
+}
+
+#[test]
+fn properties_are_recognized_without_a_file_name() {
+    let input = parse("# a\nname=a\nconnector.class = X\nurl=jdbc:x: y\n", false).unwrap();
+    assert_eq!(input.documents[0].config.get("url"), Some("jdbc:x: y"));
+}
+
+#[test]
+fn a_kafka_connector_is_converted_and_its_ignored_fields_are_reported() {
+    let yaml = "
+apiVersion: v1
+kind: List
+items:
+- {apiVersion: kafka.strimzi.io/v1, kind: KafkaTopic, spec: {config: {}}}
+- apiVersion: kafka.strimzi.io/v1beta2
+  kind: KafkaConnector
+  metadata: {name: a, annotations: {strimzi.io/restart: 'true', team: x}}
+  spec:
+    class: X
+    tasksMax: 2
+    version: 10.10
+    pause: true
+    autoRestart: {enabled: false, maxRestarts: 3}
+    listOffsets: {}
+    config: {tasks.max: 1, on: true, unset: null}
+";
+    let input = parse(yaml, true).unwrap();
+    let [document] = &input.documents[..] else {
+        panic!("one document")
+    };
+    let expected = [
+        ("tasks.max", "2"),
+        ("on", "true"),
+        ("name", "a"),
+        ("connector.class", "X"),
+        ("connector.plugin.version", "10.10"),
+        ("restart.policy", "none"),
+    ];
+    assert_eq!(texts(document), expected.map(|(key, value)| (key, Some(value))));
+    assert_eq!(document.state, Some(TargetState::Paused));
+    assert_eq!(input.skipped[0].reason, "its kind is KafkaTopic");
+    let ignored: Vec<_> = input
+        .warnings
+        .iter()
+        .filter_map(|text| text.split('`').nth(3))
+        .collect();
+    assert_eq!(
+        ignored,
+        [
+            "spec.listOffsets",
+            "strimzi.io/restart",
+            "spec.config.unset",
+            "spec.autoRestart.maxRestarts",
+            "spec.config.tasks.max",
+        ]
+    );
+}
+
+#[test]
+fn a_kafka_connector_whose_reconciliation_is_paused_is_left_alone() {
+    let yaml = "{apiVersion: v1, kind: KafkaConnector, metadata: {name: a, annotations: {strimzi.io/pause-reconciliation: 'true'}}}";
+    let input = parse(yaml, true).unwrap();
+    assert_eq!(input.documents, []);
+    assert_eq!(input.skipped[0].may_hold, MayHold::Connector("a".into()));
 }

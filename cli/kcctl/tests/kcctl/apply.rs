@@ -30,7 +30,9 @@ fn bodies(server: &RestServer, request: &str) -> Vec<Value> {
 #[test]
 fn a_connector_is_created_once_and_updated_after_that() {
     let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::CreateSrc, Recorded::PutSrc]);
-    server.answer("GET /connectors", 200, r#"["src"]"#);
+    let stored = r#"{"src":{"info":{"name":"src","config":{"connector.class":"X"}}}}"#;
+    server.answer("GET /connectors?expand=info", 200, stored);
+    server.answer("GET /connectors?expand=status", 200, "{}");
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
         "src.json",
@@ -58,7 +60,6 @@ fn files_directories_and_standard_input_are_applied_in_their_order() {
         "name: b\nconfig:\n  connector.class: X\n---\nname: c\nconfig: {connector.class: X}\n",
     );
     kcctl.write("directory/a.json", &document("a"));
-    kcctl.write("directory/ignored.txt", "nonsense");
     let directory = kcctl.home("directory");
     let directory = directory.to_str().unwrap();
     let output = kcctl.run_with(
@@ -154,7 +155,7 @@ fn nothing_is_applied_when_a_file_cannot_be_read() {
 }
 
 #[test]
-fn the_first_failure_stops_and_says_what_was_applied() {
+fn a_failure_is_reported_and_the_other_connectors_are_applied() {
     let server = RestServer::golden(&[Recorded::NoConnectors]);
     server.answer("POST /connectors", 201, "{}");
     server.answer(
@@ -162,20 +163,24 @@ fn the_first_failure_stops_and_says_what_was_applied() {
         400,
         &recorded(Recorded::CreateWithoutTopic).2.to_string(),
     );
+    server.answer("POST /connectors", 201, "{}");
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write("all.json", &["a", "b", "c", "d"].map(document).concat());
     let output = kcctl.run(&["apply", "-f", &file]);
     assert_eq!(
         (output.code, output.stdout.as_str()),
-        (1, "Created connector a\n")
+        (
+            1,
+            "Created connector a\nCreated connector c\nCreated connector d\n"
+        )
     );
     assert_eq!(
         output.stderr,
         "error: connector \"b\" was not applied: Connector configuration is invalid and contains the following 1 \
          error(s):\nMissing required configuration \"topic\" which has no default value.\n\
-         applied: 1 (a); not applied: 3 (b, c, d)\n"
+         error: 1 of 4 connectors failed: b\n3 created\n"
     );
-    assert_eq!(server.changes().len(), 2);
+    assert_eq!(server.changes().len(), 4);
 }
 
 #[test]
@@ -221,11 +226,6 @@ fn a_connector_that_somebody_else_made_meanwhile_is_updated() {
 #[test]
 fn a_thousand_connectors_are_applied_side_by_side_and_told_in_order() {
     let server = empty_server();
-    server.answer(
-        "PUT /connector-plugins/X/config/validate",
-        200,
-        r#"{"error_count":0,"configs":[]}"#,
-    );
     server.gate(8);
     let kcctl = Kcctl::for_server(&server);
     let documents: String = (0..1000).map(|number| document(&format!("c{number}"))).collect();
@@ -239,87 +239,29 @@ fn a_thousand_connectors_are_applied_side_by_side_and_told_in_order() {
     assert!((8..=16).contains(&at_once), "{at_once} at once");
 }
 
-/// Applies forty documents, of which the one at index `invalid` fails validation.
-fn one_invalid_of_forty(server: &RestServer, invalid: usize) -> (Kcctl, Output) {
-    server.answer(
-        "PUT /connector-plugins/X/config/validate",
-        200,
-        r#"{"error_count":0}"#,
-    );
-    server.answer(
-        "PUT /connector-plugins/Bad/config/validate",
-        200,
-        r#"{"error_count":1}"#,
-    );
-    let kcctl = Kcctl::for_server(server);
-    let config = |number| if number == invalid { "Bad" } else { "X" };
-    let document = |number| {
-        json!({"name": format!("c{number}"), "config": {"connector.class": config(number)}}).to_string()
-    };
-    let file = kcctl.write("all.json", &(0..40).map(document).collect::<String>());
-    let output = kcctl.run(&["apply", "-f", &file]);
-    (kcctl, output)
-}
-
 #[test]
-fn of_many_connectors_those_after_an_invalid_one_are_not_touched() {
-    let server = RestServer::golden(&[Recorded::NoConnectors]);
-    for _ in 0..30 {
-        server.answer("POST /connectors", 201, "{}");
-    }
-    server.answer(
-        "POST /connectors",
-        400,
-        r#"{"error_code":400,"message":"not valid"}"#,
-    );
-    let (_kcctl, output) = one_invalid_of_forty(&server, 30);
-    assert_eq!((output.code, output.stdout.lines().count()), (1, 30));
-    assert!(
-        output
-            .stderr
-            .starts_with("error: connector \"c30\" was not applied: not valid\n"),
-        "{}",
-        output.stderr
-    );
-    assert!(
-        output.stderr.contains("applied: 30 (c0, c1") && output.stderr.contains("not applied: 10 (c30, c31")
-    );
-    assert_eq!(bodies(&server, "POST /connectors").len(), 31);
-}
-
-#[test]
-fn an_invalid_connector_that_the_server_takes_all_the_same_stops_nothing() {
+fn of_two_documents_with_the_same_name_the_last_is_applied() {
     let server = empty_server();
-    let (_kcctl, output) = one_invalid_of_forty(&server, 3);
-    let lines: String = (0..40)
-        .map(|number| format!("Created connector c{number}\n"))
-        .collect();
-    output.succeeds(&lines);
-}
-
-#[test]
-fn the_same_name_twice_is_applied_one_after_the_other() {
-    let server = empty_server();
-    server.answer("PUT /connectors/c0/config", 200, "{}");
     let kcctl = Kcctl::for_server(&server);
-    let names = (0..40)
-        .map(|number| format!("c{number}"))
-        .chain(["c0".to_owned()]);
-    let file = kcctl.write("all.json", &names.map(|name| document(&name)).collect::<String>());
+    let file = kcctl.write("all.json", &(document("a") + &document("a").replace('1', "2")));
     let output = kcctl.run(&["apply", "-f", &file]);
     assert!(
-        output
-            .stdout
-            .ends_with("Created connector c39\nUpdated connector c0\n"),
-        "{}",
-        output.stdout
+        output.stderr.contains("document 2 defines connector \"a\" again"),
+        "{output:?}"
     );
-    assert_eq!(server.most_in_flight(), 1);
+    let [created] = &bodies(&server, "POST /connectors")[..] else {
+        panic!("one request")
+    };
+    assert_eq!((output.code, &created["config"]["tasks.max"]), (0, &json!("2")));
 }
 
 #[test]
 fn a_dry_run_changes_nothing_and_lists_what_is_wrong() {
-    let server = RestServer::golden(&[Recorded::ValidateValidSource, Recorded::ValidateInvalidSink]);
+    let server = RestServer::golden(&[
+        Recorded::NoConnectors,
+        Recorded::ValidateValidSource,
+        Recorded::ValidateInvalidSink,
+    ]);
     let kcctl = Kcctl::for_server(&server);
     let good = kcctl.write(
         "good.json",
@@ -367,7 +309,7 @@ Errors
 
 #[test]
 fn a_dry_run_as_json_has_the_errors_by_key() {
-    let server = RestServer::golden(&[Recorded::ValidateWithoutName]);
+    let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::ValidateWithoutName]);
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(
         "x.json",
@@ -382,7 +324,7 @@ fn a_dry_run_as_json_has_the_errors_by_key() {
 
 #[test]
 fn a_dry_run_of_what_cannot_be_validated_says_why() {
-    let server = RestServer::golden(&[Recorded::Plugins]);
+    let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::Plugins]);
     let unreadable =
         "org.apache.kafka.common.config.ConfigException: Invalid value abc for configuration linger.ms";
     server.answer(

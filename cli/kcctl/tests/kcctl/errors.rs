@@ -249,7 +249,7 @@ fn the_reader_of_the_output_may_leave_early() {
 
 #[test]
 fn an_answer_that_comes_before_a_large_body_was_sent_is_shown() {
-    let server = RestServer::golden(&[Recorded::Names]);
+    let server = RestServer::golden(&[Recorded::NoConnectors]);
     let kcctl = Kcctl::for_server(&server);
     let value = "x".repeat(11_000_000);
     let file = kcctl.write(

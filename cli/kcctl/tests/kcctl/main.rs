@@ -15,6 +15,7 @@ mod diagnostics;
 mod errors;
 mod events;
 mod get;
+mod gitops;
 mod grpc;
 mod grpc_server;
 mod kcctl;

@@ -80,6 +80,9 @@ impl RestServer {
                 json => json.to_string(),
             };
             server.answer(&request, status, &body);
+            if matches!(exchange, Recorded::NoConnectors) {
+                server.answer("GET /connectors?expand=info", status, "{}");
+            }
         }
         server
     }

@@ -21,6 +21,8 @@ mod faults;
 #[cfg(test)]
 mod files;
 #[cfg(test)]
+mod gitops;
+#[cfg(test)]
 mod group;
 #[cfg(test)]
 mod handover;

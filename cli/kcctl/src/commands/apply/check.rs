@@ -1,16 +1,17 @@
-//! Server-side validation of configurations, for `--dry-run` and before applying many connectors concurrently.
+//! Server-side validation of configurations, for `--dry-run`.
 
 use futures::{StreamExt, stream};
 use serde_json::{Map, Value, json};
 use towpath_types::ConnectorConfig;
 
+use super::plan::Plan;
 use crate::api::{ApiError, ConfigInfos, ConfigWarning, WarningKind};
 use crate::commands::get::plugin_table;
-use crate::documents::Document;
-use crate::failure::CommandError;
+use crate::failure::{ApplyError, CommandError};
 use crate::output::{self, Format};
 use crate::printer::Printer;
 use crate::session::{CONCURRENT_REQUESTS, Session};
+use crate::untrusted_text::sanitize_line;
 
 /// A placeholder connector name. The server requires a name before it validates the other keys.
 const PLACEHOLDER: &str = "dummy-name";
@@ -26,37 +27,48 @@ struct Findings {
     warnings: Vec<ConfigWarning>,
 }
 
-pub(super) async fn is_valid(session: &Session<'_>, name: &str, config: &ConnectorConfig) -> bool {
-    let Some(class) = config.get("connector.class") else {
-        return false;
-    };
-    validate(session, Some(name), class, config)
-        .await
-        .is_ok_and(|infos| infos.error_count == 0)
-}
-
-/// Validates every document and prints its errors.
+/// Validates every document and prints its errors, followed by the connectors that would be pruned.
 pub(super) async fn dry_run(
     session: &Session<'_>,
-    documents: &[Document],
-    given: Option<&str>,
+    plans: &[Plan<'_>],
+    obsolete: &[String],
     format: Format,
 ) -> Result<(), CommandError> {
-    let checks = stream::iter(documents)
-        .map(|document| async move { (document, findings(session, document, given).await) })
+    let checks = stream::iter(plans)
+        .map(|plan| async move { (plan, findings(session, plan).await) })
         .buffered(CONCURRENT_REQUESTS);
     let mut checks = std::pin::pin!(checks);
     let mut entries = Vec::new();
     let mut invalid = false;
-    while let Some((document, findings)) = checks.next().await {
-        let findings = findings?;
-        invalid |= findings.count > 0;
-        session.print_warnings(&document.label(given), &findings.warnings);
+    while let Some((plan, findings)) = checks.next().await {
+        let findings = match findings {
+            Err(error) if plans.len() > 1 || !plan.changes_config() => {
+                let lines = std::iter::once(error.message()).chain(error.details());
+                Findings::from_message(&lines.collect::<Vec<_>>().join("\n"))
+            }
+            findings => findings?,
+        };
+        session.print_warnings(&plan.label, &findings.warnings);
         if format == Format::Table {
-            let label = (documents.len() > 1).then(|| document.label(given));
-            say(session.printer, label.as_deref(), &findings);
+            let label = (plans.len() > 1).then_some(plan.label.as_str());
+            say(session.printer, label, &findings);
         } else {
-            entries.push(findings.document(&document.label(given)));
+            entries.push(findings.document(&plan.label));
+        }
+        if findings.count > 0 && !plan.changes_config() {
+            session.printer.warning(&format!(
+                "{}: the errors do not fail the dry run, because `apply` does not submit an unchanged configuration",
+                sanitize_line(&plan.label)
+            ));
+        } else {
+            invalid |= findings.count > 0;
+        }
+    }
+    for name in obsolete {
+        if format == Format::Table {
+            session.printer.line(&format!("Would delete connector {name}"));
+        } else {
+            entries.push(json!({"name": name, "action": "delete"}));
         }
     }
     if format != Format::Table {
@@ -69,18 +81,18 @@ pub(super) async fn dry_run(
     }
 }
 
-async fn findings(
-    session: &Session<'_>,
-    document: &Document,
-    given: Option<&str>,
-) -> Result<Findings, CommandError> {
-    let Some(class) = document.config.get("connector.class") else {
+async fn findings(session: &Session<'_>, plan: &Plan<'_>) -> Result<Findings, CommandError> {
+    let Some(class) = plan.config.get("connector.class") else {
         return Ok(Findings::from_message(
             "The configuration must contain the 'connector.class' field.",
         ));
     };
-    let name = document.name.as_deref().or(given);
-    match validate(session, name, class, &document.config).await {
+    if let Some(key) = plan.masked_key() {
+        return Ok(Findings::from_message(
+            &ApplyError::Masked(key.to_owned()).to_string(),
+        ));
+    }
+    match validate(session, plan.name, class, &plan.config).await {
         Ok(infos) => Ok(Findings {
             count: infos.error_count,
             by_key: infos

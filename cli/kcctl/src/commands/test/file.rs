@@ -9,7 +9,7 @@ use towpath_types::ConnectorConfig;
 
 use super::error::TestError;
 use super::worker::{Kind, Request};
-use crate::commands::apply::read_connectors;
+use crate::documents::Input;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `cases`")]
@@ -83,9 +83,11 @@ fn read_config(path: PathBuf) -> Result<ConnectorConfig, TestError> {
     if has_extension(&path, "properties") {
         return Ok(read_properties(&path)?.into_iter().collect());
     }
-    let connectors =
-        read_connectors(&[path], Some("test")).map_err(|error| TestError::Connector(Box::new(error)))?;
-    match connectors.as_slice() {
+    let mut input = Input::default();
+    input
+        .read(&[path])
+        .map_err(|error| TestError::Connector(Box::new(error.into())))?;
+    match input.documents.as_slice() {
         [only] => Ok(only.config.clone()),
         several => Err(TestError::SeveralConnectors(several.len())),
     }

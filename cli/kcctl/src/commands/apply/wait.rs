@@ -1,0 +1,162 @@
+//! `apply --wait`: polls the statuses until every connector is ready, has failed, or the timeout has passed.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use towpath_types::TargetState;
+
+use super::plan::Plan;
+use crate::api::ConnectorStatus;
+use crate::commands::batch::Batch;
+use crate::commands::diagnosis::without_class;
+use crate::failure::ApplyError;
+use crate::session::Session;
+use crate::untrusted_text::sanitize_line;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a changed connector must stay ready or failed. A status does not say which configuration it belongs to, so
+/// right after a change it may still describe the old tasks.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Readiness {
+    Ready,
+    Failed(String),
+    Pending(String),
+}
+
+struct Watched<'a> {
+    name: &'a str,
+    wanted: Option<TargetState>,
+    settle_time: Duration,
+    readiness: Readiness,
+    /// When `readiness` last changed.
+    since: Instant,
+}
+
+/// Waits for the connectors that were applied, and records those that do not become ready as failures.
+pub(super) async fn until_ready(session: &Session<'_>, plans: &[Plan<'_>], batch: &mut Batch<'_>) {
+    let deadline = Instant::now() + session.timeout;
+    let applied = plans.iter().filter(|plan| !batch.has_failed(&plan.label));
+    let mut watched: Vec<_> = applied.map(Watched::new).collect();
+    while !watched.iter().all(Watched::is_settled) {
+        let pending = watched.iter().filter(|one| !one.is_settled()).count();
+        session
+            .printer
+            .waiting_for(format!("{pending} connector(s) to become ready"));
+        let statuses = session.cluster.statuses().await;
+        let by_name: HashMap<_, _> = statuses
+            .iter()
+            .flatten()
+            .map(|one| (one.name.as_str(), one))
+            .collect();
+        for one in &mut watched {
+            one.observe(match (&statuses, by_name.get(one.name)) {
+                (Err(error), _) => Readiness::Pending(format!("its status cannot be read: {error}")),
+                (Ok(_), None) => Readiness::Pending("it has no status yet".to_owned()),
+                (Ok(_), Some(status)) => readiness(status, one.wanted),
+            });
+        }
+        if Instant::now() + POLL_INTERVAL > deadline || watched.iter().all(Watched::is_settled) {
+            break;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    for one in watched {
+        let error = match one.readiness {
+            Readiness::Ready => continue,
+            Readiness::Failed(reason) => ApplyError::Failed(reason),
+            Readiness::Pending(reason) => ApplyError::TimedOut {
+                reason,
+                after: session.timeout,
+            },
+        };
+        batch.failed(one.name, "ready", error.into());
+    }
+}
+
+impl<'a> Watched<'a> {
+    fn new(plan: &'a Plan<'_>) -> Self {
+        Self {
+            name: &plan.label,
+            wanted: plan.document.state,
+            settle_time: if plan.changes_anything() {
+                SETTLE_TIME
+            } else {
+                Duration::ZERO
+            },
+            readiness: Readiness::Pending(String::new()),
+            since: Instant::now(),
+        }
+    }
+
+    fn observe(&mut self, readiness: Readiness) {
+        if std::mem::discriminant(&readiness) != std::mem::discriminant(&self.readiness) {
+            self.since = Instant::now();
+        }
+        self.readiness = readiness;
+    }
+
+    fn is_settled(&self) -> bool {
+        !matches!(self.readiness, Readiness::Pending(_)) && self.since.elapsed() >= self.settle_time
+    }
+}
+
+/// Compares a status with the wanted state. Without a wanted state, a paused or stopped connector is ready too.
+fn readiness(status: &ConnectorStatus, wanted: Option<TargetState>) -> Readiness {
+    let wanted = wanted.or_else(|| status.connector.state.parse().ok());
+    let wanted = wanted.unwrap_or(TargetState::Running);
+    let tasks = status
+        .tasks
+        .iter()
+        .map(|task| (format!("task {}", task.id), &task.status));
+    let mut pending = None;
+    for (unit, status) in std::iter::once(("the connector".to_owned(), &status.connector)).chain(tasks) {
+        let trace = status.trace.as_deref().and_then(|trace| trace.lines().next());
+        let reason = trace.map(|line| format!(": {}", without_class(line)));
+        let text = sanitize_line(&format!(
+            "{unit} is {}{}",
+            status.state,
+            reason.unwrap_or_default()
+        ));
+        if status.state == "FAILED" {
+            return Readiness::Failed(text);
+        }
+        // A RUNNING task with a trace is waiting for Kafka or its external system.
+        if status.state != wanted.as_str() || (wanted == TargetState::Running && trace.is_some()) {
+            pending.get_or_insert(text);
+        }
+    }
+    match pending {
+        Some(text) => Readiness::Pending(text),
+        None if wanted == TargetState::Running && status.tasks.is_empty() => {
+            Readiness::Pending("it has no tasks".to_owned())
+        }
+        None => Readiness::Ready,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_status_counts_only_after_it_has_lasted() {
+        let mut watched = Watched {
+            name: "orders",
+            wanted: None,
+            settle_time: SETTLE_TIME,
+            readiness: Readiness::Pending(String::new()),
+            since: Instant::now(),
+        };
+        for readiness in [Readiness::Ready, Readiness::Failed("task 0 is FAILED".into())] {
+            watched.observe(readiness.clone());
+            tokio::time::advance(SETTLE_TIME / 2).await;
+            watched.observe(readiness);
+            assert!(!watched.is_settled());
+        }
+        tokio::time::advance(SETTLE_TIME / 2).await;
+        assert!(watched.is_settled());
+    }
+}

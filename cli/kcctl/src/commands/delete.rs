@@ -1,0 +1,48 @@
+//! `delete -f`: deletes the connectors that files define.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+
+use super::batch::Batch;
+use super::input::{self, StrimziArgs};
+use crate::args::OutputArgs;
+use crate::failure::CommandError;
+use crate::output::Outcomes;
+use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteFilesArgs {
+    /// Delete the connectors in these files or directories, as `apply` reads them; `-` is standard input
+    #[arg(short, long = "file", num_args = 1.., value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// Only show which connectors would be deleted
+    #[arg(long, requires = "files")]
+    dry_run: bool,
+    #[command(flatten)]
+    strimzi: StrimziArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn run(session: &Session<'_>, args: &DeleteFilesArgs) -> Result<(), CommandError> {
+    let mut names = Vec::new();
+    for document in input::read(session.printer, &args.files, &args.strimzi)?.documents {
+        names.push(input::name_of(&document, None)?.to_owned());
+    }
+    let format = args.output.format();
+    if args.dry_run {
+        let existing = session.cluster.names().await?;
+        let mut outcomes = Outcomes::new(session.printer, format);
+        for name in names.iter().filter(|name| existing.contains(name)) {
+            let outcome = json!({"name": name, "action": "delete"});
+            outcomes.add(&format!("Would delete connector {name}"), outcome);
+        }
+        outcomes.finish();
+        return Ok(());
+    }
+    let mut batch = Batch::new(session, format, names.len());
+    batch.delete(&names).await;
+    batch.finish()
+}

@@ -1,0 +1,54 @@
+//! `kcctl` with a directory of connectors, on a real cluster.
+
+use std::fs;
+
+use towpath_testkit::{Service, Services};
+
+use crate::cluster::Cluster;
+use crate::numbers::unique_name;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_is_applied_and_pruned_through_the_rest_address() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let kcctl = async |line: &str| {
+        let line = format!("{line} --cluster {}", cluster.rest.base);
+        let (code, stdout, stderr) = cluster.kcctl(&line.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!(code, Some(0), "{line}: {stdout}{stderr}");
+        (stdout, stderr)
+    };
+    let directory = cluster.file("repo");
+    fs::create_dir(&directory).unwrap();
+    fs::write(directory.join(".kcctl-source"), "shop").unwrap();
+    let topic = unique_name("gitops");
+    for (name, state) in [("old", "stopped"), ("users", "running")] {
+        let resource = format!(
+            "apiVersion: kafka.strimzi.io/v1\nkind: KafkaConnector\nmetadata: {{name: {name}}}\nspec:\n  \
+             class: io.confluent.kafka.connect.datagen.DatagenConnector\n  version: 0.6.6\n  state: {state}\n  \
+             config: {{kafka.topic: {topic}, quickstart: users, max.interval: 1000}}\n"
+        );
+        fs::write(directory.join(format!("{name}.yaml")), resource).unwrap();
+    }
+    let apply = format!("apply -f {} --prune --wait", directory.display());
+
+    let (stdout, stderr) = kcctl(&apply).await;
+    assert_eq!(stdout, "Created connector old\nCreated connector users\n");
+    let is_about_version = |line: &&str| line.contains("Towpath's native connector runs");
+    assert_eq!(
+        (
+            stderr.lines().filter(is_about_version).count(),
+            stderr.lines().count()
+        ),
+        (2, 2),
+        "{stderr}"
+    );
+    let status = cluster.rest.get("/connectors/old/status").await;
+    assert_eq!(status["connector"]["state"], "STOPPED");
+
+    fs::remove_file(directory.join("old.yaml")).unwrap();
+    assert_eq!(
+        kcctl(&apply).await.0,
+        "Connector users is unchanged\nDeleted connector old\n"
+    );
+    assert!(kcctl("get workers").await.0.contains("LIVE"));
+}
