@@ -96,6 +96,8 @@ pub struct LocalSettings {
     pub max_poll_records: usize,
     /// The maximum bytes per poll. A poll can always return at least one record.
     pub max_poll_bytes: usize,
+    /// Whether the user has set no fetch size, so that a sink chooses one.
+    pub adapts_fetch_size: bool,
     /// `auto.offset.reset=by_duration:…`: how far in the past to start if there is no committed offset.
     pub reset_by: Option<Duration>,
     /// The timeout for admin and metadata requests.
@@ -115,6 +117,7 @@ impl Default for LocalSettings {
             max_block: None,
             max_poll_records: MAX_POLL_RECORDS,
             max_poll_bytes: MAX_POLL_BYTES,
+            adapts_fetch_size: false,
             reset_by: None,
             api_timeout: API_TIMEOUT,
             exclude_internal_topics: true,

@@ -34,6 +34,8 @@ use crate::outage::{ConnectionState, Outages};
 use crate::statistics::ClientStats;
 use crate::subscription::SubscriptionWatcher;
 
+/// The most that one partition contributes to a fetch of adaptive size.
+const ADAPTIVE_PARTITION_FETCH_BYTES: &str = "4194304";
 /// How long `close` waits to leave the group before finishing in the background. Equals a task's graceful shutdown
 /// time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,9 +77,16 @@ impl TaskConsumer {
             librdkafka, local, ..
         } = translated;
         let watched = SubscriptionWatcher::new(subscription, &local)?;
-        let consumer = BatchConsumer::new(&librdkafka.to_client_config());
+        let mut config = librdkafka.to_client_config();
+        if local.adapts_fetch_size {
+            config.set("max.partition.fetch.bytes", ADAPTIVE_PARTITION_FETCH_BYTES);
+        }
+        let consumer = BatchConsumer::new(&config);
         let consumer = consumer.map_err(|error| ClientError::Config(error.to_string()))?;
         let mut consumer = consumer.with_listener(Arc::clone(&stats) as _);
+        if local.adapts_fetch_size {
+            consumer.adapt_fetch_size();
+        }
         consumer
             .subscribe(watched.topics().iter().map(String::as_str))
             .map_err(from_consumer_error)?;

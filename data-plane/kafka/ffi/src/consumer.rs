@@ -13,11 +13,14 @@ mod commit;
 mod coverage;
 mod events;
 mod fetch;
+mod fetch_size;
 mod group_view;
 mod headers;
 mod leave;
 mod partitions;
+mod prefetch;
 mod queries;
+mod turns;
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -48,6 +51,7 @@ pub use fetch::ReadLimits;
 pub use group_view::{GroupMetadata, GroupView};
 use leave::Membership;
 use partitions::{list_of, list_with_offsets, offsets_of};
+use prefetch::Prefetch;
 
 /// The timeout for a seek, which is a round trip to librdkafka's main thread.
 const SEEK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -90,6 +94,7 @@ pub enum TimestampKind {
 
 /// A consumer in one group. It is polled by a single task and must not be shared.
 pub struct BatchConsumer {
+    prefetch: Prefetch,
     data: DataQueue,
     events: Queue,
     ready: Arc<Notify>,
@@ -137,6 +142,7 @@ impl BatchConsumer {
         let events = unsafe { Queue::new(events, Arc::clone(&ready), keep()) };
         let data = DataQueue::new(inner.client().native_ptr(), Arc::clone(&ready), keep());
         Ok(Self {
+            prefetch: Prefetch::new(&inner, config),
             data,
             events,
             ready,
@@ -158,6 +164,11 @@ impl BatchConsumer {
     pub fn with_listener(mut self, listener: Arc<dyn Listener>) -> Self {
         self.listener = Some(listener);
         self
+    }
+
+    /// Replaces the configured `fetch.max.bytes` with a size that follows the backlog and the round trip.
+    pub fn adapt_fetch_size(&mut self) {
+        self.prefetch.adapt_size();
     }
 
     /// Replaces the subscription. Takes only literal topic names: the caller resolves patterns, because librdkafka's
@@ -262,7 +273,9 @@ impl BatchConsumer {
         if !self.assigned {
             return 0;
         }
-        self.data.read(limits, out, &mut self.errors)
+        let read = self.data.read(limits, out, &mut self.errors);
+        self.prefetch.note_read(&self.data, read);
+        read.records
     }
 
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {

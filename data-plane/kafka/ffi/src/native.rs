@@ -83,6 +83,22 @@ impl Queue {
         }
     }
 
+    /// Creates an empty queue. `ready` gets a permit each time it becomes non-empty.
+    ///
+    /// # Safety
+    /// `client` keeps `rk` alive.
+    pub(crate) unsafe fn create(
+        rk: *mut sys::rd_kafka_t,
+        ready: Arc<Notify>,
+        client: Arc<dyn Any + Send + Sync>,
+    ) -> Self {
+        // SAFETY: the client is alive.
+        let queue = unsafe { sys::rd_kafka_queue_new(rk) };
+        let queue = NonNull::new(queue).expect("librdkafka aborts when it has no memory");
+        // SAFETY: we own the queue, and `client` keeps its client alive.
+        unsafe { Self::new(queue, ready, client) }
+    }
+
     /// Returns the main queue of `client`.
     pub(crate) fn main(client: &Arc<Client>) -> Self {
         // SAFETY: the client is alive.
@@ -104,6 +120,18 @@ impl Queue {
 
     pub(crate) fn ready(&self) -> &Arc<Notify> {
         &self.ready
+    }
+
+    /// Returns the number of queued records and events.
+    pub(crate) fn len(&self) -> usize {
+        // SAFETY: the queue lives as long as `self`.
+        unsafe { sys::rd_kafka_queue_length(self.ptr()) }
+    }
+
+    /// Appends this queue's content to `target`, and passes on whatever arrives later. `None` ends the forwarding.
+    pub(crate) fn forward_to(&self, target: Option<&Self>) {
+        // SAFETY: both queues are alive, and librdkafka keeps its own reference to the target.
+        unsafe { sys::rd_kafka_queue_forward(self.ptr(), target.map_or(ptr::null_mut(), Self::ptr)) };
     }
 
     /// The next event, without waiting.

@@ -7,14 +7,14 @@ use super::rules::{clamped, flag};
 /// librdkafka prefetches up to this many records or kilobytes, with an overhead of about 500 bytes per record. Twice a
 /// large `max.poll.records` is enough; more only costs memory.
 const QUEUED_MIN_MESSAGES: &str = "20000";
-const QUEUED_MAX_KBYTES: &str = "16384";
+const QUEUED_MAX_KBYTES: &str = "8192";
 /// How soon fetching resumes after the prefetch limit was reached. librdkafka's default of 1 s would stall a fast
 /// consumer.
 const FETCH_QUEUE_BACKOFF_MS: &str = "5";
-/// The maximum size of a fetch response over all partitions. The whole response is held in memory.
+/// The maximum size of a fetch response if the size is not adaptive. The whole response is held in memory.
 const FETCH_MAX_BYTES: i64 = 8 << 20;
-/// The maximum fetch size per partition. A fetch is decompressed as a whole on arrival, so Java's default of 1 MB can
-/// expand to hundreds of MB. The smaller size is as fast when latency to the brokers is low.
+/// The maximum fetch size per partition if the size is not adaptive. A fetch is decompressed as a whole on arrival, so
+/// Java's default of 1 MB can expand to hundreds of MB.
 const MAX_PARTITION_FETCH_BYTES: &str = "262144";
 /// librdkafka's default `message.max.bytes`, which it requires to be at most `fetch.max.bytes`.
 const MESSAGE_MAX_BYTES: i64 = 1_000_000;
@@ -78,9 +78,11 @@ fn reset(draft: &mut Draft<'_>) {
 
 fn fetch_size(draft: &mut Draft<'_>) {
     let (least, most) = FETCH_LIMITS;
-    let bytes = clamped(draft, "fetch.max.bytes", least, most).unwrap_or(FETCH_MAX_BYTES);
+    let configured = clamped(draft, "fetch.max.bytes", least, most);
+    let bytes = configured.unwrap_or(FETCH_MAX_BYTES);
     draft.set("fetch.max.bytes", bytes.to_string());
     if draft.filled("max.partition.fetch.bytes").is_none() {
+        draft.local.adapts_fetch_size = configured.is_none();
         draft.set("max.partition.fetch.bytes", MAX_PARTITION_FETCH_BYTES);
     }
     if bytes < MESSAGE_MAX_BYTES {

@@ -1,5 +1,6 @@
 //! Confirms partition assignments and revocations, and chooses the start offsets.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use rdkafka::consumer::Consumer;
@@ -105,6 +106,8 @@ impl BatchConsumer {
             let _answer = self.is_eager();
             self.forward(&partitions);
         }
+        self.prefetch
+            .add(partitions.iter().cloned().zip(offsets.iter().copied()));
         self.assigned = true;
         self.held = if is_eager { partitions } else { Vec::new() };
         Ok(())
@@ -112,7 +115,7 @@ impl BatchConsumer {
 
     fn forward(&self, partitions: &[TopicPartition]) {
         for partition in partitions {
-            self.data.forward(self.inner.client().native_ptr(), partition);
+            self.prefetch.forward(partition, &self.data);
         }
     }
 
@@ -136,6 +139,7 @@ impl BatchConsumer {
         let partitions = match self.pending.take() {
             Some(Pending::Revoke(partitions)) => partitions,
             Some(Pending::Supersede(next)) => {
+                self.prefetch.remove(&self.data, |_| true);
                 self.data.forget_topics();
                 self.assigned = false;
                 self.supersedes = true;
@@ -147,8 +151,11 @@ impl BatchConsumer {
                 return Ok(());
             }
         };
+        let (is_eager, revoked) = (self.is_eager(), partitions.iter().collect::<HashSet<_>>());
+        self.prefetch
+            .remove(&self.data, |partition| is_eager || revoked.contains(partition));
         self.data.forget_topics();
-        let done = if self.is_eager() {
+        let done = if is_eager {
             self.assigned = false;
             self.held.clear();
             self.inner.unassign()

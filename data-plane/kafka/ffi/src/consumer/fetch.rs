@@ -2,9 +2,9 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
-use std::ffi::{CString, c_void};
+use std::ffi::c_void;
 use std::fmt;
-use std::ptr::{self, NonNull};
+use std::ptr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,8 +13,9 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
 
 use super::events::GroupError;
+use super::fetch_size::Burst;
 use super::headers;
-use super::{Message, Timestamp, TimestampKind, TopicPartition};
+use super::{Message, Timestamp, TimestampKind};
 use crate::native::{self, Queue};
 
 const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
@@ -68,11 +69,8 @@ impl DataQueue {
         ready: Arc<Notify>,
         keep: Arc<dyn Any + Send + Sync>,
     ) -> Self {
-        // SAFETY: the client is alive (`keep`).
-        let queue = unsafe { sys::rd_kafka_queue_new(client) };
-        let queue = NonNull::new(queue).expect("librdkafka aborts when it has no memory");
-        // SAFETY: we own the queue, and `keep` keeps the client alive.
-        let queue = unsafe { Queue::new(queue, ready, keep) };
+        // SAFETY: `keep` keeps the client alive.
+        let queue = unsafe { Queue::create(client, ready, keep) };
         Self {
             expected_bytes: FIRST_BYTES,
             batch: Vec::new(),
@@ -81,21 +79,8 @@ impl DataQueue {
         }
     }
 
-    /// Forwards a partition's records to this queue. Must be called before the partition is assigned.
-    pub(super) fn forward(&self, client: *mut sys::rd_kafka_t, partition: &TopicPartition) {
-        let Ok(topic) = CString::new(&*partition.topic) else {
-            return;
-        };
-        // SAFETY: the client is alive, since the consumer that calls this owns it.
-        let source =
-            unsafe { sys::rd_kafka_queue_get_partition(client, topic.as_ptr(), partition.partition) };
-        if source.is_null() {
-            return;
-        }
-        // SAFETY: both queues are alive.
-        unsafe { sys::rd_kafka_queue_forward(source, self.queue.ptr()) };
-        // SAFETY: this releases only our reference. The partition keeps its queue.
-        unsafe { sys::rd_kafka_queue_destroy(source) };
+    pub(super) fn queue(&self) -> &Queue {
+        &self.queue
     }
 
     /// Drops all queued records.
@@ -119,7 +104,7 @@ impl DataQueue {
         limits: ReadLimits,
         mut out: impl FnMut(Message),
         errors: &mut VecDeque<GroupError>,
-    ) -> usize {
+    ) -> Burst {
         let mut topics = std::mem::take(&mut self.topics);
         let (mut count, mut bytes) = (0, 0);
         while count < limits.records && (bytes < limits.bytes || count == 0) {
@@ -140,7 +125,10 @@ impl DataQueue {
             }
         }
         self.topics = topics;
-        count
+        Burst {
+            records: count,
+            bytes,
+        }
     }
 
     fn take(&mut self, max: usize) -> Batch<'_> {

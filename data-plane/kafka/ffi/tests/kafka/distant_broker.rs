@@ -1,59 +1,17 @@
 //! Tests producers whose broker responds late. Requests and wakeups are counted; no test measures speed.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use rdkafka::ClientConfig;
-use serde_json::Value;
-use towpath_librdkafka::{BatchProducer, BufferUsage, ErrorCode, Lane, Listener, MockBroker, Stop};
+use towpath_librdkafka::{BatchProducer, ErrorCode, Lane, MockBroker, Stop};
 use towpath_testkit::wait_until;
 
 use crate::support::{
-    BUFFER, DEADLINE, Record, collect_deliveries, consumer, deliver, deliveries, join, numbered,
+    BUFFER, DEADLINE, Latest, Record, collect_deliveries, consumer, deliver, deliveries, join, numbered,
     producer_config, read, unique,
 };
-
-/// The latest statistics of a client.
-#[derive(Default)]
-struct Latest(Mutex<Value>);
-
-impl Listener for Latest {
-    fn statistics(&self, json: &str, _buffer: Option<BufferUsage>) {
-        *self.0.lock().unwrap() = serde_json::from_str(json).unwrap();
-    }
-
-    fn not_written(&self, _topic: &str) {}
-}
-
-impl Latest {
-    /// Sums a counter over all brokers.
-    fn total(&self, pointer: &str) -> u64 {
-        let latest = self.0.lock().unwrap();
-        let brokers = latest["brokers"]
-            .as_object()
-            .into_iter()
-            .flat_map(|brokers| brokers.values());
-        brokers
-            .filter_map(|broker| broker.pointer(pointer)?.as_u64())
-            .sum()
-    }
-
-    fn time(&self) -> u64 {
-        self.0.lock().unwrap()["ts"].as_u64().unwrap_or(0)
-    }
-
-    /// Waits for statistics that were collected after this call began.
-    async fn refresh(&self, producer: &BatchProducer) {
-        producer.listen();
-        let before = self.time();
-        let is_newer = || async {
-            producer.listen();
-            self.time() > before
-        };
-        wait_until("new statistics", DEADLINE, is_newer).await.unwrap();
-    }
-}
 
 struct Setup {
     lane: Lane,

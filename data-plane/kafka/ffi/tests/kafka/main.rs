@@ -9,6 +9,8 @@ mod fake_broker;
 #[cfg(test)]
 mod mock_broker;
 #[cfg(test)]
+mod prefetching;
+#[cfg(test)]
 mod producer_ids;
 #[cfg(test)]
 mod producing;

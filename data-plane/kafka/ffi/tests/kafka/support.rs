@@ -1,21 +1,63 @@
 //! Shared test helpers for producing and consuming.
 
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
+use serde_json::Value;
 use towpath_librdkafka::{
-    BatchConsumer, BatchProducer, Delivery, GroupEvent, Header, Lane, Message, ReadLimits, RecordRef, Stop,
-    TopicPartition,
+    BatchConsumer, BatchProducer, BufferUsage, Delivery, GroupEvent, Header, Lane, Listener, Message,
+    ReadLimits, RecordRef, Stop, TopicPartition,
 };
 use towpath_testkit::{Service, Services, wait_until};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 pub(crate) const BUFFER: NonZeroUsize = NonZeroUsize::new(8 << 20).unwrap();
+
+/// The latest statistics of a client.
+#[derive(Default)]
+pub(crate) struct Latest(Mutex<Value>);
+
+impl Listener for Latest {
+    fn statistics(&self, json: &str, _buffer: Option<BufferUsage>) {
+        *self.0.lock().unwrap() = serde_json::from_str(json).unwrap();
+    }
+
+    fn not_written(&self, _topic: &str) {}
+}
+
+impl Latest {
+    /// Sums a counter over all brokers.
+    pub(crate) fn total(&self, pointer: &str) -> u64 {
+        let latest = self.0.lock().unwrap();
+        let brokers = latest["brokers"]
+            .as_object()
+            .into_iter()
+            .flat_map(|brokers| brokers.values());
+        brokers
+            .filter_map(|broker| broker.pointer(pointer)?.as_u64())
+            .sum()
+    }
+
+    fn time(&self) -> u64 {
+        self.0.lock().unwrap()["ts"].as_u64().unwrap_or(0)
+    }
+
+    /// Waits for statistics that were collected after this call began.
+    pub(crate) async fn refresh(&self, producer: &BatchProducer) {
+        producer.listen();
+        let before = self.time();
+        let is_newer = || async {
+            producer.listen();
+            self.time() > before
+        };
+        wait_until("new statistics", DEADLINE, is_newer).await.unwrap();
+    }
+}
 
 /// An owned test record.
 #[derive(Debug, Clone, Default)]

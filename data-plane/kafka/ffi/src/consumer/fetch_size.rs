@@ -1,0 +1,207 @@
+//! Chooses `fetch.max.bytes` from what recent fetches returned. It does no I/O.
+//!
+//! librdkafka has one fetch in flight per broker, so a distant broker needs large fetches. But it decompresses a whole
+//! response at once and allocates a descriptor for each record, so a fetch can expand to many times its size. The size
+//! therefore starts small, and grows only while the reader waits for a backlog and the records fit a memory budget.
+
+use std::time::{Duration, Instant};
+
+const MIN_BYTES: usize = 256 << 10;
+const MAX_BYTES: usize = 16 << 20;
+/// The memory that the records of one round of fetches may take.
+const MEMORY_BUDGET: usize = 24 << 20;
+/// A burst of this much memory spans several responses.
+const LONG_BURST: usize = 8 * MEMORY_BUDGET;
+/// librdkafka's memory per queued record, in addition to its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 400;
+/// The size grows by at most this factor at a time.
+const MAX_GROWTH: usize = 8;
+/// A shorter gap between records occurs while librdkafka parses a response, and does not end a burst.
+const LEAST_WAIT: Duration = Duration::from_millis(2);
+
+/// Records that were read without waiting for the broker.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Burst {
+    pub(super) records: usize,
+    /// The total size of keys and values.
+    pub(super) bytes: usize,
+}
+
+impl Burst {
+    fn memory(self) -> usize {
+        self.bytes + self.records * RECORD_OVERHEAD_BYTES
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct FetchSize {
+    bytes: usize,
+    burst: Burst,
+    /// When the queue became empty, and whether the broker had more records then.
+    drained: Option<(Instant, bool)>,
+    /// How many of the coming bursts were requested before the last change of the size.
+    outdated_bursts: u8,
+}
+
+impl FetchSize {
+    pub(super) fn new() -> Self {
+        Self {
+            bytes: MIN_BYTES,
+            burst: Burst::default(),
+            drained: None,
+            outdated_bursts: 0,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Notes a read of at least one record, after which `queued` records remain. If none remains, `is_behind` may be
+    /// asked whether the broker has more.
+    pub(super) fn note_read(
+        &mut self,
+        read: Burst,
+        queued: usize,
+        now: Instant,
+        is_behind: impl FnOnce() -> bool,
+    ) {
+        if let Some((since, was_behind)) = self.drained.take()
+            && now.saturating_duration_since(since) >= LEAST_WAIT
+        {
+            self.end_burst(was_behind);
+        }
+        self.burst.records = self.burst.records.saturating_add(read.records);
+        self.burst.bytes = self.burst.bytes.saturating_add(read.bytes);
+        let queued_memory = queued * (self.burst.memory() / self.burst.records);
+        if queued_memory > 2 * MEMORY_BUDGET {
+            // The records have become more compressible, or more brokers have a backlog.
+            self.bytes = MIN_BYTES;
+        }
+        if self.burst.memory() > LONG_BURST {
+            // The reader no longer waits, so a smaller size costs no throughput.
+            (self.bytes, self.burst) = ((self.bytes / 2).max(MIN_BYTES), read);
+        }
+        if queued == 0 {
+            // A small burst was not cut short by the size, but by an open transaction or a partition's own limit.
+            self.drained = Some((now, self.burst.bytes >= self.bytes / 2 && is_behind()));
+        }
+    }
+
+    fn end_burst(&mut self, was_behind: bool) {
+        let burst = std::mem::take(&mut self.burst);
+        if self.outdated_bursts > 0 {
+            self.outdated_bursts -= 1;
+            return;
+        }
+        let within_budget = self.bytes * MEMORY_BUDGET / burst.memory().max(1);
+        let wanted = if was_behind {
+            within_budget.clamp(self.bytes / 2, self.bytes * MAX_GROWTH)
+        } else if burst.bytes < self.bytes / 4 {
+            self.bytes / 2
+        } else {
+            self.bytes
+        };
+        let wanted = wanted.clamp(MIN_BYTES, MAX_BYTES);
+        if wanted != self.bytes {
+            // One response has just arrived, and librdkafka has already sent the next fetch.
+            (self.bytes, self.outdated_bursts) = (wanted, 2);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A broker with an endless backlog of equal records. As in librdkafka, the next fetch is sent before the previous
+    /// response is read.
+    struct Backlog {
+        size: FetchSize,
+        requested: usize,
+        now: Instant,
+    }
+
+    impl Backlog {
+        fn new() -> Self {
+            Self {
+                size: FetchSize::new(),
+                requested: MIN_BYTES,
+                now: Instant::now(),
+            }
+        }
+
+        /// Returns the most memory that one of 30 responses took.
+        fn fetch(&mut self, round_trip: Duration, record_bytes: usize, compression: usize) -> usize {
+            let responses = (0..30).map(|_| {
+                let bytes = std::mem::replace(&mut self.requested, self.size.bytes()) * compression;
+                let records = bytes / record_bytes;
+                let response = Burst { records, bytes };
+                self.now += round_trip;
+                self.size.note_read(response, 0, self.now, || true);
+                response.memory()
+            });
+            responses.max().unwrap()
+        }
+    }
+
+    const FAR: Duration = Duration::from_millis(80);
+
+    #[test]
+    fn a_distant_backlog_is_fetched_in_responses_that_fill_the_memory_budget() {
+        for (record_bytes, compression) in [(100, 1), (100, 10), (1000, 3), (100_000, 50)] {
+            let memory = Backlog::new().fetch(FAR, record_bytes, compression);
+            let near_budget = MEMORY_BUDGET * 9 / 10..MEMORY_BUDGET * 11 / 10;
+            assert!(
+                near_budget.contains(&memory),
+                "{record_bytes} B, {compression}x: {memory}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_size_stays_small_while_the_reader_does_not_wait() {
+        let mut backlog = Backlog::new();
+        backlog.fetch(Duration::from_micros(300), 100, 1);
+        assert_eq!(backlog.size.bytes(), MIN_BYTES);
+    }
+
+    #[test]
+    fn the_size_returns_to_its_minimum_when_the_reader_has_caught_up() {
+        let mut backlog = Backlog::new();
+        backlog.fetch(FAR, 1000, 1);
+        let (records, bytes) = (10, 10_000);
+        for _ in 0..30 {
+            backlog.now += FAR;
+            backlog
+                .size
+                .note_read(Burst { records, bytes }, 0, backlog.now, || false);
+        }
+        assert_eq!(backlog.size.bytes(), MIN_BYTES);
+    }
+
+    #[test]
+    fn the_size_returns_to_its_minimum_when_the_reader_becomes_slow() {
+        let mut backlog = Backlog::new();
+        backlog.fetch(FAR, 1000, 1);
+        let (records, bytes) = (500, 500_000);
+        for _ in 0..3000 {
+            backlog.now += FAR;
+            backlog
+                .size
+                .note_read(Burst { records, bytes }, 5000, backlog.now, || true);
+        }
+        assert_eq!(backlog.size.bytes(), MIN_BYTES);
+    }
+
+    #[test]
+    fn a_queue_far_above_the_budget_resets_the_size_at_once() {
+        let mut backlog = Backlog::new();
+        backlog.fetch(FAR, 1000, 1);
+        let (records, bytes) = (500, 500_000);
+        backlog
+            .size
+            .note_read(Burst { records, bytes }, 200_000, backlog.now, || true);
+        assert_eq!(backlog.size.bytes(), MIN_BYTES);
+    }
+}

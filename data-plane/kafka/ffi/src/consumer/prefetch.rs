@@ -1,0 +1,219 @@
+//! Steers librdkafka's prefetching: the [size](super::fetch_size) of fetches, and the [turns](super::turns) of
+//! partitions.
+//!
+//! During a turn, the chosen partitions are forwarded to a second queue. librdkafka applies its prefetch limit per
+//! queue, so it fetches them although the data queue is full. Their records are then appended to the data queue, which
+//! keeps each partition in order.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::ffi::{CStr, CString};
+use std::ptr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use rdkafka::consumer::Consumer as _;
+use rdkafka::{ClientConfig, Offset};
+use rdkafka_sys as sys;
+
+use super::TopicPartition;
+use super::fetch::DataQueue;
+use super::fetch_size::{Burst, FetchSize};
+use super::partitions::list_of;
+use super::turns::{Progress, Turns};
+use crate::native::Queue;
+use crate::rebootstrap::ResilientConsumer;
+
+/// `fetch.wait.max.ms` during a turn. A broker has one fetch at a time, so a long wait for the few partitions of a turn
+/// would stall the others.
+const TURN_WAIT_MS: usize = 20;
+/// librdkafka's default for `fetch.wait.max.ms`.
+const DEFAULT_WAIT_MS: usize = 500;
+
+pub(super) struct Prefetch {
+    /// `None` if `fetch.max.bytes` is fixed.
+    size: Option<FetchSize>,
+    turns: Turns,
+    turn_queue: Queue,
+    /// The configured `fetch.wait.max.ms`.
+    wait_ms: usize,
+    assignment: Assignment,
+}
+
+/// The assigned partitions, each with the offset at which it started.
+struct Assignment {
+    starts: BTreeMap<TopicPartition, Offset>,
+    consumer: Arc<ResilientConsumer>,
+}
+
+impl Prefetch {
+    pub(super) fn new(consumer: &Arc<ResilientConsumer>, config: &ClientConfig) -> Self {
+        let keep = Arc::clone(consumer) as Arc<dyn Any + Send + Sync>;
+        let wait_ms = config.get("fetch.wait.max.ms").and_then(|text| text.parse().ok());
+        Self {
+            size: None,
+            turns: Turns::new(Instant::now()),
+            // SAFETY: `keep` owns the client. Nobody waits for this queue, because a turn ends before the reader waits.
+            turn_queue: unsafe { Queue::create(consumer.client().native_ptr(), Arc::default(), keep) },
+            wait_ms: wait_ms.unwrap_or(DEFAULT_WAIT_MS),
+            assignment: Assignment {
+                starts: BTreeMap::new(),
+                consumer: Arc::clone(consumer),
+            },
+        }
+    }
+
+    /// Lets [`FetchSize`] choose `fetch.max.bytes` from now on.
+    pub(super) fn adapt_size(&mut self) {
+        let bytes = self.size.insert(FetchSize::new()).bytes();
+        self.set(c"fetch.max.bytes", bytes);
+    }
+
+    pub(super) fn add(&mut self, starts: impl Iterator<Item = (TopicPartition, Offset)>) {
+        self.assignment.starts.extend(starts);
+    }
+
+    /// Must be called before librdkafka stops fetching the partitions for which `is_revoked` is true.
+    pub(super) fn remove(&mut self, data: &DataQueue, is_revoked: impl Fn(&TopicPartition) -> bool) {
+        let turn = self.turns.reset(Instant::now());
+        self.end_turn(data, &turn);
+        self.assignment
+            .starts
+            .retain(|partition, _| !is_revoked(partition));
+    }
+
+    /// Must be called after each read, also if it returned nothing.
+    pub(super) fn note_read(&mut self, data: &DataQueue, read: Burst) {
+        let (now, queued) = (Instant::now(), data.queue().len());
+        if let Some(size) = self.size.as_mut().filter(|_| read.records > 0) {
+            let before = size.bytes();
+            let is_behind = || {
+                self.assignment
+                    .progress()
+                    .iter()
+                    .any(|partition| partition.is_behind)
+            };
+            size.note_read(read, queued, now, is_behind);
+            let after = size.bytes();
+            if after != before {
+                self.set(c"fetch.max.bytes", after);
+            }
+        }
+        if self.turns.is_in_turn() {
+            let turn = self.turns.end_if_due(now, queued, self.turn_queue.len());
+            self.end_turn(data, &turn);
+        } else {
+            let progress = || self.assignment.progress();
+            let turn = self
+                .turns
+                .begin_if_due(now, read.records, queued, progress)
+                .to_vec();
+            self.begin_turn(&turn);
+        }
+    }
+
+    fn begin_turn(&mut self, partitions: &[TopicPartition]) {
+        if partitions.is_empty() {
+            return;
+        }
+        self.set(c"fetch.wait.max.ms", self.wait_ms.min(TURN_WAIT_MS));
+        self.turn_queue.forward_to(None);
+        for partition in partitions {
+            self.assignment.forward(partition, &self.turn_queue);
+        }
+    }
+
+    fn end_turn(&mut self, data: &DataQueue, partitions: &[TopicPartition]) {
+        if partitions.is_empty() {
+            return;
+        }
+        // First move the turn's records, so that later records of these partitions cannot overtake them.
+        self.turn_queue.forward_to(Some(data.queue()));
+        for partition in partitions {
+            self.assignment.forward(partition, data.queue());
+        }
+        self.set(c"fetch.wait.max.ms", self.wait_ms);
+    }
+
+    /// Forwards a partition's records to the data queue. Must be called before the partition is assigned.
+    pub(super) fn forward(&self, partition: &TopicPartition, data: &DataQueue) {
+        self.assignment.forward(partition, data.queue());
+    }
+
+    /// Changes an integer setting that librdkafka reads anew for each fetch. librdkafka has no call for changing a
+    /// running client, so the tests in `prefetching.rs` check that this takes effect.
+    fn set(&mut self, name: &CStr, value: usize) {
+        let value = CString::new(value.to_string()).expect("a number has no NUL");
+        // SAFETY: the client is alive.
+        let config = unsafe { sys::rd_kafka_conf(self.assignment.client()) }.cast_mut();
+        // SAFETY: the configuration is a writable field of the client, and only this method changes it. The call stores
+        // one aligned `int`, so a broker thread reads either the old or the new value, and both are valid.
+        unsafe { sys::rd_kafka_conf_set(config, name.as_ptr(), value.as_ptr(), ptr::null_mut(), 0) };
+    }
+}
+
+impl Assignment {
+    fn client(&self) -> *mut sys::rd_kafka_t {
+        self.consumer.client().native_ptr()
+    }
+
+    fn forward(&self, partition: &TopicPartition, queue: &Queue) {
+        let Ok(topic) = CString::new(&*partition.topic) else {
+            return;
+        };
+        // SAFETY: the client is alive.
+        let source =
+            unsafe { sys::rd_kafka_queue_get_partition(self.client(), topic.as_ptr(), partition.partition) };
+        if source.is_null() {
+            return;
+        }
+        // SAFETY: both queues are alive.
+        unsafe { sys::rd_kafka_queue_forward(source, queue.ptr()) };
+        // SAFETY: this releases only our reference. The partition keeps its queue.
+        unsafe { sys::rd_kafka_queue_destroy(source) };
+    }
+
+    /// Reads only what librdkafka has cached, so it never blocks.
+    fn progress(&self) -> Vec<Progress> {
+        let partitions: Vec<_> = self.starts.keys().cloned().collect();
+        let Ok(list) = list_of(&partitions) else {
+            return Vec::new();
+        };
+        // SAFETY: the client and the list are alive. An entry without a position keeps its invalid offset.
+        unsafe { sys::rd_kafka_position(self.client(), list.ptr()) };
+        let entries = list.elements();
+        let all = entries
+            .iter()
+            .zip(&self.starts)
+            .map(|(entry, (partition, start))| {
+                let (low, high) = self.watermarks(partition);
+                let position = match (entry.offset(), *start) {
+                    (Offset::Offset(offset), _) | (_, Offset::Offset(offset)) => Some(offset),
+                    _ => None,
+                };
+                Progress {
+                    partition: partition.clone(),
+                    position,
+                    is_behind: position.unwrap_or(low) < high,
+                }
+            });
+        all.collect()
+    }
+
+    /// Returns the first and the end offset according to the last fetch response. They are equal if they are unknown.
+    fn watermarks(&self, partition: &TopicPartition) -> (i64, i64) {
+        let (mut low, mut high) = (0, 0);
+        let topic = CString::new(&*partition.topic).unwrap_or_default();
+        // SAFETY: the client is alive, and the call writes only the two offsets.
+        unsafe {
+            sys::rd_kafka_get_watermark_offsets(
+                self.client(),
+                topic.as_ptr(),
+                partition.partition,
+                &raw mut low,
+                &raw mut high,
+            )
+        };
+        (low.max(0), high.max(0))
+    }
+}

@@ -1,0 +1,101 @@
+//! Tests which partitions a consumer fetches, and in how many requests. No test measures speed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use towpath_librdkafka::{BatchConsumer, Message};
+
+use crate::support::{
+    BUFFER, Latest, Record, consumer_config, deliver, join, kafka, number, producer_config, read, topic,
+    unique,
+};
+
+/// Creates a topic in which each partition has the records `0..records`, of 1 kB each and in batches of 16 kB.
+async fn backlog(bootstrap: &str, partitions: i32, records: u64) -> Arc<str> {
+    let topic = topic(bootstrap, "backlog", partitions).await;
+    let mut config = producer_config(bootstrap);
+    let producer = towpath_librdkafka::BatchProducer::new(config.set("batch.size", "16384"), BUFFER).unwrap();
+    let mut lane = producer.lane().unwrap();
+    for partition in 0..partitions {
+        let record = |token| Record {
+            partition: Some(partition),
+            key: Some(vec![b'k'; 1000]),
+            ..Record::numbered(&topic, token)
+        };
+        deliver(&mut lane, &(0..records).map(record).collect::<Vec<_>>()).await;
+    }
+    topic
+}
+
+fn by_partition(messages: &[Message]) -> BTreeMap<i32, Vec<u64>> {
+    let mut numbers = BTreeMap::<_, Vec<_>>::new();
+    for message in messages {
+        numbers
+            .entry(message.partition)
+            .or_default()
+            .push(number(message));
+    }
+    numbers
+}
+
+#[tokio::test]
+async fn a_slow_reader_gets_all_partitions_in_order_before_one_backlog_ends() {
+    const RECORDS: u64 = 4000;
+    let bootstrap = kafka().await;
+    let topic = backlog(&bootstrap, 6, RECORDS).await;
+    // One partition fills a response, and one response fills the queue.
+    let mut config = consumer_config(&bootstrap, &unique("slow"));
+    config
+        .set("queued.min.messages", "40")
+        .set("fetch.max.bytes", "64000");
+    let mut consumer = BatchConsumer::new(config.set("message.max.bytes", "64000")).unwrap();
+    join(&mut consumer, &[&topic]).await;
+
+    let mut messages = Vec::new();
+    while by_partition(&messages).len() < 6 {
+        assert!(
+            messages.len() < 3000,
+            "only {:?} were read",
+            by_partition(&messages).keys()
+        );
+        messages.extend(read(&mut consumer, 1, 5).await);
+        // The time that the sink takes for these records.
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+
+    let left = 6 * usize::try_from(RECORDS).unwrap() - messages.len();
+    messages.extend(read(&mut consumer, left, 100).await);
+    for numbers in by_partition(&messages).into_values() {
+        assert!(numbers.into_iter().eq(0..RECORDS));
+    }
+}
+
+#[tokio::test]
+async fn fetches_start_small_and_grow_while_the_reader_waits_for_a_backlog() {
+    const RECORDS: usize = 30_000;
+    let bootstrap = kafka().await;
+    let topic = backlog(&bootstrap, 1, RECORDS as u64).await;
+    let mut config = consumer_config(&bootstrap, &unique("growing"));
+    // The broker delays each response, because none reaches this minimum.
+    config
+        .set("fetch.min.bytes", "100000000")
+        .set("fetch.wait.max.ms", "200");
+    config
+        .set("max.partition.fetch.bytes", "4000000")
+        .set("statistics.interval.ms", "50");
+    let latest = Arc::new(Latest::default());
+    let mut consumer = BatchConsumer::new(&config)
+        .unwrap()
+        .with_listener(Arc::clone(&latest) as _);
+    consumer.adapt_fetch_size();
+    join(&mut consumer, &[&topic]).await;
+
+    let first = read(&mut consumer, 1, RECORDS).await.len();
+    read(&mut consumer, RECORDS - first, 500).await;
+
+    assert!(first < 600, "{first} records arrived at once");
+    // At the initial size, the backlog would take more than 110 fetches.
+    let fetches = latest.total("/req/Fetch");
+    assert!((8..40).contains(&fetches), "{fetches} fetches");
+}
