@@ -48,6 +48,8 @@ pub use coverage::Coverage;
 pub use events::{GroupError, GroupEvent};
 use fetch::DataQueue;
 pub use fetch::ReadLimits;
+use fetch_size::Burst;
+pub use fetch_size::MIN_FETCH_BYTES;
 pub use group_view::{GroupMetadata, GroupView};
 use leave::Membership;
 use partitions::{list_of, list_with_offsets, offsets_of};
@@ -261,6 +263,7 @@ impl BatchConsumer {
     /// Counts as a poll for `max.poll.interval.ms`, while the caller waits for something else.
     pub fn keep_alive(&mut self) {
         self.data.poll_nothing();
+        self.prefetch.note_read(&self.data, Burst::default());
     }
 
     /// Whether errors arrived with the records. [`Self::poll_event`] returns them.
@@ -269,11 +272,19 @@ impl BatchConsumer {
     }
 
     /// Calls `out` with each available record, in order and within `limits`, and returns the count. Never waits.
-    pub fn read(&mut self, limits: ReadLimits, out: impl FnMut(Message)) -> usize {
+    pub fn read(&mut self, limits: ReadLimits, mut out: impl FnMut(Message)) -> usize {
         if !self.assigned {
             return 0;
         }
-        let read = self.data.read(limits, out, &mut self.errors);
+        let mut header_bytes = 0;
+        let measure = |message: Message| {
+            for (name, value) in &message.headers {
+                header_bytes += name.len() + value.as_ref().map_or(0, Bytes::len);
+            }
+            out(message);
+        };
+        let mut read = self.data.read(limits, measure, &mut self.errors);
+        read.bytes += header_bytes;
         self.prefetch.note_read(&self.data, read);
         read.records
     }

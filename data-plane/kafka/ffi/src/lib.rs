@@ -22,8 +22,8 @@ mod producer;
 mod rebootstrap;
 
 pub use consumer::{
-    BatchConsumer, Commit, Coverage, GroupError, GroupEvent, GroupMetadata, GroupView, Message, ReadLimits,
-    Timestamp, TimestampKind, TopicPartition,
+    BatchConsumer, Commit, Coverage, GroupError, GroupEvent, GroupMetadata, GroupView, MIN_FETCH_BYTES,
+    Message, ReadLimits, Timestamp, TimestampKind, TopicPartition,
 };
 pub use context::{LoggingContext, controller_id, ping, take_connection_error};
 pub use drop_on_thread::DropOnThread;

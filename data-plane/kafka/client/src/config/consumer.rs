@@ -1,5 +1,7 @@
 //! Consumer settings: group membership, offset reset and prefetch limits.
 
+use towpath_librdkafka::MIN_FETCH_BYTES;
+
 use super::draft::Draft;
 use super::duration;
 use super::rules::{clamped, flag};
@@ -82,7 +84,11 @@ fn fetch_size(draft: &mut Draft<'_>) {
     let bytes = configured.unwrap_or(FETCH_MAX_BYTES);
     draft.set("fetch.max.bytes", bytes.to_string());
     if draft.filled("max.partition.fetch.bytes").is_none() {
-        draft.local.adapts_fetch_size = configured.is_none();
+        // Brokers cap `fetch.min.bytes` at the size of the fetch.
+        let wanted = draft
+            .filled("fetch.min.bytes")
+            .and_then(|bytes| bytes.parse().ok());
+        draft.local.adapts_fetch_size = configured.is_none() && wanted.unwrap_or(1) <= MIN_FETCH_BYTES;
         draft.set("max.partition.fetch.bytes", MAX_PARTITION_FETCH_BYTES);
     }
     if bytes < MESSAGE_MAX_BYTES {

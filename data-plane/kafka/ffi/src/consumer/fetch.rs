@@ -60,7 +60,7 @@ pub(super) struct DataQueue {
 
 // SAFETY: the pointers are handles to objects that librdkafka locks internally, and are only used through `&mut self`.
 unsafe impl Send for DataQueue {}
-// SAFETY: nothing is reachable through `&self`.
+// SAFETY: only `queue`, which is `Sync`, is reachable through `&self`.
 unsafe impl Sync for DataQueue {}
 
 impl DataQueue {

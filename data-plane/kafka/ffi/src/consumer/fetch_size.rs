@@ -6,8 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-const MIN_BYTES: usize = 256 << 10;
-const MAX_BYTES: usize = 16 << 20;
+/// The smallest and initial size of an adaptive fetch.
+pub const MIN_FETCH_BYTES: usize = 256 << 10;
+/// Limits the damage when records suddenly compress much better than those that the size was chosen for.
+const MAX_BYTES: usize = 8 << 20;
 /// The memory that the records of one round of fetches may take.
 const MEMORY_BUDGET: usize = 24 << 20;
 /// A burst of this much memory spans several responses.
@@ -23,7 +25,7 @@ const LEAST_WAIT: Duration = Duration::from_millis(2);
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Burst {
     pub(super) records: usize,
-    /// The total size of keys and values.
+    /// The total size of keys, values and headers.
     pub(super) bytes: usize,
 }
 
@@ -46,7 +48,7 @@ pub(super) struct FetchSize {
 impl FetchSize {
     pub(super) fn new() -> Self {
         Self {
-            bytes: MIN_BYTES,
+            bytes: MIN_FETCH_BYTES,
             burst: Burst::default(),
             drained: None,
             outdated_bursts: 0,
@@ -76,15 +78,15 @@ impl FetchSize {
         let queued_memory = queued * (self.burst.memory() / self.burst.records);
         if queued_memory > 2 * MEMORY_BUDGET {
             // The records have become more compressible, or more brokers have a backlog.
-            self.bytes = MIN_BYTES;
+            self.bytes = MIN_FETCH_BYTES;
         }
         if self.burst.memory() > LONG_BURST {
             // The reader no longer waits, so a smaller size costs no throughput.
-            (self.bytes, self.burst) = ((self.bytes / 2).max(MIN_BYTES), read);
+            (self.bytes, self.burst) = ((self.bytes / 2).max(MIN_FETCH_BYTES), read);
         }
         if queued == 0 {
             // A small burst was not cut short by the size, but by an open transaction or a partition's own limit.
-            self.drained = Some((now, self.burst.bytes >= self.bytes / 2 && is_behind()));
+            self.drained = Some((now, self.burst.memory() >= self.bytes / 2 && is_behind()));
         }
     }
 
@@ -97,12 +99,12 @@ impl FetchSize {
         let within_budget = self.bytes * MEMORY_BUDGET / burst.memory().max(1);
         let wanted = if was_behind {
             within_budget.clamp(self.bytes / 2, self.bytes * MAX_GROWTH)
-        } else if burst.bytes < self.bytes / 4 {
+        } else if burst.memory() < self.bytes / 4 {
             self.bytes / 2
         } else {
             self.bytes
         };
-        let wanted = wanted.clamp(MIN_BYTES, MAX_BYTES);
+        let wanted = wanted.clamp(MIN_FETCH_BYTES, MAX_BYTES);
         if wanted != self.bytes {
             // One response has just arrived, and librdkafka has already sent the next fetch.
             (self.bytes, self.outdated_bursts) = (wanted, 2);
@@ -126,7 +128,7 @@ mod tests {
         fn new() -> Self {
             Self {
                 size: FetchSize::new(),
-                requested: MIN_BYTES,
+                requested: MIN_FETCH_BYTES,
                 now: Instant::now(),
             }
         }
@@ -160,10 +162,23 @@ mod tests {
     }
 
     #[test]
+    fn the_size_grows_although_framing_takes_most_of_each_response() {
+        let (mut size, mut now) = (FetchSize::new(), Instant::now());
+        // Batches of one 50-byte record take about 120 bytes each.
+        let records = MIN_FETCH_BYTES / 120;
+        let bytes = records * 50;
+        for _ in 0..2 {
+            now += FAR;
+            size.note_read(Burst { records, bytes }, 0, now, || true);
+        }
+        assert!(size.bytes() > MIN_FETCH_BYTES);
+    }
+
+    #[test]
     fn the_size_stays_small_while_the_reader_does_not_wait() {
         let mut backlog = Backlog::new();
         backlog.fetch(Duration::from_micros(300), 100, 1);
-        assert_eq!(backlog.size.bytes(), MIN_BYTES);
+        assert_eq!(backlog.size.bytes(), MIN_FETCH_BYTES);
     }
 
     #[test]
@@ -177,7 +192,7 @@ mod tests {
                 .size
                 .note_read(Burst { records, bytes }, 0, backlog.now, || false);
         }
-        assert_eq!(backlog.size.bytes(), MIN_BYTES);
+        assert_eq!(backlog.size.bytes(), MIN_FETCH_BYTES);
     }
 
     #[test]
@@ -191,7 +206,7 @@ mod tests {
                 .size
                 .note_read(Burst { records, bytes }, 5000, backlog.now, || true);
         }
-        assert_eq!(backlog.size.bytes(), MIN_BYTES);
+        assert_eq!(backlog.size.bytes(), MIN_FETCH_BYTES);
     }
 
     #[test]
@@ -202,6 +217,6 @@ mod tests {
         backlog
             .size
             .note_read(Burst { records, bytes }, 200_000, backlog.now, || true);
-        assert_eq!(backlog.size.bytes(), MIN_BYTES);
+        assert_eq!(backlog.size.bytes(), MIN_FETCH_BYTES);
     }
 }

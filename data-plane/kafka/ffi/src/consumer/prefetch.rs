@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
 use std::ptr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rdkafka::consumer::Consumer as _;
 use rdkafka::{ClientConfig, Offset};
@@ -27,6 +27,9 @@ use crate::rebootstrap::ResilientConsumer;
 /// `fetch.wait.max.ms` during a turn. A broker has one fetch at a time, so a long wait for the few partitions of a turn
 /// would stall the others.
 const TURN_WAIT_MS: usize = 20;
+/// How long the short wait continues after a turn. Until the data queue has room again, the partitions of the turn back
+/// off at other times than the rest, so they can still be fetched alone.
+const TURN_AFTERMATH: Duration = Duration::from_millis(500);
 /// librdkafka's default for `fetch.wait.max.ms`.
 const DEFAULT_WAIT_MS: usize = 500;
 
@@ -37,6 +40,8 @@ pub(super) struct Prefetch {
     turn_queue: Queue,
     /// The configured `fetch.wait.max.ms`.
     wait_ms: usize,
+    /// When the last turn ended, if `wait_ms` has not been restored since.
+    turn_ended: Option<Instant>,
     assignment: Assignment,
 }
 
@@ -56,6 +61,7 @@ impl Prefetch {
             // SAFETY: `keep` owns the client. Nobody waits for this queue, because a turn ends before the reader waits.
             turn_queue: unsafe { Queue::create(consumer.client().native_ptr(), Arc::default(), keep) },
             wait_ms: wait_ms.unwrap_or(DEFAULT_WAIT_MS),
+            turn_ended: None,
             assignment: Assignment {
                 starts: BTreeMap::new(),
                 consumer: Arc::clone(consumer),
@@ -110,6 +116,10 @@ impl Prefetch {
                 .to_vec();
             self.begin_turn(&turn);
         }
+        let is_over = |ended: &mut Instant| queued == 0 || now >= *ended + TURN_AFTERMATH;
+        if self.turn_ended.take_if(is_over).is_some() {
+            self.set(c"fetch.wait.max.ms", self.wait_ms);
+        }
     }
 
     fn begin_turn(&mut self, partitions: &[TopicPartition]) {
@@ -117,6 +127,7 @@ impl Prefetch {
             return;
         }
         self.set(c"fetch.wait.max.ms", self.wait_ms.min(TURN_WAIT_MS));
+        self.turn_ended = None;
         self.turn_queue.forward_to(None);
         for partition in partitions {
             self.assignment.forward(partition, &self.turn_queue);
@@ -132,7 +143,7 @@ impl Prefetch {
         for partition in partitions {
             self.assignment.forward(partition, data.queue());
         }
-        self.set(c"fetch.wait.max.ms", self.wait_ms);
+        self.turn_ended = Some(Instant::now());
     }
 
     /// Forwards a partition's records to the data queue. Must be called before the partition is assigned.
@@ -146,8 +157,9 @@ impl Prefetch {
         let value = CString::new(value.to_string()).expect("a number has no NUL");
         // SAFETY: the client is alive.
         let config = unsafe { sys::rd_kafka_conf(self.assignment.client()) }.cast_mut();
-        // SAFETY: the configuration is a writable field of the client, and only this method changes it. The call stores
-        // one aligned `int`, so a broker thread reads either the old or the new value, and both are valid.
+        // SAFETY: the configuration is a writable field of the client, and only this method changes it. Broker threads
+        // read the setting without a lock, which C formally calls a data race. But it is one aligned `int` that they
+        // load once per request, so they see either the old or the new value, and both are valid.
         unsafe { sys::rd_kafka_conf_set(config, name.as_ptr(), value.as_ptr(), ptr::null_mut(), 0) };
     }
 }
@@ -174,30 +186,32 @@ impl Assignment {
     }
 
     /// Reads only what librdkafka has cached, so it never blocks.
-    fn progress(&self) -> Vec<Progress> {
+    fn progress(&mut self) -> Vec<Progress> {
         let partitions: Vec<_> = self.starts.keys().cloned().collect();
         let Ok(list) = list_of(&partitions) else {
             return Vec::new();
         };
         // SAFETY: the client and the list are alive. An entry without a position keeps its invalid offset.
         unsafe { sys::rd_kafka_position(self.client(), list.ptr()) };
-        let entries = list.elements();
-        let all = entries
-            .iter()
-            .zip(&self.starts)
-            .map(|(entry, (partition, start))| {
-                let (low, high) = self.watermarks(partition);
-                let position = match (entry.offset(), *start) {
-                    (Offset::Offset(offset), _) | (_, Offset::Offset(offset)) => Some(offset),
-                    _ => None,
-                };
-                Progress {
-                    partition: partition.clone(),
-                    position,
-                    is_behind: position.unwrap_or(low) < high,
-                }
+        let mut all = Vec::with_capacity(partitions.len());
+        for (entry, partition) in list.elements().iter().zip(partitions) {
+            let (low, high) = self.watermarks(&partition);
+            let start = self.starts.entry(partition.clone()).or_insert(Offset::Beginning);
+            if *start == Offset::End && high > 0 {
+                // librdkafka does not reveal where the end was, but it was no later than this.
+                *start = Offset::Offset(high);
+            }
+            let position = match (entry.offset(), *start) {
+                (Offset::Offset(offset), _) | (_, Offset::Offset(offset)) => Some(offset),
+                _ => None,
+            };
+            all.push(Progress {
+                partition,
+                position,
+                is_behind: position.unwrap_or(low) < high,
             });
-        all.collect()
+        }
+        all
     }
 
     /// Returns the first and the end offset according to the last fetch response. They are equal if they are unknown.

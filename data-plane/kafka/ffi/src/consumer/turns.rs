@@ -14,7 +14,7 @@ use super::TopicPartition;
 
 /// The time from the start of a round until its first turn. A reader that keeps up reads all partitions within it.
 const FIRST_TURN_AFTER: Duration = Duration::from_secs(1);
-/// A turn that brings no records ends after this time.
+/// A turn ends after this time, or when it has brought half as many records as the data queue holds.
 const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A round ends after this many consecutive turns without progress. A partition can be behind and still have nothing to
 /// read, because it is paused or a transaction is open.
@@ -123,7 +123,7 @@ impl Turns {
         let Phase::Turn { until, partitions } = &mut self.phase else {
             return Vec::new();
         };
-        if fetched == 0 && queued > 0 && now < *until {
+        if fetched * 2 < queued && now < *until {
             return Vec::new();
         }
         let partitions = std::mem::take(partitions);

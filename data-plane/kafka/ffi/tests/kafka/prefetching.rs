@@ -4,28 +4,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use towpath_librdkafka::{BatchConsumer, Message};
+use towpath_librdkafka::{BatchConsumer, BatchProducer, Message, MockBroker};
 
 use crate::support::{
     BUFFER, Latest, Record, consumer_config, deliver, join, kafka, number, producer_config, read, topic,
     unique,
 };
 
-/// Creates a topic in which each partition has the records `0..records`, of 1 kB each and in batches of 16 kB.
-async fn backlog(bootstrap: &str, partitions: i32, records: u64) -> Arc<str> {
-    let topic = topic(bootstrap, "backlog", partitions).await;
+/// Writes the records `0..records` to each partition, of 1 kB each and in batches of 16 kB.
+async fn fill(bootstrap: &str, topic: &Arc<str>, partitions: i32, records: u64) {
     let mut config = producer_config(bootstrap);
-    let producer = towpath_librdkafka::BatchProducer::new(config.set("batch.size", "16384"), BUFFER).unwrap();
+    let producer = BatchProducer::new(config.set("batch.size", "16384"), BUFFER).unwrap();
     let mut lane = producer.lane().unwrap();
     for partition in 0..partitions {
         let record = |token| Record {
             partition: Some(partition),
             key: Some(vec![b'k'; 1000]),
-            ..Record::numbered(&topic, token)
+            ..Record::numbered(topic, token)
         };
         deliver(&mut lane, &(0..records).map(record).collect::<Vec<_>>()).await;
     }
-    topic
 }
 
 fn by_partition(messages: &[Message]) -> BTreeMap<i32, Vec<u64>> {
@@ -43,7 +41,8 @@ fn by_partition(messages: &[Message]) -> BTreeMap<i32, Vec<u64>> {
 async fn a_slow_reader_gets_all_partitions_in_order_before_one_backlog_ends() {
     const RECORDS: u64 = 4000;
     let bootstrap = kafka().await;
-    let topic = backlog(&bootstrap, 6, RECORDS).await;
+    let topic = topic(&bootstrap, "backlog", 6).await;
+    fill(&bootstrap, &topic, 6, RECORDS).await;
     // One partition fills a response, and one response fills the queue.
     let mut config = consumer_config(&bootstrap, &unique("slow"));
     config
@@ -73,17 +72,17 @@ async fn a_slow_reader_gets_all_partitions_in_order_before_one_backlog_ends() {
 
 #[tokio::test]
 async fn fetches_start_small_and_grow_while_the_reader_waits_for_a_backlog() {
-    const RECORDS: usize = 30_000;
-    let bootstrap = kafka().await;
-    let topic = backlog(&bootstrap, 1, RECORDS as u64).await;
-    let mut config = consumer_config(&bootstrap, &unique("growing"));
-    // The broker delays each response, because none reaches this minimum.
-    config
-        .set("fetch.min.bytes", "100000000")
-        .set("fetch.wait.max.ms", "200");
-    config
-        .set("max.partition.fetch.bytes", "4000000")
-        .set("statistics.interval.ms", "50");
+    // The mock broker returns only one batch per partition, so a large response needs many partitions.
+    const RECORDS: usize = 100 * 300;
+    let (topic, broker) = (unique("growing"), MockBroker::start().unwrap());
+    broker.create_topic(&topic, 100).unwrap();
+    fill(&broker.bootstrap_servers(), &topic, 100, 300).await;
+    broker
+        .cluster()
+        .broker_round_trip_time(1, Duration::from_millis(200))
+        .unwrap();
+    let mut config = consumer_config(&broker.bootstrap_servers(), &unique("growing"));
+    config.set("statistics.interval.ms", "50");
     let latest = Arc::new(Latest::default());
     let mut consumer = BatchConsumer::new(&config)
         .unwrap()
@@ -97,5 +96,5 @@ async fn fetches_start_small_and_grow_while_the_reader_waits_for_a_backlog() {
     assert!(first < 600, "{first} records arrived at once");
     // At the initial size, the backlog would take more than 110 fetches.
     let fetches = latest.total("/req/Fetch");
-    assert!((8..40).contains(&fetches), "{fetches} fetches");
+    assert!((10..60).contains(&fetches), "{fetches} fetches");
 }

@@ -533,3 +533,17 @@ fn librdkafka_accepts_what_comes_out() {
         done.librdkafka.to_client_config().create_native_config().unwrap();
     }
 }
+
+#[test]
+fn the_fetch_size_adapts_only_if_no_setting_depends_on_it() {
+    let adapts = |key, value| {
+        overrides(Consumer, &[(key, value)])
+            .unwrap()
+            .local
+            .adapts_fetch_size
+    };
+    assert!(adapts("fetch.min.bytes", "100000"));
+    assert!(!adapts("fetch.min.bytes", "1048576"));
+    assert!(!adapts("fetch.max.bytes", "52428800"));
+    assert!(!adapts("max.partition.fetch.bytes", "1048576"));
+}
