@@ -220,8 +220,10 @@ impl SourceRecordReader {
             }
             tag::STRUCT => {
                 let schema = self.inner_schema(input)?;
-                let values = schema.fields().iter().map(|_| self.value(input, depth + 1));
-                let values = values.collect::<Result<_>>()?;
+                let mut values = Vec::with_capacity(schema.fields().len());
+                for _ in schema.fields() {
+                    values.push(self.value(input, depth + 1)?);
+                }
                 Value::Struct(Struct::of(schema, values)?)
             }
             tag::DECIMAL => {
