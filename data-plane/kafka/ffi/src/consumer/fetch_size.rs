@@ -17,9 +17,10 @@ const LONG_BURST: usize = 8 * MEMORY_BUDGET;
 /// librdkafka's memory per queued record, in addition to its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 400;
 /// The size grows by at most this factor at a time.
-const MAX_GROWTH: usize = 8;
-/// A shorter gap between records occurs while librdkafka parses a response, and does not end a burst.
-const LEAST_WAIT: Duration = Duration::from_millis(2);
+const MAX_GROWTH: usize = 4;
+/// A gap between records ends a burst if it lasts a quarter of the previous wait, within these bounds. Shorter gaps occur
+/// while librdkafka parses a response, especially on a busy machine.
+const LEAST_WAIT: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(20));
 
 /// Records that were read without waiting for the broker.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,6 +42,8 @@ pub(super) struct FetchSize {
     burst: Burst,
     /// When the queue became empty, and whether the broker had more records then.
     drained: Option<(Instant, bool)>,
+    /// The gap that ended the last burst.
+    last_wait: Duration,
     /// How many of the coming bursts were requested before the last change of the size.
     outdated_bursts: u8,
 }
@@ -51,6 +54,7 @@ impl FetchSize {
             bytes: MIN_FETCH_BYTES,
             burst: Burst::default(),
             drained: None,
+            last_wait: Duration::ZERO,
             outdated_bursts: 0,
         }
     }
@@ -69,8 +73,9 @@ impl FetchSize {
         is_behind: impl FnOnce() -> bool,
     ) {
         if let Some((since, was_behind)) = self.drained.take()
-            && now.saturating_duration_since(since) >= LEAST_WAIT
+            && now.saturating_duration_since(since) >= (self.last_wait / 4).clamp(LEAST_WAIT.0, LEAST_WAIT.1)
         {
+            self.last_wait = now - since;
             self.end_burst(was_behind);
         }
         self.burst.records = self.burst.records.saturating_add(read.records);
@@ -85,9 +90,14 @@ impl FetchSize {
             (self.bytes, self.burst) = ((self.bytes / 2).max(MIN_FETCH_BYTES), read);
         }
         if queued == 0 {
-            // A small burst was not cut short by the size, but by an open transaction or a partition's own limit.
-            self.drained = Some((now, self.burst.memory() >= self.bytes / 2 && is_behind()));
+            let may_change = self.bytes > MIN_FETCH_BYTES || self.was_limited(self.burst);
+            self.drained = Some((now, may_change && is_behind()));
         }
+    }
+
+    /// A small burst was not cut short by the size, but by an open transaction or a partition's own limit.
+    fn was_limited(&self, burst: Burst) -> bool {
+        burst.memory() >= self.bytes / 2
     }
 
     fn end_burst(&mut self, was_behind: bool) {
@@ -97,12 +107,10 @@ impl FetchSize {
             return;
         }
         let within_budget = self.bytes * MEMORY_BUDGET / burst.memory().max(1);
-        let wanted = if was_behind {
-            within_budget.clamp(self.bytes / 2, self.bytes * MAX_GROWTH)
-        } else if burst.memory() < self.bytes / 4 {
-            self.bytes / 2
-        } else {
-            self.bytes
+        let wanted = match (was_behind, self.was_limited(burst)) {
+            (true, true) => within_budget.clamp(self.bytes / 2, self.bytes * MAX_GROWTH),
+            (false, false) => self.bytes / 2,
+            _ => self.bytes,
         };
         let wanted = wanted.clamp(MIN_FETCH_BYTES, MAX_BYTES);
         if wanted != self.bytes {
@@ -172,6 +180,26 @@ mod tests {
             size.note_read(Burst { records, bytes }, 0, now, || true);
         }
         assert!(size.bytes() > MIN_FETCH_BYTES);
+    }
+
+    #[test]
+    fn pauses_within_a_response_do_not_change_the_size() {
+        let mut backlog = Backlog::new();
+        backlog.fetch(FAR, 1000, 10);
+        let settled = backlog.size.bytes();
+        let records = settled / 1000;
+        let bytes = records * 1000;
+        for part in 0..100 {
+            backlog.now += if part % 10 == 0 {
+                FAR
+            } else {
+                Duration::from_millis(4)
+            };
+            backlog
+                .size
+                .note_read(Burst { records, bytes }, 0, backlog.now, || true);
+            assert!(backlog.size.bytes().abs_diff(settled) < settled / 10);
+        }
     }
 
     #[test]
