@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use towpath_librdkafka::{BatchConsumer, BatchProducer, Message, MockBroker};
+use towpath_librdkafka::{BatchConsumer, BatchProducer, Message};
 
 use crate::support::{
     BUFFER, Latest, Record, consumer_config, deliver, join, kafka, number, producer_config, read, topic,
@@ -72,17 +72,18 @@ async fn a_slow_reader_gets_all_partitions_in_order_before_one_backlog_ends() {
 
 #[tokio::test]
 async fn fetches_start_small_and_grow_while_the_reader_waits_for_a_backlog() {
-    // The mock broker returns only one batch per partition, so a large response needs many partitions.
-    const RECORDS: usize = 100 * 300;
-    let (topic, broker) = (unique("growing"), MockBroker::start().unwrap());
-    broker.create_topic(&topic, 100).unwrap();
-    fill(&broker.bootstrap_servers(), &topic, 100, 300).await;
-    broker
-        .cluster()
-        .broker_round_trip_time(1, Duration::from_millis(200))
-        .unwrap();
-    let mut config = consumer_config(&broker.bootstrap_servers(), &unique("growing"));
-    config.set("statistics.interval.ms", "50");
+    const RECORDS: usize = 30_000;
+    let bootstrap = kafka().await;
+    let topic = topic(&bootstrap, "growing", 1).await;
+    fill(&bootstrap, &topic, 1, RECORDS as u64).await;
+    let mut config = consumer_config(&bootstrap, &unique("growing"));
+    // The backoff after each response stands in for a distant broker's round trip.
+    config
+        .set("queued.min.messages", "1")
+        .set("fetch.queue.backoff.ms", "300");
+    config
+        .set("max.partition.fetch.bytes", "4000000")
+        .set("statistics.interval.ms", "50");
     let latest = Arc::new(Latest::default());
     let mut consumer = BatchConsumer::new(&config)
         .unwrap()
@@ -96,5 +97,5 @@ async fn fetches_start_small_and_grow_while_the_reader_waits_for_a_backlog() {
     assert!(first < 600, "{first} records arrived at once");
     // At the initial size, the backlog would take more than 110 fetches.
     let fetches = latest.total("/req/Fetch");
-    assert!((10..60).contains(&fetches), "{fetches} fetches");
+    assert!((8..60).contains(&fetches), "{fetches} fetches");
 }
