@@ -87,6 +87,8 @@ impl Rest {
         let tasks = status["tasks"].as_array()?.clone();
         tasks
             .iter()
+            // A running task has a trace too while it waits for Kafka.
+            .filter(|task| task["state"] == "FAILED")
             .find_map(|task| task["trace"].as_str().map(str::to_owned))
     }
 }
