@@ -420,7 +420,7 @@ impl Reason {
         match self {
             Self::Room(topic) => trace::from_error(&ConnectorError::retriable(format!(
                 "Kafka is not accepting records for topic \"{topic}\": check that the topic exists and that its \
-                 brokers are available"
+                 brokers are available. With a quota or a very slow link, lower the producer's `batch.size`"
             ))),
             Self::Error(trace) => trace.clone(),
         }

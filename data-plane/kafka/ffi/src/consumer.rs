@@ -20,6 +20,7 @@ mod leave;
 mod partitions;
 mod prefetch;
 mod queries;
+mod queue_depth;
 mod turns;
 
 use std::any::Any;
@@ -263,7 +264,7 @@ impl BatchConsumer {
     /// Counts as a poll for `max.poll.interval.ms`, while the caller waits for something else.
     pub fn keep_alive(&mut self) {
         self.data.poll_nothing();
-        self.prefetch.note_read(&self.data, Burst::default());
+        self.prefetch.note_read(&self.data, Burst::default(), 0);
     }
 
     /// Whether errors arrived with the records. [`Self::poll_event`] returns them.
@@ -285,7 +286,7 @@ impl BatchConsumer {
         };
         let mut read = self.data.read(limits, measure, &mut self.errors);
         read.bytes += header_bytes;
-        self.prefetch.note_read(&self.data, read);
+        self.prefetch.note_read(&self.data, read, limits.records);
         read.records
     }
 

@@ -20,6 +20,9 @@ const FETCH_MAX_BYTES: i64 = 8 << 20;
 const MAX_PARTITION_FETCH_BYTES: &str = "262144";
 /// librdkafka's default `message.max.bytes`, which it requires to be at most `fetch.max.bytes`.
 const MESSAGE_MAX_BYTES: i64 = 1_000_000;
+/// librdkafka's limit for a response, and for a zstd batch after decompression. With its default of 100 MB it rejects
+/// valid batches as corrupt. The value stays below what a TLS alert looks like as a length, to keep detecting that.
+const RECEIVE_MAX_BYTES: i64 = 300 << 20;
 const FETCH_LIMITS: (i64, i64) = (1000, 2_147_483_135);
 
 /// Defaults of both the Java client and librdkafka.
@@ -90,6 +93,10 @@ fn fetch_size(draft: &mut Draft<'_>) {
             .and_then(|bytes| bytes.parse().ok());
         draft.local.adapts_fetch_size = configured.is_none() && wanted.unwrap_or(1) <= MIN_FETCH_BYTES;
         draft.set("max.partition.fetch.bytes", MAX_PARTITION_FETCH_BYTES);
+    }
+    // For a larger fetch, librdkafka raises the limit itself.
+    if bytes < RECEIVE_MAX_BYTES - MESSAGE_MAX_BYTES {
+        draft.set("receive.message.max.bytes", RECEIVE_MAX_BYTES.to_string());
     }
     if bytes < MESSAGE_MAX_BYTES {
         draft.set("message.max.bytes", bytes.to_string());

@@ -417,3 +417,35 @@ async fn a_member_that_the_group_went_on_without_commits_nothing_and_comes_back(
     reader.commit(&offset(&topic, 100)).await.unwrap();
     reader.close().await;
 }
+
+#[tokio::test]
+async fn a_zstd_batch_that_expands_to_80_mb_is_read() {
+    use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+
+    let kafka = kafka().await;
+    let topic = topic(&kafka, "expands", 1).await;
+    let mut config = ClientConfig::new();
+    config
+        .set("bootstrap.servers", &kafka)
+        .set("compression.type", "zstd")
+        .set("linger.ms", "60000");
+    config
+        .set("batch.size", "100000000")
+        .set("message.max.bytes", "100000000");
+    let (producer, value): (BaseProducer, _) = (config.create().unwrap(), vec![b'a'; 500_000]);
+    for _ in 0..160 {
+        producer
+            .send(BaseRecord::<(), _>::to(&topic).payload(&value))
+            .unwrap();
+    }
+    producer.flush(DEADLINE).unwrap();
+
+    let mut consumer = consumer(&kafka, &unique("expands"), &topics(&[&topic])).await;
+    assigned(consumer.as_mut(), &[&topic]).await;
+    let records = read(consumer.as_mut(), 160).await;
+    assert!(
+        records
+            .iter()
+            .all(|record| record.value.as_deref() == Some(&value[..]))
+    );
+}

@@ -18,6 +18,11 @@ const LONG_BURST: usize = 8 * MEMORY_BUDGET;
 const RECORD_OVERHEAD_BYTES: usize = 400;
 /// The size grows by at most this factor at a time.
 const MAX_GROWTH: usize = 4;
+/// The time that a response should take at most. A longer wait means that the link's bandwidth is the limit, and a
+/// larger fetch would only come closer to the request timeout.
+const TARGET_WAIT: Duration = Duration::from_secs(2);
+/// The size returns to its minimum after this long without a record, in case fetches are timing out.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 /// A gap between records ends a burst if it lasts a quarter of the previous wait, within these bounds. Shorter gaps occur
 /// while librdkafka parses a response, especially on a busy machine.
 const LEAST_WAIT: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(20));
@@ -95,6 +100,16 @@ impl FetchSize {
         }
     }
 
+    /// Notes a read that returned no record.
+    pub(super) fn note_nothing(&mut self, now: Instant) {
+        if self
+            .drained
+            .is_some_and(|(since, _)| now.saturating_duration_since(since) >= STALLED_AFTER)
+        {
+            *self = Self::new();
+        }
+    }
+
     /// A small burst was not cut short by the size, but by an open transaction or a partition's own limit.
     fn was_limited(&self, burst: Burst) -> bool {
         burst.memory() >= self.bytes / 2
@@ -107,8 +122,10 @@ impl FetchSize {
             return;
         }
         let within_budget = self.bytes * MEMORY_BUDGET / burst.memory().max(1);
+        let in_time = self.bytes as u128 * TARGET_WAIT.as_micros() / self.last_wait.as_micros().max(1);
+        let most = within_budget.min(usize::try_from(in_time).unwrap_or(usize::MAX));
         let wanted = match (was_behind, self.was_limited(burst)) {
-            (true, true) => within_budget.clamp(self.bytes / 2, self.bytes * MAX_GROWTH),
+            (true, true) => most.clamp(self.bytes / 2, self.bytes * MAX_GROWTH),
             (false, false) => self.bytes / 2,
             _ => self.bytes,
         };
@@ -200,6 +217,34 @@ mod tests {
                 .note_read(Burst { records, bytes }, 0, backlog.now, || true);
             assert!(backlog.size.bytes().abs_diff(settled) < settled / 10);
         }
+    }
+
+    #[test]
+    fn on_a_slow_link_a_response_takes_about_two_seconds() {
+        for (bytes_per_second, expected) in [(100_000, MIN_FETCH_BYTES), (1_000_000, 2_000_000)] {
+            let (mut size, mut now, mut requested) = (FetchSize::new(), Instant::now(), MIN_FETCH_BYTES);
+            for _ in 0..30 {
+                let bytes = std::mem::replace(&mut requested, size.bytes());
+                now += Duration::from_micros(bytes as u64 * 1_000_000 / bytes_per_second);
+                let records = bytes / 1000;
+                size.note_read(Burst { records, bytes }, 0, now, || true);
+            }
+            assert!(
+                size.bytes().abs_diff(expected) < expected / 10,
+                "{}",
+                size.bytes()
+            );
+        }
+    }
+
+    #[test]
+    fn the_size_returns_to_its_minimum_when_no_response_arrives() {
+        let mut backlog = Backlog::new();
+        backlog.fetch(FAR, 1000, 1);
+        backlog.size.note_nothing(backlog.now + FAR);
+        assert_eq!(backlog.size.bytes(), MAX_BYTES);
+        backlog.size.note_nothing(backlog.now + Duration::from_secs(60));
+        assert_eq!(backlog.size.bytes(), MIN_FETCH_BYTES);
     }
 
     #[test]

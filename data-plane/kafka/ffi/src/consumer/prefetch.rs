@@ -1,5 +1,5 @@
-//! Steers librdkafka's prefetching: the [size](super::fetch_size) of fetches, and the [turns](super::turns) of
-//! partitions.
+//! Steers librdkafka's prefetching: the [size](super::fetch_size) of fetches, the [depth](super::queue_depth) of the
+//! queue, and the [turns](super::turns) of partitions.
 //!
 //! During a turn, the chosen partitions are forwarded to a second queue. librdkafka applies its prefetch limit per
 //! queue, so it fetches them although the data queue is full. Their records are then appended to the data queue, which
@@ -20,6 +20,7 @@ use super::TopicPartition;
 use super::fetch::DataQueue;
 use super::fetch_size::{Burst, FetchSize};
 use super::partitions::list_of;
+use super::queue_depth::QueueDepth;
 use super::turns::{Progress, Turns};
 use crate::native::Queue;
 use crate::rebootstrap::ResilientConsumer;
@@ -32,10 +33,13 @@ const TURN_WAIT_MS: usize = 20;
 const TURN_AFTERMATH: Duration = Duration::from_millis(500);
 /// librdkafka's default for `fetch.wait.max.ms`.
 const DEFAULT_WAIT_MS: usize = 500;
+/// librdkafka's default for `queued.min.messages`.
+const DEFAULT_DEPTH: usize = 100_000;
 
 pub(super) struct Prefetch {
     /// `None` if `fetch.max.bytes` is fixed.
     size: Option<FetchSize>,
+    depth: QueueDepth,
     turns: Turns,
     turn_queue: Queue,
     /// The configured `fetch.wait.max.ms`.
@@ -54,13 +58,19 @@ struct Assignment {
 impl Prefetch {
     pub(super) fn new(consumer: &Arc<ResilientConsumer>, config: &ClientConfig) -> Self {
         let keep = Arc::clone(consumer) as Arc<dyn Any + Send + Sync>;
-        let wait_ms = config.get("fetch.wait.max.ms").and_then(|text| text.parse().ok());
+        let number = |key, default| {
+            config
+                .get(key)
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(default)
+        };
         Self {
             size: None,
+            depth: QueueDepth::new(number("queued.min.messages", DEFAULT_DEPTH), Instant::now()),
             turns: Turns::new(Instant::now()),
             // SAFETY: `keep` owns the client. Nobody waits for this queue, because a turn ends before the reader waits.
             turn_queue: unsafe { Queue::create(consumer.client().native_ptr(), Arc::default(), keep) },
-            wait_ms: wait_ms.unwrap_or(DEFAULT_WAIT_MS),
+            wait_ms: number("fetch.wait.max.ms", DEFAULT_WAIT_MS),
             turn_ended: None,
             assignment: Assignment {
                 starts: BTreeMap::new(),
@@ -88,10 +98,10 @@ impl Prefetch {
             .retain(|partition, _| !is_revoked(partition));
     }
 
-    /// Must be called after each read, also if it returned nothing.
-    pub(super) fn note_read(&mut self, data: &DataQueue, read: Burst) {
+    /// Must be called after each read of at most `wanted` records, also if it returned nothing.
+    pub(super) fn note_read(&mut self, data: &DataQueue, read: Burst, wanted: usize) {
         let (now, queued) = (Instant::now(), data.queue().len());
-        if let Some(size) = self.size.as_mut().filter(|_| read.records > 0) {
+        if let Some(size) = &mut self.size {
             let before = size.bytes();
             let is_behind = || {
                 self.assignment
@@ -99,11 +109,17 @@ impl Prefetch {
                     .iter()
                     .any(|partition| partition.is_behind)
             };
-            size.note_read(read, queued, now, is_behind);
+            match read.records {
+                0 => size.note_nothing(now),
+                _ => size.note_read(read, queued, now, is_behind),
+            }
             let after = size.bytes();
             if after != before {
                 self.set(c"fetch.max.bytes", after);
             }
+        }
+        if let Some(depth) = self.depth.note_read((read.records, wanted), queued, now) {
+            self.set(c"queued.min.messages", depth);
         }
         if self.turns.is_in_turn() {
             let turn = self.turns.end_if_due(now, queued, self.turn_queue.len());
@@ -159,7 +175,7 @@ impl Prefetch {
         let config = unsafe { sys::rd_kafka_conf(self.assignment.client()) }.cast_mut();
         // SAFETY: the configuration is a writable field of the client, and only this method changes it. Broker threads
         // read the setting without a lock, which C formally calls a data race. But it is one aligned `int` that they
-        // load once per request, so they see either the old or the new value, and both are valid.
+        // load once per use, so they see either the old or the new value, and both are valid.
         unsafe { sys::rd_kafka_conf_set(config, name.as_ptr(), value.as_ptr(), ptr::null_mut(), 0) };
     }
 }
