@@ -5,6 +5,9 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::sync::Arc;
 
+/// POSIX's `PIPE_BUF` on Linux: a longer write to a pipe can interleave with other writers.
+const ATOMIC_PIPE_BYTES: usize = 4096;
+
 #[derive(Debug)]
 pub(crate) enum Output {
     Regular(File),
@@ -28,14 +31,14 @@ impl Output {
         .await
     }
 
-    /// Writes the lines and clears the buffer. A single write call keeps other tasks on the same file from
-    /// interleaving.
+    /// Writes the lines and clears the buffer. Each write call holds whole lines, so that other tasks on the same file
+    /// do not interleave within a line.
     pub(crate) async fn write(&mut self, lines: &mut String) -> io::Result<()> {
         match self {
             Self::Regular(file) => file.write_all(lines.as_bytes())?,
             Self::Stream(file) => {
                 let (file, lines) = (Arc::clone(file), std::mem::take(lines));
-                blocking(move || (&*file).write_all(lines.as_bytes())).await?;
+                blocking(move || write_atomically(&file, lines.as_bytes())).await?;
             }
             Self::Stdout => {
                 let lines = std::mem::take(lines);
@@ -50,6 +53,19 @@ impl Output {
         lines.clear();
         Ok(())
     }
+}
+
+/// Writes as many whole lines at a time as a pipe takes atomically. A longer line is written alone.
+fn write_atomically(mut stream: &File, lines: &[u8]) -> io::Result<()> {
+    let (mut start, mut end) = (0, 0);
+    for line in lines.split_inclusive(|byte| *byte == b'\n') {
+        if end - start + line.len() > ATOMIC_PIPE_BYTES {
+            stream.write_all(&lines[start..end])?;
+            start = end;
+        }
+        end += line.len();
+    }
+    stream.write_all(&lines[start..])
 }
 
 async fn blocking<R: Send + 'static>(work: impl FnOnce() -> io::Result<R> + Send + 'static) -> io::Result<R> {

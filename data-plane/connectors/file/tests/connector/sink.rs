@@ -130,3 +130,33 @@ async fn a_sink_file_that_cannot_be_opened_or_written_fails_the_task() {
     let error = task.put(&[sink_record(Value::from("x"))]).await.err().unwrap();
     assert_eq!(error.kind(), ErrorKind::External);
 }
+
+#[tokio::test]
+async fn two_tasks_on_one_pipe_do_not_splice_lines() {
+    let dir = tempfile::tempdir().unwrap();
+    let pipe = dir.path().join("pipe");
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let config = sink_config(&pipe);
+    let reader = std::thread::spawn(move || std::fs::read_to_string(pipe).unwrap());
+    let (first, second) = (sink(&config).await.unwrap(), sink(&config).await.unwrap());
+    let write = async |mut task: Box<dyn SinkTask>, letter: &str| {
+        let records = vec![sink_record(Value::from(letter.repeat(998).as_str())); 5000];
+        task.put(&records).await.unwrap();
+        task.pre_commit(&TopicPartitionOffsets::new()).await.unwrap();
+    };
+    tokio::join!(write(first, "a"), write(second, "b"));
+
+    let text = reader.join().unwrap();
+    for letter in ["a", "b"] {
+        assert_eq!(
+            text.lines().filter(|line| *line == letter.repeat(998)).count(),
+            5000
+        );
+    }
+}
