@@ -59,6 +59,12 @@ fn order(draft: &mut Draft<'_>) {
             draft.problem(key, *message);
         }
     }
+    if wanted.is_none() && in_flight.is_some_and(|count| count > MAX_IDEMPOTENT_IN_FLIGHT) {
+        draft.warn(
+            "max.in.flight.requests.per.connection",
+            "disables idempotence because it is above 5, so a retry can duplicate and reorder records",
+        );
+    }
     let idempotent = wanted.unwrap_or(possible);
     let default_in_flight = if idempotent { MAX_IDEMPOTENT_IN_FLIGHT } else { 1 };
     draft.set("enable.idempotence", idempotent.to_string());

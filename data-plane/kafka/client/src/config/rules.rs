@@ -94,7 +94,7 @@ pub(super) fn clamped(draft: &mut Draft<'_>, key: &str, least: i64, most: i64) -
     if within != number {
         draft.warn(
             key,
-            format!("{within} is used: librdkafka accepts {least} to {most}"),
+            format!("is outside librdkafka's range of {least} to {most}, so {within} is used"),
         );
     }
     Some(within)

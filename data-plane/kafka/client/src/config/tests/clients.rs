@@ -374,6 +374,15 @@ fn what_towpath_does_itself_is_kept_apart() {
 }
 
 #[test]
+fn disabling_idempotence_by_the_number_of_requests_gives_a_warning() {
+    const KEY: &str = "max.in.flight.requests.per.connection";
+    let (_, warnings) = one(Producer, KEY, "100", KEY);
+    assert!(warnings[0].contains("disables idempotence"), "{warnings:?}");
+    let deliberate = overrides(Producer, &[(KEY, "100"), ("enable.idempotence", "false")]);
+    assert!(deliberate.unwrap().warnings.is_empty());
+}
+
+#[test]
 fn order_is_kept_with_idempotence_unless_the_users_settings_are_against_it() {
     let cases: [(Pairs, &str, &str); 8] = [
         (&[], "true", "5"),
