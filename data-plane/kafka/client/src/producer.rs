@@ -430,7 +430,7 @@ impl RecordProducer for TaskProducer {
                     self.forget(&topic);
                     tokio::time::sleep(METADATA_BACKOFF).await;
                 }
-                Stop::Done => {}
+                Stop::Done | Stop::TooLarge => {}
             }
         }
     }
@@ -505,7 +505,8 @@ pub(crate) fn restart_error(code: ErrorCode) -> ClientError {
 pub(crate) fn not_written(code: ErrorCode) -> ClientError {
     let hint = match code {
         ErrorCode::MessageSizeTooLarge => {
-            ": raise `max.request.size` of the producer and `max.message.bytes` of the topic if it is to be written"
+            ": raise `max.request.size` of the producer and `max.message.bytes` of the topic if it is to be written, \
+             even to a dead letter topic"
         }
         ErrorCode::MessageTimedOut => " (`delivery.timeout.ms`)",
         ErrorCode::InvalidTopic => {

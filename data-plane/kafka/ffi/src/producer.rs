@@ -112,6 +112,9 @@ pub enum Stop {
     Done,
     /// The buffer is full. [`Lane::room`] waits for space.
     Full,
+    /// The last accepted record is too large, and its failed delivery report is ready. The caller decides whether later
+    /// records may overtake it.
+    TooLarge,
     /// The topic's partitions are not known. Send again when [`BatchProducer::partition_count`] has found them.
     UnknownTopic(Arc<str>),
 }
@@ -146,6 +149,8 @@ struct Shared {
     /// Topics that are partitioned by key regardless of `partitioning`.
     keyed_topics: OnceLock<HashSet<String>>,
     sticky_bytes: usize,
+    /// `message.max.bytes`. librdkafka rejects a larger record.
+    max_record_bytes: usize,
     limits: BatchLimits,
     batches: Batches,
     lanes: Mutex<Lanes>,
@@ -181,6 +186,7 @@ impl BatchProducer {
             partitioning,
             keyed_topics: OnceLock::new(),
             sticky_bytes: limits::number(&config, "batch.size", STICKY_BYTES),
+            max_record_bytes: limits::number(&config, "message.max.bytes", limits::DEFAULT_BYTES),
             limits: BatchLimits::from_config(&config),
             batches: Batches::from_config(&config),
             lanes,

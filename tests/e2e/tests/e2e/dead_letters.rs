@@ -194,3 +194,21 @@ async fn an_exactly_once_source_keeps_each_bad_record_once_though_it_is_killed()
     let letters = a_source_keeps_bad_records(&mut cluster, &services, 3).await;
     assert_eq!(letters.len(), RECORDS / 100, "each once");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_tolerates_no_errors_writes_nothing_after_a_record_that_is_too_large() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let (topic, input) = (unique_name("too-large"), cluster.file("lines.txt"));
+    let mut lines: Vec<_> = (0..RECORDS).map(|number| number.to_string()).collect();
+    lines[10] = "x".repeat(1_100_000);
+    std::fs::write(&input, lines.join("\n")).unwrap();
+    let config = json!({
+        "connector.class": "FileStreamSource", "file": input, "topic": topic, "value.converter": STRING,
+    });
+    cluster.rest.create(&topic, config).await;
+
+    let has_failed = || async { cluster.rest.traces(&topic).await.contains("max.request.size") };
+    wait_until("the task to fail", TIMEOUT, has_failed).await.unwrap();
+    assert_eq!(records(&services, &topic).await, lines[..10]);
+}

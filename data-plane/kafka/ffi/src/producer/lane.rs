@@ -71,6 +71,17 @@ impl Lane {
                     break;
                 }
                 let outgoing = self.outgoing(&record)?;
+                if outgoing.bytes() > self.shared.max_record_bytes {
+                    if run.is_empty() {
+                        let rejected = self.reject(topic, &[outgoing], RDKafkaErrorCode::MessageSizeTooLarge);
+                        let stop = if rejected == 0 { Stop::Full } else { Stop::TooLarge };
+                        return Ok(Sent {
+                            count: count + rejected,
+                            stop,
+                        });
+                    }
+                    break;
+                }
                 bytes += outgoing.bytes();
                 run.push(outgoing);
             }

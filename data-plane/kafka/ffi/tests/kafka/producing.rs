@@ -177,7 +177,10 @@ async fn a_record_that_is_too_large_is_refused_and_the_others_are_sent() {
         records[4].value = Some(vec![0; 1_200_000]);
         records[4].headers = headers;
         let sent = lane.try_send(&records, Record::view).unwrap();
-        assert_eq!((sent.count, sent.stop), (10, Stop::Done));
+        assert_eq!((sent.count, sent.stop), (5, Stop::TooLarge));
+        assert!(lane.has_deliveries());
+        let sent = lane.try_send(&records[5..], Record::view).unwrap();
+        assert_eq!((sent.count, sent.stop), (5, Stop::Done));
         let all = deliveries(&mut lane, 10).await;
         let refused: Vec<_> = all.iter().filter(|delivery| delivery.result.is_err()).collect();
         assert_eq!(

@@ -201,7 +201,7 @@ pub(crate) async fn send_all(lane: &mut Lane, records: &[Record], deliveries: &m
         let sent = lane.try_send(rest, Record::view).unwrap();
         rest = &rest[sent.count..];
         match sent.stop {
-            Stop::Done => {}
+            Stop::Done | Stop::TooLarge => {}
             Stop::Full => tokio::time::timeout(DEADLINE, lane.room())
                 .await
                 .expect("room is made"),

@@ -142,6 +142,10 @@ impl Acknowledged {
             .get_or_insert_with(|| ConnectorError::external(what).with_source(cause));
     }
 
+    pub(super) fn has_failed(&self) -> bool {
+        self.failed.is_some()
+    }
+
     /// Returns the first delivery failure that is not tolerated, if any.
     pub(super) fn check(&mut self) -> Result<()> {
         self.failed.take().map_or(Ok(()), Err)

@@ -139,6 +139,7 @@ impl SourceLoop {
             .sending
             .send(outgoing, &outcomes.meter, &self.context.stop, |delivery| {
                 acknowledged.take(delivery, outcomes);
+                acknowledged.has_failed()
             })
             .await;
         if let Err(error) = sent {

@@ -53,14 +53,14 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
         self.in_flight = 0;
     }
 
-    /// Sends the records and returns how many were sent, which is fewer than all only if the task is stopping. Delivery
-    /// reports that arrive meanwhile are passed to `delivered`.
+    /// Sends the records and returns how many were sent, which is fewer than all only if the task is stopping or
+    /// failing. Delivery reports that arrive meanwhile are passed to `delivered`, which returns whether the task fails.
     pub(super) async fn send(
         &mut self,
         records: &[OutgoingRecord],
         meter: &TaskMeter,
         stop: &CancellationToken,
-        mut delivered: impl FnMut(Delivery),
+        mut delivered: impl FnMut(Delivery) -> bool,
     ) -> Result<usize, ClientError> {
         let mut sent = 0;
         while let Some(rest) = records.get(sent..).filter(|rest| !rest.is_empty()) {
@@ -91,7 +91,12 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
                 }
                 Err(error) => return Err(error),
             }
-            self.settle(&mut delivered);
+            let mut has_failed = false;
+            self.settle(|delivery| has_failed |= delivered(delivery));
+            if has_failed {
+                // Later records would overtake the failed one, and be written again at each restart.
+                break;
+            }
         }
         Ok(sent)
     }

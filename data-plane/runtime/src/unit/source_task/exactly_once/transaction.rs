@@ -137,6 +137,7 @@ impl Transaction {
             .sending
             .send(records, meter, stop, |delivery| {
                 self.reports.take(delivery);
+                self.reports.failed.is_some()
             })
             .await;
         self.count(meter);
