@@ -42,8 +42,9 @@ pub(super) struct Turns {
 
 #[derive(Debug)]
 enum Phase {
-    /// No turn begins before `until`, or before `unread` more records have been read. The latter bounds the queue, and
-    /// ensures that the positions include the previous turn.
+    /// No turn begins before `until`, or before `unread` more records have been read. After a turn, that is when the reader
+    /// reaches the turn's records. Earlier, the queue would keep growing. Later, librdkafka would refill it from the first
+    /// partition.
     Reading { until: Instant, unread: usize },
     Turn {
         until: Instant,
@@ -129,7 +130,7 @@ impl Turns {
         let partitions = std::mem::take(partitions);
         self.phase = Phase::Reading {
             until: now,
-            unread: queued + fetched,
+            unread: queued + 1,
         };
         partitions
     }
@@ -196,10 +197,10 @@ mod tests {
     }
 
     #[test]
-    fn no_turn_begins_before_the_last_one_was_read() {
+    fn no_turn_begins_before_the_reader_reaches_the_last_one() {
         let mut reader = Reader::new();
         assert_eq!(reader.read(0, 100), [1, 2]);
-        assert_eq!(reader.read(0, 99), [0; 0]);
+        assert_eq!(reader.read(0, 50), [0; 0]);
         assert_eq!(reader.read(1, 1), [2]);
     }
 
