@@ -259,7 +259,11 @@ fn parse_values(text: &str, origin: &str, syntax: Option<Syntax>) -> Result<Vec<
             Err(source) => return Err(DocumentError::Json { origin, source }),
         }
     }
-    let assigns_class = |line: &str| line.split_once('=').is_some_and(|(key, _)| key.trim() == CLASS);
+    // An indented line may be part of a YAML string, as in a ConfigMap.
+    let assigns_class = |line: &str| {
+        line.split_once('=')
+            .is_some_and(|(key, _)| key.trim_end() == CLASS)
+    };
     if syntax == Some(Syntax::Properties) || (syntax.is_none() && text.lines().any(assigns_class)) {
         let entries =
             properties::parse(text).map_err(|source| DocumentError::Properties { origin, source })?;
@@ -319,6 +323,10 @@ impl Document {
     /// Returns the connector name: the document's own, or else `given`, or else the one in the configuration.
     pub(crate) fn name_or<'a>(&'a self, given: Option<&'a str>) -> Option<&'a str> {
         self.name.as_deref().or(given).or_else(|| self.config.get("name"))
+    }
+
+    pub(crate) fn has_class(&self) -> bool {
+        self.config.contains_key(CLASS)
     }
 
     /// Returns the connector name, or the document's origin if it has no name.

@@ -20,6 +20,7 @@ use crate::args::OutputArgs;
 use crate::documents::Document;
 use crate::failure::{ApplyError, CommandError};
 use crate::session::{CONCURRENT_REQUESTS, Session};
+use crate::untrusted_text::sanitize_line;
 
 /// Up to this many changes are applied sequentially, in document order. More are applied concurrently.
 const MAX_SEQUENTIAL: usize = 16;
@@ -148,7 +149,13 @@ async fn apply(session: &Session<'_>, plan: &Plan<'_>) -> Result<Vec<Action>, Co
         actions.push(match cluster.put_config(name, &plan.config).await {
             Ok(true) => Action::Created,
             Ok(false) => Action::Updated,
-            Err(error) => return Err(explained(session, error).await),
+            Err(error) => {
+                if let Some(state @ (TargetState::Paused | TargetState::Stopped)) = plan.state_change() {
+                    let text = format!("{name}: it is now {state}, but keeps its old configuration");
+                    session.printer.warning(&sanitize_line(&text));
+                }
+                return Err(explained(session, error).await);
+            }
         });
         session.print_warnings(name, &session.warnings_of(name).await);
     }

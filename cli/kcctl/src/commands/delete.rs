@@ -8,6 +8,7 @@ use serde_json::json;
 use super::batch::Batch;
 use super::input::{self, StrimziArgs};
 use crate::args::OutputArgs;
+use crate::documents::DocumentError;
 use crate::failure::CommandError;
 use crate::output::Outcomes;
 use crate::session::Session;
@@ -29,6 +30,10 @@ pub(crate) struct DeleteFilesArgs {
 pub(super) async fn run(session: &Session<'_>, args: &DeleteFilesArgs) -> Result<(), CommandError> {
     let mut names = Vec::new();
     for document in input::read(session.printer, &args.files, &args.strimzi)?.documents {
+        if !document.has_class() {
+            let origin = document.origin;
+            return Err(DocumentError::NoClass { origin }.into());
+        }
         names.push(input::name_of(&document, None)?.to_owned());
     }
     let format = args.output.format();

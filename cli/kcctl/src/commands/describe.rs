@@ -4,6 +4,7 @@ use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream, try_join};
 use serde_json::{Map, Value, json};
 use towpath_rest::diagnostics::UnitDiagnostics;
+use towpath_types::secrets::HIDDEN;
 
 use super::diagnosis;
 use super::get::connector_table;
@@ -87,6 +88,19 @@ pub(super) async fn describe(
             session.printer.lines(&description.lines(session.printer.style()));
         } else {
             documents.print(&description.document());
+            if description
+                .info
+                .config
+                .iter()
+                .any(|(_, value)| value == Some(HIDDEN))
+                && !shown.secrets
+            {
+                // Scripts that export configurations would otherwise lose their passwords unnoticed.
+                let name = sanitize_line(&description.info.name);
+                session.printer.warning(&format!(
+                    "{name}: secrets are hidden; add `--show-secrets` to export them"
+                ));
+            }
         }
         session.print_warnings(&description.info.name, &description.warnings);
     }

@@ -5,6 +5,7 @@ use serde_json::json;
 use towpath_rest::events::KeyChange;
 use towpath_types::ConnectorConfig;
 
+use super::apply::plan::SOURCE_KEY;
 use super::events::caller;
 use super::get::print_table;
 use super::secrets::Secrets;
@@ -122,8 +123,11 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
     let history = History::fetch(session, name).await?;
     let [wanted, current] = history.pair(args.to, None)?;
     let revision = wanted.revision;
+    let mut undone = changes(&current.config, &wanted.config);
+    // Keep the current source, because an earlier one would prune the connector.
+    undone.retain(|change| change.key != SOURCE_KEY);
     // Submitting an identical configuration would restart the connector needlessly.
-    let (action, sentence) = if wanted.config == current.config {
+    let (action, sentence) = if undone.is_empty() {
         (
             "unchanged",
             format!("Connector {name} already has the configuration of revision {revision}"),
@@ -133,9 +137,9 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
         // other keys.
         let mut patch = ConnectorConfig::new();
         patch.extend(
-            changes(&current.config, &wanted.config)
-                .into_iter()
-                .map(|change| (change.key, change.after)),
+            undone
+                .iter()
+                .map(|change| (change.key.clone(), change.after.clone())),
         );
         let patched = session.cluster.patch_config(name, &patch).await;
         patched.map_err(|error| HistoryError::NotRestored {
@@ -148,7 +152,7 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
             );
         }
         session.print_warnings(name, &session.warnings_of(name).await);
-        let keys = changed_keys(current, wanted);
+        let keys = keys_of(&undone);
         (
             "updated",
             format!("Rolled back connector {name} to revision {revision}: {keys}"),
@@ -161,7 +165,10 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
 }
 
 fn changed_keys(before: &ConfigRevision, after: &ConfigRevision) -> String {
-    let changes = changes(&before.config, &after.config);
+    keys_of(&changes(&before.config, &after.config))
+}
+
+fn keys_of(changes: &[KeyChange]) -> String {
     let keys: Vec<_> = changes.iter().map(|change| sanitize_line(&change.key)).collect();
     keys.join(", ")
 }

@@ -34,6 +34,10 @@ pub(crate) enum DocumentError {
          `KafkaConnector`"
     )]
     Shape { origin: String },
+    #[error(
+        "{origin} has no `connector.class`, so it may not be a connector; to delete by name, use `kcctl delete connector`"
+    )]
+    NoClass { origin: String },
     #[error("{origin}: the value of `{key}` must be {expected}")]
     Value {
         origin: String,

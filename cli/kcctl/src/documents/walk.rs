@@ -112,6 +112,11 @@ fn list(directory: &Path) -> io::Result<(PathBuf, Vec<PathBuf>)> {
 
 /// Checks whether a file with an unknown extension may be a misnamed connector. Markdown files often quote connectors.
 fn search(path: &Path) -> MayHold {
+    // `orders.json.gpg` without `orders.json` is a file that was not decrypted or rendered.
+    let source = path.with_extension("");
+    if Syntax::from_path(&source).is_some() && !source.exists() {
+        return MayHold::Anything;
+    }
     let is_markdown = path.extension().is_some_and(|end| end.eq_ignore_ascii_case("md"));
     if is_markdown || path.metadata().is_ok_and(|file| file.len() > MAX_SEARCHED_BYTES) {
         return MayHold::Nothing;

@@ -195,6 +195,7 @@ fn a_damaged_or_misnamed_file_prevents_pruning() {
             &resource("gone", "shop").replace("KafkaConnector", "KafkaConector"),
         ),
         ("gone.properties", "garbage"),
+        ("gone.json.gpg", "ciphertext"),
         ("gone.ymal", &document("gone")),
     ] {
         let path = kcctl.write(&format!("repo/{file}"), text);
@@ -283,6 +284,38 @@ fn delete_continues_past_a_missing_or_protected_connector() {
 }
 
 #[test]
+fn delete_refuses_documents_that_are_not_connectors() {
+    let server = server(&[("orders", json!({}))]);
+    let kcctl = Kcctl::for_server(&server);
+    kcctl.write("repo/topic.yaml", "name: orders\nconfig: {retention.ms: 1}");
+    assert_eq!(run(&kcctl, "delete -f DIR").code, 2);
+    let config_map =
+        "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: orders\ndata:\n  a: |\n    connector.class=X\n";
+    assert_eq!(kcctl.run_with(&["delete", "-f", "-"], config_map, &[]).code, 2);
+    assert_eq!(server.changes(), [""; 0]);
+}
+
+#[test]
+fn a_stop_before_a_failed_update_is_reported() {
+    let server = RestServer::golden(&[]);
+    server.answer(
+        "GET /connectors?expand=info",
+        200,
+        r#"{"a":{"info":{"name":"a","config":{}}}}"#,
+    );
+    statuses(&server, &[("a", "RUNNING", "RUNNING")]);
+    server.answer("PUT /connectors/a/stop", 204, "");
+    server.answer("PUT /connectors/a/config", 400, r#"{"message":"invalid"}"#);
+    let kcctl = Kcctl::for_server(&server);
+    kcctl.write("repo/a.yaml", &(document("a") + "state: stopped"));
+    let output = run(&kcctl, "apply -f DIR");
+    assert!(
+        output.code == 1 && output.stderr.contains("a: it is now STOPPED"),
+        "{output:?}"
+    );
+}
+
+#[test]
 fn wait_reports_failed_tasks_and_timeouts() {
     let server = server(&[("a", json!({})), ("b", json!({})), ("c", json!({}))]);
     let kcctl = Kcctl::for_server(&server);
@@ -342,7 +375,12 @@ fn describe_hides_secrets_and_applying_its_output_keeps_them() {
                 .contains("s3cret")
         );
     }
-    let exported = run(&kcctl, export).stdout;
+    let Output {
+        stdout: exported,
+        stderr,
+        ..
+    } = run(&kcctl, export);
+    assert!(stderr.contains("add `--show-secrets`"), "{stderr}");
     let apply = |text: &str| kcctl.run_with(&["apply", "-f", "-"], text, &[]);
     apply(&exported).succeeds("Connector a is unchanged\n");
     apply(&exported.replace("\"1\"", "\"2\"")).succeeds("Updated connector a\n");

@@ -50,5 +50,10 @@ async fn a_directory_is_applied_and_pruned_through_the_rest_address() {
         kcctl(&apply).await.0,
         "Connector users is unchanged\nDeleted connector old\n"
     );
+    fs::write(directory.join(".kcctl-source"), "billing").unwrap();
+    kcctl(&format!("apply -f {}", directory.display())).await;
+    kcctl("rollback users").await;
+    let config = cluster.rest.get("/connectors/users/config").await;
+    assert_eq!(config["kcctl.source"], "billing/users");
     assert!(kcctl("get workers").await.0.contains("LIVE"));
 }

@@ -11,7 +11,7 @@ use crate::untrusted_text::sanitize_line;
 
 /// The configuration key that records which source applied a connector. Its value is `SOURCE/CONNECTOR`, so that a copy
 /// of the configuration under another name belongs to no source.
-const SOURCE_KEY: &str = "kcctl.source";
+pub(in crate::commands) const SOURCE_KEY: &str = "kcctl.source";
 
 pub(in crate::commands) struct Plan<'a> {
     /// The connector name, or the document's origin if it has no name.
