@@ -18,6 +18,9 @@ const CHUNK: usize = 128;
 /// Upper bounds on the framing of a record and of a header in a batch: their varints and attributes.
 const RECORD_FRAMING_BYTES: usize = 20;
 const HEADER_FRAMING_BYTES: usize = 6;
+/// What librdkafka adds to a record, and at least to a header, before it compares the size with `message.max.bytes`.
+const CHECKED_RECORD_BYTES: usize = 36;
+const CHECKED_HEADER_BYTES: usize = 2;
 
 /// A record on its way from a lane to librdkafka.
 #[derive(Debug, Clone, Copy)]
@@ -48,10 +51,18 @@ impl Outgoing<'_> {
 
     /// An upper bound on the record's size in an uncompressed batch.
     pub(super) fn batch_bytes(&self) -> usize {
-        let header = |(name, value): &Header| {
-            HEADER_FRAMING_BYTES + name.len() + value.as_deref().map_or(0, <[u8]>::len)
-        };
-        RECORD_FRAMING_BYTES + self.bytes() + self.headers.iter().map(header).sum::<usize>()
+        self.framed_bytes(RECORD_FRAMING_BYTES, HEADER_FRAMING_BYTES)
+    }
+
+    /// Whether librdkafka is certain to reject the record as too large.
+    pub(super) fn exceeds(&self, message_max_bytes: usize) -> bool {
+        self.framed_bytes(CHECKED_RECORD_BYTES, CHECKED_HEADER_BYTES) > message_max_bytes
+    }
+
+    fn framed_bytes(&self, per_record: usize, per_header: usize) -> usize {
+        let header =
+            |(name, value): &Header| per_header + name.len() + value.as_deref().map_or(0, <[u8]>::len);
+        per_record + self.bytes() + self.headers.iter().map(header).sum::<usize>()
     }
 
     pub(super) fn rejected(&self, code: RDKafkaErrorCode) -> Rejected {

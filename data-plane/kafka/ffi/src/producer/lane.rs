@@ -71,7 +71,7 @@ impl Lane {
                     break;
                 }
                 let outgoing = self.outgoing(&record)?;
-                if outgoing.bytes() > self.shared.max_record_bytes {
+                if outgoing.exceeds(self.shared.max_record_bytes) {
                     if run.is_empty() {
                         let rejected = self.reject(topic, &[outgoing], RDKafkaErrorCode::MessageSizeTooLarge);
                         let stop = if rejected == 0 { Stop::Full } else { Stop::TooLarge };

@@ -172,9 +172,10 @@ async fn a_record_that_is_too_large_is_refused_and_the_others_are_sent() {
     let producer = producer(&broker.bootstrap_servers());
     let mut lane = producer.lane().unwrap();
     describe(&lane, &topic).await;
-    for headers in [vec![], vec![("a".into(), None)]] {
+    let large_header = ("a".into(), Some(vec![0; 1_200_000].into()));
+    for (value_bytes, headers) in [(999_965, vec![]), (1, vec![large_header])] {
         let mut records = numbered(&topic, 0..10);
-        records[4].value = Some(vec![0; 1_200_000]);
+        records[4].value = Some(vec![0; value_bytes]);
         records[4].headers = headers;
         let sent = lane.try_send(&records, Record::view).unwrap();
         assert_eq!((sent.count, sent.stop), (5, Stop::TooLarge));
@@ -192,6 +193,9 @@ async fn a_record_that_is_too_large_is_refused_and_the_others_are_sent() {
         );
     }
     assert_eq!(lane.in_flight(), 0);
+    let mut largest = numbered(&topic, 0..1);
+    largest[0].value = Some(vec![0; 999_964]);
+    deliver(&mut lane, &largest).await;
 }
 
 #[tokio::test]
