@@ -99,8 +99,10 @@ impl MapLayout {
     /// Reads the next value as a map. Returns `None` if the value has a different layout or is invalid.
     #[inline]
     pub(super) fn read(&mut self, cursor: &mut Cursor<'_>) -> Option<Map> {
-        // Check the first name before creating the entries, because most other layouts already differ there.
-        if !cursor.rest().as_bytes().starts_with(self.before.first()?) {
+        // Check the first name before creating the entries, because most other layouts already differ there. The
+        // length check keeps the work proportional to the record's size.
+        let rest = cursor.rest().as_bytes();
+        if rest.len() < self.before.len() || !rest.starts_with(self.before.first()?) {
             return None;
         }
         let mut entries = self.names.entries();
