@@ -208,7 +208,12 @@ async fn a_source_that_tolerates_no_errors_writes_nothing_after_a_record_that_is
     });
     cluster.rest.create(&topic, config).await;
 
-    let has_failed = || async { cluster.rest.traces(&topic).await.contains("max.request.size") };
-    wait_until("the task to fail", TIMEOUT, has_failed).await.unwrap();
+    let failed = Some(("RUNNING".to_owned(), vec!["FAILED".to_owned()]));
+    wait_until_eq("the task to fail", TIMEOUT, failed, || {
+        cluster.rest.states(&topic)
+    })
+    .await
+    .unwrap();
+    assert!(cluster.rest.traces(&topic).await.contains("max.request.size"));
     assert_eq!(records(&services, &topic).await, lines[..10]);
 }
