@@ -45,7 +45,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
         let names: Vec<_> = CASES.iter().map(Case::name).collect();
         return Err(format!("`--only` matches none of the cases: {}", names.join(", ")).into());
     }
-    let needs = |case: &Case| (case.brokers, case.is_exactly_once);
+    let needs = |case: &Case| (case.brokers, case.is_exactly_once, case.tasks);
     cases.sort_by_key(|case| needs(case));
     let mut table = Table::default();
     for group in cases.chunk_by(|one, other| needs(one) == needs(other)) {

@@ -76,12 +76,12 @@ impl Site {
             folder,
         };
         if with_java {
-            site.java = Some(site.start_java().await?);
+            site.java = Some(site.start_java(case).await?);
         }
         Ok(site)
     }
 
-    async fn start_java(&self) -> Outcome<(Rest, Process)> {
+    async fn start_java(&self, case: &Case) -> Outcome<(Rest, Process)> {
         let (port, properties) = (free_port()?, self.path("connect.properties"));
         let text = format!(
             "bootstrap.servers={}\ngroup.id=java\nlisteners=http://127.0.0.1:{port}\nplugin.discovery=service_load\n\
@@ -95,7 +95,15 @@ impl Site {
         );
         std::fs::write(&properties, text)?;
         let class = "org.apache.kafka.connect.cli.ConnectDistributed";
-        let mut command = self.cluster.java(&["-Xms256m", "-Xmx2g", "-XX:+UseG1GC", class]);
+        // Fifty producer buffers of 32 MB exhaust Kafka Connect's default heap.
+        let heap = if case.tasks > 1 { "-Xmx4g" } else { "-Xmx2g" };
+        let mut command = self.cluster.java(&[
+            "-Xms256m",
+            heap,
+            "-XX:+UseG1GC",
+            "-XX:+ExitOnOutOfMemoryError",
+            class,
+        ]);
         command.arg(properties);
         let process = Process::spawn(command, self.path("connect.log"))?;
         let rest = Rest::new(format!("http://127.0.0.1:{port}"));
