@@ -96,7 +96,7 @@ pub struct LocalSettings {
     pub max_poll_records: usize,
     /// The maximum bytes per poll. A poll can always return at least one record.
     pub max_poll_bytes: usize,
-    /// Whether the user has set no fetch size, so that a sink chooses one.
+    /// Whether a sink chooses its fetch size, because no setting fixes it or depends on it.
     pub adapts_fetch_size: bool,
     /// `auto.offset.reset=by_duration:…`: how far in the past to start if there is no committed offset.
     pub reset_by: Option<Duration>,

@@ -30,7 +30,7 @@ use crate::rebootstrap::ResilientConsumer;
 const TURN_WAIT_MS: usize = 20;
 /// How long the short wait continues after a turn. Until the data queue has room again, the partitions of the turn back
 /// off at other times than the rest, so they can still be fetched alone.
-const TURN_AFTERMATH: Duration = Duration::from_millis(500);
+const SHORT_WAIT_AFTER_TURN: Duration = Duration::from_millis(500);
 /// librdkafka's default for `fetch.wait.max.ms`.
 const DEFAULT_WAIT_MS: usize = 500;
 /// librdkafka's default for `queued.min.messages`.
@@ -132,7 +132,7 @@ impl Prefetch {
                 .to_vec();
             self.begin_turn(&turn);
         }
-        let is_over = |ended: &mut Instant| queued == 0 || now >= *ended + TURN_AFTERMATH;
+        let is_over = |ended: &mut Instant| queued == 0 || now >= *ended + SHORT_WAIT_AFTER_TURN;
         if self.turn_ended.take_if(is_over).is_some() {
             self.set(c"fetch.wait.max.ms", self.wait_ms);
         }
@@ -167,7 +167,7 @@ impl Prefetch {
         self.assignment.forward(partition, data.queue());
     }
 
-    /// Changes an integer setting that librdkafka reads anew for each fetch. librdkafka has no call for changing a
+    /// Changes an integer setting that librdkafka reads again for each fetch. librdkafka has no call for changing a
     /// running client, so the tests in `prefetching.rs` check that this takes effect.
     fn set(&mut self, name: &CStr, value: usize) {
         let value = CString::new(value.to_string()).expect("a number has no NUL");

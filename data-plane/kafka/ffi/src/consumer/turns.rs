@@ -18,7 +18,7 @@ const FIRST_TURN_AFTER: Duration = Duration::from_secs(1);
 const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A round ends after this many consecutive turns without progress. A partition can be behind and still have nothing to
 /// read, because it is paused or a transaction is open.
-const MAX_FRUITLESS_TURNS: u8 = 2;
+const MAX_STALLED_TURNS: u8 = 2;
 
 /// How far a partition has been read.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub(super) struct Turns {
     round: HashMap<TopicPartition, Option<i64>>,
     /// The number of partitions in the round's last turn.
     last_turn: Option<usize>,
-    fruitless_turns: u8,
+    stalled_turns: u8,
     phase: Phase,
 }
 
@@ -57,7 +57,7 @@ impl Turns {
         Self {
             round: HashMap::new(),
             last_turn: None,
-            fruitless_turns: 0,
+            stalled_turns: 0,
             phase: Phase::Reading {
                 until: now,
                 unread: 0,
@@ -92,12 +92,12 @@ impl Turns {
             .filter(is_starved)
             .map(|one| one.partition.clone())
             .collect();
-        let is_fruitless = self
+        let is_stalled = self
             .last_turn
             .replace(starved.len())
             .is_some_and(|last| starved.len() >= last);
-        self.fruitless_turns = if is_fruitless { self.fruitless_turns + 1 } else { 0 };
-        if starved.is_empty() || self.fruitless_turns >= MAX_FRUITLESS_TURNS {
+        self.stalled_turns = if is_stalled { self.stalled_turns + 1 } else { 0 };
+        if starved.is_empty() || self.stalled_turns >= MAX_STALLED_TURNS {
             *self = Self {
                 round: all.into_iter().map(|one| (one.partition, one.position)).collect(),
                 phase: Phase::Reading {
