@@ -64,6 +64,16 @@ impl ProviderSettings {
             .trim_start_matches("org.apache.kafka.common.config.provider.");
         matches!(class.trim_end_matches("ConfigProvider"), "File" | "Directory")
     }
+
+    /// Whether its values are polled for changes. Other providers are not, because they may charge for each call or
+    /// issue new credentials.
+    pub fn is_watched(&self) -> bool {
+        self.reads_files()
+            || matches!(
+                self.class.trim_start_matches("io.strimzi.kafka."),
+                "KubernetesSecretConfigProvider" | "KubernetesConfigMapConfigProvider"
+            )
+    }
 }
 
 /// CORS and response header settings for the REST API. They have no effect, because the control plane serves that API.

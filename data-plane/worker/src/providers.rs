@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use towpath_builtins::config_providers::{ConfigProviders, Environment};
+use towpath_builtins::config_providers::{ConfigProvider, ConfigProviders, Environment};
 use towpath_config::secrets::Resolve;
 use towpath_connect::{ConfigMap, Result};
+use towpath_kubernetes::{ApiSettings, Kind, KubernetesConfigProvider};
 use towpath_plugin_host::Hosted;
 
 /// Builds the resolver from the providers that the worker configuration declares.
@@ -12,9 +13,33 @@ use towpath_plugin_host::Hosted;
 /// # Errors
 /// If a provider's class is unknown or its parameters are invalid.
 pub(crate) fn resolver(file: &ConfigMap, hosted: &Hosted) -> Result<Arc<Resolve>> {
-    // Only config providers may read environment variables with user-chosen names.
-    let environment = Environment::new(|name| std::env::var_os(name)?.into_string().ok());
-    let in_java = |class: &str, params: &ConfigMap| hosted.config_provider(class, params);
-    let providers = ConfigProviders::from_worker_with(file, &environment, in_java)?;
+    let others = |class: &str, params: &ConfigMap| other_provider(class, params, hosted);
+    let providers = ConfigProviders::from_worker_with(file, &Environment::new(variable), others)?;
     Ok(Arc::new(move |config| providers.resolve(config)))
+}
+
+/// Creates a Kubernetes provider, or a Java provider from `plugin.path`.
+fn other_provider(
+    class: &str,
+    params: &ConfigMap,
+    hosted: &Hosted,
+) -> Result<Option<Box<dyn ConfigProvider>>> {
+    let Some(kind) = Kind::from_class(class) else {
+        return hosted.config_provider(class, params);
+    };
+    let settings = ApiSettings::from_environment(variable);
+    // Strimzi's own JAR can also find the API server in a kubeconfig file.
+    if !settings.has_server()
+        && let Some(original) = hosted.config_provider(class, params)?
+    {
+        return Ok(Some(original));
+    }
+    Ok(Some(Box::new(KubernetesConfigProvider::new(
+        kind, params, settings,
+    ))))
+}
+
+/// Only config providers may read environment variables with user-chosen names.
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name)?.into_string().ok()
 }

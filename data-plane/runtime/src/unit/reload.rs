@@ -1,5 +1,5 @@
-//! Tracks the secrets that a connector or task started with, and implements `config.action.reload` by watching their
-//! files for changes.
+//! Tracks the secrets that a connector or task started with, and implements `config.action.reload` by polling them
+//! for changes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -29,7 +29,7 @@ impl UnitSecrets {
     pub(super) fn resolve(&self, environment: &Environment, raw: &ConfigMap) -> Result<ConfigMap> {
         let resolved = environment
             .resolved(raw)
-            .inspect_err(|_| self.await_missing_files(environment, raw))?;
+            .inspect_err(|_| self.watch_unreadable(environment, raw))?;
         if !resolved.provided.is_empty() {
             self.has_references.notify_one();
         }
@@ -39,9 +39,9 @@ impl UnitSecrets {
         Ok(resolved.config)
     }
 
-    /// Watches files that cannot be read yet, so that they count as changed once they become readable.
-    fn await_missing_files(&self, environment: &Environment, raw: &ConfigMap) {
-        let prefixes = file_prefixes(&environment.plugins.worker);
+    /// Watches values that cannot be read yet, so that they count as changed once they become readable.
+    fn watch_unreadable(&self, environment: &Environment, raw: &ConfigMap) {
+        let prefixes = watched_prefixes(&environment.plugins.worker);
         let unresolved: Provided = raw
             .iter()
             .flat_map(|(_, value)| references(value.unwrap_or_default()))
@@ -58,7 +58,7 @@ impl UnitSecrets {
         self.used().0.clone()
     }
 
-    /// Waits until a secret in a file has changed, so that the connector or task should restart.
+    /// Waits until a watched secret has changed, so that the connector or task should restart.
     pub(super) async fn changed(&self, environment: &Environment, config: &ConfigMap) {
         if config.get(RELOAD).map(str::trim) == Some("none") {
             return std::future::pending().await;
@@ -66,7 +66,7 @@ impl UnitSecrets {
         while self.provided().is_empty() {
             self.has_references.notified().await;
         }
-        let prefixes = file_prefixes(&environment.plugins.worker);
+        let prefixes = watched_prefixes(&environment.plugins.worker);
         let mut has_warned = false;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -98,12 +98,11 @@ impl UnitSecrets {
     }
 }
 
-/// Returns the prefixes of references to file-based providers. Other providers are not polled, because they may charge
-/// for each call or issue new credentials.
-fn file_prefixes(worker: &ConfigMap) -> Vec<String> {
+/// Returns the prefixes of references to the providers that are polled.
+fn watched_prefixes(worker: &ConfigMap) -> Vec<String> {
     let providers = config_providers(worker)
         .into_iter()
-        .filter(ProviderSettings::reads_files);
+        .filter(ProviderSettings::is_watched);
     providers
         .map(|provider| format!("${{{}:", provider.alias))
         .collect()

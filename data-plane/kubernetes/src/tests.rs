@@ -1,0 +1,206 @@
+//! Tests the providers against a mock API server. `tests/e2e` has the test against a real one.
+
+use std::sync::{Arc, Mutex};
+
+use axum::http::{HeaderMap, StatusCode, Uri};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+use towpath_connect::ErrorKind;
+
+use super::*;
+
+/// Gives every request the same response. It has its own runtime, so that tests can pause their clock.
+struct MockApi {
+    url: String,
+    response: Arc<Mutex<(StatusCode, Value)>>,
+    /// Each request as `PATH AUTHORIZATION`.
+    requests: Arc<Mutex<Vec<String>>>,
+    service_account: TempDir,
+    runtime: Option<Runtime>,
+}
+
+impl MockApi {
+    fn start(object: Value) -> Self {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let response = Arc::new(Mutex::new((StatusCode::OK, object)));
+        let requests = Arc::<Mutex<Vec<String>>>::default();
+        let (current, seen) = (Arc::clone(&response), Arc::clone(&requests));
+        let routes = axum::Router::new().fallback(move |uri: Uri, headers: HeaderMap| async move {
+            let token = headers["authorization"].to_str().unwrap();
+            seen.lock().unwrap().push(format!("{uri} {token}"));
+            let (status, body) = current.lock().unwrap().clone();
+            (status, body.to_string())
+        });
+        let runtime = Runtime::new().unwrap();
+        runtime.spawn(async { axum::serve(tokio::net::TcpListener::from_std(listener)?, routes).await });
+        let service_account = TempDir::new().unwrap();
+        std::fs::write(service_account.path().join("token"), "first\n").unwrap();
+        std::fs::write(service_account.path().join("namespace"), "home\n").unwrap();
+        Self {
+            url,
+            response,
+            requests,
+            service_account,
+            runtime: Some(runtime),
+        }
+    }
+
+    fn provider(&self, kind: Kind, params: &ConfigMap) -> KubernetesConfigProvider {
+        let file = |name| Some(self.service_account.path().join(name).display().to_string());
+        let settings = ApiSettings::from_environment(|name| match name {
+            "KUBERNETES_MASTER" => Some(self.url.clone()),
+            "KUBERNETES_AUTH_SERVICEACCOUNT_TOKEN" => file("token"),
+            "KUBENAMESPACE" => file("namespace"),
+            _ => None,
+        });
+        KubernetesConfigProvider::new(kind, params, settings)
+    }
+
+    fn secrets(&self) -> KubernetesConfigProvider {
+        self.provider(Kind::Secret, &ConfigMap::new())
+    }
+
+    /// Changes the response, and expires the cached one.
+    async fn respond(&self, status: StatusCode, body: Value) {
+        *self.response.lock().unwrap() = (status, body);
+        tokio::time::advance(cache::MAX_AGE).await;
+    }
+
+    fn requests(&self) -> Vec<String> {
+        self.requests.lock().unwrap().clone()
+    }
+}
+
+impl Drop for MockApi {
+    fn drop(&mut self) {
+        self.runtime.take().unwrap().shutdown_background();
+    }
+}
+
+fn secret(password_base64: &str) -> Value {
+    json!({ "kind": "Secret", "data": { "password": password_base64 } })
+}
+
+fn value(provider: &KubernetesConfigProvider, path: &str, key: &str) -> Result<String> {
+    Ok(provider.get(path, &BTreeSet::from([key]))?[key].clone())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_secret_is_read_on_demand_with_the_current_token_and_shared_for_a_second() {
+    let api = MockApi::start(secret("b2xk"));
+    let provider = api.secrets();
+    assert!(api.requests().is_empty());
+    for path in ["db", "home/db"] {
+        assert_eq!(value(&provider, path, "password").unwrap(), "old");
+    }
+    std::fs::write(api.service_account.path().join("token"), "second").unwrap();
+    api.respond(StatusCode::OK, secret("bmV3")).await;
+    assert_eq!(value(&provider, "db", "password").unwrap(), "new");
+    let expected =
+        ["first", "second"].map(|token| format!("/api/v1/namespaces/home/secrets/db Bearer {token}"));
+    assert_eq!(api.requests(), expected);
+}
+
+#[test]
+fn patterns_join_values_in_the_order_of_their_keys() {
+    let data = json!({ "b.crt": "B", "a.crt": "A", "a.key": "K", "a-crt": "X" });
+    let api = MockApi::start(json!({ "kind": "ConfigMap", "data": data }));
+    let provider = api.provider(Kind::ConfigMap, &ConfigMap::new());
+    for (key, expected) in [
+        ("*.crt", "A\nB"),
+        ("a?crt", "X\nA"),
+        ("[a-b].crt", "A\nB"),
+        ("[!a].*", "B"),
+        ("a[-]crt", "X"),
+        ("a\\.key", "K"),
+        ("a.crt", "A"),
+        ("missing", ""),
+        ("*.pem", ""),
+    ] {
+        assert_eq!(value(&provider, "team/ca", key).unwrap(), expected, "{key}");
+    }
+    let error = value(&provider, "team/ca", "[a").unwrap_err();
+    assert_eq!(error.message(), "the key `[a` is not a valid glob pattern");
+    assert_eq!(
+        api.requests()[0],
+        "/api/v1/namespaces/team/configmaps/ca Bearer first"
+    );
+
+    let provider = api.provider(Kind::ConfigMap, &[("separator", ",")].into_iter().collect());
+    assert_eq!(value(&provider, "team/ca", "*.crt").unwrap(), "A,B");
+}
+
+#[test]
+fn an_invalid_path_sends_no_request() {
+    let api = MockApi::start(secret("b2xk"));
+    let provider = api.secrets();
+    for path in [
+        "",
+        ".",
+        "..",
+        "../db",
+        "a/..",
+        "a/",
+        "/db",
+        "a/b/c",
+        "%2e%2e",
+        "db?watch=1",
+        "db#",
+        "DB",
+    ] {
+        let error = value(&provider, path, "password").unwrap_err();
+        assert!(
+            error.message().contains("must be NAMESPACE/NAME or NAME"),
+            "{error}"
+        );
+    }
+    assert!(api.requests().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_values_outlast_an_outage_but_not_a_refusal() {
+    let api = MockApi::start(secret("b2xk"));
+    let provider = api.secrets();
+    value(&provider, "db", "password").unwrap();
+    api.respond(StatusCode::SERVICE_UNAVAILABLE, json!({})).await;
+    assert_eq!(value(&provider, "db", "password").unwrap(), "old");
+    let error = value(&provider, "other", "password").unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Retriable);
+
+    for (status, reason) in [
+        (
+            StatusCode::FORBIDDEN,
+            "resources: [secrets], resourceNames: [db], verbs: [get]",
+        ),
+        (StatusCode::NOT_FOUND, "it does not exist"),
+        (StatusCode::UNAUTHORIZED, "rejected the token"),
+        (StatusCode::OK, "is not such an object"),
+    ] {
+        api.respond(status, json!({ "kind": "Status" })).await;
+        let error = value(&provider, "db", "password").unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config);
+        assert!(
+            error.message().starts_with("cannot read Secret home/db: "),
+            "{error}"
+        );
+        assert!(error.message().contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn the_server_address_comes_from_the_environment() {
+    let settings = |host: &str| {
+        ApiSettings::from_environment(|name| match name {
+            "KUBERNETES_SERVICE_HOST" => Some(host.to_owned()),
+            "KUBERNETES_SERVICE_PORT" => Some("6443".to_owned()),
+            _ => None,
+        })
+    };
+    assert_eq!(settings("127.0.0.1").server().unwrap(), "https://127.0.0.1:6443");
+    assert_eq!(settings("::1").server().unwrap(), "https://[::1]:6443");
+    let error = settings("").server().unwrap_err();
+    assert!(error.message().contains("set KUBERNETES_MASTER"), "{error}");
+}
