@@ -37,7 +37,7 @@ launch() {
     command=("${unprivileged[@]}" "$(postgres_bin)/postgres" -D "$data/db")
     for setting in \
         listen_addresses=127.0.0.1 port="$(port main)" unix_socket_directories= \
-        wal_level=logical max_replication_slots=20 max_wal_senders=20 \
+        wal_level=logical max_replication_slots=100 max_wal_senders=100 max_connections=300 \
         fsync=off full_page_writes=off shared_buffers=32MB; do
         command+=(-c "$setting")
     done

@@ -1,0 +1,42 @@
+//! A table as a database describes it, before filters and masks are applied.
+
+use std::fmt;
+
+use towpath_connect::SchemaRef;
+
+/// The qualified name of a table. `Display` gives the form that filters match, without quotes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct TableId {
+    /// The schema in PostgreSQL, and the database in MySQL.
+    pub namespace: String,
+    pub name: String,
+}
+
+impl fmt::Display for TableId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.namespace, self.name)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Table {
+    pub id: TableId,
+    pub columns: Vec<Column>,
+    /// The indexes in `columns` of the primary key, or else of the unique index that identifies a row, in key order.
+    pub key: Vec<usize>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Column {
+    pub name: String,
+    /// The field's schema, with optionality, default and comment. `None` if the type has no mapping, in which case the
+    /// column is left out of records.
+    pub schema: Option<SchemaRef>,
+    /// The type's name, as `column.propagate.source.type` shows it (before conversion to upper case).
+    pub type_name: String,
+    /// The length or precision that Debezium assumes for the column.
+    pub length: Option<i32>,
+    pub scale: Option<i32>,
+    /// Whether the JDBC type is a character type. Masks apply only to those.
+    pub is_character: bool,
+}
