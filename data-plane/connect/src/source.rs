@@ -148,6 +148,17 @@ pub trait SourceTask: Send {
     /// A `Retriable` error is logged, and `poll` is called again after a backoff. Any other error fails the task.
     async fn poll(&mut self, max_wait: Duration) -> Result<Vec<SourceRecord>>;
 
+    /// Returns a source partition and an offset to commit without a record, so that a source can advance past data that
+    /// produces no records. Called after every successful `poll`, even an empty one.
+    ///
+    /// The offset is committed once all records polled so far have been acknowledged, and is then passed to `commit`
+    /// unless a later offset of the partition has replaced it. With exactly-once delivery, it is committed in the same
+    /// transaction as the last of these records. Offsets alone are committed at most once per
+    /// `offset.flush.interval.ms`, and when the task stops.
+    fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
+        None
+    }
+
     /// Notifies the task that these offsets are durably stored, so the source system may discard earlier data. Called
     /// after each successful offset commit, with the latest offset of each source partition that advanced. The slice is
     /// empty if none did.

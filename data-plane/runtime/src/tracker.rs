@@ -39,7 +39,18 @@ pub struct Tracker {
     by_address: HashMap<usize, usize>,
     /// The partition address and queue of the previous record, since consecutive records usually share a partition.
     last: Option<(usize, usize)>,
+    /// The number of unacknowledged slots, including those of `barriers`.
     in_flight: usize,
+    /// The offsets without a record that wait for records of other source partitions, oldest first.
+    barriers: VecDeque<Barrier>,
+}
+
+/// An offset without a record. Its slot is acknowledged once all earlier records have been.
+#[derive(Debug)]
+struct Barrier {
+    token: u64,
+    /// The token of the last earlier record in each of the other queues.
+    after: Vec<u64>,
 }
 
 /// A source partition, compared by value.
@@ -74,6 +85,11 @@ impl Hash for PartitionKey {
         let entries = self.0.iter().flat_map(|partition| partition.iter());
         state.write_u64(entries.map(entry_hash).fold(0, u64::wrapping_add));
     }
+}
+
+#[inline]
+fn token_of(queue: usize, sequence: u32) -> Option<u64> {
+    Some((u64::try_from(queue).ok()? << SEQUENCE_BITS) | u64::from(sequence))
 }
 
 fn address_of(partition: Option<&Arc<OffsetMap>>) -> usize {
@@ -112,8 +128,34 @@ impl Tracker {
         let position = u32::try_from(queue.slots.len()).ok()?;
         queue.slots.push_back(Slot { offset, done: false });
         self.in_flight += 1;
-        let sequence = u64::from(queue.base.wrapping_add(position));
-        Some((u64::try_from(index).ok()? << SEQUENCE_BITS) | sequence)
+        token_of(index, queue.base.wrapping_add(position))
+    }
+
+    /// Registers an offset without a record. It becomes committable once all records submitted so far have been
+    /// acknowledged, whatever their source partition. It is dropped if [`Self::submit`] would return `None`.
+    pub fn submit_offset(&mut self, (partition, offset): Committable) {
+        let Some(token) = self.submit(Some(&partition), Some(offset)) else {
+            return;
+        };
+        let last_token = |(index, queue): (usize, &Queue)| {
+            let position = u32::try_from(queue.slots.len().checked_sub(1)?).ok()?;
+            token_of(index, queue.base.wrapping_add(position)).filter(|last| *last != token)
+        };
+        let after = self.queues.iter().enumerate().filter_map(last_token).collect();
+        self.barriers.push_back(Barrier { token, after });
+        self.release_barriers();
+    }
+
+    /// Acknowledges the offsets without a record whose earlier records have all been acknowledged. Call this after each
+    /// batch of acknowledgements, because later records of the partition stay queued behind such an offset.
+    pub fn release_barriers(&mut self) {
+        while let Some(first) = self.barriers.front()
+            && first.after.iter().all(|token| self.slot_of(*token).is_none())
+        {
+            let token = first.token;
+            self.barriers.pop_front();
+            self.acknowledge(token);
+        }
     }
 
     /// Returns the source partition and offset of an in-flight record, or `(None, None)` for any other token.
@@ -145,12 +187,18 @@ impl Tracker {
     /// Queue and slot of a record that is in flight.
     #[inline]
     fn position_of(&self, token: u64) -> Option<(usize, usize)> {
+        self.slot_of(token)
+            .filter(|&(index, position)| !self.queues[index].slots[position].done)
+    }
+
+    /// Queue and slot of a record that is not yet part of the acknowledged prefix.
+    #[inline]
+    fn slot_of(&self, token: u64) -> Option<(usize, usize)> {
         let index = usize::try_from(token >> SEQUENCE_BITS).ok()?;
         let queue = self.queues.get(index)?;
         let sequence = u32::try_from(token & u64::from(u32::MAX)).unwrap_or_default();
         let position = usize::try_from(sequence.wrapping_sub(queue.base)).ok()?;
-        let is_in_flight = queue.slots.get(position).is_some_and(|slot| !slot.done);
-        is_in_flight.then_some((index, position))
+        (position < queue.slots.len()).then_some((index, position))
     }
 
     /// Returns whether the record with this token is still unacknowledged.
@@ -160,11 +208,12 @@ impl Tracker {
 
     /// The number of records that Kafka has not acknowledged yet.
     pub fn in_flight(&self) -> usize {
-        self.in_flight
+        self.in_flight - self.barriers.len()
     }
 
     /// Takes the offsets that have advanced since the last call.
     pub fn take_committable(&mut self) -> Vec<Committable> {
+        self.release_barriers();
         self.release_idle_queues();
         for queue in &mut self.queues {
             if let Some(offset) = queue.committable.take() {
@@ -251,6 +300,21 @@ mod tests {
 
     fn offset(n: i64) -> Option<OffsetMap> {
         Some(OffsetMap::new().with("n", n))
+    }
+
+    #[test]
+    fn an_offset_without_a_record_waits_for_earlier_records_of_every_partition() {
+        let mut tracker = Tracker::new();
+        let p = partition("a");
+        let [first, second] = [(); 2].map(|()| tracker.submit(None, None).unwrap());
+        tracker.submit_offset((Arc::clone(&p), offset(1).unwrap()));
+        assert_eq!(tracker.in_flight(), 2);
+        let _later = tracker.submit(None, None).unwrap();
+        tracker.acknowledge(second);
+        assert!(tracker.take_committable().is_empty());
+        tracker.acknowledge(first);
+        assert_eq!(tracker.take_committable(), [(p, offset(1).unwrap())]);
+        assert_eq!(tracker.in_flight(), 1);
     }
 
     #[test]

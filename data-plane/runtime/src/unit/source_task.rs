@@ -153,6 +153,10 @@ impl SourceLoop {
                 if let Some(records) = self.poll().await? {
                     self.dispatch(records).await?;
                 }
+                // A stopping task may have sent only part of the batch.
+                if let Some(offset) = self.polling.offset.take().filter(|_| !stop.is_cancelled()) {
+                    self.acknowledged.tracker.submit_offset(offset);
+                }
             } else {
                 self.wait_while_paused(&stop).await;
             }
@@ -195,6 +199,7 @@ impl SourceLoop {
         let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
         self.sending
             .settle(|delivery| acknowledged.take(delivery, outcomes));
+        acknowledged.tracker.release_barriers();
         acknowledged.count(&outcomes.meter);
         acknowledged.end_spans(self.traces.as_mut());
         if acknowledged.tracker.in_flight() == 0 || self.topics.has_unreported() {

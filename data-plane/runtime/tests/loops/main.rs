@@ -14,6 +14,8 @@ mod harness;
 #[cfg(test)]
 mod measuring;
 #[cfg(test)]
+mod offsets_alone;
+#[cfg(test)]
 mod plugins;
 #[cfg(test)]
 mod records;

@@ -42,6 +42,9 @@ pub(crate) struct ScriptState {
     /// The values that `put` accepted.
     pub(crate) taken: Vec<String>,
     pub(crate) polls: u64,
+    /// If set, records have no source offset. Instead, `take_offset` returns the last number polled after every poll,
+    /// with this many numbers added once the source has no more records.
+    pub(crate) passed_over: Option<i64>,
     /// The numbers after which the source commits or aborts its transaction.
     pub(crate) ends_after: Vec<(i64, TransactionEnd)>,
     /// Values that the sink reports as errant instead of accepting.
@@ -239,6 +242,12 @@ impl SourceTask for NumberTask {
         Ok(batch)
     }
 
+    fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
+        let (passed_over, numbers) = self.script.with(|s| (s.passed_over, s.numbers));
+        let last = self.next - 1 + passed_over? * i64::from(self.next >= numbers);
+        (last >= 0).then(|| (Arc::clone(&self.partition), OffsetMap::new().with("n", last)))
+    }
+
     async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
         let offsets = durable.iter().filter_map(|(_, o)| o.get_long("n"));
         self.script.with(|s| s.durable.extend(offsets));
@@ -272,10 +281,11 @@ impl NumberTask {
 
     fn record(&self, n: i64) -> SourceRecord {
         let schema = Some(Schema::required(Type::String));
+        let has_offset = self.script.with(|s| s.passed_over.is_none());
         SourceRecord {
             record: ConnectRecord::of_value("numbers".into(), schema, Value::string(n.to_string())),
-            source_partition: Some(Arc::clone(&self.partition)),
-            source_offset: Some(OffsetMap::new().with("n", n)),
+            source_partition: has_offset.then(|| Arc::clone(&self.partition)),
+            source_offset: has_offset.then(|| OffsetMap::new().with("n", n)),
         }
     }
 }

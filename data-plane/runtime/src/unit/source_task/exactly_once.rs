@@ -29,6 +29,7 @@ use super::polling::{MAX_POLL_WAIT, Polling};
 use super::processing::{Processed, Processing, Recovered};
 use super::topics::TaskTopics;
 use super::traced::{self, SourceTraces, TraceHooks, Untraced};
+use crate::tracker::Committable;
 use crate::unit::rerun::{Ended, run_with_restarts};
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::{Activity, TaskStart, start_step};
@@ -152,6 +153,7 @@ impl ExactlyOnceLoop {
             .polling
             .poll(wait, &self.processing.outcomes.meter, &self.context)
             .await?;
+        let offset = self.polling.offset.take();
         if stop.is_cancelled() {
             // Drop the records just polled, which the next run reads again. The final commit covers those already sent.
             return Ok(());
@@ -159,13 +161,27 @@ impl ExactlyOnceLoop {
         let records = polled.unwrap_or_default();
         if let Boundary::Connector(transactions) = &self.boundary {
             let requests = transactions.take_requests();
-            return self.dispatch_with_boundaries(records, &requests, stop).await;
+            return self
+                .dispatch_with_boundaries(records, offset, &requests, stop)
+                .await;
         }
         self.dispatch(records, stop).await?;
+        self.add_offset(offset, stop).await;
         if self.boundary.is_reached() {
             self.commit(stop).await?;
         }
         Ok(())
+    }
+
+    /// Adds the offset that the task returned after a batch. Must be called after the batch has been dispatched.
+    async fn add_offset(&mut self, offset: Option<Committable>, stop: &CancellationToken) {
+        let Some(offset) = offset else { return };
+        if stop.is_cancelled() {
+            // Only part of the batch may have been sent, and no other offset may cover that part.
+            self.transaction.abandon().await;
+        } else {
+            self.transaction.add_offset(offset);
+        }
     }
 
     async fn dispatch(&mut self, records: Vec<SourceRecord>, stop: &CancellationToken) -> Result<(), Ended> {
@@ -256,21 +272,27 @@ impl ExactlyOnceLoop {
     async fn dispatch_with_boundaries(
         &mut self,
         records: Vec<SourceRecord>,
+        mut offset: Option<Committable>,
         requests: &towpath_connect::TransactionRequests,
         stop: &CancellationToken,
     ) -> Result<(), Ended> {
+        let count = records.len();
         let mut part = Vec::new();
         for (index, record) in records.into_iter().enumerate() {
             let end = requests.after_record(index, || boundary::place_of(&record))?;
             part.push(record);
             if let Some(end) = end {
                 self.dispatch(std::mem::take(&mut part), stop).await?;
+                self.add_offset(offset.take_if(|_| index + 1 == count), stop)
+                    .await;
                 self.end(end, stop).await?;
             }
         }
         self.dispatch(part, stop).await?;
+        self.add_offset(offset, stop).await;
         match requests.after_batch()? {
             Some(end) => self.end(end, stop).await,
+            None if self.transaction.are_offsets_alone_due(stop) => self.commit(stop).await,
             None => Ok(()),
         }
     }
@@ -332,10 +354,13 @@ impl ExactlyOnceLoop {
         let stop = self.context.stop.clone();
         let outcome = match outcome {
             // Abort, because the connector defines the boundaries and has not ended this transaction.
-            Ok(()) if self.boundary.is_connector_defined() => {
+            Ok(())
+                if self.boundary.is_connector_defined() && !self.transaction.are_offsets_alone_due(&stop) =>
+            {
                 self.transaction.abandon().await;
                 Ok(())
             }
+            Ok(()) if self.transaction.is_abandoned() => Ok(()),
             Ok(()) => self.commit(&stop).await,
             Err(Ended::Failed(error)) => {
                 self.transaction.abandon().await;

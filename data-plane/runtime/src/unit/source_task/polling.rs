@@ -10,6 +10,7 @@ use tracing::warn;
 
 use crate::errors::{Disposition, Retries, Tolerance, decide};
 use crate::meter::TaskMeter;
+use crate::tracker::Committable;
 use crate::unit::supervise::UnitContext;
 
 /// The maximum duration of one `poll`. Commits, pauses and stops are handled between polls.
@@ -21,6 +22,8 @@ const MAX_POLL_RETRY: Duration = Duration::from_secs(10);
 
 pub(super) struct Polling {
     pub(super) task: Box<dyn SourceTask>,
+    /// The result of `SourceTask::take_offset` after the last poll. The loop takes it after every poll.
+    pub(super) offset: Option<Committable>,
     backoff: Backoff,
 }
 
@@ -28,6 +31,7 @@ impl Polling {
     pub(super) fn new(task: Box<dyn SourceTask>) -> Self {
         Self {
             task,
+            offset: None,
             backoff: Backoff::new(FIRST_POLL_RETRY, MAX_POLL_RETRY),
         }
     }
@@ -55,6 +59,7 @@ impl Polling {
                     context.history.clear_wait();
                     self.backoff.reset();
                 }
+                self.offset = self.task.take_offset();
                 if records.is_empty() {
                     return Ok(None);
                 }

@@ -59,8 +59,13 @@ pub(super) struct Transaction {
     stored: Arc<StoredOffsets>,
     /// Whether a transaction has begun and has not been committed or aborted.
     is_open: bool,
-    /// The latest offsets of the sent records.
+    /// Whether an open transaction was abandoned. Nothing may be committed afterwards, even if the abort failed.
+    is_abandoned: bool,
+    /// The latest offsets of the sent records, and those that the task returned without a record.
     offsets: NewestOffsets,
+    /// The minimum time between a commit and a transaction that holds only offsets.
+    offsets_interval: Duration,
+    committed_at: Instant,
     /// The number of records in the open transaction.
     sent: usize,
     /// The task id, such as `connector-0`, for messages.
@@ -80,7 +85,10 @@ impl Transaction {
             reports: DeliveryReports::default(),
             stored,
             is_open: false,
+            is_abandoned: false,
             offsets: NewestOffsets::default(),
+            offsets_interval: context.environment.settings.offset_flush_interval,
+            committed_at: Instant::now(),
             sent: 0,
             task: context.spec.unit.to_string(),
             stop_grace: context.environment.settings.offset_flush_timeout,
@@ -94,6 +102,22 @@ impl Transaction {
 
     pub(super) fn is_open(&self) -> bool {
         self.is_open
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_abandoned
+    }
+
+    /// Adds an offset without a record to the next commit. This does not begin a transaction.
+    pub(super) fn add_offset(&mut self, (partition, offset): Committable) {
+        self.offsets.put((Some(partition), Some(offset)));
+    }
+
+    /// Returns whether offsets have waited long enough for a transaction of their own, or the task is stopping.
+    pub(super) fn are_offsets_alone_due(&self, stop: &CancellationToken) -> bool {
+        !self.is_open
+            && !self.offsets.is_empty()
+            && (stop.is_cancelled() || self.committed_at.elapsed() >= self.offsets_interval)
     }
 
     /// Sends the batch in order, beginning a transaction if none is open. A stopping task may send only part of the
@@ -176,13 +200,13 @@ impl Transaction {
     }
 
     /// Commits the sent records and their source offsets. Returns the offsets, which are empty if no transaction was
-    /// open.
+    /// open and none was due.
     pub(super) async fn commit(
         &mut self,
         meter: &TaskMeter,
         stop: &CancellationToken,
     ) -> Result<Vec<Committable>, Ended> {
-        if !self.is_open {
+        if !self.is_open && !self.are_offsets_alone_due(stop) {
             return Ok(Vec::new());
         }
         let (stop_grace, began) = (self.stop_grace, Instant::now());
@@ -198,6 +222,7 @@ impl Transaction {
             }
         }
         self.is_open = false;
+        self.committed_at = Instant::now();
         meter.committed(began.elapsed(), true);
         meter.transaction(std::mem::take(&mut self.sent));
         meter.set_active(0);
@@ -208,6 +233,7 @@ impl Transaction {
     }
 
     async fn write(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
+        self.begin().await?;
         self.send_offsets(meter).await?;
         self.delivered(meter).await?;
         // At this point every record of the transaction, including its offsets, has been acknowledged.
@@ -251,9 +277,10 @@ impl Transaction {
     /// Aborts the open transaction, so that it does not block `read_committed` consumers. If the abort fails, Kafka
     /// aborts the transaction when the next run starts or the timeout expires.
     pub(super) async fn abandon(&mut self) {
-        if !self.is_open {
+        if !self.is_open || std::mem::replace(&mut self.is_abandoned, true) {
             return;
         }
+        self.offsets.take();
         match tokio::time::timeout(self.stop_grace, self.sending.producer.abort()).await {
             Ok(Ok(())) => self.is_open = false,
             Ok(Err(error)) => {

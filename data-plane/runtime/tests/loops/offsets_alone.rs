@@ -1,0 +1,165 @@
+//! Tests of `SourceTask::take_offset`, which commits an offset without a record, and of when `commit` is called.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use towpath_config::worker_config::ExactlyOnceSource;
+use towpath_connect::TransactionEnd;
+
+use crate::harness::Harness;
+
+const BOUNDARIES: [(&str, [(&str, &str); 2]); 3] = [
+    ("poll", [("transaction.boundary", "poll"), (INTERVAL, "100")]),
+    (
+        "interval",
+        [("transaction.boundary", "interval"), (INTERVAL, "100")],
+    ),
+    (
+        "connector",
+        [("transaction.boundary", "connector"), (INTERVAL, "100")],
+    ),
+];
+const INTERVAL: &str = "transaction.boundary.interval.ms";
+
+/// Returns the numbers in the offsets topic, in the order in which they were written.
+fn written(harness: &Harness) -> Vec<i64> {
+    let number = |value: bytes::Bytes| {
+        let digits: String = value
+            .iter()
+            .map(|byte| char::from(*byte))
+            .filter(char::is_ascii_digit)
+            .collect();
+        digits.parse().unwrap()
+    };
+    harness
+        .kafka
+        .values("offsets")
+        .into_iter()
+        .flatten()
+        .map(number)
+        .collect()
+}
+
+fn durable(harness: &Harness) -> Vec<i64> {
+    harness.script.with(|s| s.durable.clone())
+}
+
+fn at_least_once(name: &'static str) -> Harness {
+    let mut harness = Harness::new(name);
+    harness.support(ExactlyOnceSource::Disabled);
+    harness
+}
+
+fn exactly_once(test: &str, boundary: &str) -> Harness {
+    Harness::exactly_once(format!("{test}-{boundary}").leak())
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offset_is_committed_only_after_all_earlier_records() {
+    let mut harness = Harness::new("alone-waits");
+    harness.kafka.hold_acks(true);
+    harness
+        .script
+        .with(|s| (s.numbers, s.passed_over) = (25, Some(100)));
+    harness.start_source(&[]);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!((harness.stored(), durable(&harness)), (None, vec![]));
+    harness.kafka.hold_acks(false);
+    harness
+        .until("the task is notified", |h| durable(h).last() == Some(&124))
+        .await;
+    assert_eq!((harness.stored(), harness.produced().len()), (Some(124), 25));
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_task_commits_its_offset() {
+    let mut harnesses = vec![(at_least_once("alone-stops"), BOUNDARIES[0].1)];
+    harnesses.extend(BOUNDARIES.map(|(name, config)| (exactly_once("alone-stops", name), config)));
+    for (mut harness, config) in harnesses {
+        harness.environment.settings.offset_flush_interval = Duration::from_secs(3600);
+        harness.script.with(|s| s.passed_over = Some(8));
+        harness.start_source(&config);
+        harness
+            .until("it polls", |h| h.script.with(|s| s.polls) > 10)
+            .await;
+        assert!(written(&harness).is_empty(), "{}", harness.name());
+        harness.stop().await;
+        let found = (written(&harness), harness.stored(), durable(&harness));
+        assert_eq!(found, (vec![7], Some(7), vec![7]), "{}", harness.name());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_task_commits_one_transaction_per_flush_interval() {
+    for (name, config) in BOUNDARIES {
+        let mut harness = exactly_once("alone-idle", name);
+        harness.script.with(|s| s.passed_over = Some(8));
+        harness.start_source(&config);
+        sleep(Duration::from_millis(5900)).await;
+        assert!(harness.script.with(|s| s.polls) > 100);
+        assert_eq!(
+            (written(&harness), durable(&harness)),
+            (vec![7; 5], vec![7; 5]),
+            "{name}"
+        );
+        harness.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offset_is_in_the_transaction_of_its_batch() {
+    for (name, config) in BOUNDARIES {
+        let mut harness = exactly_once("alone-same", name);
+        harness.script.with(|s| {
+            (s.numbers, s.passed_over) = (10, Some(100));
+            s.ends_after = vec![(9, TransactionEnd::Commit)];
+        });
+        harness.start_source(&config);
+        harness
+            .until("the records are committed", |h| h.produced().len() == 10)
+            .await;
+        assert_eq!(
+            (written(&harness), durable(&harness)),
+            (vec![109], vec![109]),
+            "{name}"
+        );
+        harness.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offset_does_not_end_the_connectors_transaction() {
+    let mut harness = Harness::exactly_once("alone-open");
+    harness
+        .script
+        .with(|s| (s.numbers, s.passed_over) = (10, Some(100)));
+    harness.start_source(&[("transaction.boundary", "connector")]);
+    sleep(Duration::from_secs(5)).await;
+    harness.stop().await;
+    assert_eq!(
+        (harness.produced(), written(&harness), durable(&harness)),
+        (vec![], vec![], vec![])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_offset_of_a_batch_that_a_stop_interrupts_is_not_committed() {
+    for mut harness in [at_least_once("alone-cut"), Harness::exactly_once("alone-cut-eos")] {
+        harness.kafka.hold_sends(true);
+        harness
+            .script
+            .with(|s| (s.numbers, s.passed_over) = (10, Some(100)));
+        harness.start_source(&[]);
+        harness
+            .until("it has polled", |h| h.script.with(|s| s.polls) == 1)
+            .await;
+        harness.stop().await;
+        assert_eq!(
+            (harness.stored(), durable(&harness)),
+            (None, vec![]),
+            "{}",
+            harness.name()
+        );
+    }
+}
