@@ -163,3 +163,42 @@ async fn the_offset_of_a_batch_that_a_stop_interrupts_is_not_committed() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_task_is_notified_only_once_the_offsets_topic_has_the_offset() {
+    let mut harness = at_least_once("alone-topic");
+    harness.kafka.hold_sends(true);
+    harness.script.with(|s| s.passed_over = Some(8));
+    harness.start_source(&[]);
+    harness
+        .until("the control plane has it", |h| h.stored() == Some(7))
+        .await;
+    // No further offset is returned, so the commit itself must be retried.
+    harness.script.with(|s| s.passed_over = None);
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!((written(&harness), durable(&harness)), (vec![], vec![]));
+    harness.kafka.hold_sends(false);
+    harness.until("the task is notified", |h| durable(h) == [7]).await;
+    assert_eq!(written(&harness).last(), Some(&7));
+
+    harness.kafka.hold_sends(true);
+    harness.script.with(|s| (s.polls, s.passed_over) = (0, Some(9)));
+    harness
+        .until("it has polled", |h| h.script.with(|s| s.polls) > 1)
+        .await;
+    harness.stop().await;
+    assert_eq!((harness.stored(), durable(&harness)), (Some(8), vec![7]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offsets_topic_that_always_rejects_the_offset_does_not_hold_the_source_back() {
+    let mut harness = at_least_once("alone-rejected");
+    harness.kafka.refuse_value(r#"{"n":7}"#);
+    harness.script.with(|s| s.passed_over = Some(8));
+    harness.start_source(&[]);
+    harness
+        .until("the task is notified", |h| durable(h).contains(&7))
+        .await;
+    assert!(written(&harness).is_empty());
+    harness.stop().await;
+}

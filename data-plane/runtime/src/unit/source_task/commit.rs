@@ -42,7 +42,8 @@ impl Committer {
     }
 
     /// Commits the acknowledged offsets and returns them once they are durable. The list is empty if none had advanced.
-    /// Returns `None` if the commit failed, in which case the next commit retries them.
+    /// Returns `None` if the commit failed or did not reach the offsets topic, in which case
+    /// the next commit retries them.
     pub(super) async fn commit(&mut self, tracker: &mut Tracker) -> Option<Vec<Committable>> {
         self.in_flight = tracker.take_committable();
         let committed = if self.in_flight.is_empty() {
@@ -75,7 +76,7 @@ impl Committer {
 
     async fn store(&self, offsets: &[Committable]) -> bool {
         match tokio::time::timeout(self.timeout, self.offsets.commit(offsets)).await {
-            Ok(Ok(())) => true,
+            Ok(Ok(is_complete)) => is_complete,
             Ok(Err(error)) => {
                 warn!(error = %towpath_connect::error::Chain(&error), "source offsets were not committed; trying again");
                 false

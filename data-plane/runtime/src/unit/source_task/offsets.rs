@@ -64,14 +64,17 @@ impl SourceOffsets {
     /// Returns once the control plane has stored the offsets. They are written to Kafka first. If that fails, the
     /// control plane records that its own offsets are newer.
     ///
+    /// Returns `false` if an offsets topic lacks the offsets because of a transient error. The source must then keep
+    /// its data, because Kafka Connect would resume from the topic's older offsets.
+    ///
     /// # Errors
     /// The same as [`OffsetStore::commit`](crate::offsets::OffsetStore::commit).
-    pub(super) async fn commit(&self, offsets: &[Committable]) -> Result<()> {
+    pub(super) async fn commit(&self, offsets: &[Committable]) -> Result<bool> {
         let in_kafka = self.write_to_kafka(offsets).await;
-        self.environment
-            .offsets
-            .commit(self.to_commit(offsets, in_kafka))
-            .await
+        let is_complete = in_kafka.is_some();
+        let commit = self.to_commit(offsets, in_kafka.unwrap_or_default());
+        self.environment.offsets.commit(commit).await?;
+        Ok(is_complete)
     }
 
     /// Builds the commit for the control plane. `in_kafka` lists the offsets topics that already have these offsets.
@@ -88,10 +91,11 @@ impl SourceOffsets {
         }
     }
 
-    /// Writes the offsets to Kafka and returns the topics that now have them.
-    async fn write_to_kafka(&self, offsets: &[Committable]) -> Vec<String> {
+    /// Writes the offsets to Kafka and returns the topics that now have them, or `None` after a transient error. A
+    /// permanent error, such as a missing ACL, gives no topics: waiting for it would make the source keep data forever.
+    async fn write_to_kafka(&self, offsets: &[Committable]) -> Option<Vec<String>> {
         if self.environment.offsets_in_kafka.is_none() {
-            return Vec::new();
+            return Some(Vec::new());
         }
         let changes: Vec<Change<'_>> = offsets
             .iter()
@@ -106,21 +110,27 @@ impl SourceOffsets {
                     self.open(&kept).await?
                 }
             };
-            topics.write(&changes).await.map_err(client_error)?;
+            topics.write(&changes).await.map_err(|error| match error {
+                // The next write uses a new producer.
+                ClientError::RestartTask(what) => ConnectorError::retriable(what),
+                other => client_error(other),
+            })?;
             Ok::<_, ConnectorError>(topics.names())
         };
         // Leave half of the timeout for the commit to the control plane.
         let limit = self.environment.settings.offset_flush_timeout / 2;
         let error = match timeout(limit, write).await {
-            Ok(Ok(names)) => return names,
-            Ok(Err(error)) => Chain(&error).to_string(),
-            Err(_elapsed) => format!("Kafka has not answered within {} ms", limit.as_millis()),
+            Ok(Ok(names)) => return Some(names),
+            Ok(Err(error)) => error,
+            Err(_elapsed) => {
+                ConnectorError::retriable(format!("Kafka has not answered within {} ms", limit.as_millis()))
+            }
         };
         warn!(
-            error,
+            error = %Chain(&error),
             "source offsets were not written to the offsets topic: only the control plane has them until the next commit"
         );
-        Vec::new()
+        (error.kind() != ErrorKind::Retriable).then(Vec::new)
     }
 
     /// Reads the current content of the offsets topics.
@@ -208,7 +218,7 @@ impl SourceOffsets {
     async fn backfill(&self, offsets: &[Committable]) {
         let limit = self.environment.settings.offset_flush_timeout;
         let error = match timeout(limit, self.commit(offsets)).await {
-            Ok(Ok(())) => return,
+            Ok(Ok(_)) => return,
             Ok(Err(error)) => Chain(&error).to_string(),
             Err(_elapsed) => format!("no answer within {} ms", limit.as_millis()),
         };
