@@ -30,7 +30,7 @@ pub(crate) fn for_table(
                 names.join(", ")
             ))
         })?;
-        Ok(&facts[index])
+        Ok::<_, DbError>(&facts[index])
     };
     let incrementing = match (&incrementing, progress.mode.uses_incrementing()) {
         (_, false) => None,

@@ -2,14 +2,13 @@
 
 use tokio::time::error::Elapsed;
 use towpath_connect::ConnectorError;
+use towpath_database::lookup::is_unknown_host;
+use towpath_database::properties::PropertyError;
 
 use crate::types::FieldError;
 use crate::url::JdbcUrl;
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-/// The glibc and musl messages for a transient DNS failure.
-const TRANSIENT_LOOKUP_ERRORS: [&str; 2] = ["Temporary failure in name resolution", "Try again"];
 
 /// An error from the database or in the data that it returned. Messages contain no passwords, and no row data except
 /// the values that identify the row.
@@ -194,6 +193,12 @@ impl DbError {
     }
 }
 
+impl From<PropertyError> for DbError {
+    fn from(error: PropertyError) -> Self {
+        Self::Setting(error.message)
+    }
+}
+
 /// The advice for a login that the server rejected.
 pub(crate) fn access_denied(user: Option<&str>) -> String {
     match user {
@@ -202,26 +207,6 @@ pub(crate) fn access_denied(user: Option<&str>) -> String {
         ),
         None => "a user name is required; set `connection.user`".to_owned(),
     }
-}
-
-/// Whether a host name lookup failed permanently. The standard library has no error code for this, so the message is
-/// matched.
-fn is_unknown_host(error: &(dyn std::error::Error + 'static)) -> bool {
-    let words = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
-    words
-        .filter_map(|words| {
-            Some(
-                words
-                    .split_once("failed to lookup address information: ")?
-                    .1
-                    .to_owned(),
-            )
-        })
-        .any(|why| {
-            !TRANSIENT_LOOKUP_ERRORS
-                .iter()
-                .any(|passing| why.contains(passing))
-        })
 }
 
 #[cfg(test)]
@@ -255,20 +240,5 @@ mod tests {
                 "a running reader waits: {text}"
             );
         }
-    }
-
-    #[tokio::test]
-    async fn the_system_says_in_known_words_that_a_name_does_not_exist() {
-        let cause = tokio::net::lookup_host("no-such-host.invalid:1")
-            .await
-            .err()
-            .unwrap();
-        let words = cause.to_string();
-        // Without a network, the resolver reports a transient failure instead.
-        let is_transient = TRANSIENT_LOOKUP_ERRORS
-            .iter()
-            .any(|passing| words.contains(passing));
-        let error = DbError::not_connected("", None, cause.into());
-        assert_eq!(error.is_transient_at_start(), is_transient, "{words}");
     }
 }

@@ -29,10 +29,10 @@ use crate::session::{ColumnFacts, FoundTable, Session};
 use crate::settings::{Connection, Selection};
 use crate::statement::{Bind, Statement};
 use crate::table::TableId;
-use crate::tls::{self, TlsMode};
 use clocks::{Clocks, ReadZone};
 use decode::MySqlRow;
 use options::Behaviour;
+use towpath_database::tls::{self, TlsMode};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, NoTls, Row};
 use towpath_connect::error::Chain;
+use towpath_database::tls::TlsMode;
 use towpath_java_time::moment::Moment;
 
 use crate::error::DbError;
@@ -34,7 +35,6 @@ use crate::session::{ColumnFacts, FoundTable, Session};
 use crate::settings::{Connection, Selection};
 use crate::statement::Statement;
 use crate::table::TableId;
-use crate::tls::{self, TlsMode};
 use decode::PgRow;
 use shape::{Described, Origin, Shape};
 
@@ -68,7 +68,7 @@ impl PostgresSession {
         let mut config = options::config(connection, settings.mode)?;
         let tls = match settings.mode {
             TlsMode::Off => None,
-            _ => Some(tls::connector(&settings).await?),
+            _ => Some(options::tls_connector(&settings).await?),
         };
         let mut driver = JoinSet::new();
         let (wanted, otherwise) = options::servers(connection)?;

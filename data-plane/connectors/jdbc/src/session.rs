@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::timeout;
+use towpath_database::postgres::options as pgjdbc;
 use towpath_java_time::moment::Moment;
 use towpath_java_time::zone::Zone;
 
@@ -99,7 +100,7 @@ pub(crate) fn check_properties(connection: &Connection) -> Result<(), DbError> {
 pub(crate) fn unknown_properties(connection: &Connection) -> Vec<String> {
     let known: [&[&str]; 2] = match connection.url.database {
         Database::MySql => mysql::options::KNOWN,
-        Database::Postgres => postgres::options::KNOWN,
+        Database::Postgres => pgjdbc::KNOWN,
         Database::Sqlite => sqlite::KNOWN,
     };
     connection.properties.unknown_names(&known)
@@ -109,7 +110,7 @@ pub(crate) fn unknown_properties(connection: &Connection) -> Vec<String> {
 pub(crate) fn property_warning(connection: &Connection, zone: Zone) -> Option<String> {
     match connection.url.database {
         Database::MySql => mysql::options::property_warning(connection, zone),
-        Database::Postgres => postgres::options::property_warning(connection),
+        Database::Postgres => pgjdbc::gss_warning(&connection.properties),
         Database::Sqlite => None,
     }
 }

@@ -14,7 +14,6 @@ use crate::database::Database;
 use crate::filter::TableFilter;
 use crate::keys::choices::{Choice, Granularity, Isolation, Mode, NumericMapping};
 use crate::keys::{self};
-use crate::properties::Properties;
 use crate::query::Query;
 use crate::rows::temporal::Temporal;
 use crate::types::TypeMapping;
@@ -23,6 +22,7 @@ use crate::url::JdbcUrl;
 use checks::KeyError;
 pub(crate) use checks::problems;
 use columns::ColumnChoice;
+use towpath_database::properties::Properties;
 
 /// How to reach the database.
 #[derive(Clone, Debug)]

@@ -1,11 +1,11 @@
 //! TLS for MySQL and MariaDB: interprets the Java drivers' many TLS properties and builds the client's TLS options.
 
 use mysql_async::{ClientIdentity, SslOpts};
+use towpath_database::properties::Properties;
+use towpath_database::tls::{self, TlsMode, TlsSettings};
 
 use crate::error::DbError;
-use crate::properties::Properties;
 use crate::settings::Connection;
-use crate::tls::{self, TlsMode, TlsSettings};
 
 /// The property names for a CA location, each paired with the property for its store password. They come from the
 /// MariaDB driver, the MySQL driver and the JVM.

@@ -1,9 +1,9 @@
 //! Classifies MySQL client and server errors.
 
 use mysql_async::{DriverError, Error, IoError};
+use towpath_database::tls;
 
 use crate::error::{BoxError, DbError, access_denied};
-use crate::tls;
 
 /// Classifies an error that occurred while connecting.
 pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>) -> DbError {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use mysql_async::{Compression, Opts, OptsBuilder};
+use towpath_database::tls::TlsMode;
 use towpath_java_time::zone::Zone;
 
 use crate::error::DbError;
 use crate::settings::Connection;
-use crate::tls::TlsMode;
 use crate::url::Host;
 
 use super::encryption;

@@ -1,7 +1,8 @@
 //! Session settings that the connector needs, regardless of the server's defaults and `init_connect`.
 
+use towpath_database::properties::Properties;
+
 use crate::keys::choices::Isolation;
-use crate::properties::Properties;
 
 /// Enables autocommit. Otherwise the first read would open a transaction that never ends, so later reads would see a
 /// stale snapshot and `ALTER TABLE` would block.

@@ -1,9 +1,10 @@
 //! Classifies PostgreSQL client and server errors.
 
 use tokio_postgres::Error;
+use towpath_database::postgres::sqlstate::{is_disconnected, is_transient};
+use towpath_database::tls;
 
 use crate::error::{BoxError, DbError, access_denied};
-use crate::tls;
 
 /// Classifies an error that occurred while connecting.
 pub(super) fn while_connecting(error: Error, database: &str, user: Option<&str>) -> DbError {
@@ -79,49 +80,4 @@ fn has_cached_plan(error: &Error) -> bool {
     error
         .as_db_error()
         .is_some_and(|server_error| server_error.routine() == Some("RevalidateCachedQuery"))
-}
-
-/// Whether the connection is unusable, but a new one may work.
-fn is_disconnected(state: &str) -> bool {
-    state.starts_with("08")
-        // The server is stopping or starting, or it closed the connection, possibly after a transaction or idle
-        // timeout.
-        || matches!(state, "57P01" | "57P02" | "57P03" | "57P05" | "25P03" | "25P04")
-        // The transaction has failed, or a pooler switched to a connection with different prepared statements.
-        || matches!(state, "25P02" | "26000" | "42P05")
-}
-
-/// Whether the error is transient, so that the same statement may succeed later.
-fn is_transient(state: &str) -> bool {
-    // A missing file is permanent.
-    let is_missing_file = state == "58P01";
-    // Transaction conflicts, insufficient resources, locks and object states, and system errors.
-    let is_of_class = ["40", "53", "55", "58"]
-        .iter()
-        .any(|class| state.starts_with(class));
-    (is_of_class && !is_missing_file)
-        // Operator intervention, a cancelled statement, or a snapshot that is too old.
-        || matches!(state, "57000" | "57014" | "72000")
-        // Foreign server errors for memory, replies and connections. The other codes mean invalid tables or options.
-        || matches!(state, "HV000" | "HV001" | "HV00L" | "HV00M" | "HV00N")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn states_are_told_apart() {
-        for state in ["57P01", "57P03", "08006", "25P03", "25P04", "26000"] {
-            assert!(is_disconnected(state), "{state}");
-        }
-        for state in ["40001", "40P01", "53300", "55P03", "55000", "57014", "HV00N"] {
-            assert!(is_transient(state) && !is_disconnected(state), "{state}");
-        }
-        for state in [
-            "42P01", "42601", "42703", "42501", "22P02", "57P04", "58P01", "HV00R",
-        ] {
-            assert!(!is_transient(state) && !is_disconnected(state), "{state}");
-        }
-    }
 }

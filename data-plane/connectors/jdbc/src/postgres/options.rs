@@ -2,84 +2,14 @@
 
 use std::time::Duration;
 
+use postgres_openssl::MakeTlsConnector;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, LoadBalanceHosts, SslMode, TargetSessionAttrs};
+use towpath_database::postgres::options::{self as pgjdbc, ServerKind, TCP_KEEPALIVE};
+use towpath_database::tls::{self, TlsMode, TlsSettings};
 
 use crate::error::DbError;
 use crate::settings::Connection;
-use crate::tls::{self, TlsMode, TlsSettings};
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
-
-/// The known properties: first the supported ones, then those that only tune a Java driver and are silently ignored.
-pub(crate) const KNOWN: [&[&str]; 2] = [
-    &[
-        "ssl",
-        "sslmode",
-        "sslfactory",
-        "sslfactoryarg",
-        "sslrootcert",
-        "sslcert",
-        "sslkey",
-        "sslpassword",
-        "javax.net.ssl.trustStore",
-        "javax.net.ssl.trustStorePassword",
-        "javax.net.ssl.trustStoreType",
-        "javax.net.ssl.keyStore",
-        "javax.net.ssl.keyStorePassword",
-        "javax.net.ssl.keyStoreType",
-        "ApplicationName",
-        "currentSchema",
-        "options",
-        "connectTimeout",
-        "loginTimeout",
-        "socketTimeout",
-        "targetServerType",
-        "loadBalanceHosts",
-        "channelBinding",
-    ],
-    &[
-        "prepareThreshold",
-        "preparedStatementCacheQueries",
-        "preparedStatementCacheSizeMiB",
-        "databaseMetadataCacheFields",
-        "databaseMetadataCacheFieldsMiB",
-        "defaultRowFetchSize",
-        "adaptiveFetch",
-        "stringtype",
-        "preferQueryMode",
-        "cancelSignalTimeout",
-        "tcpKeepAlive",
-        "tcpNoDelay",
-        "reWriteBatchedInserts",
-        "binaryTransfer",
-        "assumeMinServerVersion",
-        "loggerLevel",
-        "loggerFile",
-        "logUnclosedConnections",
-        "autosave",
-        "readOnly",
-        "gssEncMode",
-        "hostRecheckSeconds",
-        "sslResponseTimeout",
-        "unknownLength",
-        "allowEncodingChanges",
-        "charSet",
-    ],
-];
-
-/// The property names for a CA location, each paired with the property for its store password. `sslfactoryarg` names
-/// the certificate for the driver's single-certificate SSL factory.
-const AUTHORITIES: [(&str, &str); 3] = [
-    ("sslrootcert", ""),
-    ("sslfactoryarg", ""),
-    ("javax.net.ssl.trustStore", "javax.net.ssl.trustStorePassword"),
-];
-const KEYS: [(&str, &str); 2] = [
-    ("sslkey", "sslpassword"),
-    ("javax.net.ssl.keyStore", "javax.net.ssl.keyStorePassword"),
-];
 
 pub(crate) fn check(connection: &Connection) -> Result<(), DbError> {
     tls(connection)?;
@@ -88,85 +18,37 @@ pub(crate) fn check(connection: &Connection) -> Result<(), DbError> {
 }
 
 pub(crate) fn tls(connection: &Connection) -> Result<TlsSettings, DbError> {
-    let properties = &connection.properties;
-    let mode = match properties.get("sslmode") {
-        Some(word) => mode_of(word)?,
-        None if properties.flag("ssl") == Some(true) => TlsMode::VerifyHost,
-        None => TlsMode::Prefer,
-    };
-    let trusts_all = properties
-        .get("sslfactory")
-        .is_some_and(|class| class.ends_with("NonValidatingFactory"));
-    let verifies = matches!(mode, TlsMode::VerifyAuthority | TlsMode::VerifyHost);
-    Ok(TlsSettings {
-        mode: if trusts_all && verifies {
-            TlsMode::Require
-        } else {
-            mode
-        },
-        authority: tls::store(properties, &AUTHORITIES),
-        certificate: tls::store(properties, &[("sslcert", "")]),
-        key: tls::store(properties, &KEYS),
-    })
+    Ok(pgjdbc::tls(&connection.properties)?)
 }
 
-fn mode_of(word: &str) -> Result<TlsMode, DbError> {
-    Ok(match word.to_ascii_lowercase().as_str() {
-        "disable" => TlsMode::Off,
-        "allow" | "prefer" => TlsMode::Prefer,
-        "require" => TlsMode::Require,
-        "verify-ca" => TlsMode::VerifyAuthority,
-        "verify-full" => TlsMode::VerifyHost,
-        _ => {
-            return Err(DbError::Setting(format!(
-                "the connection property `sslmode` is `{word}`; use `disable`, `prefer`, `require`, `verify-ca` or \
-                 `verify-full`"
-            )));
-        }
-    })
+pub(crate) async fn tls_connector(settings: &TlsSettings) -> Result<MakeTlsConnector, DbError> {
+    let mut connector = MakeTlsConnector::new(tls::connector(settings).await?);
+    let checks_host = settings.mode == TlsMode::VerifyHost;
+    connector.set_callback(move |connection, _| {
+        connection.set_verify_hostname(checks_host);
+        Ok(())
+    });
+    Ok(connector)
 }
 
-/// Parses `targetServerType` into the preferred kind of server and an optional fallback.
+/// Returns the preferred kind of server and an optional fallback.
 pub(crate) fn servers(
     connection: &Connection,
 ) -> Result<(TargetSessionAttrs, Option<TargetSessionAttrs>), DbError> {
-    use TargetSessionAttrs::{Any, ReadOnly, ReadWrite};
-    let word = connection.properties.get("targetServerType").unwrap_or_default();
-    Ok(match word.to_ascii_lowercase().as_str() {
-        "" | "any" => (Any, None),
-        "primary" | "master" => (ReadWrite, None),
-        "secondary" | "slave" => (ReadOnly, None),
-        "preferprimary" => (ReadWrite, Some(Any)),
-        "prefersecondary" | "preferslave" => (ReadOnly, Some(Any)),
-        _ => {
-            return Err(DbError::Setting(format!(
-                "the connection property `targetServerType` is `{word}`; use `any`, `primary`, `secondary`, \
-                 `preferPrimary` or `preferSecondary`"
-            )));
-        }
-    })
-}
-
-/// Returns a warning if GSS encryption is required, since it is not supported.
-pub(crate) fn property_warning(connection: &Connection) -> Option<String> {
-    let word = connection.properties.get("gssEncMode")?;
-    word.eq_ignore_ascii_case("require").then(|| {
-        "the connection property `gssEncMode` has no effect: connections are encrypted by TLS alone, as `sslmode` says"
-            .to_owned()
-    })
+    let attributes = |kind| match kind {
+        ServerKind::Any => TargetSessionAttrs::Any,
+        ServerKind::ReadWrite => TargetSessionAttrs::ReadWrite,
+        ServerKind::ReadOnly => TargetSessionAttrs::ReadOnly,
+    };
+    let (preferred, fallback) = pgjdbc::servers(&connection.properties)?;
+    Ok((attributes(preferred), fallback.map(attributes)))
 }
 
 fn channel_binding(connection: &Connection) -> Result<ChannelBinding, DbError> {
-    let word = connection.properties.get("channelBinding").unwrap_or_default();
-    Ok(match word.to_ascii_lowercase().as_str() {
-        "" | "prefer" => ChannelBinding::Prefer,
-        "disable" => ChannelBinding::Disable,
-        "require" => ChannelBinding::Require,
-        _ => {
-            return Err(DbError::Setting(format!(
-                "the connection property `channelBinding` is `{word}`; use `disable`, `prefer` or `require`"
-            )));
-        }
+    Ok(match pgjdbc::channel_binding(&connection.properties)? {
+        pgjdbc::ChannelBinding::Disable => ChannelBinding::Disable,
+        pgjdbc::ChannelBinding::Prefer => ChannelBinding::Prefer,
+        pgjdbc::ChannelBinding::Require => ChannelBinding::Require,
     })
 }
 
@@ -192,7 +74,7 @@ pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, D
     }
     config
         .application_name(properties.get("ApplicationName").unwrap_or("towpath"))
-        .connect_timeout(connect_timeout(connection))
+        .connect_timeout(pgjdbc::connect_timeout(properties))
         .keepalives_idle(TCP_KEEPALIVE)
         .ssl_mode(match mode {
             TlsMode::Off => SslMode::Disable,
@@ -202,7 +84,7 @@ pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, D
     if let Some(password) = &connection.password {
         config.password(password.expose());
     }
-    if let Some(options) = server_options(connection) {
+    if let Some(options) = pgjdbc::server_options(properties) {
         config.options(options);
     }
     config.channel_binding(channel_binding(connection)?);
@@ -210,32 +92,6 @@ pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, D
         config.load_balance_hosts(LoadBalanceHosts::Random);
     }
     Ok(config)
-}
-
-fn connect_timeout(connection: &Connection) -> Duration {
-    let seconds = |name| {
-        connection
-            .properties
-            .seconds(name)
-            .filter(|limit| !limit.is_zero())
-    };
-    seconds("connectTimeout")
-        .or_else(|| seconds("loginTimeout"))
-        .unwrap_or(CONNECT_TIMEOUT)
-}
-
-/// Combines the `options` property with the search path from `currentSchema`.
-fn server_options(connection: &Connection) -> Option<String> {
-    let properties = &connection.properties;
-    let mut options: Vec<String> = properties.get("options").map(str::to_owned).into_iter().collect();
-    if let Some(schema) = properties
-        .get("currentSchema")
-        .filter(|schema| !schema.is_empty())
-    {
-        let escaped = schema.replace('\\', "\\\\").replace(' ', "\\ ");
-        options.push(format!("-c search_path={escaped}"));
-    }
-    (!options.is_empty()).then(|| options.join(" "))
 }
 
 #[cfg(test)]

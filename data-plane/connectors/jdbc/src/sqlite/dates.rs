@@ -2,10 +2,10 @@
 //! selects the format.
 
 use rusqlite::types::Value as RawValue;
+use towpath_database::properties::Properties;
 use towpath_java_time::moment::{Moment, Wall};
 
 use super::decode::{EPOCH_JULIAN_DAY, MILLIS_PER_DAY, Precision};
-use crate::properties::Properties;
 use crate::sink::cell::Cell;
 use crate::sink::text;
 

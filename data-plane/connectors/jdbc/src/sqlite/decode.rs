@@ -5,10 +5,10 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use rusqlite::types::ValueRef;
 use towpath_connect::{Decimal, Value};
+use towpath_database::properties::Properties;
 use towpath_java_time::moment::{Civil, Moment, Wall};
 
 use crate::number;
-use crate::properties::Properties;
 use crate::rows::Row;
 use crate::rows::temporal::Temporal;
 use crate::types::{FieldError, Target};

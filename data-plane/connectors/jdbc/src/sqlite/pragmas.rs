@@ -1,7 +1,8 @@
 //! Applies the SQLite Java driver's properties to the sink's connection as pragmas, and lists the unsupported ones.
 
+use towpath_database::properties::Properties;
+
 use super::dates::{DateClass, TEXT_FORMAT};
-use crate::properties::Properties;
 
 /// Pragmas and their supported values. `journal_mode=OFF` is missing, because a failed batch could not be rolled back.
 const PRAGMAS: [(&str, &[&str]); 2] = [

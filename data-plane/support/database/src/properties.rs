@@ -1,12 +1,31 @@
-//! Driver properties, from the URL's query string and the `connection.*` keys. The Java drivers have hundreds. Each
-//! database module reads the ones it supports, Java-only tuning properties are silently ignored, and all others cause a
-//! warning.
+//! Driver properties, from a JDBC URL's query string or from prefixed configuration keys. The Java drivers have
+//! hundreds. Each client reads the ones it supports, Java-only tuning properties are silently ignored, and all others
+//! cause a warning.
 
 use std::time::Duration;
 
+/// A driver property whose value cannot be used. The message names the property and contains no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct PropertyError {
+    /// `None` if the cause may be any of several properties.
+    pub property: Option<&'static str>,
+    pub message: String,
+}
+
+impl PropertyError {
+    /// Creates an error whose message is the property's name followed by `rest`.
+    pub(crate) fn new(property: &'static str, rest: impl std::fmt::Display) -> Self {
+        Self {
+            property: Some(property),
+            message: format!("the connection property `{property}` {rest}"),
+        }
+    }
+}
+
 /// Driver properties with case-insensitive names.
 #[derive(Clone, Default)]
-pub(crate) struct Properties {
+pub struct Properties {
     entries: Vec<(String, String)>,
 }
 
@@ -21,7 +40,7 @@ impl std::fmt::Debug for Properties {
 
 impl Properties {
     /// Sets a property, replacing any earlier value.
-    pub(crate) fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
+    pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
         let (name, value) = (name.into(), value.into());
         match self
             .entries
@@ -34,7 +53,7 @@ impl Properties {
     }
 
     /// Removes a property and returns its value.
-    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
+    pub fn take(&mut self, name: &str) -> Option<String> {
         let index = self
             .entries
             .iter()
@@ -42,13 +61,13 @@ impl Properties {
         Some(self.entries.remove(index).1)
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = self.entries.iter().find(|(n, _)| n.eq_ignore_ascii_case(name))?;
         Some(value.trim())
     }
 
     /// Reads a boolean property. An empty value means true; an unrecognized value counts as unset.
-    pub(crate) fn flag(&self, name: &str) -> Option<bool> {
+    pub fn flag(&self, name: &str) -> Option<bool> {
         match self.get(name)?.to_ascii_lowercase().as_str() {
             "" | "true" | "yes" | "1" | "on" => Some(true),
             "false" | "no" | "0" | "off" => Some(false),
@@ -57,20 +76,20 @@ impl Properties {
     }
 
     /// Returns the value of the first of these boolean properties that is set.
-    pub(crate) fn any_flag(&self, names: &[&str]) -> Option<bool> {
+    pub fn any_flag(&self, names: &[&str]) -> Option<bool> {
         names.iter().find_map(|name| self.flag(name))
     }
 
-    pub(crate) fn seconds(&self, name: &str) -> Option<Duration> {
+    pub fn seconds(&self, name: &str) -> Option<Duration> {
         self.get(name)?.parse().ok().map(Duration::from_secs)
     }
 
-    pub(crate) fn millis(&self, name: &str) -> Option<Duration> {
+    pub fn millis(&self, name: &str) -> Option<Duration> {
         self.get(name)?.parse().ok().map(Duration::from_millis)
     }
 
     /// Returns the property names that are in none of the `known` lists.
-    pub(crate) fn unknown_names(&self, known: &[&[&str]]) -> Vec<String> {
+    pub fn unknown_names(&self, known: &[&[&str]]) -> Vec<String> {
         let is_known = |name: &str| {
             known
                 .iter()

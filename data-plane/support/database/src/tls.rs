@@ -12,15 +12,13 @@ use openssl::stack::Stack;
 use openssl::x509::X509;
 use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::verify::X509VerifyFlags;
-use postgres_openssl::MakeTlsConnector;
 use towpath_key_stores::{KeyStoreError, Passwords};
 
-use crate::error::DbError;
-use crate::properties::Properties;
+use crate::properties::{Properties, PropertyError};
 
 /// Whether TLS is used, and how strictly the server's certificate is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TlsMode {
+pub enum TlsMode {
     Off,
     /// Use TLS if the server supports it, without verifying the certificate.
     Prefer,
@@ -33,14 +31,14 @@ pub(crate) enum TlsMode {
 }
 
 impl TlsMode {
-    pub(crate) fn verifies(self) -> bool {
+    pub fn verifies(self) -> bool {
         matches!(self, Self::VerifyAuthority | Self::VerifyHost)
     }
 }
 
 /// A PEM, DER, PKCS#12 or JKS file with certificates or a key. `Debug` omits the password.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Store {
+pub struct Store {
     /// The driver property that configures this store.
     property: &'static str,
     /// A path, or PEM text.
@@ -55,20 +53,20 @@ impl std::fmt::Debug for Store {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TlsSettings {
-    pub(crate) mode: TlsMode,
+pub struct TlsSettings {
+    pub mode: TlsMode,
     /// The trusted CA certificates.
-    pub(crate) authority: Option<Store>,
+    pub authority: Option<Store>,
     /// The client certificate. If it is `None`, the store in `key` holds both the key and the certificate.
-    pub(crate) certificate: Option<Store>,
-    pub(crate) key: Option<Store>,
+    pub certificate: Option<Store>,
+    pub key: Option<Store>,
 }
 
 /// The names of a store's location property and password property.
 type StoreNames = (&'static str, &'static str);
 
 /// The first of these stores that is set.
-pub(crate) fn store(properties: &Properties, names: &[StoreNames]) -> Option<Store> {
+pub fn store(properties: &Properties, names: &[StoreNames]) -> Option<Store> {
     let text = |name| properties.get(name).filter(|value| !value.is_empty());
     names.iter().find_map(|(property, password)| {
         let place = text(property)?;
@@ -89,24 +87,24 @@ pub(crate) fn store(properties: &Properties, names: &[StoreNames]) -> Option<Sto
 
 impl Store {
     /// Returns the file's contents, or the value itself if it is inline PEM.
-    async fn bytes(&self) -> Result<Vec<u8>, DbError> {
+    async fn bytes(&self) -> Result<Vec<u8>, PropertyError> {
         if self.place.contains("-----BEGIN") {
             return Ok(self.place.as_bytes().to_vec());
         }
         let read = tokio::fs::read(Path::new(&self.place)).await;
         read.map_err(|error| {
             let Self { property, place, .. } = self;
-            DbError::Setting(format!(
-                "could not read the file `{place}` of the connection property `{property}`: {error}"
-            ))
+            PropertyError {
+                property: Some(self.property),
+                message: format!(
+                    "could not read the file `{place}` of the connection property `{property}`: {error}"
+                ),
+            }
         })
     }
 
-    fn refused(&self, error: &KeyStoreError) -> DbError {
-        DbError::Setting(format!(
-            "the connection property `{}` names a file that {error}",
-            self.property
-        ))
+    fn refused(&self, error: &KeyStoreError) -> PropertyError {
+        PropertyError::new(self.property, format_args!("names a file that {error}"))
     }
 
     fn passwords(&self) -> Passwords<'_> {
@@ -127,23 +125,28 @@ impl Store {
 }
 
 /// Certificates and a key, ready for OpenSSL.
-pub(crate) struct Material {
-    pub(crate) roots: Vec<X509>,
+#[derive(Debug)]
+pub struct Material {
+    pub roots: Vec<X509>,
     identity: Option<Identity>,
 }
 
+#[derive(Debug)]
 struct Identity {
     key: PKey<Private>,
     certificate: X509,
     chain: Vec<X509>,
 }
 
-pub(crate) fn unusable(what: &'static str) -> impl Fn(ErrorStack) -> DbError {
-    move |error| DbError::Setting(format!("could not use {what} for TLS: {error}"))
+pub fn unusable(what: &'static str) -> impl Fn(ErrorStack) -> PropertyError {
+    move |error| PropertyError {
+        property: None,
+        message: format!("could not use {what} for TLS: {error}"),
+    }
 }
 
 /// Reads the files that the settings name.
-pub(crate) async fn material(settings: &TlsSettings) -> Result<Material, DbError> {
+pub async fn material(settings: &TlsSettings) -> Result<Material, PropertyError> {
     let roots = match &settings.authority {
         _ if !settings.mode.verifies() => Vec::new(),
         Some(store) => {
@@ -165,7 +168,7 @@ fn parsed(certificates: &[impl AsRef<[u8]>]) -> Result<Vec<X509>, ErrorStack> {
         .collect()
 }
 
-async fn identity(settings: &TlsSettings) -> Result<Option<Identity>, DbError> {
+async fn identity(settings: &TlsSettings) -> Result<Option<Identity>, PropertyError> {
     let Some(key_store) = &settings.key else {
         if let Some(store) = &settings.certificate {
             let property = store.property;
@@ -207,7 +210,7 @@ async fn identity(settings: &TlsSettings) -> Result<Option<Identity>, DbError> {
 
 impl Material {
     /// Packs the key and certificates into a PKCS#12 store without a password. It never leaves this process.
-    pub(crate) fn identity_store(&self) -> Result<Option<Vec<u8>>, DbError> {
+    pub fn identity_store(&self) -> Result<Option<Vec<u8>>, PropertyError> {
         let Some(identity) = &self.identity else {
             return Ok(None);
         };
@@ -229,17 +232,11 @@ impl Material {
     }
 }
 
-pub(crate) async fn connector(settings: &TlsSettings) -> Result<MakeTlsConnector, DbError> {
+/// Reads the files that the settings name and builds a client. The caller turns host name verification on or off for
+/// each connection.
+pub async fn connector(settings: &TlsSettings) -> Result<SslConnector, PropertyError> {
     let material = material(settings).await?;
-    let connector =
-        ssl_connector(settings.mode, material).map_err(unusable("the certificates or the key"))?;
-    let mut connector = MakeTlsConnector::new(connector);
-    let checks_host = settings.mode == TlsMode::VerifyHost;
-    connector.set_callback(move |connection, _| {
-        connection.set_verify_hostname(checks_host);
-        Ok(())
-    });
-    Ok(connector)
+    ssl_connector(settings.mode, material).map_err(unusable("the certificates or the key"))
 }
 
 fn ssl_connector(mode: TlsMode, material: Material) -> Result<SslConnector, ErrorStack> {
@@ -267,7 +264,7 @@ fn ssl_connector(mode: TlsMode, material: Material) -> Result<SslConnector, Erro
 }
 
 /// Whether a connection failed certificate verification, which retrying cannot fix.
-pub(crate) fn is_certificate_error(error: &(dyn std::error::Error + 'static)) -> bool {
+pub fn is_certificate_error(error: &(dyn std::error::Error + 'static)) -> bool {
     let stack = openssl_error(error);
     stack.is_some_and(|stack| {
         let mut reasons = stack.errors().iter().filter_map(openssl::error::Error::reason);
@@ -276,7 +273,7 @@ pub(crate) fn is_certificate_error(error: &(dyn std::error::Error + 'static)) ->
 }
 
 /// Returns the OpenSSL error in the source chain, if any.
-pub(crate) fn openssl_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e ErrorStack> {
+pub fn openssl_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e ErrorStack> {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
     causes.find_map(|error| error.downcast_ref())
 }
