@@ -1,0 +1,345 @@
+//! A session that runs statements with the simple query protocol.
+
+use std::fmt;
+use std::time::Duration;
+
+use postgres_protocol::message::frontend;
+use tokio::time::timeout;
+use towpath_database::postgres::options::ServerKind;
+use towpath_database::tls::{self, TlsMode};
+
+use crate::cursor::Cursor;
+use crate::error::{Error, Report};
+use crate::inbox::Frame;
+use crate::login::{self, Session};
+use crate::replication::{self, ReplicationReader, StatusWriter};
+use crate::settings::{Host, Settings};
+use crate::transport::{self, Route, Transport};
+use crate::tuple::Tuple;
+
+/// How long closing a connection or cancelling a statement may take.
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The settings that value parsers rely on, and no timeouts, each with the first server version that has it.
+const SESSION_SETTINGS: [(u32, &str); 11] = [
+    (0, "client_encoding = 'UTF8'"),
+    (0, "DateStyle = 'ISO'"),
+    (0, "IntervalStyle = 'postgres'"),
+    (0, "TimeZone = 'UTC'"),
+    (0, "extra_float_digits = 3"),
+    (0, "bytea_output = 'hex'"),
+    (0, "standard_conforming_strings = on"),
+    (0, "statement_timeout = 0"),
+    (90_600, "idle_in_transaction_session_timeout = 0"),
+    (140_000, "idle_session_timeout = 0"),
+    (170_000, "transaction_timeout = 0"),
+];
+
+/// The result of [`Connection::try_next_row`].
+#[derive(Debug)]
+pub enum Fetched {
+    Row(Tuple),
+    /// The buffer holds no complete row; call [`Connection::fill`].
+    Pending,
+    /// The query has finished, and the server is ready for another.
+    End,
+}
+
+/// A connection to PostgreSQL. It remains usable after a statement fails.
+pub struct Connection {
+    session: Session,
+    query_timeout: Option<Duration>,
+    /// Whether a query was sent and its `ReadyForQuery` has not been read.
+    is_busy: bool,
+    /// The error of the current query, which is returned once the server is ready again.
+    failure: Option<Error>,
+    column_names: Vec<String>,
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Connection({})", self.session.route.address)
+    }
+}
+
+impl Connection {
+    /// Opens an ordinary session, and runs `database.initial.statements`.
+    pub async fn open(settings: &Settings) -> Result<Self, Error> {
+        Box::pin(Self::open_any(settings, false)).await
+    }
+
+    /// Opens a session that accepts replication commands as well as SQL. As in Debezium, it does not run
+    /// `database.initial.statements`.
+    pub async fn open_replication(settings: &Settings) -> Result<Self, Error> {
+        Box::pin(Self::open_any(settings, true)).await
+    }
+
+    /// Tries the hosts in order. If all fail, a transient error takes precedence, because that host may come back.
+    async fn open_any(settings: &Settings, is_replication: bool) -> Result<Self, Error> {
+        let (preferred, fallback) = settings.server_kinds;
+        let mut failure = None;
+        for kind in std::iter::once(preferred).chain(fallback) {
+            for host in &settings.hosts {
+                match Self::open_host(settings, host, kind, is_replication).await {
+                    Ok(connection) => return connection.prepare(settings, is_replication).await,
+                    Err(error) if failure.as_ref().is_some_and(Error::is_transient) => {
+                        tracing::debug!("could not connect to {host}: {error}");
+                    }
+                    Err(error) => failure = Some(error),
+                }
+            }
+        }
+        let error = failure.unwrap_or_else(|| Error::setting("database.hostname", "set `database.hostname`"));
+        Err(error.with_context(format_args!("could not connect to PostgreSQL at {settings}")))
+    }
+
+    async fn open_host(
+        settings: &Settings,
+        host: &Host,
+        kind: ServerKind,
+        is_replication: bool,
+    ) -> Result<Self, Error> {
+        // The files are read for each connection, so renewed certificates are picked up.
+        let tls = match settings.tls.mode {
+            TlsMode::Off => None,
+            _ => Some(tls::connector(&settings.tls).await?),
+        };
+        let mut failure = Error::transient("the host name has no address");
+        for address in transport::resolve(host, settings).await? {
+            let route = Route {
+                address,
+                host_name: host.name.clone(),
+                tls: tls.clone(),
+                tls_mode: settings.tls.mode,
+                has_keepalive: settings.has_keepalive,
+            };
+            let attempt = async {
+                let session = login::open(settings, route, is_replication).await?;
+                Self::new(session, settings).of_kind(kind).await
+            };
+            failure = match timeout(settings.connect_timeout, attempt).await {
+                Ok(Err(error)) if error.is_transient() && error.code().is_none() => error,
+                Ok(result) => return result,
+                Err(_) => {
+                    let message = format!("no answer within {} s", settings.connect_timeout.as_secs());
+                    transport::unreachable_server(&std::io::Error::other(message))
+                }
+            };
+        }
+        Err(failure)
+    }
+
+    fn new(session: Session, settings: &Settings) -> Self {
+        Self {
+            session,
+            query_timeout: settings.query_timeout,
+            is_busy: false,
+            failure: None,
+            column_names: Vec::new(),
+        }
+    }
+
+    /// Checks the server against `targetServerType`.
+    async fn of_kind(mut self, kind: ServerKind) -> Result<Self, Error> {
+        if kind == ServerKind::Any {
+            return Ok(self);
+        }
+        let rows = self.query_without_timeout("SHOW transaction_read_only").await?;
+        let is_read_only = rows.first().and_then(|row| row.text(0)) == Some("on");
+        if is_read_only == (kind == ServerKind::ReadOnly) {
+            return Ok(self);
+        }
+        self.close().await;
+        let role = if is_read_only { "read-only" } else { "a primary" };
+        Err(Error::transient(format!(
+            "the server is {role}, which `targetServerType` excludes"
+        )))
+    }
+
+    /// The session settings come last, so that the initial statements cannot change the format of values.
+    async fn prepare(mut self, settings: &Settings, is_replication: bool) -> Result<Self, Error> {
+        let initial = if is_replication {
+            &[][..]
+        } else {
+            &settings.initial_statements
+        };
+        for statement in initial {
+            self.query(statement).await.map_err(|error| {
+                let error = error.with_context("could not run `database.initial.statements`");
+                if error.is_transient() {
+                    error
+                } else {
+                    error.with_key("database.initial.statements")
+                }
+            })?;
+        }
+        let mut sql = String::new();
+        for (since, setting) in SESSION_SETTINGS {
+            if self.server_version() >= since {
+                sql.extend(["SET ", setting, ";"]);
+            }
+        }
+        self.query(&sql).await?;
+        Ok(self)
+    }
+
+    /// The version in the form of `server_version_num`: 150004 for 15.4.
+    pub fn server_version(&self) -> u32 {
+        self.session.server_version
+    }
+
+    /// Runs one or more statements and returns the rows of all of them. A query that exceeds
+    /// `database.query.timeout.ms` is cancelled, with a transient error.
+    pub async fn query(&mut self, sql: &str) -> Result<Vec<Tuple>, Error> {
+        let Some(limit) = self.query_timeout else {
+            return self.query_without_timeout(sql).await;
+        };
+        if let Ok(result) = timeout(limit, self.query_without_timeout(sql)).await {
+            return result;
+        }
+        self.cancel().await;
+        Err(timed_out(limit))
+    }
+
+    pub async fn query_without_timeout(&mut self, sql: &str) -> Result<Vec<Tuple>, Error> {
+        self.start_query(sql).await?;
+        let mut rows = Vec::new();
+        loop {
+            match self.try_next_row()? {
+                Fetched::Row(row) => rows.push(row),
+                Fetched::Pending => self.fill().await?,
+                Fetched::End => return Ok(rows),
+            }
+        }
+    }
+
+    /// Sends a query, whose rows the caller reads with [`Self::try_next_row`]. The rest of an unfinished query is first
+    /// read and discarded; to abandon a large result, close the connection instead.
+    pub async fn start_query(&mut self, sql: &str) -> Result<(), Error> {
+        while self.is_busy {
+            self.session.transport.flush().await?;
+            self.is_busy = self.session.transport.next().await?.tag != b'Z';
+        }
+        let mut message = bytes::BytesMut::new();
+        frontend::query(sql, &mut message).map_err(|error| {
+            Error::permanent(format!("the statement cannot be sent to PostgreSQL: {error}"))
+        })?;
+        self.session.transport.outbox.unsplit(message);
+        (self.is_busy, self.failure) = (true, None);
+        self.column_names.clear();
+        self.session.transport.flush().await
+    }
+
+    /// Returns the next row from the buffer, without I/O.
+    #[inline]
+    pub fn try_next_row(&mut self) -> Result<Fetched, Error> {
+        while self.is_busy {
+            match self.session.transport.inbox.try_next()? {
+                Some(Frame { tag: b'D', body }) => return Ok(Fetched::Row(Tuple::from_data_row(body)?)),
+                Some(frame) => self.handle(&frame)?,
+                None => return Ok(Fetched::Pending),
+            }
+        }
+        Ok(Fetched::End)
+    }
+
+    /// Handles a message of a query's response other than a row.
+    fn handle(&mut self, frame: &Frame) -> Result<(), Error> {
+        match frame.tag {
+            b'T' => {
+                let mut cursor = Cursor(&frame.body);
+                self.column_names.clear();
+                for _ in 0..cursor.u16()? {
+                    self.column_names.push(cursor.str()?.to_owned());
+                    let _origin_type_and_format = cursor.array::<18>()?;
+                }
+            }
+            b'E' => {
+                let report = Report::parse(&frame.body);
+                if report.is_fatal() {
+                    return Err(report.into());
+                }
+                self.failure = Some(report.into());
+            }
+            b'Z' => {
+                self.is_busy = false;
+                return self.failure.take().map_or(Ok(()), Err);
+            }
+            b'N' => Report::parse(&frame.body).log(),
+            // A completed or empty statement, a changed parameter, a notification, or the output of `COPY TO`.
+            b'C' | b'I' | b'S' | b'A' | b'H' | b'd' | b'c' => {}
+            other => return Err(Error::unexpected(other)),
+        }
+        Ok(())
+    }
+
+    /// The column names of the current query, once its first row has been returned.
+    pub fn column_names(&self) -> &[String] {
+        &self.column_names
+    }
+
+    /// Waits for more data from the server. Cancel-safe.
+    pub async fn fill(&mut self) -> Result<(), Error> {
+        let result = self.session.transport.fill().await;
+        result.map_err(|lost| self.failure.take().unwrap_or(lost))
+    }
+
+    /// Runs a `START_REPLICATION` command for the `pgoutput` plugin. The two halves can be used concurrently.
+    pub async fn start_replication(mut self, sql: &str) -> Result<(ReplicationReader, StatusWriter), Error> {
+        match self.query_timeout {
+            Some(limit) => timeout(limit, self.enter_copy_mode(sql))
+                .await
+                .map_err(|_| timed_out(limit))??,
+            None => self.enter_copy_mode(sql).await?,
+        }
+        Ok(replication::split(self.session.transport))
+    }
+
+    async fn enter_copy_mode(&mut self, sql: &str) -> Result<(), Error> {
+        self.start_query(sql).await?;
+        while self.is_busy {
+            match self.session.transport.inbox.try_next()? {
+                Some(Frame { tag: b'W', .. }) => return Ok(()),
+                Some(frame) => self.handle(&frame)?,
+                None => self.fill().await?,
+            }
+        }
+        Err(Error::permanent("the command did not start a replication stream"))
+    }
+
+    /// Asks the server to cancel the running statement. Without this, a statement that waits for a lock outlives its
+    /// connection.
+    async fn cancel(&mut self) {
+        let (Some((process, secret)), route) = (self.session.cancel_key, &self.session.route) else {
+            return;
+        };
+        let request = async {
+            let mut transport = Transport::open(route).await?;
+            frontend::cancel_request(process, secret, &mut transport.outbox);
+            transport.flush().await?;
+            // The server closes the connection after it has signalled the session, so a later statement is safe.
+            drop(transport.fill().await);
+            Ok::<(), Error>(())
+        };
+        if !matches!(timeout(CLOSE_TIMEOUT, Box::pin(request)).await, Ok(Ok(()))) {
+            tracing::debug!("could not cancel a statement on {}", route.address);
+        }
+    }
+
+    /// Cancels an unfinished query and ends the session. Errors are ignored.
+    pub async fn close(mut self) {
+        if self.is_busy {
+            self.cancel().await;
+        }
+        frontend::terminate(&mut self.session.transport.outbox);
+        drop(timeout(CLOSE_TIMEOUT, self.session.transport.flush()).await);
+    }
+}
+
+fn timed_out(limit: Duration) -> Error {
+    Error::transient(format!(
+        "PostgreSQL did not finish a statement within {} ms; look for locks on the server, or raise \
+         `database.query.timeout.ms`",
+        limit.as_millis()
+    ))
+}

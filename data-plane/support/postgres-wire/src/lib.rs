@@ -1,0 +1,27 @@
+//! A PostgreSQL client for change data capture: simple queries in text format, the logical replication protocol, and a
+//! decoder for version 1 of `pgoutput`.
+//!
+//! Rows and changes are slices of large read buffers. A caller takes messages until the buffer is exhausted, and only
+//! then awaits `fill`, so a message costs neither a system call nor an allocation.
+
+mod connection;
+mod cursor;
+mod error;
+mod inbox;
+mod login;
+mod lsn;
+mod pgoutput;
+mod quote;
+mod replication;
+mod settings;
+mod transport;
+mod tuple;
+
+pub use connection::{Connection, Fetched};
+pub use error::Error;
+pub use lsn::{Lsn, ParseLsnError};
+pub use pgoutput::{Message, Relation, RelationColumn};
+pub use quote::{quote_identifier, quote_literal};
+pub use replication::{Received, ReplicationReader, StatusWriter};
+pub use settings::Settings;
+pub use tuple::{Cell, Tuple};

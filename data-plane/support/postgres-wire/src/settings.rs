@@ -1,0 +1,268 @@
+//! Connection settings from Debezium's `database.*` and `driver.*` keys, which it passes to pgjdbc as properties.
+
+use std::fmt;
+use std::time::Duration;
+
+use towpath_connect::config::Password;
+use towpath_connect::{ConfigMap, hosts};
+use towpath_connector_kit::SettingError;
+use towpath_database::postgres::options::{self as pgjdbc, ChannelBinding, ServerKind};
+use towpath_database::properties::{Properties, PropertyError};
+use towpath_database::tls::{TlsMode, TlsSettings};
+
+/// Later prefixes take precedence.
+const PREFIXES: [&str; 2] = ["database.", "driver."];
+const DEFAULT_PORT: u16 = 5432;
+const DEFAULT_QUERY_TIMEOUT_MS: u64 = 600_000;
+
+/// Debezium's own keys under `database.`, which are not driver properties.
+const CONNECTOR_KEYS: [&str; 8] = [
+    "hostname",
+    "port",
+    "user",
+    "password",
+    "dbname",
+    "initial.statements",
+    "query.timeout.ms",
+    "server.name",
+];
+/// The `sslfactory` classes that verify the server's certificate whatever `sslmode` says.
+const VERIFYING_FACTORIES: [&str; 2] = [".DefaultJavaSSLFactory", ".SingleCertValidatingFactory"];
+const OTHER_FACTORIES: [&str; 2] = [".LibPQFactory", ".NonValidatingFactory"];
+
+/// How to reach and log in to a database. It prints as `host:port/database`.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub(crate) hosts: Vec<Host>,
+    database: String,
+    user: String,
+    pub(crate) password: Option<Password>,
+    pub(crate) tls: TlsSettings,
+    /// Whether `sslmode` is `allow`: TLS is used only if the server insists.
+    pub(crate) prefers_plaintext: bool,
+    pub(crate) channel_binding: ChannelBinding,
+    /// The preferred kind of server, and an optional fallback.
+    pub(crate) server_kinds: (ServerKind, Option<ServerKind>),
+    pub(crate) application_name: String,
+    pub(crate) server_options: Option<String>,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) query_timeout: Option<Duration>,
+    pub(crate) has_keepalive: bool,
+    pub(crate) initial_statements: Vec<String>,
+    warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Host {
+    pub(crate) name: String,
+    pub(crate) port: u16,
+}
+
+impl Settings {
+    /// # Errors
+    /// If a required key is missing, a value is invalid, or the worker's `connector.allowed.hosts` excludes a host.
+    pub fn from_config(config: &ConfigMap) -> Result<Self, SettingError> {
+        let mut properties = properties(config);
+        let invalid = |error: PropertyError| SettingError {
+            key: key_of(config, error.property.unwrap_or("sslmode")),
+            message: error.message,
+        };
+        let mut tls = pgjdbc::tls(&properties).map_err(invalid)?;
+        if tls.mode == TlsMode::Require && has_factory(&properties, &VERIFYING_FACTORIES) {
+            tls.mode = TlsMode::VerifyAuthority;
+        }
+        Ok(Self {
+            hosts: parse_hosts(&properties)?,
+            database: required(&properties, "dbname")?.to_owned(),
+            user: required(&properties, "user")?.to_owned(),
+            tls,
+            prefers_plaintext: properties
+                .get("sslmode")
+                .is_some_and(|mode| mode.eq_ignore_ascii_case("allow")),
+            channel_binding: pgjdbc::channel_binding(&properties).map_err(invalid)?,
+            server_kinds: pgjdbc::servers(&properties).map_err(invalid)?,
+            application_name: properties.get("ApplicationName").unwrap_or("towpath").to_owned(),
+            server_options: pgjdbc::server_options(&properties),
+            connect_timeout: pgjdbc::connect_timeout(&properties),
+            query_timeout: query_timeout(&properties)?,
+            has_keepalive: properties.flag("tcpKeepAlive").unwrap_or(true),
+            initial_statements: split_statements(properties.get("initial.statements").unwrap_or_default()),
+            warnings: warnings(config, &properties),
+            // Unlike `get`, `take` keeps surrounding whitespace.
+            password: properties.take("password").map(Password::new),
+        })
+    }
+
+    pub fn database(&self) -> &str {
+        &self.database
+    }
+
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// One message for each property that is set but has no effect. Properties that only tune pgjdbc are not listed.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+}
+
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let hosts: Vec<String> = self.hosts.iter().map(Host::to_string).collect();
+        write!(f, "{}/{}", hosts.join(","), self.database)
+    }
+}
+
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, port } = self;
+        if name.contains(':') {
+            write!(f, "[{name}]:{port}")
+        } else {
+            write!(f, "{name}:{port}")
+        }
+    }
+}
+
+/// Collects the properties. An empty value counts as unset.
+fn properties(config: &ConfigMap) -> Properties {
+    let mut properties = Properties::default();
+    for prefix in PREFIXES {
+        for (key, value) in config.iter() {
+            if let (Some(name), Some(value)) =
+                (key.strip_prefix(prefix), value.filter(|value| !value.is_empty()))
+            {
+                properties.set(name, value);
+            }
+        }
+    }
+    properties
+}
+
+/// The configuration key that sets a property.
+fn key_of(config: &ConfigMap, property: &str) -> String {
+    let driver_key = format!("driver.{property}");
+    if config.contains_key(&driver_key) {
+        driver_key
+    } else {
+        format!("database.{property}")
+    }
+}
+
+fn required<'a>(properties: &'a Properties, name: &str) -> Result<&'a str, SettingError> {
+    let value = properties.get(name).filter(|value| !value.is_empty());
+    value.ok_or_else(|| SettingError::new(&format!("database.{name}"), "is required"))
+}
+
+/// Debezium inserts the host name and port into a JDBC URL. So `a:5433,b` is a list of hosts, and `database.port`
+/// applies to the last one.
+fn parse_hosts(properties: &Properties) -> Result<Vec<Host>, SettingError> {
+    const KEY: &str = "database.hostname";
+    let parse_port = |text: &str| text.parse::<u16>().ok().filter(|port| *port != 0);
+    let last_port = properties.get("port").map_or(Some(DEFAULT_PORT), parse_port);
+    let last_port =
+        last_port.ok_or_else(|| SettingError::new("database.port", "must be between 1 and 65535"))?;
+    let mut entries = required(properties, "hostname")?
+        .split(',')
+        .map(str::trim)
+        .peekable();
+    let mut parsed = Vec::new();
+    while let Some(entry) = entries.next() {
+        let (name, port) = match entry.rsplit_once(':') {
+            Some((name, port)) if name.ends_with(']') || !name.contains(':') => (name, parse_port(port)),
+            _ if entries.peek().is_none() => (entry, Some(last_port)),
+            _ => (entry, Some(DEFAULT_PORT)),
+        };
+        let name = name.trim_matches(['[', ']']);
+        let Some(port) = port.filter(|_| !name.is_empty() && !name.contains(['/', '@', ' ', '\0'])) else {
+            return Err(SettingError::new(
+                KEY,
+                "must be a host name, an IP address, or a list such as `a:5432,b`",
+            ));
+        };
+        hosts::check(Some(name), Some(port)).map_err(|error| SettingError::new(KEY, error))?;
+        parsed.push(Host {
+            name: name.to_owned(),
+            port,
+        });
+    }
+    Ok(parsed)
+}
+
+fn query_timeout(properties: &Properties) -> Result<Option<Duration>, SettingError> {
+    let millis = properties
+        .get("query.timeout.ms")
+        .map_or(Ok(DEFAULT_QUERY_TIMEOUT_MS), str::parse);
+    let millis = millis.map_err(|_| {
+        SettingError::new(
+            "database.query.timeout.ms",
+            "must be a number of milliseconds, or 0 for no limit",
+        )
+    })?;
+    Ok((millis > 0).then(|| Duration::from_millis(millis)))
+}
+
+/// Splits at semicolons. A doubled semicolon is a literal one.
+fn split_statements(text: &str) -> Vec<String> {
+    let mut statements = vec![String::new()];
+    for (index, run) in text.split(";;").enumerate() {
+        let mut parts = run.split(';');
+        if let Some(current) = statements.last_mut() {
+            current.extend((index > 0).then_some(";").into_iter().chain(parts.next()));
+        }
+        statements.extend(parts.map(str::to_owned));
+    }
+    let trimmed = statements.iter().map(|statement| statement.trim());
+    trimmed
+        .filter(|statement| !statement.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+fn has_factory(properties: &Properties, classes: &[&str]) -> bool {
+    let factory = properties.get("sslfactory").unwrap_or_default();
+    classes.iter().any(|class| factory.ends_with(class))
+}
+
+fn warnings(config: &ConfigMap, properties: &Properties) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut warn = |name: &str, reason: &str| {
+        warnings.push(format!("`{}` has no effect: {reason}", key_of(config, name)));
+    };
+    let [supported, tuning] = pgjdbc::KNOWN;
+    for name in properties.unknown_names(&[&CONNECTOR_KEYS, supported, tuning]) {
+        // Configurations copied from MySQL often have `database.history.*`, which Debezium ignores too.
+        if !name.starts_with("history") {
+            warn(
+                &name,
+                "the native connector does not support this driver property",
+            );
+        }
+    }
+    let is_known_factory =
+        has_factory(properties, &VERIFYING_FACTORIES) || has_factory(properties, &OTHER_FACTORIES);
+    if properties.get("sslfactory").is_some() && !is_known_factory {
+        warn(
+            "sslfactory",
+            "Java classes are not loaded; use `database.sslmode` and `database.sslrootcert`",
+        );
+    }
+    if properties
+        .seconds("socketTimeout")
+        .is_some_and(|limit| !limit.is_zero())
+    {
+        warn(
+            "socketTimeout",
+            "use `database.query.timeout.ms` to limit statements",
+        );
+    }
+    if properties.flag("loadBalanceHosts") == Some(true) {
+        warn(
+            "loadBalanceHosts",
+            "hosts are tried in order, because a replication slot is on one server",
+        );
+    }
+    warnings.extend(pgjdbc::gss_warning(properties));
+    warnings
+}

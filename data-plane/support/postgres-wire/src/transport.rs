@@ -1,0 +1,221 @@
+//! The TCP connection and its TLS layer.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use openssl::hash::MessageDigest;
+use openssl::nid::Nid;
+use openssl::ssl::{SslConnector, SslRef};
+use openssl::x509::X509VerifyResult;
+use postgres_protocol::message::frontend;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio_openssl::SslStream;
+use towpath_database::lookup::is_unknown_host;
+use towpath_database::postgres::options::TCP_KEEPALIVE;
+use towpath_database::tls::{self, TlsMode};
+
+use crate::error::Error;
+use crate::inbox::{Frame, Inbox, READ_BYTES};
+use crate::settings::{Host, Settings};
+
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEPALIVE_PROBES: u32 = 3;
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
+
+/// Everything that is needed to reach one server. A cancel request takes the same route as its session.
+#[derive(Clone)]
+pub(crate) struct Route {
+    pub(crate) address: SocketAddr,
+    pub(crate) host_name: String,
+    /// `None` for an unencrypted connection.
+    pub(crate) tls: Option<SslConnector>,
+    pub(crate) tls_mode: TlsMode,
+    pub(crate) has_keepalive: bool,
+}
+
+/// An open connection that sends and receives protocol messages.
+pub(crate) struct Transport {
+    pub(crate) stream: Box<dyn Stream>,
+    pub(crate) inbox: Inbox,
+    /// Encoded messages that have not been sent yet.
+    pub(crate) outbox: BytesMut,
+    pub(crate) is_encrypted: bool,
+    /// The `tls-server-end-point` data for SCRAM channel binding.
+    pub(crate) certificate_hash: Option<Vec<u8>>,
+}
+
+/// Resolves a host name, within the connect timeout.
+pub(crate) async fn resolve(host: &Host, settings: &Settings) -> Result<Vec<SocketAddr>, Error> {
+    let lookup = tokio::net::lookup_host((host.name.as_str(), host.port));
+    let result = tokio::time::timeout(settings.connect_timeout, lookup).await;
+    match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(addresses) => Ok(addresses.collect()),
+        Err(error) if is_unknown_host(&error) => {
+            Err(Error::transient(format!("{error}; check `database.hostname`")).with_key("database.hostname"))
+        }
+        Err(error) => Err(unreachable_server(&error)),
+    }
+}
+
+pub(crate) fn unreachable_server(error: &io::Error) -> Error {
+    Error::transient(format!(
+        "{error}; check `database.hostname` and `database.port`, and that the server is up"
+    ))
+}
+
+pub(crate) fn not_postgres() -> Error {
+    Error::setting(
+        "database.port",
+        "the server does not use PostgreSQL's protocol; check `database.hostname` and `database.port`",
+    )
+}
+
+impl Transport {
+    pub(crate) async fn open(route: &Route) -> Result<Self, Error> {
+        let mut socket = connect(route).await.map_err(|error| unreachable_server(&error))?;
+        let Some(connector) = &route.tls else {
+            return Ok(Self::new(Box::new(socket)));
+        };
+        match request_tls(&mut socket)
+            .await
+            .map_err(|error| Error::from_io(&error))?
+        {
+            b'S' => {
+                let stream = handshake(socket, connector, route).await?;
+                Ok(Self {
+                    is_encrypted: true,
+                    certificate_hash: certificate_hash(stream.ssl()),
+                    ..Self::new(Box::new(stream))
+                })
+            }
+            b'N' if route.tls_mode == TlsMode::Prefer => Ok(Self::new(Box::new(socket))),
+            b'N' => Err(Error::setting(
+                "database.sslmode",
+                "the server does not support TLS; set `ssl = on` on the server, or change `database.sslmode`",
+            )),
+            // The text of this error is not authenticated, so it is not shown.
+            b'E' => Err(Error::transient(
+                "the server could not start a session; see its log",
+            )),
+            _ => Err(not_postgres()),
+        }
+    }
+
+    fn new(stream: Box<dyn Stream>) -> Self {
+        Self {
+            stream,
+            inbox: Inbox::default(),
+            outbox: BytesMut::new(),
+            is_encrypted: false,
+            certificate_hash: None,
+        }
+    }
+
+    pub(crate) async fn flush(&mut self) -> Result<(), Error> {
+        flush(&mut self.stream, &mut self.outbox).await
+    }
+
+    pub(crate) async fn fill(&mut self) -> Result<(), Error> {
+        self.inbox.fill(&mut self.stream).await
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Frame, Error> {
+        loop {
+            match self.inbox.try_next()? {
+                Some(frame) => return Ok(frame),
+                None => self.fill().await?,
+            }
+        }
+    }
+}
+
+/// Sends `outbox`. If the future is dropped, the unsent part stays there, so no message is ever cut short.
+pub(crate) async fn flush(
+    stream: &mut (impl AsyncWrite + Unpin),
+    outbox: &mut BytesMut,
+) -> Result<(), Error> {
+    let failed = |error| Error::from_io(&error);
+    stream.write_all_buf(outbox).await.map_err(failed)?;
+    stream.flush().await.map_err(failed)
+}
+
+async fn connect(route: &Route) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect(route.address).await?;
+    socket.set_nodelay(true)?;
+    if route.has_keepalive {
+        let keepalive = TcpKeepalive::new()
+            .with_time(TCP_KEEPALIVE)
+            .with_interval(KEEPALIVE_INTERVAL)
+            .with_retries(KEEPALIVE_PROBES);
+        SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
+    }
+    Ok(socket)
+}
+
+/// Returns the server's answer. Exactly one byte is read, so no unencrypted data can be mistaken for encrypted data.
+async fn request_tls(socket: &mut TcpStream) -> io::Result<u8> {
+    let mut request = BytesMut::new();
+    frontend::ssl_request(&mut request);
+    socket.write_all(&request).await?;
+    socket.read_u8().await
+}
+
+async fn handshake(
+    socket: TcpStream,
+    connector: &SslConnector,
+    route: &Route,
+) -> Result<SslStream<BufReader<TcpStream>>, Error> {
+    let failed = |error: &dyn std::fmt::Display| {
+        Error::setting(
+            "database.sslmode",
+            format!("the TLS handshake failed: {error}; check the TLS settings of the server"),
+        )
+    };
+    let session = connector.configure().and_then(|configuration| {
+        configuration
+            .verify_hostname(route.tls_mode == TlsMode::VerifyHost)
+            .into_ssl(&route.host_name)
+    });
+    // Without the buffer, OpenSSL makes two system calls for each record.
+    let socket = BufReader::with_capacity(READ_BYTES, socket);
+    let mut stream = session
+        .and_then(|session| SslStream::new(session, socket))
+        .map_err(|error| failed(&error))?;
+    let Err(error) = Pin::new(&mut stream).connect().await else {
+        return Ok(stream);
+    };
+    let verdict = stream.ssl().verify_result();
+    if tls::is_certificate_error(&error) && verdict != X509VerifyResult::OK {
+        return Err(Error::setting(
+            "database.sslrootcert",
+            format!(
+                "the server's certificate is not trusted ({verdict}); set `database.sslrootcert` to the CA that signed \
+                 it, and with `verify-full` set `database.hostname` to a name in the certificate"
+            ),
+        ));
+    }
+    if error.ssl_error().is_some() && !error.to_string().contains("unexpected eof") {
+        return Err(failed(&error));
+    }
+    Err(Error::transient(format!(
+        "lost the connection during the TLS handshake: {error}"
+    )))
+}
+
+/// Hashes the server's certificate as RFC 5929 specifies. `None` if its signature algorithm names no hash function.
+fn certificate_hash(session: &SslRef) -> Option<Vec<u8>> {
+    let certificate = session.peer_certificate()?;
+    let signature = certificate.signature_algorithm().object().nid();
+    let named = signature.signature_algorithms()?.digest;
+    let is_weak = [Nid::MD5, Nid::SHA1].contains(&named);
+    let digest = MessageDigest::from_nid(if is_weak { Nid::SHA256 } else { named })?;
+    Some(certificate.digest(digest).ok()?.to_vec())
+}
