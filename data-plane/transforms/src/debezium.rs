@@ -5,7 +5,6 @@ mod choice;
 mod envelope;
 mod event_router;
 mod extract_new_record_state;
-mod schema_names;
 
 use towpath_connect::Plugin;
 

@@ -1,7 +1,6 @@
 //! Converts between Connect schemas and JSON Schema.
 
 pub(crate) mod document;
-pub(crate) mod java_order;
 mod keywords;
 pub(crate) mod read;
 mod read_all_of;

@@ -1,6 +1,8 @@
 //! Building blocks that Towpath's own plugins share. Unlike `towpath-connect`, this is not a stable API.
 
+pub mod java_order;
 pub mod key;
+pub mod schema_names;
 mod setting_error;
 pub mod slots;
 mod values;

@@ -15,7 +15,7 @@ use towpath_connector_kit::key::{DefineAll, flag, int, optional, text};
 
 use super::choice;
 use super::envelope::{self, AFTER, BEFORE};
-use super::schema_names::{Adjustment, CHOICES};
+use towpath_connector_kit::schema_names::{Adjustment, CHOICES};
 
 const TOPIC_REGEX: &str = "topic.regex";
 const TOPIC_REPLACEMENT: &str = "topic.replacement";

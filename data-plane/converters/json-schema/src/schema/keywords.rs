@@ -3,9 +3,9 @@
 
 use serde_json::Value as Json;
 use towpath_connect::{ConnectorError, Result};
+use towpath_connector_kit::java_order;
 
 use super::document::{Documents, Place};
-use super::java_order;
 
 /// The JSON Schema versions that this converter treats differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,9 +3,9 @@
 use serde_json::Value as Json;
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Decimal, Field, Result, Schema, SchemaRef, Type};
+use towpath_connector_kit::java_order;
 use towpath_json::{DecimalFormat, Text};
 
-use super::java_order;
 use crate::names;
 use crate::settings::Settings;
 use crate::value::write::Writer;

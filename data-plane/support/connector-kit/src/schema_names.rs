@@ -1,10 +1,10 @@
-//! Adjusts schema names derived from topic names so that they are valid in Avro.
+//! Adjusts schema and field names as Debezium does, so that they are valid in Avro.
 
 use std::fmt::Write;
 
 /// The value of `schema.name.adjustment.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Adjustment {
+pub enum Adjustment {
     /// Leaves names unchanged.
     None,
     /// Replaces each character that Avro does not allow with an underscore.
@@ -14,14 +14,29 @@ pub(super) enum Adjustment {
     AvroUnicode,
 }
 
-pub(super) const CHOICES: [(&str, Adjustment); 3] = [
+pub const CHOICES: [(&str, Adjustment); 3] = [
     ("none", Adjustment::None),
     ("avro", Adjustment::Avro),
     ("avro_unicode", Adjustment::AvroUnicode),
 ];
 
 impl Adjustment {
-    pub(super) fn adjust(self, name: &str) -> String {
+    /// The mode with this lower-case name, or else `None`.
+    pub fn named(name: &str) -> Self {
+        let found = CHOICES.iter().find(|(word, _)| *word == name);
+        found.map_or(Self::None, |(_, mode)| *mode)
+    }
+
+    /// Adjusts a schema name, in which dots are valid.
+    pub fn adjust(self, name: &str) -> String {
+        self.replace(name, true)
+    }
+
+    pub fn adjust_field(self, name: &str) -> String {
+        self.replace(name, false)
+    }
+
+    fn replace(self, name: &str, keeps_dots: bool) -> String {
         if self == Self::None {
             return name.to_owned();
         }
@@ -29,7 +44,7 @@ impl Adjustment {
         // Iterate over UTF-16 code units like Java, so a character above U+FFFF counts twice.
         for (index, unit) in name.encode_utf16().enumerate() {
             let character = char::from_u32(u32::from(unit)).unwrap_or(char::REPLACEMENT_CHARACTER);
-            if self.keeps(character, index == 0) {
+            if self.keeps(character, index == 0) && (keeps_dots || character != '.') {
                 out.push(character);
             } else if self == Self::AvroUnicode {
                 // Match Debezium, which prefixes `00` to codes of up to two digits and does not pad longer ones.

@@ -1,14 +1,14 @@
-//! Reproduces the iteration order of Java's `HashMap`, in which Confluent's converter keeps properties and attributes.
-//! The registry compares schemas by text, so a lookup finds a schema that Confluent's converter registered only if the
-//! order is the same.
+//! Reproduces the iteration order of Java's `HashMap`, for output that must equal a Java plugin's. For example, a schema
+//! registry compares schemas by text, so a lookup finds a JSON schema that Confluent's converter registered only if its
+//! properties are in the same order.
 
 /// Returns the capacity of a default `HashMap` after `count` insertions.
-pub(crate) fn grown(count: usize) -> usize {
+pub fn grown(count: usize) -> usize {
     grow(16, count)
 }
 
 /// Returns the capacity of a `HashMap` that was presized for `count` entries and then filled.
-pub(crate) fn made_for(count: usize) -> usize {
+pub fn made_for(count: usize) -> usize {
     grow(count.max(1).next_power_of_two(), count)
 }
 
@@ -20,7 +20,7 @@ fn grow(mut capacity: usize, count: usize) -> usize {
 }
 
 /// Sorts entries into the iteration order of a `HashMap` with this capacity.
-pub(crate) fn sort<T>(entries: &mut [T], capacity: usize, key: impl Fn(&T) -> &str) {
+pub fn sort<T>(entries: &mut [T], capacity: usize, key: impl Fn(&T) -> &str) {
     let mask = u32::try_from(capacity - 1).unwrap_or(u32::MAX);
     // The sort is stable, so entries in one bucket keep their insertion order.
     entries.sort_by_key(|entry| hash(key(entry)) & mask);
