@@ -62,6 +62,13 @@ impl OffsetMap {
         Self::default()
     }
 
+    /// An empty map with room for `entries` entries.
+    pub fn with_capacity(entries: usize) -> Self {
+        Self {
+            entries: SmallVec::with_capacity(entries),
+        }
+    }
+
     /// Creates a map with one entry, without allocating.
     pub fn single(key: Arc<str>, value: OffsetValue) -> Self {
         let mut entries = SmallVec::new();

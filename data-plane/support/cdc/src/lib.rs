@@ -1,9 +1,27 @@
 //! The parts of change data capture (CDC) that do not depend on the database: Debezium's common settings, filters,
 //! names and records. A connector reads its database's log, and passes each change to an [`Emitter`].
 
+mod batch;
+mod emitter;
+pub mod filter;
+mod heartbeat;
+pub mod keys;
+mod layout;
+mod masks;
 pub mod modes;
+pub mod naming;
 mod release;
+mod settings;
+mod source;
 mod table;
+mod transactions;
 
+pub use batch::Batch;
+pub use emitter::{Change, Emitter, Operation};
+pub use heartbeat::Heartbeats;
+pub use layout::{Layout, Row};
 pub use release::{RELEASE_KEY, Release};
+pub use settings::{CommonSettings, SnapshotMode, SnapshotSettings, SnapshotWhen, TableOrder};
+pub use source::{Marker, SourceBlock};
 pub use table::{Column, Table, TableId};
+pub use transactions::{Transactions, block_schema as transaction_block_schema};

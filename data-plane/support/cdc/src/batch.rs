@@ -1,0 +1,67 @@
+//! The records of one poll.
+
+use std::sync::Arc;
+
+use towpath_connect::{ConnectRecord, OffsetMap, SourceRecord};
+
+/// The most input that one batch takes, so that wide rows do not multiply the memory use by `max.batch.size`.
+const MAX_BYTES: usize = 2 << 20;
+
+#[derive(Debug)]
+pub struct Batch {
+    records: Vec<SourceRecord>,
+    partition: Arc<OffsetMap>,
+    max_records: usize,
+    bytes: usize,
+}
+
+impl Batch {
+    pub fn new(partition: Arc<OffsetMap>, max_records: usize) -> Self {
+        Self {
+            records: Vec::new(),
+            partition,
+            max_records,
+            bytes: 0,
+        }
+    }
+
+    /// Adds a record without an offset. One change can give several records, and only the last one may carry the
+    /// change's offset: a restart would otherwise skip the rest.
+    #[inline]
+    pub fn push(&mut self, record: ConnectRecord) {
+        self.records.push(SourceRecord {
+            record,
+            source_partition: Some(Arc::clone(&self.partition)),
+            source_offset: None,
+        });
+    }
+
+    /// Sets the offset of the last record, if there is one.
+    #[inline]
+    pub fn set_offset(&mut self, offset: OffsetMap) {
+        if let Some(last) = self.records.last_mut() {
+            last.source_offset = Some(offset);
+        }
+    }
+
+    /// Counts input that was read for this batch.
+    pub fn add_bytes(&mut self, bytes: usize) {
+        self.bytes += bytes;
+    }
+
+    pub fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.records.len() >= self.max_records || self.bytes >= MAX_BYTES
+    }
+
+    pub fn into_records(self) -> Vec<SourceRecord> {
+        self.records
+    }
+}

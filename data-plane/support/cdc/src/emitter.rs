@@ -1,0 +1,227 @@
+//! Turns row changes into Debezium's records: envelopes, tombstones and the records of a key change.
+
+use std::time::UNIX_EPOCH;
+
+use bytestring::ByteString;
+use towpath_connect::{ConnectRecord, Headers, Result, Schema, Struct, Type, Value};
+
+use crate::{Batch, CommonSettings, Layout, Row, SourceBlock, Transactions};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Change {
+    /// A row of a snapshot.
+    Read(Row),
+    Create(Row),
+    Update {
+        before: Option<Row>,
+        after: Row,
+    },
+    Delete(Row),
+    Truncate,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Read,
+    Create,
+    Update,
+    Delete,
+    Truncate,
+}
+
+impl Operation {
+    /// The value of the envelope's `op`.
+    pub(crate) fn code(self) -> &'static str {
+        match self {
+            Self::Read => "r",
+            Self::Create => "c",
+            Self::Update => "u",
+            Self::Delete => "d",
+            Self::Truncate => "t",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Emitter {
+    /// The transaction in progress, if `provide.transaction.metadata` is set.
+    pub transactions: Option<Transactions>,
+    context_headers: Headers,
+    skipped: Vec<Operation>,
+    has_tombstones: bool,
+    skips_unchanged: bool,
+}
+
+/// The content of one envelope.
+struct Event {
+    operation: Operation,
+    key: Value,
+    before: Value,
+    after: Value,
+    source: Value,
+    /// For a key change: the name of the header, and the other key.
+    other_key: Option<(&'static str, Value)>,
+}
+
+impl Event {
+    #[inline]
+    fn of_row(operation: Operation, row: Row, source: Value) -> Self {
+        let (before, after) = match operation {
+            Operation::Delete => (row.value, Value::Null),
+            _ => (Value::Null, row.value),
+        };
+        Self {
+            operation,
+            key: row.key,
+            before,
+            after,
+            source,
+            other_key: None,
+        }
+    }
+}
+
+impl Emitter {
+    /// # Errors
+    /// If a schema cannot be built.
+    pub fn new(settings: &CommonSettings, source: &SourceBlock) -> Result<Self> {
+        let mut context_headers = Headers::new();
+        if settings.has_context_headers {
+            let run = uuid::Uuid::new_v4().to_string();
+            let all = [
+                ("connectorLogicalName", settings.naming.prefix.as_str()),
+                ("taskId", "0"),
+                ("connectorName", source.connector()),
+                ("runId", &run),
+            ];
+            let count = if settings.modes.release.is_at_least(3, 4) {
+                4
+            } else {
+                3
+            };
+            for (name, value) in all.into_iter().take(count) {
+                let schema = Some(Schema::required(Type::String));
+                context_headers.add(format!("__debezium.context.{name}"), schema, value.into());
+            }
+        }
+        Ok(Self {
+            transactions: settings
+                .has_transaction_metadata
+                .then(|| Transactions::new(&settings.naming))
+                .transpose()?,
+            context_headers,
+            skipped: settings.skipped_operations.clone(),
+            has_tombstones: settings.has_tombstones,
+            skips_unchanged: settings.skips_unchanged,
+        })
+    }
+
+    pub fn skips(&self, operation: Operation) -> bool {
+        self.skipped.contains(&operation)
+    }
+
+    /// Adds the records of a change to the batch: none, one, or up to three for a key change.
+    ///
+    /// # Errors
+    /// `Bug` if the values do not fit the layout.
+    pub fn emit(&mut self, layout: &Layout, change: Change, source: Value, batch: &mut Batch) -> Result<()> {
+        let event = match change {
+            Change::Read(row) => Event::of_row(Operation::Read, row, source),
+            Change::Create(row) => Event::of_row(Operation::Create, row, source),
+            Change::Delete(row) => Event::of_row(Operation::Delete, row, source),
+            Change::Truncate => Event::of_row(
+                Operation::Truncate,
+                Row {
+                    key: Value::Null,
+                    value: Value::Null,
+                },
+                source,
+            ),
+            Change::Update {
+                before: Some(before),
+                after,
+            } if self.skips_unchanged && before.value == after.value => return Ok(()),
+            Change::Update {
+                before: Some(before),
+                after,
+            } if before.key != after.key => {
+                let old_key = before.key.clone();
+                let delete = Event {
+                    other_key: Some(("__debezium.newkey", after.key.clone())),
+                    ..Event::of_row(Operation::Delete, before, source.clone())
+                };
+                self.push(layout, delete, batch)?;
+                Event {
+                    other_key: Some(("__debezium.oldkey", old_key)),
+                    ..Event::of_row(Operation::Create, after, source)
+                }
+            }
+            Change::Update { before, after } => Event {
+                before: before.map(|row| row.value).unwrap_or_default(),
+                ..Event::of_row(Operation::Update, after, source)
+            },
+        };
+        self.push(layout, event, batch)
+    }
+
+    fn push(&mut self, layout: &Layout, event: Event, batch: &mut Batch) -> Result<()> {
+        let operation = event.operation;
+        if self.skips(operation) {
+            return Ok(());
+        }
+        let transaction = match &mut self.transactions {
+            Some(transactions) if operation != Operation::Read => transactions.count(&layout.name)?,
+            _ => Value::Null,
+        };
+        let now = towpath_clock::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let now_ns = i64::try_from(now.as_nanos()).unwrap_or(i64::MAX);
+        let envelope = vec![
+            event.before,
+            event.after,
+            event.source,
+            transaction,
+            Value::String(ByteString::from_static(operation.code())),
+            Value::Int64(now_ns / 1_000_000),
+            Value::Int64(now_ns / 1000),
+            Value::Int64(now_ns),
+        ];
+        let record = ConnectRecord {
+            topic: layout.topic.clone(),
+            partition: None,
+            key_schema: layout
+                .key_schema
+                .clone()
+                .filter(|_| operation != Operation::Truncate),
+            key: event.key,
+            value_schema: Some(layout.envelope_schema.clone()),
+            value: Value::Struct(Struct::of(layout.envelope_schema.clone(), envelope)?),
+            timestamp: None,
+            headers: self.headers(layout, event.other_key),
+        };
+        let tombstone = (operation == Operation::Delete && self.has_tombstones).then(|| ConnectRecord {
+            key_schema: record.key_schema.clone(),
+            key: record.key.clone(),
+            headers: record.headers.clone(),
+            ..ConnectRecord::of_value(record.topic.clone(), None, Value::Null)
+        });
+        batch.push(record);
+        if let Some(tombstone) = tombstone {
+            batch.push(tombstone);
+        }
+        Ok(())
+    }
+
+    fn headers(&self, layout: &Layout, other_key: Option<(&'static str, Value)>) -> Headers {
+        let Some((name, key)) = other_key else {
+            return self.context_headers.clone();
+        };
+        let mut headers = Headers::new();
+        headers.add(name, layout.key_schema.clone(), key);
+        for header in self.context_headers.iter() {
+            headers.add(header.key.clone(), header.schema.clone(), header.value.clone());
+        }
+        headers
+    }
+}

@@ -1,0 +1,173 @@
+//! Decides which tables and columns are captured, and which columns form a record's key.
+
+use towpath_connect::Pattern;
+use towpath_connector_kit::{SettingError, Values};
+
+use crate::{Table, TableId};
+
+/// A list of regular expressions. As in Debezium, they match whole names and ignore case.
+#[derive(Clone, Debug, Default)]
+pub struct Patterns(Vec<Pattern>);
+
+impl Patterns {
+    /// Parses a comma-separated list, in which `\,` stands for a comma.
+    ///
+    /// # Errors
+    /// If an expression is invalid.
+    pub fn parse(key: &str, text: &str) -> Result<Self, SettingError> {
+        let mut expressions = vec![String::new()];
+        let mut characters = text.chars().peekable();
+        while let Some(character) = characters.next() {
+            let escaped = (character == '\\').then(|| characters.next_if_eq(&',')).flatten();
+            match expressions.last_mut() {
+                Some(last) if character != ',' => last.push(escaped.unwrap_or(character)),
+                _ => expressions.push(String::new()),
+            }
+        }
+        let expressions = expressions
+            .iter()
+            .map(|text| text.trim())
+            .filter(|text| !text.is_empty());
+        let compile = |text| {
+            Pattern::compile(&format!("(?i){text}")).map_err(|error| {
+                SettingError::new(
+                    key,
+                    format!("has the invalid regular expression `{text}`: {error}"),
+                )
+            })
+        };
+        expressions.map(compile).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Parses the value of a list key.
+    ///
+    /// # Errors
+    /// If an expression is invalid.
+    pub fn read<F>(values: &Values<'_, F>, key: &str) -> Result<Self, SettingError> {
+        Self::parse(key, values.untrimmed(key).unwrap_or_default())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The index of the first expression that matches.
+    pub fn position(&self, name: &str) -> Option<usize> {
+        self.0.iter().position(|pattern| pattern.is_full_match(name))
+    }
+
+    pub fn matches(&self, name: &str) -> bool {
+        self.position(name).is_some()
+    }
+}
+
+/// A pair of keys `NAME.include.list` and `NAME.exclude.list`, of which at most one is set.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    pub included: Patterns,
+    excluded: Patterns,
+}
+
+impl Selection {
+    /// # Errors
+    /// If both keys are set, or an expression is invalid.
+    pub fn read<F>(values: &Values<'_, F>, name: &str) -> Result<Self, SettingError> {
+        let (include, exclude) = (format!("{name}.include.list"), format!("{name}.exclude.list"));
+        let (included, excluded) = (
+            Patterns::read(values, &include)?,
+            Patterns::read(values, &exclude)?,
+        );
+        if !included.is_empty() && !excluded.is_empty() {
+            return Err(SettingError::new(
+                &exclude,
+                format!("cannot be combined with `{include}`; remove one of them"),
+            ));
+        }
+        Ok(Self { included, excluded })
+    }
+
+    pub fn admits(&self, name: &str) -> bool {
+        (self.included.is_empty() || self.included.matches(name)) && !self.excluded.matches(name)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Filters {
+    namespaces: Selection,
+    pub tables: Selection,
+    columns: Selection,
+    /// The expressions of `message.key.columns`, one for each column, in key order.
+    key_columns: Vec<Patterns>,
+}
+
+impl Filters {
+    /// `namespace` is `schema` or `database`: the first word of the keys that select namespaces.
+    pub(crate) fn read<F>(values: &Values<'_, F>, namespace: &str) -> Result<Self, SettingError> {
+        Ok(Self {
+            namespaces: Selection::read(values, namespace)?,
+            tables: Selection::read(values, "table")?,
+            columns: Selection::read(values, "column")?,
+            key_columns: key_columns(values.text(KEY_COLUMNS))?,
+        })
+    }
+
+    pub fn admits_table(&self, id: &TableId) -> bool {
+        self.namespaces.admits(&id.namespace) && self.tables.admits(&id.to_string())
+    }
+
+    pub fn admits_column(&self, id: &TableId, column: &str) -> bool {
+        self.columns.admits(&format!("{id}.{column}"))
+    }
+
+    /// The indexes of the columns that form the record key.
+    pub fn key_of(&self, table: &Table) -> Vec<usize> {
+        let mut key = Vec::new();
+        for patterns in &self.key_columns {
+            for (index, column) in table.columns.iter().enumerate() {
+                if !key.contains(&index) && patterns.matches(&format!("{}.{}", table.id, column.name)) {
+                    key.push(index);
+                }
+            }
+        }
+        if key.is_empty() { table.key.clone() } else { key }
+    }
+}
+
+const KEY_COLUMNS: &str = "message.key.columns";
+
+fn key_columns(text: &str) -> Result<Vec<Patterns>, SettingError> {
+    let mut all = Vec::new();
+    for entry in text.split(';').map(str::trim).filter(|entry| !entry.is_empty()) {
+        let Some((table, columns)) = entry.split_once(':') else {
+            let advice = "write each entry as `schema.table:column1,column2`, and separate entries with `;`";
+            return Err(SettingError::new(
+                KEY_COLUMNS,
+                format!("has the entry `{entry}`; {advice}"),
+            ));
+        };
+        for column in columns.split(',') {
+            all.push(Patterns::parse(
+                KEY_COLUMNS,
+                &format!("{table}.{}", column.trim()),
+            )?);
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_split_at_unescaped_commas_and_matches_whole_names_in_any_case() {
+        let patterns = Patterns::parse("k", r" public.a|public.b , s\.t{1\,2},").unwrap();
+        let found = ["PUBLIC.B", "s.tt", "s.ttt", "public.ab", ""].map(|name| patterns.position(name));
+        assert_eq!(found, [Some(0), Some(1), None, None, None]);
+        let error = Patterns::parse("table.include.list", "a,b(").unwrap_err();
+        assert!(
+            error.message.contains("`table.include.list`") && error.message.contains("`b(`"),
+            "{error}"
+        );
+    }
+}

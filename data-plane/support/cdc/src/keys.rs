@@ -1,0 +1,175 @@
+//! The configuration keys that all of Debezium's connectors share.
+
+use towpath_connect::config_def::Validator;
+use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
+use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, long, optional, text};
+
+use crate::RELEASE_KEY;
+
+/// The advice for a key that only Debezium itself supports.
+pub const NEEDS_JAVA: &str = "it needs Debezium's jars on `plugin.path`";
+
+/// Adds the common keys to a connector's definition.
+pub fn define(definition: ConfigDef) -> ConfigDef {
+    let definition = definition
+        .define_all(selection())
+        .define_all(records())
+        .define_all(values())
+        .define_all(snapshots())
+        .pass_through("column.mask.")
+        .pass_through("column.truncate.")
+        .pass_through("snapshot.select.statement.overrides.");
+    unsupported()
+        .into_iter()
+        .chain(without_effect())
+        .fold(definition, ConfigDef::unsupported)
+}
+
+fn selection() -> Vec<ConfigKey> {
+    vec![
+        ConfigKey::string("topic.prefix")
+            .valid(Validator::NonEmptyString)
+            .high()
+            .doc("The first part of every topic name. It also identifies the connector's offset, so do not change it later."),
+        list("table.include.list", "").high().doc("Regular expressions for the tables to capture, matched against the qualified name."),
+        list("table.exclude.list", "").doc("Regular expressions for the tables to leave out."),
+        flag("table.ignore.builtin", true).low().doc("Whether system tables are left out."),
+        list("column.include.list", "").doc("Regular expressions for the qualified columns to include in values."),
+        list("column.exclude.list", "").doc("Regular expressions for the qualified columns to leave out of values."),
+        optional("message.key.columns").doc("The key columns of tables, as `table:column1,column2;table2:column3`."),
+        list("skipped.operations", "t").doc("The operations that give no record: `c`, `u`, `d`, `t` (truncate), or `none`."),
+        flag("skip.messages.without.change", false).doc("Whether an update that changes no included column is skipped."),
+    ]
+}
+
+fn records() -> Vec<ConfigKey> {
+    const ADJUSTMENTS: &[&str] = &["none", "avro", "avro_unicode"];
+    vec![
+        text(RELEASE_KEY, "3.7").doc("The Debezium release whose records to write, from 2.7 to 3.7, such as `3.1` or `3.1.3.Final`."),
+        flag("tombstones.on.delete", true).doc("Whether a tombstone follows each delete."),
+        flag("provide.transaction.metadata", false).doc("Whether to write transaction boundaries and number each transaction's events."),
+        flag("extended.headers.enabled", true).low().doc("Whether records have the `__debezium.context.*` headers."),
+        int("heartbeat.interval.ms", 0).valid(Validator::AtLeast(0)).doc("The interval between heartbeat records, or 0 for none."),
+        optional("heartbeat.action.query").low().doc("A statement to run with each heartbeat."),
+        text("topic.delimiter", ".").low().doc("The separator of the parts of a topic name."),
+        text("topic.transaction", "transaction").low().doc("The last part of the transaction topic's name."),
+        text("topic.heartbeat.prefix", "__debezium-heartbeat").low().doc("The first part of the heartbeat topic's name."),
+        optional("topic.heartbeat.name").low().doc("The whole name of the heartbeat topic."),
+        choice("schema.name.adjustment.mode", ADJUSTMENTS).doc("How schema names are made valid for Avro."),
+        choice("field.name.adjustment.mode", ADJUSTMENTS).doc("How field names are made valid for Avro."),
+        choice("event.processing.failure.handling.mode", &["fail", "warn", "skip", "ignore"])
+            .doc("Whether an event that cannot be processed fails the task, or is skipped with or without a warning."),
+        int("max.batch.size", 2048).valid(Validator::AtLeast(1)).low().doc("The most records in one poll."),
+    ]
+}
+
+fn values() -> Vec<ConfigKey> {
+    vec![
+        choice("decimal.handling.mode", &["precise", "double", "string"]).doc("How decimal numbers are represented."),
+        text("time.precision.mode", "adaptive").doc(
+            "How dates and times are represented: `adaptive`, `adaptive_time_microseconds`, `connect`, `isostring`, \
+             `microseconds` or `nanoseconds`.",
+        ),
+        choice("binary.handling.mode", &["bytes", "base64", "base64-url-safe", "hex"]).doc("How binary values are represented."),
+        text("unavailable.value.placeholder", "__debezium_unavailable_value")
+            .doc("The value of a column that the log does not contain. After `hex:`, it is given as bytes."),
+        flag("include.schema.comments", false).doc("Whether schemas contain the columns' comments."),
+        list("column.propagate.source.type", "").low().doc("Regular expressions for the columns whose schemas show the database type."),
+        list("datatype.propagate.source.type", "").low().doc("Regular expressions for the qualified types that schemas show."),
+        choice("event.converting.failure.handling.mode", &["warn", "fail", "skip"])
+            .doc("Whether a value that cannot be converted fails the task, or becomes null with or without a warning."),
+    ]
+}
+
+fn snapshots() -> Vec<ConfigKey> {
+    let based = |name, doc: &str| {
+        let key = flag(format!("snapshot.mode.configuration.based.{name}"), false).low();
+        key.doc(format!(
+            "With `snapshot.mode=configuration_based`, whether {doc}."
+        ))
+    };
+    vec![
+        text("snapshot.mode", "initial").high().doc(
+            "When existing rows are read: `initial`, `initial_only`, `always`, `when_needed`, `no_data` or `configuration_based`.",
+        ),
+        int("snapshot.max.threads", 1).valid(Validator::Between(1, 256)).doc("The number of connections that read a snapshot."),
+        flag("legacy.snapshot.max.threads", false).low().doc(
+            "Whether each table is read in physical order by one connection. An interrupted table is then read again from its start.",
+        ),
+        list("snapshot.include.collection.list", "").doc("Regular expressions for the captured tables that a snapshot reads."),
+        optional("snapshot.select.statement.overrides")
+            .doc("The tables that are read with the statement in `snapshot.select.statement.overrides.TABLE`."),
+        choice("snapshot.tables.order.by.row.count", &["disabled", "ascending", "descending"])
+            .low()
+            .doc("Whether tables are read in the order of their estimated number of rows."),
+        long("snapshot.delay.ms", 0).valid(Validator::AtLeast(0)).low().doc("The delay before a snapshot."),
+        long("streaming.delay.ms", 0).valid(Validator::AtLeast(0)).low().doc("The delay between a snapshot and streaming."),
+        long("snapshot.lock.timeout.ms", 10_000).valid(Validator::AtLeast(0)).low().doc("The timeout for a snapshot's table locks."),
+        based("snapshot.data", "every start reads the existing rows"),
+        based("start.stream", "the log is read"),
+        based("snapshot.on.data.error", "the connector starts over if its log position is lost"),
+    ]
+}
+
+/// Keys that would change the records, so that a configuration with them is refused.
+fn unsupported() -> Vec<UnsupportedKey> {
+    let java = |name| UnsupportedKey::blocking(name, NEEDS_JAVA);
+    let mut keys = vec![
+        java("converters"),
+        java("post.processors"),
+        java("signal.data.collection"),
+        java("signal.enabled.channels").unless(&["source"]),
+        java("notification.enabled.channels"),
+        java("openlineage.integration.enabled").unless(&["false"]),
+        java("guardrail.collections.max").unless(&["0"]),
+        java("snapshot.query.mode").unless(&["select_all"]),
+        java("transaction.metadata.factory")
+            .unless(&["io.debezium.pipeline.txmetadata.DefaultTransactionMetadataFactory"]),
+    ];
+    for kind in ["table", "schema", "column"] {
+        for (old, new) in [("whitelist", "include"), ("blacklist", "exclude")] {
+            keys.push(UnsupportedKey::blocking(
+                format!("{kind}.{old}"),
+                format!("rename it to `{kind}.{new}.list`"),
+            ));
+        }
+    }
+    keys
+}
+
+/// Keys that tune machinery which Towpath does not have.
+fn without_effect() -> Vec<UnsupportedKey> {
+    let queue = "changes are read as fast as Kafka accepts them, without a queue";
+    let fetch = "rows are streamed, with bounded memory";
+    let retries = "transient errors are retried with backoff until the task is stopped";
+    let schema = "snapshots do not write schema records";
+    let ignored = UnsupportedKey::ignored;
+    vec![
+        ignored("max.queue.size", queue).unless(&["8192"]),
+        ignored("max.queue.size.in.bytes", queue).unless(&["0"]),
+        ignored("poll.interval.ms", queue).unless(&["500"]),
+        ignored("snapshot.fetch.size", fetch),
+        ignored("query.fetch.size", fetch).unless(&["0"]),
+        ignored(
+            "snapshot.max.threads.multiplier",
+            "a large table has one key range for each connection",
+        )
+        .unless(&["1"]),
+        ignored("snapshot.mode.configuration.based.snapshot.schema", schema).unless(&["true", "false"]),
+        ignored(
+            "snapshot.mode.configuration.based.snapshot.on.schema.error",
+            schema,
+        )
+        .unless(&["false"]),
+        ignored("errors.max.retries", retries).unless(&["-1"]),
+        ignored("retriable.restart.connector.wait.ms", retries).unless(&["10000"]),
+        ignored(
+            "connection.validation.timeout.ms",
+            "validation has the timeout of its request",
+        )
+        .unless(&["60000"]),
+        ignored("topic.cache.size", "every table's topic name is kept"),
+        ignored("heartbeat.topics.prefix", "use `topic.heartbeat.prefix`").unless(&["__debezium-heartbeat"]),
+        ignored("database.server.name", "use `topic.prefix`"),
+    ]
+}

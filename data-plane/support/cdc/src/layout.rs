@@ -1,0 +1,152 @@
+//! The topic and the schemas of a table's records, after filters and masks.
+
+use std::mem;
+use std::sync::Arc;
+
+use towpath_connect::{ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Struct, Topic, Type, Value};
+
+use crate::masks::Mask;
+use crate::{CommonSettings, Table, transactions};
+
+#[derive(Debug)]
+pub struct Layout {
+    /// The table's qualified name.
+    pub name: Arc<str>,
+    pub(crate) topic: Topic,
+    pub(crate) key_schema: Option<SchemaRef>,
+    pub(crate) envelope_schema: SchemaRef,
+    row_schema: SchemaRef,
+    key_columns: Vec<usize>,
+    /// The column and the mask of each field of a row.
+    fields: Vec<(usize, Option<Mask>)>,
+    /// Whether every column is a field without a mask.
+    is_complete: bool,
+    is_used: Vec<bool>,
+}
+
+/// A row as it appears in records.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Row {
+    /// Null if the table has no key.
+    pub key: Value,
+    pub value: Value,
+}
+
+impl Layout {
+    /// # Errors
+    /// `Config` if the columns do not give valid schemas, for example if two names are adjusted to the same one.
+    pub fn new(table: &Table, settings: &CommonSettings, source: &SchemaRef) -> Result<Self> {
+        Self::build(table, settings, source).map_err(|error| {
+            let advice = "rename the column, or exclude it with `column.exclude.list`";
+            let id = &table.id;
+            ConnectorError::config(format!(
+                "the columns of the table {id} do not form a valid schema; {advice}"
+            ))
+            .with_source(error)
+        })
+    }
+
+    fn build(table: &Table, settings: &CommonSettings, source: &SchemaRef) -> Result<Self> {
+        let naming = &settings.naming;
+        let topic = naming.topic(&table.id);
+        let named =
+            |suffix| SchemaBuilder::new_struct().name(naming.schemas.adjust(&format!("{topic}.{suffix}")));
+        let mut is_used = vec![false; table.columns.len()];
+        let (mut key, mut key_columns) = (named("Key"), Vec::new());
+        for index in settings.filters.key_of(table) {
+            let column = &table.columns[index];
+            let Some(schema) = &column.schema else {
+                return Err(ConnectorError::config(format!(
+                    "the key column `{}` has the unsupported type `{}`; set `include.unknown.datatypes=true` or \
+                     `message.key.columns`",
+                    column.name, column.type_name
+                )));
+            };
+            key = key.field(naming.fields.adjust_field(&column.name), schema.clone());
+            key_columns.push(index);
+            is_used[index] = true;
+        }
+        let (mut row, mut fields) = (named("Value").optional(), Vec::new());
+        for (index, column) in table.columns.iter().enumerate() {
+            if !settings.filters.admits_column(&table.id, &column.name) {
+                continue;
+            }
+            let Some(schema) = &column.schema else {
+                tracing::warn!(table = %table.id, column = column.name, r#type = column.type_name,
+                    "the column's type is not supported, so it is left out; set `include.unknown.datatypes=true` to get its bytes");
+                continue;
+            };
+            let (schema, mask) = match settings.rules.find(&table.id, column) {
+                Some(rule) => {
+                    let (schema, mask) = rule.apply(column, SchemaBuilder::like(schema), schema.doc());
+                    (schema.build()?, mask)
+                }
+                None => (schema.clone(), None),
+            };
+            row = row.field(naming.fields.adjust_field(&column.name), schema);
+            fields.push((index, mask));
+            is_used[index] = true;
+        }
+        let row_schema = row.build()?;
+        Ok(Self {
+            name: table.id.to_string().into(),
+            key_schema: (!key_columns.is_empty()).then(|| key.build()).transpose()?,
+            envelope_schema: envelope(named("Envelope"), &row_schema, source)?,
+            topic: topic.into(),
+            row_schema,
+            key_columns,
+            is_complete: fields.len() == is_used.len() && fields.iter().all(|(_, mask)| mask.is_none()),
+            fields,
+            is_used,
+        })
+    }
+
+    /// For each column, whether a record shows its value. The others need not be read.
+    pub fn used_columns(&self) -> &[bool] {
+        &self.is_used
+    }
+
+    /// Builds a row from one value for each of the table's columns.
+    ///
+    /// # Errors
+    /// `Bug` if the number of values is wrong.
+    #[inline]
+    pub fn row(&self, mut values: Vec<Value>) -> Result<Row> {
+        if values.len() != self.is_used.len() {
+            let (name, found, wanted) = (&self.name, values.len(), self.is_used.len());
+            return Err(ConnectorError::bug(format!(
+                "a row of {name} has {found} values for {wanted} columns"
+            )));
+        }
+        let key = match &self.key_schema {
+            Some(schema) => {
+                let key = self.key_columns.iter().map(|&index| values[index].clone());
+                Value::Struct(Struct::of(schema.clone(), key.collect())?)
+            }
+            None => Value::Null,
+        };
+        if !self.is_complete {
+            let field = |(index, mask): &(usize, Option<Mask>)| match (mem::take(&mut values[*index]), mask) {
+                (value, Some(mask)) => mask.apply(value),
+                (value, None) => value,
+            };
+            values = self.fields.iter().map(field).collect();
+        }
+        let value = Value::Struct(Struct::of(self.row_schema.clone(), values)?);
+        Ok(Row { key, value })
+    }
+}
+
+fn envelope(schema: SchemaBuilder, row: &SchemaRef, source: &SchemaRef) -> Result<SchemaRef> {
+    schema
+        .version(2)
+        .field("before", row.clone())
+        .field("after", row.clone())
+        .field("source", source.clone())
+        .field("transaction", transactions::block_schema()?)
+        .field("op", Schema::required(Type::String))
+        .field("ts_ms", Schema::optional(Type::Int64))
+        .field("ts_us", Schema::optional(Type::Int64))
+        .field("ts_ns", Schema::optional(Type::Int64))
+        .build()
+}

@@ -1,0 +1,238 @@
+//! Masks, hashes and truncates column values, and adds source types to field schemas (`column.mask.*`,
+//! `column.truncate.*` and `*.propagate.source.type`).
+
+use std::sync::Arc;
+
+use md5::{Digest, Md5};
+use ring::digest;
+use towpath_connect::{ConfigMap, SchemaBuilder, Value};
+use towpath_connector_kit::SettingError;
+
+use crate::filter::Patterns;
+use crate::modes::hex;
+use crate::{Column, TableId};
+
+/// The rules in order of precedence. Only the first one that matches a column applies.
+#[derive(Clone, Debug)]
+pub(crate) struct Rules(Vec<(Patterns, Rule)>);
+
+#[derive(Clone, Debug)]
+pub(crate) enum Rule {
+    Truncate(usize),
+    Asterisks(usize),
+    Hash(Arc<Hash>),
+    PropagateColumn,
+    PropagateType,
+}
+
+/// What a rule does to the values of one column.
+#[derive(Clone, Debug)]
+pub(crate) enum Mask {
+    Truncate(usize),
+    Replace(Value),
+    /// The hash, and the column's length, to which it is cut.
+    Hash(Arc<Hash>, usize),
+}
+
+pub(crate) struct Hash {
+    /// `None` for MD5.
+    algorithm: Option<&'static digest::Algorithm>,
+    salt: Vec<u8>,
+    /// Whether the Java serialization of the string is hashed (version 1) instead of its UTF-8.
+    is_serialized: bool,
+}
+
+impl std::fmt::Debug for Hash {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Hash").finish_non_exhaustive()
+    }
+}
+
+/// The longest mask. A longer one would not fit into a Kafka record of the default size.
+const MAX_ASTERISKS: usize = 1 << 20;
+
+impl Rules {
+    pub(crate) fn read(config: &ConfigMap) -> Result<Self, SettingError> {
+        let mut rules = Vec::new();
+        for (key, value) in config.iter() {
+            if let Some(rule) = Rule::of_key(key)? {
+                rules.push((Patterns::parse(key, value.unwrap_or_default())?, rule));
+            }
+        }
+        // Debezium lets a propagation rule override a hash, which publishes the value that the user wanted to hide.
+        rules.sort_by_key(|(_, rule)| match rule {
+            Rule::Truncate(_) => 0,
+            Rule::Asterisks(_) => 1,
+            Rule::Hash(hash) => 3 - u8::from(hash.is_serialized),
+            Rule::PropagateColumn => 4,
+            Rule::PropagateType => 5,
+        });
+        Ok(Self(rules))
+    }
+
+    pub(crate) fn find(&self, table: &TableId, column: &Column) -> Option<&Rule> {
+        let matches = |(patterns, rule): &&(Patterns, Rule)| match rule {
+            Rule::PropagateType => patterns.matches(&format!("{table}.{}", column.type_name)),
+            _ => patterns.matches(&format!("{table}.{}", column.name)),
+        };
+        self.0.iter().find(matches).map(|(_, rule)| rule)
+    }
+}
+
+impl Rule {
+    fn of_key(key: &str) -> Result<Option<Self>, SettingError> {
+        let length = |prefix: &str| {
+            key.strip_prefix(prefix)?
+                .strip_suffix(".chars")?
+                .parse::<usize>()
+                .ok()
+        };
+        Ok(Some(if key == "column.propagate.source.type" {
+            Self::PropagateColumn
+        } else if key == "datatype.propagate.source.type" {
+            Self::PropagateType
+        } else if let Some(length) = length("column.truncate.to.") {
+            Self::Truncate(length)
+        } else if let Some(length) = length("column.mask.with.").filter(|length| *length <= MAX_ASTERISKS) {
+            Self::Asterisks(length)
+        } else if let Some(hash) = key.strip_prefix("column.mask.hash.").and_then(Hash::parse) {
+            Self::Hash(Arc::new(hash))
+        } else if key.starts_with("column.mask.") || key.starts_with("column.truncate.") {
+            let forms = "is not a valid key; use `column.truncate.to.N.chars`, `column.mask.with.N.chars` or \
+                 `column.mask.hash[.v2].ALGORITHM.with.salt.SALT`, with MD5, SHA-1, SHA-256, SHA-384 or SHA-512";
+            return Err(SettingError::new(key, forms));
+        } else {
+            return Ok(None);
+        }))
+    }
+
+    /// Adds the rule's parameters to a column's schema, and returns what happens to its values.
+    pub(crate) fn apply(
+        &self,
+        column: &Column,
+        schema: SchemaBuilder,
+        comment: Option<&str>,
+    ) -> (SchemaBuilder, Option<Mask>) {
+        let length = column.length.and_then(|length| usize::try_from(length).ok());
+        let masked = |schema: SchemaBuilder, mask| {
+            (
+                schema.parameter("masked", "true"),
+                column.is_character.then_some(mask),
+            )
+        };
+        match self {
+            Self::Truncate(limit) if length.is_some_and(|length| length <= *limit) => (schema, None),
+            Self::Truncate(limit) => (
+                schema.parameter("truncateLength", limit.to_string()),
+                Some(Mask::Truncate(*limit)),
+            ),
+            Self::Asterisks(count) => masked(schema, Mask::Replace(Value::string("*".repeat(*count)))),
+            Self::Hash(hash) => {
+                let limit = length.filter(|length| *length > 0).unwrap_or(usize::MAX);
+                masked(schema, Mask::Hash(Arc::clone(hash), limit))
+            }
+            Self::PropagateColumn | Self::PropagateType => {
+                let parameters = [
+                    ("type", Some(column.type_name.to_uppercase())),
+                    ("length", column.length.map(|length| length.to_string())),
+                    ("scale", column.scale.map(|scale| scale.to_string())),
+                    (
+                        "comment",
+                        comment.filter(|text| !text.is_empty()).map(str::to_owned),
+                    ),
+                    ("name", Some(column.name.clone())),
+                ];
+                let present = parameters
+                    .into_iter()
+                    .filter_map(|(name, value)| Some((name, value?)));
+                let add = |schema: SchemaBuilder, (name, value)| {
+                    schema.parameter(format!("__debezium.source.column.{name}"), value)
+                };
+                (present.fold(schema, add), None)
+            }
+        }
+    }
+}
+
+impl Mask {
+    pub(crate) fn apply(&self, value: Value) -> Value {
+        match (self, value) {
+            (Self::Replace(text), _) => text.clone(),
+            (Self::Truncate(limit), Value::String(text)) => {
+                Value::String(text.slice_ref(prefix(&text, *limit)))
+            }
+            (Self::Truncate(limit), Value::Bytes(bytes)) => {
+                Value::Bytes(bytes.slice(..bytes.len().min(*limit)))
+            }
+            (Self::Hash(hash, limit), Value::String(text)) => Value::from(prefix(&hash.of(&text), *limit)),
+            (_, other) => other,
+        }
+    }
+}
+
+/// The longest prefix with at most `limit` UTF-16 code units, which is how Java counts.
+fn prefix(text: &str, limit: usize) -> &str {
+    let mut units = 0;
+    let mut characters = text.char_indices();
+    let end = characters.find(|(_, character)| {
+        units += character.len_utf16();
+        units > limit
+    });
+    end.and_then(|(end, _)| text.get(..end)).unwrap_or(text)
+}
+
+impl Hash {
+    /// Parses `[v2.]ALGORITHM.with.salt.SALT`.
+    fn parse(text: &str) -> Option<Self> {
+        let second_version = text.strip_prefix("v2.");
+        let (name, salt) = second_version.unwrap_or(text).split_once(".with.salt.")?;
+        let algorithm = match name.to_ascii_uppercase().replace('-', "").as_str() {
+            "MD5" => None,
+            "SHA" | "SHA1" => Some(&digest::SHA1_FOR_LEGACY_USE_ONLY),
+            "SHA256" => Some(&digest::SHA256),
+            "SHA384" => Some(&digest::SHA384),
+            "SHA512" => Some(&digest::SHA512),
+            _ => return None,
+        };
+        Some(Self {
+            algorithm,
+            salt: salt.into(),
+            is_serialized: second_version.is_none(),
+        })
+    }
+
+    fn of(&self, text: &str) -> String {
+        let mut input = self.salt.clone();
+        if self.is_serialized {
+            serialize(text, &mut input);
+        } else {
+            input.extend(text.as_bytes());
+        }
+        match self.algorithm {
+            Some(algorithm) => hex(digest::digest(algorithm, &input).as_ref()),
+            None => hex(&Md5::digest(&input)),
+        }
+    }
+}
+
+/// Appends a Java object stream that holds one string, in Java's modified UTF-8.
+fn serialize(text: &str, out: &mut Vec<u8>) {
+    let mut encoded = Vec::with_capacity(text.len());
+    for unit in text.encode_utf16() {
+        let bits = |shift: u16, mask: u8| (unit >> shift).to_le_bytes()[0] & mask;
+        match unit {
+            1..=0x7f => encoded.push(bits(0, 0x7f)),
+            0 | 0x80..=0x7ff => encoded.extend([0xc0 | bits(6, 0x1f), 0x80 | bits(0, 0x3f)]),
+            _ => encoded.extend([0xe0 | bits(12, 0x0f), 0x80 | bits(6, 0x3f), 0x80 | bits(0, 0x3f)]),
+        }
+    }
+    out.extend([0xac, 0xed, 0, 5]);
+    if let Ok(length) = u16::try_from(encoded.len()) {
+        out.push(0x74);
+        out.extend(length.to_be_bytes());
+    } else {
+        out.push(0x7c);
+        out.extend((encoded.len() as u64).to_be_bytes());
+    }
+    out.extend(encoded);
+}
