@@ -2,11 +2,13 @@
 # Apache Kafka behind TLS: one listener with SASL, one that asks clients for a certificate. Certificates are for
 # localhost and 127.0.0.1, from an authority of this server's own, in the folder KAFKA_SECURE_KEYS.
 
-about="Apache Kafka, TLS, SASL PLAIN alice/alice-secret, SCRAM-SHA-512 bob/bob-secret, OAUTHBEARER"
+about="Apache Kafka, TLS, SASL PLAIN alice/alice-secret, SCRAM-SHA-512 bob/bob-secret, OAUTHBEARER, GSSAPI"
 ports=(main tls internal controller)
 
 # shellcheck source=tests/servers/kafka/jars.sh
 source "$files/kafka/jars.sh"
+# shellcheck source=tests/servers/kafka/kerberos.sh
+source "$files/kafka/kerberos.sh"
 
 keys=$(cache_folder kafka-keys "$files/kafka-secure.sh")
 
@@ -42,7 +44,7 @@ ssl.keystore.password=secret
 ssl.truststore.type=PEM
 ssl.truststore.location=$keys/ca.pem
 listener.name.ssl.ssl.client.auth=required
-sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER,GSSAPI
 listener.name.sasl_ssl.plain.sasl.jaas.config=$jaas.plain.PlainLoginModule required user_alice="alice-secret";
 listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config=$jaas.scram.ScramLoginModule required;
 listener.name.sasl_ssl.oauthbearer.sasl.jaas.config=$jaas.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";
@@ -55,6 +57,7 @@ share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 END
+    add_kerberos >>"$dir/broker.properties"
 }
 
 prepare() {
@@ -67,6 +70,7 @@ prepare() {
 launch() {
     write_configuration
     kafka_java -Xms128m -Xmx512m -XX:+UseSerialGC "$broker_compiler"
+    command+=("$(kerberos_option)")
     command+=(kafka.Kafka "$dir/broker.properties")
 }
 

@@ -138,6 +138,8 @@ impl WorkerSettings {
         let config = WorkerConfig::parse(file.config, kind, &plugins)?;
         limit_hosts(&config, has_hosted).map_err(WorkerConfigError::Keys)?;
         config.warn_of_ignored_keys(&plugins);
+        towpath_kafka::prepare_logins(config.file())
+            .map_err(|invalid| SettingError::new(invalid.key, invalid.message))?;
         let local_host = host_name();
         let worker_id = config.advertised_url(&local_host, None).worker_id(&local_host);
         let mut settings = Self {

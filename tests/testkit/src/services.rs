@@ -25,6 +25,8 @@ pub enum Service {
     Kafka,
     /// Kafka behind TLS, with SASL and with client certificates.
     KafkaSecure,
+    /// MIT Kerberos's KDC, for the GSSAPI login of `KafkaSecure`.
+    Kdc,
     /// The Java Kafka Connect runtime.
     Connect,
     MariaDb,
@@ -54,6 +56,7 @@ impl Service {
         match self {
             Self::Kafka => "kafka",
             Self::KafkaSecure => "kafka-secure",
+            Self::Kdc => "kdc",
             Self::Connect => "connect",
             Self::MariaDb => "mariadb",
             Self::Postgres => "postgres",

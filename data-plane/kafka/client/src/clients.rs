@@ -275,7 +275,7 @@ impl RdKafkaClients {
 }
 
 /// Returns the unprefixed settings of the worker configuration that apply to every Kafka client.
-fn own_settings(worker: &ConfigMap) -> ConfigMap {
+pub(crate) fn own_settings(worker: &ConfigMap) -> ConfigMap {
     let keys = Client::Admin.keys();
     let mut own = ConfigMap::new();
     for (key, value) in worker.iter().filter(|(key, _)| keys.key(key).is_some()) {

@@ -8,6 +8,8 @@ mod connection;
 mod consumer;
 mod draft;
 mod duration;
+mod java_options;
+mod kerberos;
 mod producer;
 mod rules;
 mod security;
@@ -23,7 +25,9 @@ use rdkafka::ClientConfig;
 use towpath_connect::ConfigMap;
 use towpath_kafka_api::Client;
 
+use crate::KerberosLogin;
 use draft::Draft;
+pub(crate) use java_options::client_entry;
 
 /// Java's default `buffer.memory`: the buffer size of one producer, shared by all tasks that use it.
 const BUFFER_MEMORY: NonZeroUsize = NonZeroUsize::new(32 << 20).unwrap();
@@ -93,6 +97,8 @@ pub struct LocalSettings {
     pub buffer_memory: NonZeroUsize,
     /// How long to wait for a topic that does not exist. `None` waits forever.
     pub max_block: Option<Duration>,
+    /// The login that must have been started for a client with `sasl.mechanism=GSSAPI`.
+    pub kerberos: Option<Box<KerberosLogin>>,
     pub max_poll_records: usize,
     /// The maximum bytes per poll. A poll can always return at least one record.
     pub max_poll_bytes: usize,
@@ -115,6 +121,7 @@ impl Default for LocalSettings {
         Self {
             buffer_memory: BUFFER_MEMORY,
             max_block: None,
+            kerberos: None,
             max_poll_records: MAX_POLL_RECORDS,
             max_poll_bytes: MAX_POLL_BYTES,
             adapts_fetch_size: false,
@@ -195,6 +202,7 @@ fn drafted<'a>(client: Client, defaults: &[(&'a str, &'a str)], layers: &[Layer<
     let mut draft = Draft::new(client, defaults, layers);
     connection::apply(&mut draft);
     rules::apply(&mut draft);
+    java_options::apply(&mut draft);
     security::apply(&mut draft);
     match client {
         Client::Producer => producer::apply(&mut draft),

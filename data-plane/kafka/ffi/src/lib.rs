@@ -15,6 +15,7 @@ mod context;
 mod drop_on_thread;
 mod error;
 mod groups;
+mod gssapi;
 mod listener;
 mod mock;
 mod native;
@@ -29,6 +30,7 @@ pub use context::{LoggingContext, controller_id, ping, take_connection_error};
 pub use drop_on_thread::DropOnThread;
 pub use error::{ClientError, ConsumerError, GroupOffsetsError, SendError, TransactionError};
 pub use groups::{GroupOffsets, change_group_offsets};
+pub use gssapi::Gssapi;
 pub use listener::{BufferUsage, Listener};
 pub use mock::{MockBroker, MockBrokerError};
 pub use producer::{

@@ -1,10 +1,11 @@
 //! Reads certificates and private keys in the formats that Java programs use: JKS and PKCS#12 stores, PEM with any
 //! indentation, DER, and encrypted keys. The output is plain DER, which any TLS library accepts.
 //!
-//! This crate also interprets the `ssl.*` settings of Kafka clients, and parses JAAS login entries.
+//! This crate also interprets the `ssl.*` settings of Kafka clients, and parses JAAS login entries and `KAFKA_OPTS`.
 
 mod encrypted;
 mod jaas;
+mod java_options;
 mod jks;
 mod pem;
 mod pkcs12;
@@ -15,6 +16,7 @@ use std::fmt;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 pub use jaas::Login;
+pub use java_options::JavaOptions;
 pub use pem::{certificates_to_pem, key_to_pem};
 pub use settings::{SslSettingError, client_identity, trusted_authorities};
 pub use towpath_tls_roots::default_roots;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use towpath_config_files::text;
 use towpath_connect::ConfigMap;
-use towpath_key_stores::Login;
+use towpath_key_stores::{JavaOptions, Login};
 use towpath_transport::{PasswordFile, SettingError};
 
 const EXTENSIONS: &str = "rest.extension.classes";
@@ -34,11 +34,8 @@ pub(super) fn passwords(file: &ConfigMap, java_options: &str) -> Result<Option<P
     if classes.is_empty() {
         return Ok(None);
     }
-    let jaas = java_options
-        .split_whitespace()
-        .rev()
-        .find_map(|option| option.strip_prefix(JAAS_OPTION));
-    let jaas = jaas.ok_or_else(|| {
+    let java_options = JavaOptions::parse(java_options);
+    let jaas = java_options.jaas_file().ok_or_else(|| {
         SettingError::new(
             EXTENSIONS,
             format!("needs a password file: set `{PASSWORD_FILE}`, or `{JAAS_OPTION}FILE` in `KAFKA_OPTS`"),
@@ -51,19 +48,12 @@ pub(super) fn passwords(file: &ConfigMap, java_options: &str) -> Result<Option<P
         )
     };
     let entries = text::read(Path::new(jaas)).map_err(|cause| error(&format!("cannot be read: {cause}")))?;
-    let path = password_file_in(&entries).map_err(error)?;
+    let path = password_file_in(java_options.jaas_entry(&entries, "KafkaConnect")).map_err(error)?;
     PasswordFile::open("KAFKA_OPTS", Path::new(&path)).map(Some)
 }
 
-fn password_file_in(jaas: &str) -> Result<String, &'static str> {
-    let pattern = |pattern| fancy_regex::Regex::new(pattern).expect("the pattern is a constant");
-    // Strip comments. Quoted text is matched first and kept, so that `//` in a path is not taken for a comment.
-    let jaas = pattern(r#"(?s)("(?:[^"\\]|\\.)*")|/\*.*?\*/|//[^\n]*"#).replace_all(jaas, "$1 ");
-    let entry = pattern(r#"(?:^|;)\s*KafkaConnect\s*\{((?:"[^"]*"|[^}"])*)\}"#)
-        .captures(&jaas)
-        .ok()
-        .flatten();
-    let login = Login::parse(&entry.ok_or("must have an entry `KafkaConnect`")?[1])?;
+fn password_file_in(entry: Option<String>) -> Result<String, &'static str> {
+    let login = Login::parse(&entry.ok_or("must have an entry `KafkaConnect`")?)?;
     let path = login
         .option("file")
         .filter(|_| login.module_name() == "PropertyFileLoginModule");

@@ -62,6 +62,11 @@ impl Services {
         }
     }
 
+    /// The KDC's folder, with `krb5.conf`, `users.keytab`, its log `kdc.log`, and `kinit` and `klist` for its realm.
+    pub fn kdc_folder(&self) -> &Path {
+        Path::new(self.get("KDC_FOLDER"))
+    }
+
     /// The REST URL of the Java Kafka Connect runtime, without a trailing slash.
     pub fn connect_url(&self) -> &str {
         self.get("CONNECT_URL")
@@ -144,6 +149,7 @@ fn variables(service: Service) -> &'static [&'static str] {
     match service {
         Service::Kafka => &["KAFKA_BOOTSTRAP"],
         Service::KafkaSecure => &["KAFKA_SECURE_SASL", "KAFKA_SECURE_TLS", "KAFKA_SECURE_KEYS"],
+        Service::Kdc => &["KDC_FOLDER"],
         Service::Connect => &["CONNECT_URL"],
         Service::MariaDb => &["MARIADB_HOST", "MARIADB_PORT", "MARIADB_USER", "MARIADB_PASSWORD"],
         Service::Postgres => &[

@@ -39,6 +39,8 @@ struct Given<'a> {
 pub(super) struct Draft<'a> {
     pub(super) client: Client,
     given: BTreeMap<&'a str, Given<'a>>,
+    /// The options in `KAFKA_OPTS` that supplied keys, by key.
+    inherited: BTreeMap<&'a str, &'a str>,
     pub(super) settings: Settings,
     pub(super) local: LocalSettings,
     warnings: Vec<Warning>,
@@ -84,11 +86,23 @@ impl<'a> Draft<'a> {
         Self {
             client,
             given,
+            inherited: BTreeMap::new(),
             settings,
             local,
             warnings: Vec::new(),
             problems: Vec::new(),
         }
+    }
+
+    /// Gives `key` the value of an option in `KAFKA_OPTS`. Messages about the key then name the option.
+    pub(super) fn inherit(&mut self, key: &'a str, value: &'a str, option: &'a str) {
+        let given = Given {
+            value,
+            prefix: "",
+            is_default: true,
+        };
+        self.given.insert(key, given);
+        self.inherited.insert(key, option);
     }
 
     pub(super) fn keys(&self) -> Vec<&'a str> {
@@ -148,7 +162,11 @@ impl<'a> Draft<'a> {
         })
     }
 
-    fn full(&self, key: &str) -> String {
+    /// Returns the key as the user wrote it.
+    pub(super) fn full(&self, key: &str) -> String {
+        if let Some(option) = self.inherited.get(key) {
+            return (*option).to_owned();
+        }
         let prefix = self.given.get(key).map_or("", |given| given.prefix);
         format!("{prefix}{key}")
     }

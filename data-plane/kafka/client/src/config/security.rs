@@ -8,7 +8,7 @@ use towpath_key_stores::{
 
 use super::draft::Draft;
 
-const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
+const MECHANISMS: [&str; 5] = ["GSSAPI", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 
 pub(super) fn apply(draft: &mut Draft<'_>) {
     let protocol = draft
@@ -132,7 +132,9 @@ fn authentication(draft: &mut Draft<'_>) {
             return;
         }
     };
-    if mechanism == "OAUTHBEARER" {
+    if mechanism == "GSSAPI" {
+        super::kerberos::apply(draft, login.as_ref());
+    } else if mechanism == "OAUTHBEARER" {
         tokens::apply(draft, login.as_ref());
     } else {
         username_and_password(draft, login.as_ref());

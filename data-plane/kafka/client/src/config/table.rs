@@ -28,7 +28,7 @@ const METRICS: &str = "does nothing: Towpath has metrics of its own, at the work
 const BYTES: &str = "does nothing: converters serialize the records, so clients need no serializer";
 const CLASS: &str = "does nothing: Java classes are not loaded";
 const JVM_TLS: &str = "does nothing: TLS is done by OpenSSL, not by the JVM";
-const KERBEROS: &str = "does nothing: Kerberos (GSSAPI) is not built in";
+const KERBEROS: &str = "does nothing: Kerberos tickets are renewed after half of their lifetime";
 const LOGIN: &str = "does nothing: librdkafka refreshes tokens automatically after 80% of their lifetime";
 const TOKEN_CHECK: &str = "does nothing: tokens are checked by the broker, not by the client";
 
@@ -225,9 +225,9 @@ pub(super) const ROWS: &[Row] = &[
     row("security.providers", ALL, Without(JVM_TLS)),
     row("sasl.client.callback.handler.class", ALL, Without(CLASS)),
     row("sasl.jaas.config", ALL, Elsewhere("security")),
-    row("sasl.kerberos.kinit.cmd", ALL, Without(KERBEROS)),
+    row("sasl.kerberos.kinit.cmd", ALL, Elsewhere("kerberos")),
     row("sasl.kerberos.min.time.before.relogin", ALL, Without(KERBEROS)),
-    row("sasl.kerberos.service.name", ALL, Without(KERBEROS)),
+    row("sasl.kerberos.service.name", ALL, Elsewhere("kerberos")),
     row("sasl.kerberos.ticket.renew.jitter", ALL, Without(KERBEROS)),
     row("sasl.kerberos.ticket.renew.window.factor", ALL, Without(KERBEROS)),
     row("sasl.login.callback.handler.class", ALL, Elsewhere("security")),

@@ -1,6 +1,7 @@
 //! Tests for every row of the key table, and for rules that depend on several keys.
 
 mod clients;
+mod kerberos;
 mod security;
 mod transactions;
 

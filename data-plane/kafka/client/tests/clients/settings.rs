@@ -9,7 +9,7 @@ use crate::support::{clients, map, owner, topics, unique};
 async fn a_setting_that_cannot_work_is_named_as_it_was_written() {
     let worker = [
         ("producer.acks", "some"),
-        ("consumer.sasl.mechanism", "GSSAPI"),
+        ("consumer.sasl.mechanism", "DIGEST-MD5"),
         ("consumer.security.protocol", "SASL_PLAINTEXT"),
         ("admin.retry.backoff.ms", "soon"),
     ];

@@ -199,7 +199,7 @@ fn what_is_missing_for_authentication_is_said() {
         ),
         (
             sasl("GSSAPI", PLAIN, &[]),
-            "sasl.mechanism: `GSSAPI` is not built in: use one of `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512`, `OAUTHBEARER`",
+            "sasl.jaas.config: must name `Krb5LoginModule` for `sasl.mechanism=GSSAPI`, which is the default mechanism",
         ),
         (
             sasl("PLAIN", "PlainLoginModule required a=b", &[]),

@@ -1,0 +1,127 @@
+//! Checks the logins of a worker configuration at startup, so that a worker that cannot log in never takes tasks.
+
+use towpath_connect::ConfigMap;
+use towpath_kafka_api::Client;
+use towpath_key_stores::JavaOptions;
+
+use crate::clients::own_settings;
+use crate::config::{self, InvalidSetting, Layer};
+
+/// How the names of login settings begin, after the client's prefix. `-D` is an option in `KAFKA_OPTS`.
+const LOGIN_KEYS: [&str; 4] = ["security.", "sasl.", "ssl.", "-D"];
+
+/// Checks the TLS and SASL settings of the worker itself and under `admin.`, `producer.` and `consumer.`, and logs in to
+/// Kerberos if they use it. Contacts no broker. Call it before any client is created.
+///
+/// # Errors
+/// The first setting that makes a login impossible.
+pub fn prepare_logins(worker: &ConfigMap) -> Result<(), InvalidSetting> {
+    let options = JavaOptions::from_env();
+    if let Some(path) = options.property("javax.net.ssl.trustStore")
+        && options.ssl_setting("ssl.truststore.location").is_none()
+    {
+        tracing::warn!(
+            path,
+            "`-Djavax.net.ssl.trustStore` in `KAFKA_OPTS` does not exist and is ignored"
+        );
+    }
+    let (own, none) = (own_settings(worker), ConfigMap::new());
+    for (client, prefix, inherited) in [
+        (Client::Admin, "", &none),
+        (Client::Admin, "admin.", &own),
+        (Client::Producer, "producer.", &none),
+        (Client::Consumer, "consumer.", &none),
+    ] {
+        let mut settings = own_settings(&worker.with_prefix(prefix));
+        for (key, _) in settings.clone().iter().filter(|(key, _)| !is_login_key(key)) {
+            settings.remove(key);
+        }
+        let layers =
+            [("", inherited), (prefix, &settings)].map(|(prefix, settings)| Layer { prefix, settings });
+        match config::translate(client, &[], &layers) {
+            Ok(translated) => translated.local.kerberos.map_or(Ok(()), |login| login.start())?,
+            Err(error) => first_fatal(error.problems, worker, prefix).map_or(Ok(()), Err)?,
+        }
+    }
+    Ok(())
+}
+
+fn is_login_key(key: &str) -> bool {
+    LOGIN_KEYS.iter().any(|start| key.starts_with(start))
+}
+
+fn first_fatal(problems: Vec<InvalidSetting>, worker: &ConfigMap, prefix: &str) -> Option<InvalidSetting> {
+    // A worker may leave `sasl.jaas.config` to each connector's overrides. Only the admin client, which the worker
+    // itself connects with, must be complete.
+    let jaas = worker.get(&format!("{prefix}sasl.jaas.config"));
+    let is_incomplete = prefix != "admin."
+        && jaas.is_none_or(|jaas| jaas.trim().is_empty())
+        && matches!(config::client_entry(), Ok(None));
+    let inherits_protocol = prefix == "admin." && worker.get("admin.security.protocol").is_none();
+    problems.into_iter().find_map(|mut problem| {
+        let name = problem.key.strip_prefix(prefix).unwrap_or(&problem.key);
+        let is_set = name.starts_with("-D")
+            || worker
+                .get(&problem.key)
+                .is_some_and(|text| !text.trim().is_empty());
+        if !is_login_key(name) || (is_incomplete && !is_set && name.starts_with("sasl.")) {
+            return None;
+        }
+        let is_inherited = name.starts_with("-D") || (prefix == "admin." && is_set) || inherits_protocol;
+        if !is_inherited {
+            problem.key = format!("{prefix}{name}");
+        }
+        Some(problem)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLAIN: &str = "PlainLoginModule required username=a password=b;";
+
+    fn refusal(prefix: &str, settings: &[(&str, &str)]) -> Option<String> {
+        let mut worker = ConfigMap::new();
+        worker.insert(format!("{prefix}security.protocol"), "SASL_SSL");
+        for (key, value) in settings {
+            worker.insert(format!("{prefix}{key}"), *value);
+        }
+        let error = prepare_logins(&worker).err()?;
+        Some(format!("{} {}", error.key, error.message))
+    }
+
+    #[test]
+    fn an_impossible_login_is_named_with_its_prefix() {
+        let plain = [("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", PLAIN)];
+        for prefix in ["", "admin.", "producer.", "consumer."] {
+            assert_eq!(refusal(prefix, &[plain[0], plain[1], ("retries", "x")]), None);
+            for (settings, key) in [
+                (&[("sasl.mechanism", "DIGEST-MD5")][..], "sasl.mechanism"),
+                (&[plain[1]], "sasl.jaas.config"),
+                (
+                    &[plain[0], plain[1], ("ssl.truststore.location", "/nonexistent")],
+                    "ssl.truststore.location",
+                ),
+            ] {
+                let refusal = refusal(prefix, settings).unwrap();
+                assert!(refusal.starts_with(&format!("{prefix}{key} ")), "{refusal}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_credentials_of_tasks_may_be_left_to_connectors() {
+        let mechanism = [("sasl.mechanism", "PLAIN")];
+        for prefix in ["producer.", "consumer."] {
+            assert_eq!(refusal(prefix, &mechanism), None);
+        }
+        for prefix in ["", "admin."] {
+            let refusal = refusal(prefix, &mechanism).unwrap();
+            assert!(
+                refusal.starts_with(&format!("{prefix}sasl.jaas.config must be set")),
+                "{refusal}"
+            );
+        }
+    }
+}
