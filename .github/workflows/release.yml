@@ -25,7 +25,7 @@ jobs:
         run: |
           apt-get update
           apt-get install --yes --no-install-recommends build-essential ca-certificates cmake curl docker-buildx \
-            docker.io git jq maven openjdk-17-jdk-headless pkg-config unzip
+            docker.io git jq libsasl2-dev maven openjdk-17-jdk-headless pkg-config unzip
           curl --proto '=https' --tlsv1.2 --silent --show-error --fail --output /tmp/rustup.sh https://sh.rustup.rs
           sh /tmp/rustup.sh -y --profile minimal --default-toolchain 1.95
           echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"

@@ -5,14 +5,14 @@
 FROM rust:1.95-bookworm AS build
 # The image has a C and C++ compiler, make and perl; TLS, compression and curl are built from source.
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends cmake jq maven unzip default-jdk-headless \
+    && apt-get install --yes --no-install-recommends cmake jq libsasl2-dev maven unzip default-jdk-headless \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 # The caches are no part of a layer.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo install --locked --profile dist --path cli/towpath --features programs --root /programs
+    cargo install --locked --profile dist --path cli/towpath --features programs,kerberos --root /programs
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/root/.m2 \
     deploy/stage /programs/bin /staged
@@ -23,7 +23,7 @@ ARG JAVA=default-jre-headless
 # The certificates are for public brokers and token servers. Java's package needs the folder for manual pages.
 RUN mkdir -p /usr/share/man/man1 /usr/share/towpath/plugins \
     && apt-get update \
-    && apt-get install --yes --no-install-recommends ca-certificates $JAVA \
+    && apt-get install --yes --no-install-recommends ca-certificates libsasl2-modules-gssapi-mit $JAVA \
     && apt-get clean \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --system --gid 999 towpath \
