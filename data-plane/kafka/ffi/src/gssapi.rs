@@ -70,6 +70,8 @@ impl Gssapi {
     /// Call it before the first Kafka client is created, because Cyrus SASL's initialization is not thread-safe.
     pub fn load(variables: &[(&str, String)]) -> Option<Self> {
         publish_environment(variables);
+        #[cfg(target_env = "gnu")]
+        crate::exit::skip_destructors();
         // SAFETY: the name is a C string.
         let library = unsafe { dlopen(c"libgssapi_krb5.so.2".as_ptr(), RTLD_NOW) };
         if library.is_null() || has_sasl_plugin() != Some(true) {
