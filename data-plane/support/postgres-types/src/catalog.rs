@@ -1,0 +1,136 @@
+//! Describes tables from the system catalogs and from Relation messages.
+
+use towpath_cdc::{Table, TableId};
+use towpath_connect::ConnectorError;
+use towpath_postgres_wire::{Connection, Relation};
+
+use crate::column::{self, Origin};
+use crate::queries::{self, Attribute};
+use crate::types::TypeCache;
+use crate::{Converter, ListedTable, TypeOptions};
+
+/// A table with one converter for each of its columns.
+#[derive(Clone, Debug)]
+pub struct Described {
+    pub table: Table,
+    pub converters: Vec<Converter>,
+}
+
+/// Describes the tables of one database, and caches its types.
+#[derive(Debug)]
+pub struct Catalog {
+    options: TypeOptions,
+    types: TypeCache,
+}
+
+impl Catalog {
+    pub fn new(options: TypeOptions) -> Self {
+        Self {
+            options,
+            types: TypeCache::default(),
+        }
+    }
+
+    /// Describes tables as Debezium's snapshot does, in the given order. Omits tables that no longer exist.
+    ///
+    /// # Errors
+    /// If a query fails.
+    pub async fn describe_tables(
+        &mut self,
+        connection: &mut Connection,
+        tables: &[ListedTable],
+    ) -> Result<Vec<Described>, ConnectorError> {
+        let oids: Vec<u32> = tables.iter().map(|table| table.oid).collect();
+        let attributes = queries::attributes(connection, &oids).await?;
+        let types = attributes
+            .values()
+            .flatten()
+            .map(|column| column.type_oid)
+            .collect();
+        self.types
+            .load(connection, types, self.options.is_since_3(6))
+            .await?;
+        let mut described = Vec::with_capacity(tables.len());
+        for table in tables {
+            if let Some(attributes) = attributes.get(&table.oid) {
+                described.push(self.describe(table.id.clone(), attributes, Origin::Snapshot)?);
+            }
+        }
+        Ok(described)
+    }
+
+    /// Describes a relation as Debezium's stream does: names and types come from the message, while nullability,
+    /// defaults and the key come from the current catalog. Reloads the labels of the relation's enums.
+    ///
+    /// # Errors
+    /// If a query fails.
+    pub async fn describe_relation(
+        &mut self,
+        connection: &mut Connection,
+        relation: &Relation,
+    ) -> Result<Described, ConnectorError> {
+        let current = queries::attributes_of_relation(connection, relation).await?;
+        let attributes = merge(relation, &current);
+        let types = attributes.iter().map(|column| column.type_oid).collect();
+        self.types
+            .load(connection, types, self.options.is_since_3(6))
+            .await?;
+        let id = TableId {
+            namespace: relation.schema.clone(),
+            name: relation.name.clone(),
+        };
+        self.describe(id, &attributes, Origin::Stream)
+    }
+
+    fn describe(
+        &self,
+        id: TableId,
+        attributes: &[Attribute],
+        origin: Origin,
+    ) -> Result<Described, ConnectorError> {
+        let (mut columns, mut converters, mut key) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, attribute) in attributes.iter().enumerate() {
+            let pg_type = self.types.resolve(attribute.type_oid);
+            let (column, converter) = column::describe(attribute, &pg_type, origin, &self.options)?;
+            columns.push(column);
+            converters.push(converter);
+            if attribute.key_position.is_some() {
+                let is_before = |&other: &usize| attributes[other].key_position < attribute.key_position;
+                key.insert(key.partition_point(is_before), index);
+            }
+        }
+        Ok(Described {
+            table: Table { id, columns, key },
+            converters,
+        })
+    }
+}
+
+/// Completes the columns of a message with what the catalog says about the columns of the same names.
+fn merge(relation: &Relation, current: &[Attribute]) -> Vec<Attribute> {
+    let is_in_message = |name: &str| relation.columns.iter().any(|column| column.name == name);
+    let is_key_lost = current.is_empty()
+        || current
+            .iter()
+            .any(|column| column.key_position.is_some() && !is_in_message(&column.name));
+    // If the table or a key column was dropped or renamed later, the replica identity still shows the key at the time
+    // of the change. With FULL it consists of all columns, and so says nothing.
+    let uses_identity = is_key_lost && matches!(relation.replica_identity, b'd' | b'i');
+    let mut merged = Vec::with_capacity(relation.columns.len());
+    for (position, column) in (0..).zip(&relation.columns) {
+        let known = current.iter().find(|known| known.name == column.name);
+        merged.push(Attribute {
+            name: column.name.clone(),
+            type_oid: column.type_oid,
+            modifier: column.type_modifier,
+            is_required: known.map_or(uses_identity && column.is_identity, |known| known.is_required),
+            default: known.and_then(|known| known.default.clone()),
+            key_position: if uses_identity {
+                column.is_identity.then_some(position)
+            } else {
+                known.and_then(|known| known.key_position)
+            },
+        });
+    }
+    merged
+}

@@ -1,0 +1,102 @@
+//! Converts the cells of one column to Connect values.
+
+use bytes::Bytes;
+use towpath_connect::{Schema, SchemaRef, Type, Value};
+use towpath_postgres_wire::Cell;
+
+use crate::column::{self, Origin};
+use crate::mapping::Kind;
+use crate::queries::Attribute;
+use crate::types::PgType;
+use crate::{TypeOptions, ValueError, parse, placeholder};
+
+/// Converts the cells of one column.
+#[derive(Clone, Debug)]
+pub struct Converter {
+    /// `None` if the type has no mapping.
+    kind: Option<Kind>,
+    schema: SchemaRef,
+    is_required: bool,
+    unchanged: Option<Value>,
+}
+
+impl Converter {
+    pub(crate) fn new(kind: Kind, schema: SchemaRef, is_required: bool, options: &TypeOptions) -> Self {
+        Self {
+            unchanged: placeholder::unchanged(&kind, &schema, &options.modes.placeholder),
+            kind: Some(kind),
+            schema,
+            is_required,
+        }
+    }
+
+    pub(crate) fn unmapped() -> Self {
+        Self {
+            kind: None,
+            schema: Schema::optional(Type::String),
+            is_required: false,
+            unchanged: Some(Value::Null),
+        }
+    }
+
+    /// Creates the converter of a required column without a connection. `name` is the name that `pg_type` has for a
+    /// base type or its array, such as `int4` or `_hstore`. Returns `None` if the type has no mapping.
+    pub fn for_type(name: &str, modifier: i32, options: &TypeOptions) -> Option<Self> {
+        let attribute = Attribute {
+            name: String::new(),
+            type_oid: 0,
+            modifier,
+            is_required: true,
+            default: None,
+            key_position: None,
+        };
+        let (column, converter) =
+            column::describe(&attribute, &PgType::from_name(name), Origin::Stream, options).ok()?;
+        column.schema.map(|_| converter)
+    }
+
+    /// The schema that the values are valid for.
+    pub fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    /// Replaces the schema by a copy that has more parameters. A struct carries its schema, which must equal the
+    /// schema of its field.
+    pub fn set_schema(&mut self, schema: SchemaRef) {
+        self.schema = schema;
+    }
+
+    /// Converts a cell. Strings are slices of `buffer` if the cell lies in it. NULL in a required column, which the old
+    /// row of an update or delete can have, becomes the column's default or else the type's zero value. A column
+    /// without a schema yields null.
+    ///
+    /// # Errors
+    /// If the column's schema cannot represent the value. Converting `Cell::Null` does not fail.
+    #[inline]
+    pub fn convert(&self, cell: Cell<'_>, buffer: &Bytes) -> Result<Value, ValueError> {
+        match (cell, &self.kind) {
+            (Cell::Text(text), Some(kind)) => parse::value(kind, &self.schema, text, buffer),
+            (Cell::Unchanged, _) => self.unchanged.clone().ok_or(ValueError::NoPlaceholder),
+            (Cell::Null, Some(kind)) if self.is_required => match self.schema.default_value() {
+                Some(default) => Ok(default.clone()),
+                None => placeholder::zero(kind, &self.schema),
+            },
+            _ => Ok(Value::Null),
+        }
+    }
+
+    /// Whether the column's type is an enum or a domain over one.
+    pub fn is_enum(&self) -> bool {
+        matches!(self.kind, Some(Kind::Enum(_)))
+    }
+
+    /// Returns false if the cell has an enum label that the column's schema does not list.
+    pub fn knows_label(&self, cell: Cell<'_>) -> bool {
+        match (cell, &self.kind) {
+            (Cell::Text(text), Some(Kind::Enum(labels))) => {
+                labels.iter().any(|label| label.as_bytes() == text)
+            }
+            _ => true,
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! The error of a value conversion.
+
+/// Why a value cannot be converted. The messages never contain the value, which may be sensitive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ValueError {
+    #[error("the value is not in the text format of the column's type")]
+    Malformed,
+    #[error("the value is out of range for the field's schema")]
+    OutOfRange,
+    #[error("the timestamp does not fit in 64 bits; set `time.precision.mode` to `isostring`")]
+    TimestampOverflow,
+    #[error("a Decimal cannot hold NaN or infinity; set `decimal.handling.mode` to `string` or `double`")]
+    NotFinite,
+    #[error("the array contains NULL, but the schema of its elements is not optional")]
+    NullElement,
+    #[error("the field's schema cannot hold an array of `bit`")]
+    BitArray,
+    #[error(
+        "the server omitted an unchanged TOAST value, and the type has no placeholder; set the table's REPLICA IDENTITY to FULL"
+    )]
+    NoPlaceholder,
+}

@@ -1,0 +1,43 @@
+//! Describes PostgreSQL tables with the schemas that Debezium gives them, and converts values from the server's text
+//! format. `docs/postgres-cdc-types.md` lists the mapping.
+
+mod catalog;
+mod column;
+mod converter;
+mod defaults;
+mod error;
+mod mapping;
+mod parse;
+mod placeholder;
+mod queries;
+mod schemas;
+mod size;
+mod types;
+
+pub use catalog::{Catalog, Described};
+pub use converter::Converter;
+pub use error::ValueError;
+pub use queries::{ListedTable, list_tables};
+
+use towpath_cdc::modes::ValueModes;
+
+/// The settings that decide the schemas and values of columns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TypeOptions {
+    pub modes: ValueModes,
+    /// Whether `hstore.handling.mode` is `map`.
+    pub hstore_as_map: bool,
+    /// Whether `interval.handling.mode` is `string`.
+    pub interval_as_string: bool,
+    /// The value of `include.unknown.datatypes`.
+    pub includes_unknown: bool,
+    /// The value of `money.fraction.digits`.
+    pub money_scale: i32,
+}
+
+impl TypeOptions {
+    /// Whether the imitated Debezium release is `3.minor` or later.
+    fn is_since_3(&self, minor: u8) -> bool {
+        self.modes.release.is_at_least(3, minor)
+    }
+}

@@ -1,0 +1,190 @@
+//! Chooses the representation of a type's values, from the type and the settings.
+
+use towpath_cdc::modes::{BinaryMode, DecimalMode, TimeMode};
+
+use crate::TypeOptions;
+use crate::size::{ANY_NUMERIC, Size};
+use crate::types::{Class, PgType};
+
+/// A type together with its representation. It decides both the schema and the parser.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Boolean,
+    Int16,
+    Int32,
+    Int64,
+    Float32,
+    Float64,
+    /// Text that is passed on unchanged, with the name of its logical type after `io.debezium.data.`.
+    Text(Option<&'static str>),
+    Enum(Vec<String>),
+    Bytea(BinaryMode),
+    /// The text of a type without a mapping, as binary data.
+    Unknown(BinaryMode),
+    Bit,
+    Bits {
+        length: i32,
+    },
+    /// An array of `bit`, to which Debezium gives the schema of a single element.
+    BitArray(Box<Kind>),
+    /// A `numeric`, with its precision and scale if the column has them.
+    Numeric(DecimalMode, Option<(i32, u16)>),
+    Money(DecimalMode, i16),
+    Date(Unit),
+    Time(Unit),
+    Timestamp(Unit),
+    ZonedTime,
+    ZonedTimestamp {
+        digits: usize,
+    },
+    Interval {
+        as_string: bool,
+    },
+    Hstore {
+        as_map: bool,
+    },
+    Shape(Shape),
+    Geometry,
+    Geography,
+    DoubleVector,
+    FloatVector,
+    SparseVector,
+    Array {
+        element: Box<Kind>,
+        delimiter: u8,
+        allows_null: bool,
+    },
+}
+
+/// How a date or time is represented. Dates count days in all of `Millis`, `Micros` and `Nanos`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unit {
+    Millis,
+    Micros,
+    Nanos,
+    /// Kafka Connect's own logical types.
+    Connect,
+    Iso,
+}
+
+/// A built-in geometric type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shape {
+    Point,
+    Box,
+    Segment,
+    Path,
+    Polygon,
+    Circle,
+    Line,
+}
+
+impl Kind {
+    /// Returns `None` if columns of this type are omitted from records.
+    pub(crate) fn new(pg_type: &PgType, size: Size, options: &TypeOptions) -> Option<Self> {
+        let unknown = || {
+            options
+                .includes_unknown
+                .then_some(Self::Unknown(options.modes.binary))
+        };
+        match &pg_type.class {
+            Class::Base => Self::of_base(&pg_type.name, size, options).or_else(unknown),
+            Class::Enum(labels) => Some(Self::Enum(labels.clone())),
+            Class::Array { element, delimiter } => {
+                let is_vector = matches!(pg_type.name.as_str(), "int2vector" | "oidvector");
+                let kind = Box::new(Self::new(element, size, options)?);
+                let allows_null = match element.base_name() {
+                    "money" | "name" | "interval" | "varbit" | "xml" | "point" | "refcursor" => return None,
+                    "bit" => return Some(Self::BitArray(kind)),
+                    "isbn" | "tsvector" => false,
+                    _ => !is_vector && kind.is_optional_in_arrays(),
+                };
+                Some(Self::Array {
+                    element: kind,
+                    delimiter: if is_vector { b' ' } else { *delimiter },
+                    allows_null,
+                })
+            }
+            // A domain gets here only as the element of an array, where Debezium does not resolve it.
+            Class::Domain { .. } | Class::Other => unknown(),
+        }
+    }
+
+    fn is_optional_in_arrays(&self) -> bool {
+        !matches!(
+            self,
+            Self::Enum(_) | Self::Unknown(_) | Self::DoubleVector | Self::FloatVector | Self::SparseVector
+        )
+    }
+
+    fn of_base(name: &str, size: Size, options: &TypeOptions) -> Option<Self> {
+        let modes = &options.modes;
+        let as_micros = modes.time == TimeMode::AdaptiveTimeMicroseconds;
+        let scale = u16::try_from(size.scale).unwrap_or_default();
+        Some(match name {
+            "bool" => Self::Boolean,
+            "int2" => Self::Int16,
+            "int4" => Self::Int32,
+            "int8" | "oid" => Self::Int64,
+            "float4" => Self::Float32,
+            "float8" => Self::Float64,
+            "text" | "varchar" | "bpchar" | "char" | "name" | "citext" | "isbn" | "inet" | "cidr"
+            | "macaddr" | "macaddr8" | "int4range" | "int8range" | "numrange" | "tsrange" | "tstzrange"
+            | "daterange" => Self::Text(None),
+            "json" | "jsonb" => Self::Text(Some("Json")),
+            "uuid" => Self::Text(Some("Uuid")),
+            "xml" => Self::Text(Some("Xml")),
+            "ltree" => Self::Text(Some("Ltree")),
+            "tsvector" if options.is_since_3(3) => Self::Text(Some("Tsvector")),
+            "bytea" => Self::Bytea(modes.binary),
+            "bit" | "varbit" if size.length > 1 => Self::Bits { length: size.length },
+            "bit" | "varbit" => Self::Bit,
+            "numeric" => Self::Numeric(
+                modes.decimal,
+                (size.length != ANY_NUMERIC).then_some((size.length, scale)),
+            ),
+            "money" => Self::Money(
+                modes.decimal,
+                i16::try_from(options.money_scale).unwrap_or(i16::MAX),
+            ),
+            "date" => Self::Date(unit(modes.time, 0)),
+            "time" if as_micros => Self::Time(Unit::Micros),
+            "time" => Self::Time(unit(modes.time, scale)),
+            "timestamp" => Self::Timestamp(unit(modes.time, scale)),
+            "timetz" => Self::ZonedTime,
+            "timestamptz" => Self::ZonedTimestamp {
+                digits: usize::from(scale),
+            },
+            "interval" => Self::Interval {
+                as_string: options.interval_as_string,
+            },
+            "hstore" => Self::Hstore {
+                as_map: options.hstore_as_map,
+            },
+            "point" => Self::Shape(Shape::Point),
+            "geometry" => Self::Geometry,
+            "geography" => Self::Geography,
+            "vector" if options.is_since_3(0) => Self::DoubleVector,
+            "halfvec" if options.is_since_3(0) => Self::FloatVector,
+            "sparsevec" if options.is_since_3(0) => Self::SparseVector,
+            _ if !options.is_since_3(7) => return None,
+            "box" => Self::Shape(Shape::Box),
+            "lseg" => Self::Shape(Shape::Segment),
+            "path" => Self::Shape(Shape::Path),
+            "polygon" => Self::Shape(Shape::Polygon),
+            "circle" => Self::Shape(Shape::Circle),
+            "line" => Self::Shape(Shape::Line),
+            _ => return None,
+        })
+    }
+}
+
+fn unit(mode: TimeMode, digits: u16) -> Unit {
+    match mode {
+        TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if digits <= 3 => Unit::Millis,
+        TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds | TimeMode::Microseconds => Unit::Micros,
+        TimeMode::Nanoseconds => Unit::Nanos,
+        TimeMode::Connect => Unit::Connect,
+        TimeMode::IsoString => Unit::Iso,
+    }
+}

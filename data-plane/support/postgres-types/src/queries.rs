@@ -1,0 +1,200 @@
+//! The queries of PostgreSQL's system catalogs.
+
+use std::collections::HashMap;
+use std::str::FromStr;
+
+use towpath_cdc::TableId;
+use towpath_postgres_wire::{Connection, Error, Relation, Tuple, quote_literal};
+
+/// A table that logical replication or a snapshot can read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedTable {
+    pub oid: u32,
+    pub id: TableId,
+    pub is_partitioned: bool,
+    pub is_partition: bool,
+    /// The planner's estimate, or 0 if the table was never analyzed.
+    pub estimated_rows: i64,
+    /// The size without indexes and TOAST data, as of the last VACUUM or ANALYZE.
+    pub bytes: i64,
+}
+
+#[derive(Debug)]
+pub(crate) struct TypeRow {
+    pub(crate) name: String,
+    pub(crate) hidden_in: Option<String>,
+    /// The value of `pg_type.typtype`.
+    pub(crate) kind: u8,
+    /// The base type of a domain, or 0.
+    pub(crate) base: u32,
+    pub(crate) modifier: i32,
+    /// The element type of an array, or 0.
+    pub(crate) element: u32,
+    pub(crate) delimiter: u8,
+}
+
+/// A column as `pg_attribute` has it.
+#[derive(Clone, Debug)]
+pub(crate) struct Attribute {
+    pub(crate) name: String,
+    pub(crate) type_oid: u32,
+    pub(crate) modifier: i32,
+    pub(crate) is_required: bool,
+    /// The expression of the default or of the generated value.
+    pub(crate) default: Option<String>,
+    /// The position in the table's key.
+    pub(crate) key_position: Option<u32>,
+}
+
+/// Lists the ordinary, unlogged and partitioned tables outside the system schemas, ordered by schema and name.
+///
+/// # Errors
+/// If the query fails.
+pub async fn list_tables(connection: &mut Connection) -> Result<Vec<ListedTable>, Error> {
+    // `pg_relation_size` would lock every table, and wait for DDL on tables that are not captured.
+    let sql = "SELECT c.oid, n.nspname, c.relname, c.relkind = 'p', c.relispartition, \
+               greatest(c.reltuples, 0)::int8, greatest(c.relpages, 0) * current_setting('block_size')::int8 \
+               FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+               WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' \
+               AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' ORDER BY 2, 3";
+    let table = |row: &Tuple| ListedTable {
+        oid: number(row, 0),
+        id: TableId {
+            namespace: text(row, 1),
+            name: text(row, 2),
+        },
+        is_partitioned: letter(row, 3) == b't',
+        is_partition: letter(row, 4) == b't',
+        estimated_rows: number(row, 5),
+        bytes: number(row, 6),
+    };
+    Ok(connection.query(sql).await?.iter().map(table).collect())
+}
+
+/// Reads the columns of the tables with these OIDs. A table that does not exist has no entry.
+pub(crate) async fn attributes(
+    connection: &mut Connection,
+    tables: &[u32],
+) -> Result<HashMap<u32, Vec<Attribute>>, Error> {
+    attributes_where(connection, &format!("c.oid = ANY ({})", oid_array(tables))).await
+}
+
+/// Reads the current columns of a relation, or of the table that has replaced it under the same name.
+pub(crate) async fn attributes_of_relation(
+    connection: &mut Connection,
+    relation: &Relation,
+) -> Result<Vec<Attribute>, Error> {
+    if let Some(found) = attributes(connection, &[relation.oid])
+        .await?
+        .into_values()
+        .next()
+    {
+        return Ok(found);
+    }
+    let condition = format!(
+        "c.relname = {} AND c.relnamespace = (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = {})",
+        quote_literal(&relation.name),
+        quote_literal(&relation.schema)
+    );
+    let found = attributes_where(connection, &condition).await?;
+    Ok(found.into_values().next().unwrap_or_default())
+}
+
+async fn attributes_where(
+    connection: &mut Connection,
+    condition: &str,
+) -> Result<HashMap<u32, Vec<Attribute>>, Error> {
+    // Without a primary key, Debezium takes the first unique index that has no expression: the clustered one, or else
+    // the first by name. It counts the INCLUDE columns of such an index, but not those of a primary key.
+    let sql = format!(
+        "SELECT c.oid, a.attname, a.atttypid, a.atttypmod, a.attnotnull OR (t.typtype = 'd' AND t.typnotnull), \
+         pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.array_position(k.columns, a.attnum) \
+         FROM pg_catalog.pg_class c \
+         LEFT JOIN LATERAL (SELECT (i.indkey::int2[])[0:CASE WHEN i.indisprimary THEN i.indnkeyatts ELSE i.indnatts END - 1] \
+           AS columns FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid \
+           WHERE i.indrelid = c.oid AND i.indisunique AND i.indexprs IS NULL \
+           ORDER BY i.indisprimary DESC, i.indisclustered DESC, x.relname LIMIT 1) k ON true \
+         LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped \
+         LEFT JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
+         LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum \
+         WHERE c.relkind IN ('r', 'p') AND {condition} ORDER BY c.oid, a.attnum"
+    );
+    let mut tables: HashMap<u32, Vec<Attribute>> = HashMap::new();
+    for row in &connection.query(&sql).await? {
+        let attributes = tables.entry(number(row, 0)).or_default();
+        // A table without columns has one row of nulls.
+        attributes.extend(row.text(1).map(|name| Attribute {
+            name: name.to_owned(),
+            type_oid: number(row, 2),
+            modifier: number(row, 3),
+            is_required: letter(row, 4) == b't',
+            default: row.text(5).map(str::to_owned),
+            key_position: row.text(6).map(|_| number(row, 6)),
+        }));
+    }
+    Ok(tables)
+}
+
+pub(crate) async fn types(connection: &mut Connection, oids: &[u32]) -> Result<Vec<(u32, TypeRow)>, Error> {
+    if oids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let sql = format!(
+        "SELECT t.oid, t.typname, CASE WHEN n.nspname <> ALL (pg_catalog.current_schemas(true)) THEN n.nspname END, \
+         t.typtype, t.typbasetype, t.typtypmod, CASE WHEN t.typcategory = 'A' THEN t.typelem END, t.typdelim \
+         FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace WHERE t.oid = ANY ({})",
+        oid_array(oids)
+    );
+    let entry = |row: &Tuple| {
+        let type_row = TypeRow {
+            name: text(row, 1),
+            hidden_in: row.text(2).map(str::to_owned),
+            kind: letter(row, 3),
+            base: number(row, 4),
+            modifier: number(row, 5),
+            element: number(row, 6),
+            delimiter: letter(row, 7),
+        };
+        (number(row, 0), type_row)
+    };
+    Ok(connection.query(&sql).await?.iter().map(entry).collect())
+}
+
+/// Reads the labels of enums, in their sort order or else in the order in which they are stored.
+pub(crate) async fn labels(
+    connection: &mut Connection,
+    enums: &[u32],
+    is_sorted: bool,
+) -> Result<HashMap<u32, Vec<String>>, Error> {
+    let mut labels: HashMap<u32, Vec<String>> = HashMap::new();
+    if enums.is_empty() {
+        return Ok(labels);
+    }
+    let sql = format!(
+        "SELECT enumtypid, enumlabel FROM pg_catalog.pg_enum WHERE enumtypid = ANY ({}) ORDER BY {}",
+        oid_array(enums),
+        if is_sorted { "enumsortorder" } else { "ctid" }
+    );
+    for row in &connection.query(&sql).await? {
+        labels.entry(number(row, 0)).or_default().push(text(row, 1));
+    }
+    Ok(labels)
+}
+
+fn oid_array(oids: &[u32]) -> String {
+    let oids: Vec<String> = oids.iter().map(u32::to_string).collect();
+    format!("'{{{}}}'::oid[]", oids.join(","))
+}
+
+fn text(row: &Tuple, index: usize) -> String {
+    row.text(index).unwrap_or_default().to_owned()
+}
+
+fn letter(row: &Tuple, index: usize) -> u8 {
+    row.text(index).and_then(|text| text.bytes().next()).unwrap_or(0)
+}
+
+fn number<T: FromStr + Default>(row: &Tuple, index: usize) -> T {
+    let parsed = row.text(index).and_then(|text| text.parse().ok());
+    parsed.unwrap_or_default()
+}

@@ -1,0 +1,138 @@
+//! PostgreSQL's types, and the cache that resolves an OID to a type.
+
+use std::collections::{BTreeSet, HashMap};
+
+use towpath_postgres_wire::{Connection, Error};
+
+use crate::queries::{self, TypeRow};
+
+/// OIDs below this one belong to built-in objects.
+const FIRST_USER_OID: u32 = 16_384;
+/// The deepest nesting of domains and arrays that is resolved.
+const MAX_DEPTH: u32 = 64;
+
+#[derive(Clone, Debug)]
+pub(crate) struct PgType {
+    pub(crate) name: String,
+    /// The type's schema, if that is not on the search path.
+    pub(crate) hidden_in: Option<String>,
+    pub(crate) class: Class,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Class {
+    /// A built-in type or the base type of an extension. Its name identifies it.
+    Base,
+    Domain {
+        base: Box<PgType>,
+        modifier: i32,
+    },
+    Array {
+        element: Box<PgType>,
+        delimiter: u8,
+    },
+    Enum(Vec<String>),
+    /// A composite type, a user's range type, or a type that was dropped.
+    Other,
+}
+
+impl PgType {
+    /// A base type, or an array of one if the name starts with `_`.
+    pub(crate) fn from_name(name: &str) -> Self {
+        let base = |name: &str| Self::new(name, Class::Base);
+        let Some(element) = name.strip_prefix('_') else {
+            return base(name);
+        };
+        let delimiter = if element == "box" { b';' } else { b',' };
+        let element = Box::new(base(element));
+        Self::new(name, Class::Array { element, delimiter })
+    }
+
+    fn new(name: &str, class: Class) -> Self {
+        Self {
+            name: name.to_owned(),
+            hidden_in: None,
+            class,
+        }
+    }
+
+    /// The type below all domains.
+    pub(crate) fn root(&self) -> &Self {
+        match &self.class {
+            Class::Domain { base, .. } => base.root(),
+            _ => self,
+        }
+    }
+
+    /// The name of a base type, and empty for other types, whose names users choose.
+    pub(crate) fn base_name(&self) -> &str {
+        match self.class {
+            Class::Base => &self.name,
+            _ => "",
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct TypeCache {
+    rows: HashMap<u32, TypeRow>,
+    labels: HashMap<u32, Vec<String>>,
+}
+
+impl TypeCache {
+    /// Loads these types and the types that they are built from. The labels of enums are always reloaded.
+    pub(crate) async fn load(
+        &mut self,
+        connection: &mut Connection,
+        mut wanted: BTreeSet<u32>,
+        sorts_labels: bool,
+    ) -> Result<(), Error> {
+        let mut enums = Vec::new();
+        for _ in 0..MAX_DEPTH {
+            let missing = wanted.iter().filter(|oid| !self.rows.contains_key(oid));
+            let missing: Vec<u32> = missing.copied().collect();
+            self.rows.extend(queries::types(connection, &missing).await?);
+            let mut parts = BTreeSet::new();
+            for oid in wanted {
+                match self.rows.get(&oid) {
+                    Some(row) if row.kind == b'e' => enums.push(oid),
+                    Some(row) => parts.extend([row.base, row.element].into_iter().filter(|&oid| oid != 0)),
+                    None => {}
+                }
+            }
+            wanted = parts;
+        }
+        self.labels
+            .extend(queries::labels(connection, &enums, sorts_labels).await?);
+        Ok(())
+    }
+
+    pub(crate) fn resolve(&self, oid: u32) -> PgType {
+        self.resolve_at(oid, 0)
+    }
+
+    fn resolve_at(&self, oid: u32, depth: u32) -> PgType {
+        let Some(row) = self.rows.get(&oid).filter(|_| depth < MAX_DEPTH) else {
+            return PgType::new("unknown", Class::Other);
+        };
+        let part = |oid| Box::new(self.resolve_at(oid, depth + 1));
+        let class = match row.kind {
+            b'd' => Class::Domain {
+                base: part(row.base),
+                modifier: row.modifier,
+            },
+            b'e' => Class::Enum(self.labels.get(&oid).cloned().unwrap_or_default()),
+            _ if row.element != 0 => Class::Array {
+                element: part(row.element),
+                delimiter: row.delimiter,
+            },
+            kind if kind == b'b' || oid < FIRST_USER_OID => Class::Base,
+            _ => Class::Other,
+        };
+        PgType {
+            name: row.name.clone(),
+            hidden_in: row.hidden_in.clone(),
+            class,
+        }
+    }
+}
