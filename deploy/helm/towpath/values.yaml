@@ -48,7 +48,7 @@ nodes:
     name: ""
     # For an account that the chart creates.
     annotations: {}
-    # Mounts the token for the Kubernetes API, which Towpath does not use but a sidecar or plugin may.
+    # Mounts the token for the Kubernetes API, for a sidecar or plugin. `workers.kubernetesProviders` also mounts it.
     mountToken: false
 
 workers:
@@ -60,6 +60,13 @@ workers:
     value.converter: org.apache.kafka.connect.json.JsonConverter
   # Names of existing Secrets. Configurations refer to a value as ${dir:/etc/secrets/NAME:KEY}.
   secrets: []
+  # The config providers that read from the Kubernetes API: ${secrets:NAME:KEY} and ${configmaps:NAME:KEY}. They need a
+  # service account other than the namespace's default one.
+  kubernetesProviders:
+    enabled: false
+    # The chart creates a Role that may read these objects in the release's namespace. Without names, it creates none.
+    secrets: []
+    configMaps: []
   volumes: []
   volumeMounts: []
   env: []

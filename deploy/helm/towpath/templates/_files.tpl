@@ -56,7 +56,13 @@ exec towpath-control-plane --peer-address 0.0.0.0:7084 --advertised-host "$pod.{
 {{- end }}
 {{- end }}
 {{- $keys = mergeOverwrite $keys .Values.workers.config }}
-{{- /* Added last, so that a `config.providers` in `workers.config` does not remove it. */}}
+{{- /* Added last, so that a `config.providers` in `workers.config` does not remove them. */}}
+{{- if (.Values.workers.kubernetesProviders).enabled }}
+{{- $_ := set $keys "config.providers" (list (get $keys "config.providers") "secrets,configmaps" | compact | join ",") }}
+{{- $keys = merge $keys (dict
+  "config.providers.secrets.class" "io.strimzi.kafka.KubernetesSecretConfigProvider"
+  "config.providers.configmaps.class" "io.strimzi.kafka.KubernetesConfigMapConfigProvider") }}
+{{- end }}
 {{- if include "towpath.kafkaSecrets" . }}
 {{- $keys = mergeOverwrite $keys (dict
   "config.providers" (list (get $keys "config.providers") "kafka-login" | compact | join ",")

@@ -31,7 +31,7 @@ app.kubernetes.io/component: {{ last . }}
 {{- define "towpath.pod" -}}
 {{- $values := (first .).Values }}
 {{- $own := get $values (print (last .) "s") -}}
-automountServiceAccountToken: {{ ($own.serviceAccount).mountToken | default false }}
+automountServiceAccountToken: {{ or ($own.serviceAccount).mountToken ($own.kubernetesProviders).enabled | default false }}
 {{- with include "towpath.serviceAccountName" . }}
 serviceAccountName: {{ quote . }}
 {{- end }}
