@@ -11,6 +11,7 @@ kubernetes_home="$TOWPATH_CACHE/kubernetes-$kubernetes_version-helm-$helm_versio
 
 fetch() {
     need_command openssl openssl
+    need_command jq jq
     build_once "$kubernetes_home" kubernetes_programs
 }
 

@@ -133,6 +133,24 @@ impl Services {
         Ok(services)
     }
 
+    /// Installs optional servers, and returns whether that was possible. If not, `test` must return without running,
+    /// and `tests/run` lists it at its end.
+    pub async fn available(test: &str, needed: &[Service]) -> Result<bool, ServicesError> {
+        let names = needed.iter().map(|service| service.name());
+        let arguments: Vec<&str> = ["available", test].into_iter().chain(names).collect();
+        let shared = Self {
+            folder: shared_folder(),
+            addresses: BTreeMap::new(),
+            private: None,
+            kafka_configuration: None,
+        };
+        match shared.run(&arguments).await {
+            Ok(_) => Ok(true),
+            Err(ServicesError::Refused { output, .. }) if output.contains("not run: ") => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Starts empty servers for this test alone. Dropping the value stops them and deletes their data.
     pub async fn private(needed: &[Service]) -> Result<Self, ServicesError> {
         Self::start_private(needed, None).await
