@@ -4,6 +4,7 @@
 mod compare;
 mod error;
 mod file;
+mod find;
 mod worker;
 
 use std::path::{Path, PathBuf};
@@ -18,7 +19,8 @@ use crate::untrusted_text::sanitize_line;
 
 #[derive(Debug, Args)]
 pub(crate) struct TestArgs {
-    /// Test files (YAML or JSON): a `connector` or a `config`, and `cases` with `in` and `out`
+    /// Test files (YAML or JSON), or directories to search for them. A file has a `connector` or a `config`, and `cases`
+    /// with `in` and `out`
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// The worker executable whose plugins are used [default: towpath-worker, next to kcctl or on the PATH]
@@ -38,11 +40,14 @@ pub(super) fn run(printer: &Printer, args: &TestArgs) -> Result<(), CommandError
         .clone()
         .unwrap_or_else(worker::default_program);
     let mut tally = Tally::default();
-    for file in &args.files {
-        run_file(printer, &program, file, &mut tally).map_err(|error| CommandError::Test {
-            file: file.clone(),
-            source: Box::new(error),
-        })?;
+    let failed = |file: &Path, error: TestError| CommandError::Test {
+        file: file.to_owned(),
+        source: Box::new(error),
+    };
+    for path in &args.files {
+        for file in find::test_files(path).map_err(|error| failed(path, error))? {
+            run_file(printer, &program, &file, &mut tally).map_err(|error| failed(&file, error))?;
+        }
     }
     printer.note(&format!("{} passed, {} failed", tally.passed, tally.failed));
     if tally.failed > 0 {

@@ -142,3 +142,32 @@ cases:
     check(of_source(&rest), 2, &["needs a schema registry"]);
     assert!(registry.accept().is_err());
 }
+
+#[test]
+fn a_directory_is_searched_for_tests_and_a_broken_one_is_not_skipped() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    let check = |code, expected| {
+        let mut kcctl = Command::new(binary("kcctl").unwrap());
+        let output = kcctl.arg("test").arg(folder.path()).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{text}");
+        assert!(text.contains(expected), "{text}");
+    };
+    write("source.json", SOURCE);
+    write("worker.properties", WORKER);
+    write("resources.yaml", "kind: Secret\n---\nkind: Role\n");
+    write(".hidden.yaml", &example());
+    check(2, "the directory has no test file");
+
+    std::fs::create_dir(folder.path().join("team")).unwrap();
+    std::os::unix::fs::symlink("..", folder.path().join("team/cycle")).unwrap();
+    write("a.test.yaml", &example());
+    write("team/b.yml", &example());
+    check(0, "6 passed, 0 failed");
+
+    write("team/b.yml", "cases: [");
+    check(2, "b.yml");
+    write("a.test.yaml", "case: []");
+    check(2, "a.test.yaml");
+}

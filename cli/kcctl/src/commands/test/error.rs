@@ -23,6 +23,8 @@ pub(super) enum TestError {
     SeveralConnectors(usize),
     #[error("`cases` is empty; add one with `in` and `out`")]
     NoCases,
+    #[error("the directory has no test file; a test file is YAML or JSON with `cases`")]
+    NoTests,
     #[error("`{}` cannot be run; install it next to kcctl, or pass `--worker-program`", .0.display())]
     NoWorker(PathBuf, #[source] io::Error),
     #[error("`{}` gave no usable answer; use a worker of the same version as kcctl", .0.display())]

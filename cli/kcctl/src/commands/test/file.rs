@@ -97,11 +97,11 @@ fn read_properties(path: &Path) -> Result<Vec<(String, String)>, TestError> {
     properties::parse(&read_text(path)?).map_err(|cause| TestError::Properties(path.to_owned(), cause))
 }
 
-fn read_text(path: &Path) -> Result<String, TestError> {
+pub(super) fn read_text(path: &Path) -> Result<String, TestError> {
     text::read(path).map_err(|cause| TestError::Read(path.to_owned(), cause))
 }
 
-fn has_extension(path: &Path, wanted: &str) -> bool {
+pub(super) fn has_extension(path: &Path, wanted: &str) -> bool {
     path.extension()
         .is_some_and(|extension| extension.eq_ignore_ascii_case(wanted))
 }
