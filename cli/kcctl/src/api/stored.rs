@@ -16,7 +16,8 @@ use super::{ApiError, if_found};
 #[derive(Debug)]
 pub(crate) struct StoredConnector {
     pub(crate) config: ConnectorConfig,
-    /// The target state. REST reveals it only through the status, so it is unknown for a failed or unassigned connector.
+    /// The target state. Kafka Connect reveals it only through the status, so there it is unknown for a failed or
+    /// unassigned connector.
     pub(crate) state: Option<TargetState>,
 }
 
@@ -25,6 +26,7 @@ pub(crate) type StoredConnectors = BTreeMap<String, StoredConnector>;
 #[derive(Deserialize)]
 struct Expanded {
     info: Option<ConnectorInfo>,
+    target_state: Option<TargetState>,
 }
 
 impl Cluster {
@@ -32,13 +34,10 @@ impl Cluster {
     pub(crate) async fn stored(&self, with_states: bool) -> Result<StoredConnectors, ApiError> {
         match self {
             Self::Rest(rest) => {
-                // One request with both expansions would omit the connectors that have no status yet.
-                let entry = |info: ConnectorInfo| {
-                    let config = info.config;
-                    (info.name, StoredConnector { config, state: None })
-                };
-                let mut stored: StoredConnectors = self.infos(rest).await?.into_iter().map(entry).collect();
-                if with_states && !stored.is_empty() {
+                let mut stored = self.configs(rest, with_states).await?;
+                // Kafka Connect ignores `expand=target_state`. Adding `expand=status` to the same request would omit the
+                // connectors that have no status yet.
+                if with_states && stored.values().any(|connector| connector.state.is_none()) {
                     for status in self.statuses().await? {
                         if let Some(connector) = stored.get_mut(&status.name) {
                             connector.state = status.connector.state.parse().ok();
@@ -59,18 +58,26 @@ impl Cluster {
         }
     }
 
-    async fn infos(&self, rest: &Rest) -> Result<Vec<ConnectorInfo>, ApiError> {
-        let body: Box<RawValue> = rest.get("/connectors?expand=info").await?;
+    async fn configs(&self, rest: &Rest, with_states: bool) -> Result<StoredConnectors, ApiError> {
+        let states = if with_states { "&expand=target_state" } else { "" };
+        let body: Box<RawValue> = rest.get(&format!("/connectors?expand=info{states}")).await?;
+        let entry = |info: ConnectorInfo, state| {
+            let config = info.config;
+            (info.name, StoredConnector { config, state })
+        };
         // Kafka Connect before 2.3 ignores `expand` and returns the names.
         let Ok(names) = serde_json::from_str::<Vec<String>>(body.get()) else {
             let expanded: BTreeMap<String, Expanded> = rest.parse(body.get().as_bytes())?;
-            return Ok(expanded.into_values().filter_map(|entry| entry.info).collect());
+            let listed = expanded.into_values();
+            return Ok(listed
+                .filter_map(|one| Some(entry(one.info?, one.target_state)))
+                .collect());
         };
-        let mut infos = Vec::new();
+        let mut stored = StoredConnectors::new();
         for name in names {
-            infos.extend(if_found(self.connector(&name).await)?);
+            stored.extend(if_found(self.connector(&name).await)?.map(|info| entry(info, None)));
         }
-        Ok(infos)
+        Ok(stored)
     }
 }
 

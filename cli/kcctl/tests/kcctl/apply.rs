@@ -32,6 +32,7 @@ fn a_connector_is_created_once_and_updated_after_that() {
     let server = RestServer::golden(&[Recorded::NoConnectors, Recorded::CreateSrc, Recorded::PutSrc]);
     let stored = r#"{"src":{"info":{"name":"src","config":{"connector.class":"X"}}}}"#;
     server.answer("GET /connectors?expand=info", 200, stored);
+    server.answer("GET /connectors?expand=info&expand=target_state", 200, stored);
     server.answer("GET /connectors?expand=status", 200, "{}");
     let kcctl = Kcctl::for_server(&server);
     let file = kcctl.write(

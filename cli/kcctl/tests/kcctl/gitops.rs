@@ -24,6 +24,7 @@ fn server(connectors: &[(&str, Value)]) -> RestServer {
     }
     let listed = Value::Object(listed).to_string();
     server.answer("GET /connectors?expand=info", 200, &listed);
+    server.answer("GET /connectors?expand=info&expand=target_state", 200, &listed);
     server.answer(
         "PUT /connector-plugins/X/config/validate",
         200,
@@ -299,7 +300,7 @@ fn delete_refuses_documents_that_are_not_connectors() {
 fn a_stop_before_a_failed_update_is_reported() {
     let server = RestServer::golden(&[]);
     server.answer(
-        "GET /connectors?expand=info",
+        "GET /connectors?expand=info&expand=target_state",
         200,
         r#"{"a":{"info":{"name":"a","config":{}}}}"#,
     );

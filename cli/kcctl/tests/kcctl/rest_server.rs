@@ -82,6 +82,7 @@ impl RestServer {
             server.answer(&request, status, &body);
             if matches!(exchange, Recorded::NoConnectors) {
                 server.answer("GET /connectors?expand=info", status, "{}");
+                server.answer("GET /connectors?expand=info&expand=target_state", status, "{}");
             }
         }
         server

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use indexmap::IndexMap;
 use serde::Serialize;
+use towpath_types::TargetState;
 
 use super::entities::{Config, ConnectorInfo, ConnectorStateInfo};
 use super::operation::{Answer, Call, INVALID_CONFIG, NO_CONNECTOR, NO_WORKER, Operation};
@@ -22,7 +23,8 @@ pub(super) fn operations() -> Vec<Operation> {
             .summary("List the connectors")
             .query::<Vec<Expand>>(
                 "expand",
-                "Repeatable. With `status`, connectors without a status are omitted. Other values are ignored.",
+                "Repeatable. With `status`, connectors without a status are omitted. `target_state` is not in \
+                 Kafka Connect. Other values are ignored.",
             )
             .returns::<Listing>(200, "A list of names or, with `expand`, an object keyed by name."),
         Operation::audited("connector.create", Need::Connector(Editor))
@@ -77,7 +79,7 @@ pub(super) fn operations() -> Vec<Operation> {
 async fn list(call: Call) -> Answer {
     let wanted: Vec<&str> = call.query.all("expand").collect();
     let expansion = Expansion {
-        info: wanted.contains(&"info"),
+        info: wanted.contains(&"info") || wanted.contains(&"target_state"),
         status: wanted.contains(&"status"),
     };
     let listed = call.app.list(expansion).await?;
@@ -100,6 +102,7 @@ async fn list(call: Call) -> Answer {
 enum Expanded<'a> {
     Info(Option<ConnectorInfo<'a>>),
     Status(ConnectorStateInfo<'a>),
+    TargetState(Option<TargetState>),
 }
 
 /// Builds a connector's expanded fields, in the order of the `expand` parameters.
@@ -109,6 +112,10 @@ fn expanded<'a>(listed: &'a ListedConnector, wanted: &[&str]) -> IndexMap<&'a st
         match (*expansion, &listed.status) {
             ("info", _) => {
                 members.insert("info", Expanded::Info(listed.info.as_ref().map(Into::into)));
+            }
+            ("target_state", _) => {
+                let state = listed.info.as_ref().map(|info| info.target);
+                members.insert("target_state", Expanded::TargetState(state));
             }
             ("status", Some(status)) => {
                 members.insert("status", Expanded::Status(status.into()));

@@ -72,10 +72,11 @@ struct ConfigValueInfo {
 }
 
 #[derive(JsonSchema)]
-#[schemars(inline, rename_all = "lowercase")]
+#[schemars(inline, rename_all = "snake_case")]
 pub(super) enum Expand {
     Info,
     Status,
+    TargetState,
 }
 
 #[derive(JsonSchema)]
@@ -92,4 +93,7 @@ pub(super) struct Expanded {
     info: Option<()>,
     #[schemars(skip_serializing_if = "Option::is_none", with = "ConnectorStateInfo<'static>")]
     status: Option<()>,
+    /// The state that was last requested: `RUNNING`, `PAUSED` or `STOPPED`.
+    #[schemars(skip_serializing_if = "Option::is_none", with = "String")]
+    target_state: Option<()>,
 }

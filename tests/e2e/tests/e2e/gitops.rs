@@ -1,11 +1,13 @@
 //! `kcctl` with a directory of connectors, on a real cluster.
 
 use std::fs;
+use std::time::Duration;
 
-use towpath_testkit::{Service, Services};
+use serde_json::json;
+use towpath_testkit::{Service, Services, wait_until};
 
 use crate::cluster::Cluster;
-use crate::numbers::unique_name;
+use crate::numbers::{connector, unique_name};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_is_applied_and_pruned_through_the_rest_address() {
@@ -56,4 +58,40 @@ async fn a_directory_is_applied_and_pruned_through_the_rest_address() {
     let config = cluster.rest.get("/connectors/users/config").await;
     assert_eq!(config["kcctl.source"], "billing/users");
     assert!(kcctl("get workers").await.0.contains("LIVE"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resuming_a_connector_that_runs_nowhere_is_reported_as_a_change() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let (file, base) = (cluster.file("a.json"), cluster.rest.base.clone());
+    let config = connector(
+        "FileStreamSink",
+        &cluster.file("out"),
+        ("topics", &unique_name("idle")),
+    );
+    let apply = async |cluster: &Cluster, state: &str| {
+        let document = json!({"name": "a", "state": state, "config": config});
+        fs::write(&file, document.to_string()).unwrap();
+        let arguments = ["apply", "-f", file.to_str().unwrap(), "--cluster", &base];
+        let (code, stdout, stderr) = cluster.kcctl(&arguments).await;
+        assert_eq!(code, Some(0), "{stderr}");
+        stdout
+    };
+    assert_eq!(apply(&cluster, "paused").await, "Created connector a\n");
+    cluster.stop_worker(0).await;
+    let is_unassigned = || async {
+        let states = cluster.rest.states("a").await;
+        states.is_none_or(|(state, _)| state == "UNASSIGNED")
+    };
+    wait_until(
+        "the connector to be unassigned",
+        Duration::from_secs(60),
+        is_unassigned,
+    )
+    .await
+    .unwrap();
+    assert_eq!(apply(&cluster, "paused").await, "Connector a is unchanged\n");
+    assert_eq!(apply(&cluster, "running").await, "Resumed connector a\n");
+    assert_eq!(apply(&cluster, "running").await, "Connector a is unchanged\n");
 }
