@@ -84,22 +84,26 @@ async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Reques
 /// Finds the rule of a request. For a REST route whose target is in the body, also returns the function that finds it.
 fn requested(port: Port, head: &Parts) -> (RequestedAction, Option<NameInBody>) {
     let path = head.uri.path();
-    let grpc_rule = || api::find_grpc(path).map(|operation| operation.rule);
-    let is_grpc = port != Port::Rest || api::is_grpc_on_rest_port(path, &head.headers);
-    let rule = match (port, path.strip_prefix(REST_PREFIX)) {
-        (Port::Rest, _) if is_grpc => grpc_rule().unwrap_or(UNLISTED),
-        (Port::Rest, _) if path == "/metrics" => METRICS,
-        (Port::Rest, _) => return requested_by_rest(&head.method, path),
-        (Port::Grpc, Some("")) => return requested_by_rest(&head.method, "/"),
-        (Port::Grpc, Some(path)) if path.starts_with('/') => return requested_by_rest(&head.method, path),
-        (Port::Grpc, _) => grpc_rule().unwrap_or(UNLISTED),
+    let rest_path = match (port, path.strip_prefix(REST_PREFIX)) {
+        (Port::Rest, _) => Some(path),
+        (Port::Grpc, Some("")) => Some("/"),
+        (Port::Grpc, Some(path)) if path.starts_with('/') => Some(path),
+        (Port::Grpc | Port::Peer, _) => None,
+    };
+    let is_grpc = rest_path.is_none_or(|path| api::is_grpc_on_rest_port(path, &head.headers));
+    let grpc_rule = || api::find_grpc(rest_path.unwrap_or(path)).map(|operation| operation.rule);
+    let rule = match (port, rest_path) {
         (Port::Peer, _) => grpc_rule()
             .filter(|rule| rule.need == Need::Node)
             .unwrap_or(UNLISTED_OF_PEERS),
+        (Port::Rest, _) if path == "/metrics" => METRICS,
+        (_, Some(path)) if !is_grpc => return requested_by_rest(&head.method, path),
+        _ => grpc_rule().unwrap_or(UNLISTED),
     };
     let asked = RequestedAction {
         rule,
         is_grpc,
+        is_for_rest_port: rest_path.is_some(),
         route: None,
         target: None,
     };
@@ -116,6 +120,7 @@ fn requested_by_rest(method: &Method, path: &str) -> (RequestedAction, Option<Na
     let asked = RequestedAction {
         rule: operation.map_or(NO_OPERATION, |operation| operation.rule),
         is_grpc: false,
+        is_for_rest_port: true,
         route: route.map(|route| route.id),
         target: name.filter(|name| route.is_some() && !name.is_empty()),
     };

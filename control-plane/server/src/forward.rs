@@ -27,7 +27,7 @@ use towpath_types::Chain;
 use crate::app::REQUEST_DEADLINE;
 use crate::error::ApiError;
 use crate::hop::{ByLeader, FORWARDED, NOT_LEADER_HEADER, REST_PREFIX};
-use crate::{api, grpc, leader};
+use crate::{api, grpc, leader, router};
 
 /// Maximum number of concurrent gRPC requests. Further ones are rejected with UNAVAILABLE.
 const MAX_GRPC_REQUESTS: usize = 4_096;
@@ -290,11 +290,12 @@ fn was_not_connected(error: &tonic::transport::Error) -> bool {
         .any(<dyn std::error::Error>::is::<tonic::ConnectError>)
 }
 
-/// The routes of the gRPC port: the gRPC services with leader forwarding, and the REST API for forwarded requests.
+/// The routes of the gRPC port: the gRPC services with leader forwarding, and the routes of the REST port for requests
+/// that nodes and workers relay.
 pub(crate) fn routes(services: Router, rest: Router, forward: Forward) -> Router {
-    services
-        .layer(axum::middleware::from_fn_with_state(forward, to_leader))
-        .nest(REST_PREFIX, rest)
+    let services = services.layer(axum::middleware::from_fn_with_state(forward, to_leader));
+    let rest = router::with_grpc(rest, services.clone());
+    services.nest(REST_PREFIX, rest)
 }
 
 async fn to_leader(State(forward): State<Forward>, request: Request<Body>, next: Next) -> Response {

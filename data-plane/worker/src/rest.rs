@@ -1,5 +1,6 @@
 //! Serves the REST API on the worker's `listeners`, where Kafka Connect's users, load balancers and probes expect it.
-//! Requests are proxied to the control plane, except for health and metrics.
+//! Requests are proxied to the control plane, except for health and metrics. That includes the gRPC calls that a node
+//! serves on its REST port.
 
 use std::io;
 use std::net::TcpListener as StdTcpListener;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE};
+use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING, UPGRADE};
 use axum::http::{HeaderName, HeaderValue, StatusCode, Uri, request::Parts};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router};
@@ -18,6 +19,7 @@ use serde_json::json;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 use tower::ServiceExt as _;
 use towpath_config::worker_config::{Listener, Scheme};
 use towpath_connect::error::Chain;
@@ -126,6 +128,7 @@ async fn forward(
     request: Request,
 ) -> Response {
     let (head, body) = request.into_parts();
+    let refused = |status, message| refused(&head, status, message);
     let busy = || refused(StatusCode::SERVICE_UNAVAILABLE, "Too many requests; try again");
     let body = match timeout(BODY_DEADLINE, receive(body)).await {
         Ok(Some(Ok(body))) => body,
@@ -184,7 +187,17 @@ async fn connected(control_plane: &mut ControlPlane, deadline: Instant) -> Optio
     found.ok()?.ok()?.clone()
 }
 
-fn refused(status: StatusCode, message: &str) -> Response {
+/// Builds an error response in the protocol of the request.
+fn refused(head: &Parts, status: StatusCode, message: &str) -> Response {
+    let content_type = head.headers.get(CONTENT_TYPE);
+    if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
+        let code = if status.is_server_error() {
+            Code::Unavailable
+        } else {
+            Code::InvalidArgument
+        };
+        return Status::new(code, message).into_http();
+    }
     let body = json!({ "error_code": status.as_u16(), "message": message });
     (status, Json(body)).into_response()
 }

@@ -24,8 +24,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the gRPC client, for a request that REST does not support. A control plane node also serves these requests
-    /// on its REST port. `what` names the request in the error.
+    /// Returns the gRPC client, for a request that REST does not support. Nodes and workers also serve these requests
+    /// on their REST ports. `what` names the request in the error.
     pub(super) async fn grpc(&self, what: &'static str) -> Result<&Grpc, ApiError> {
         match self {
             Self::Grpc(grpc) => Ok(grpc),

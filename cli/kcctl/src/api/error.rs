@@ -114,7 +114,7 @@ impl ApiError {
             ),
             Self::UnexpectedResponse { .. } | Self::NoSuchMethod { .. } => Some("check the URL of the cluster, `kcctl config current-context` shows it".into()),
             Self::NeedsGrpc { .. } => Some(
-                "use `--cluster grpc://HOST:7083` or the REST address of a control plane node; a worker's port, an HTTP/1 proxy and plain Kafka Connect cannot do it".into(),
+                "use `--cluster grpc://HOST:7083` with the host of a control plane node; an HTTP/1 proxy, plain Kafka Connect and a worker of an older Towpath cannot do it".into(),
             ),
             Self::NeedsTowpath { .. } => Some(
                 "`kcctl describe connector NAME` shows states, errors and workers of any Kafka Connect; the rest is in the \

@@ -34,7 +34,7 @@ impl Origin {
         // Without TLS, nodes and workers are indistinguishable from clients.
         let may_be = |is_proven: bool| port == Port::Grpc && (is_proven || !connection.is_tls);
         let is_forwarded = may_be(is_node) && headers.contains_key(FORWARDED);
-        let is_relayed = is_forwarded || (may_be(is_worker) && !asked.is_grpc);
+        let is_relayed = is_forwarded || (may_be(is_worker) && asked.is_for_rest_port);
         let stated = |name| headers.get(name).filter(|_| is_relayed)?.to_str().ok();
         let subject = if is_relayed {
             // A worker runs third-party code, so it may not assert a client's identity.

@@ -63,6 +63,8 @@ pub(crate) struct Rule {
 pub(crate) struct RequestedAction {
     pub(crate) rule: Rule,
     pub(crate) is_grpc: bool,
+    /// Whether the request is addressed to a REST port, directly or through a worker or node that relays it.
+    pub(crate) is_for_rest_port: bool,
     /// The operation ID of the REST route.
     pub(crate) route: Option<&'static str>,
     pub(crate) target: Option<String>,

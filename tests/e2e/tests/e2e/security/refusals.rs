@@ -133,7 +133,7 @@ async fn a_join_token_works_once_even_across_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workers_https_listener_passes_logins_on() {
-    let (shell, _node, [_, grpc, _]) = guarded_node().await;
+    let (shell, _node, [rest, grpc, _]) = guarded_node().await;
     let port = free_port().unwrap();
     let made = shell
         .run("echo s3cret | towpath credentials password; towpath credentials token")
@@ -144,7 +144,10 @@ async fn a_workers_https_listener_passes_logins_on() {
     shell.write("token", token);
     shell.write(
         "access.yaml",
-        &format!("users: {{ann: {{password: '{password}', token: '{hash}', roles: [viewer]}}}}"),
+        &format!(
+            "users: {{ann: {{password: '{password}', token: '{hash}', roles: [viewer]}}, \
+             bob: {{password: '{password}', roles: [admin]}}}}"
+        ),
     );
     let _worker = shell.worker(
         "w1",
@@ -162,6 +165,27 @@ async fn a_workers_https_listener_passes_logins_on() {
     shell.until(&kcctl("--token-file token")).await;
     shell.prints(&kcctl("--username ann --password s3cret"), "FileStreamSource");
     shell.fails(&kcctl(""), "unauthorized");
+
+    // These commands are gRPC calls, on the REST port of a node and on that of a worker.
+    for port in [rest, port] {
+        let kcctl = |login: &str, command: &str| {
+            format!(
+                "kcctl config set-context admin --cluster https://127.0.0.1:{port} --ca-cert certs/ca.pem {login}
+                 kcctl {command}"
+            )
+        };
+        let (viewer, admin) = ("--token-file token", "--username bob --password s3cret");
+        shell.prints(&kcctl(viewer, "get workers"), "LIVE");
+        shell.prints(&kcctl(viewer, "cluster members"), &format!("127.0.0.1:{grpc}"));
+        shell.fails(&kcctl(viewer, "worker drain w1"), "operator");
+        // The worker's certificate allows this call, but not on behalf of a client.
+        shell.fails(&kcctl("", "worker drain w1"), "unauthorized");
+        shell.prints(&kcctl(admin, "worker drain w1; kcctl get workers"), "DRAINING");
+        shell.prints(&kcctl(admin, "worker undrain w1; kcctl get workers"), "LIVE");
+        let backup = format!("cluster backup {port}.backup; test -s {port}.backup");
+        shell.run(&kcctl(admin, &backup)).unwrap();
+    }
+    shell.prints("grep worker.undrain audit | grep -c bob", "2");
 }
 
 #[tokio::test(flavor = "multi_thread")]
