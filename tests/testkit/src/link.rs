@@ -57,6 +57,19 @@ impl Link {
         Ok(())
     }
 
+    /// Discards everything that the server sends, without closing any connection.
+    pub async fn freeze(&self) -> Result<(), reqwest::Error> {
+        let toxic = json!({"name": "frozen", "type": "timeout", "attributes": {"timeout": 0}});
+        let request = self.http.post(format!("{}/toxics", self.url)).json(&toxic);
+        request.send().await?.error_for_status().map(drop)
+    }
+
+    /// Ends a [`Link::freeze`], and closes the connections that it affected.
+    pub async fn thaw(&self) -> Result<(), reqwest::Error> {
+        let request = self.http.delete(format!("{}/toxics/frozen", self.url));
+        request.send().await?.error_for_status().map(drop)
+    }
+
     async fn set(&self, enabled: bool) -> Result<(), reqwest::Error> {
         let request = self.http.post(&self.url).json(&json!({"enabled": enabled}));
         request.send().await?.error_for_status()?;

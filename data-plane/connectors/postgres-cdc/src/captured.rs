@@ -1,0 +1,89 @@
+//! A captured table: converts the cells of its rows to record values.
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use towpath_cdc::modes::FailureMode;
+use towpath_cdc::{CommonSettings, Layout, Row, Table};
+use towpath_connect::{ConnectorError, Result, SchemaRef, Value};
+use towpath_postgres_types::{Converter, Described, ValueError};
+use towpath_postgres_wire::{Cell, Tuple};
+
+pub(crate) struct Captured {
+    pub(crate) table: Table,
+    pub(crate) layout: Layout,
+    /// The values of `source.schema` and `source.table`.
+    pub(crate) names: [ByteString; 2],
+    converters: Vec<Converter>,
+    has_enums: bool,
+    on_failure: FailureMode,
+}
+
+impl Captured {
+    pub(crate) fn new(described: Described, settings: &CommonSettings, source: &SchemaRef) -> Result<Self> {
+        let Described { table, converters } = described;
+        Ok(Self {
+            layout: Layout::new(&table, settings, source)?,
+            names: [table.id.namespace.as_str().into(), table.id.name.as_str().into()],
+            has_enums: converters.iter().any(Converter::is_enum),
+            converters,
+            table,
+            on_failure: settings.modes.on_conversion_failure,
+        })
+    }
+
+    /// Whether the row has an enum label that was added after the table was described. The server does not announce that.
+    pub(crate) fn has_new_label(&self, tuple: &Tuple) -> bool {
+        let is_new = |(converter, cell): (&Converter, _)| converter.is_enum() && !converter.knows_label(cell);
+        self.has_enums && self.converters.iter().zip(tuple.cells()).any(is_new)
+    }
+
+    pub(crate) fn row(&self, tuple: &Tuple) -> Result<Row> {
+        self.row_of(&mut tuple.cells().map(|cell| (cell, tuple.buffer())))
+    }
+
+    /// Converts the new row of an update. An unchanged TOAST value is taken from the old row if that has it.
+    pub(crate) fn updated_row(&self, old: &Tuple, new: &Tuple) -> Result<Row> {
+        self.row_of(&mut new.cells().zip(old.cells()).map(|cells| match cells {
+            (Cell::Unchanged, kept @ Cell::Text(_)) => (kept, old.buffer()),
+            (cell, _) => (cell, new.buffer()),
+        }))
+    }
+
+    /// Converts one cell for each column. Each comes with the buffer that owns it.
+    pub(crate) fn row_of<'a>(&self, cells: &mut impl Iterator<Item = (Cell<'a>, &'a Bytes)>) -> Result<Row> {
+        let mut values = Vec::with_capacity(self.converters.len());
+        let columns = self.converters.iter().zip(self.layout.used_columns());
+        for ((converter, &is_used), (cell, buffer)) in columns.zip(cells) {
+            let converted = if is_used {
+                converter.convert(cell, buffer)
+            } else {
+                Ok(Value::Null)
+            };
+            values.push(match converted {
+                Ok(value) => value,
+                Err(error) => self.replace(values.len(), &error)?,
+            });
+        }
+        self.layout.row(values)
+    }
+
+    /// Applies `event.converting.failure.handling.mode` to a value that could not be converted.
+    #[cold]
+    fn replace(&self, index: usize, error: &ValueError) -> Result<Value> {
+        let (table, column) = (&self.table.id, &self.table.columns[index]);
+        let (name, kind) = (&column.name, &column.type_name);
+        let schema = column.schema.as_ref();
+        let may_be_null =
+            schema.is_none_or(|schema| schema.is_optional() || schema.default_value().is_some());
+        if self.on_failure == FailureMode::Fail || !may_be_null {
+            return Err(ConnectorError::data(format!(
+                "a value of the column {table}.{name} ({kind}) cannot be converted: {error}; choose another handling \
+                 mode for the type, exclude the column, or skip such rows with `event.processing.failure.handling.mode=warn`"
+            )));
+        }
+        if self.on_failure == FailureMode::Warn {
+            tracing::warn!(%table, column = name, %error, "a value cannot be converted, so it becomes null");
+        }
+        Ok(Value::Null)
+    }
+}

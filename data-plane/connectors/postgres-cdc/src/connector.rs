@@ -1,0 +1,70 @@
+//! The connector, which has one task because a slot has one reader.
+
+use async_trait::async_trait;
+use towpath_connect::config_def::KeyResult;
+use towpath_connect::{
+    ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, OffsetMap, OffsetValue, Result,
+    SourceConnector, SourceTask,
+};
+
+use crate::position::Position;
+use crate::settings::Settings;
+use crate::task::{PARTITION_KEY, PostgresTask};
+use crate::validation;
+
+#[derive(Default)]
+pub(crate) struct PostgresConnector {
+    config: ConfigMap,
+}
+
+#[async_trait]
+impl SourceConnector for PostgresConnector {
+    async fn start(&mut self, _context: ConnectorContext, config: &ConfigMap) -> Result<()> {
+        Settings::parse(config)?;
+        self.config = config.clone();
+        Ok(())
+    }
+
+    async fn task_configs(&mut self, _max_tasks: usize) -> Result<Vec<ConfigMap>> {
+        Ok(vec![self.config.clone()])
+    }
+
+    async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
+        validation::validate(config, results).await;
+    }
+
+    fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
+        Ok(Some(ExactlyOnceSupport::Supported))
+    }
+
+    async fn alter_offsets(
+        &mut self,
+        _config: &ConfigMap,
+        offsets: &[(Option<OffsetMap>, Option<OffsetMap>)],
+    ) -> Result<bool> {
+        for (partition, offset) in offsets {
+            let Some(offset) = offset else { continue };
+            let server = partition
+                .as_ref()
+                .and_then(|partition| partition.get(PARTITION_KEY));
+            if !matches!(server, Some(OffsetValue::String(_))) {
+                return Err(ConnectorError::config(
+                    "the partition must have `server`, with the value of `topic.prefix`",
+                ));
+            }
+            Position::from_offset(offset)?;
+        }
+        // The slot keeps its own position, which no offset can move back.
+        Ok(false)
+    }
+
+    async fn stop(&mut self) {}
+
+    fn new_task(&self) -> Box<dyn SourceTask> {
+        Box::<PostgresTask>::default()
+    }
+
+    fn task_class(&self) -> &'static str {
+        "io.debezium.connector.postgresql.PostgresConnectorTask"
+    }
+}

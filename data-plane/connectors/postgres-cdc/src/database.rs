@@ -1,0 +1,66 @@
+//! The task's connection for catalog queries and other short statements.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use towpath_cdc::TableId;
+use towpath_connect::Result;
+use towpath_postgres_types::{Catalog, ListedTable, list_tables};
+use towpath_postgres_wire::{Connection, Tuple, quote_identifier};
+
+use crate::settings::Settings;
+
+pub(crate) struct Database {
+    pub(crate) connection: Connection,
+    pub(crate) catalog: Catalog,
+    pub(crate) settings: Arc<Settings>,
+}
+
+impl Database {
+    pub(crate) async fn open(settings: &Arc<Settings>) -> Result<Self> {
+        Ok(Self {
+            connection: Connection::open(&settings.connection).await?,
+            catalog: Catalog::new(settings.types.clone()),
+            settings: Arc::clone(settings),
+        })
+    }
+
+    /// Returns the first column of the first row, or `None` if there is no row or the value is null.
+    pub(crate) async fn value<T: FromStr>(&mut self, sql: &str) -> Result<Option<T>> {
+        Ok(self
+            .connection
+            .query(sql)
+            .await?
+            .first()
+            .and_then(|row| parsed(row, 0)))
+    }
+
+    /// The tables that the filters select, by name.
+    pub(crate) async fn captured_tables(&mut self) -> Result<Vec<ListedTable>> {
+        let mut tables = list_tables(&mut self.connection).await?;
+        tables.retain(|table| self.settings.captures(&table.id));
+        tables.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(tables)
+    }
+}
+
+pub(crate) fn parsed<T: FromStr>(row: &Tuple, index: usize) -> Option<T> {
+    row.text(index)?.parse().ok()
+}
+
+pub(crate) fn is_true(row: &Tuple, index: usize) -> bool {
+    row.text(index) == Some("t")
+}
+
+pub(crate) fn quoted(id: &TableId) -> String {
+    format!(
+        "{}.{}",
+        quote_identifier(&id.namespace),
+        quote_identifier(&id.name)
+    )
+}
+
+/// Joins items with commas, for a list in SQL.
+pub(crate) fn joined(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(", ")
+}

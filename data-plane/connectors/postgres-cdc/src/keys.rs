@@ -1,0 +1,185 @@
+//! The connector's configuration keys.
+
+use towpath_cdc::keys::NEEDS_JAVA;
+use towpath_connect::config_def::Validator;
+use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
+use towpath_connector_kit::ConnectorClass;
+use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, long, optional, secret, text};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Postgres;
+
+impl ConnectorClass for Postgres {
+    fn keys(self) -> ConfigDef {
+        definition()
+    }
+}
+
+pub(crate) fn definition() -> ConfigDef {
+    let definition = towpath_cdc::keys::define(ConfigDef::new().define_all(connection()))
+        .define_all(replication())
+        .define_all(content())
+        .pass_through("database.")
+        .pass_through("driver.");
+    unsupported().into_iter().fold(definition, ConfigDef::unsupported)
+}
+
+fn connection() -> Vec<ConfigKey> {
+    let required = |name| ConfigKey::string(name).valid(Validator::NonEmptyString).high();
+    vec![
+        required("database.hostname").doc("The server's host name or address."),
+        int("database.port", 5432)
+            .valid(Validator::Between(1, 65535))
+            .high()
+            .doc("The server's port."),
+        required("database.user").doc("The role to log in as. It needs the REPLICATION attribute."),
+        secret("database.password").high().doc("The role's password."),
+        required("database.dbname").doc("The database to capture."),
+        choice(
+            "database.sslmode",
+            &[
+                "prefer",
+                "disable",
+                "allow",
+                "require",
+                "verify-ca",
+                "verify-full",
+            ],
+        )
+        .doc("Whether TLS is used, and how the server's certificate is verified."),
+        optional("database.sslrootcert").doc("The file with the trusted certificate authorities."),
+        optional("database.sslcert").doc("The file with the client's certificate."),
+        optional("database.sslkey").doc("The file with the client's private key."),
+        secret("database.sslpassword").doc("The password of the private key."),
+        optional("database.sslfactory")
+            .low()
+            .doc("The JDBC driver's TLS class. `NonValidatingFactory` turns verification off."),
+        flag("database.tcpKeepAlive", true)
+            .low()
+            .doc("Whether TCP keepalive is enabled."),
+        optional("database.initial.statements")
+            .low()
+            .doc("Statements to run on each new connection, separated by `;`."),
+        int("database.query.timeout.ms", 600_000)
+            .valid(Validator::AtLeast(0))
+            .low()
+            .doc("The timeout for a query's response, or 0 for none."),
+        long("replication.timeout.ms", 60_000)
+            .valid(Validator::AtLeast(1000))
+            .doc("How long the replication connection may be silent before the task reconnects."),
+    ]
+}
+
+fn replication() -> Vec<ConfigKey> {
+    vec![
+        text("plugin.name", "pgoutput").doc("The logical decoding plugin. Only `pgoutput` runs natively."),
+        text("slot.name", "debezium")
+            .high()
+            .doc("The replication slot. Each connector needs its own."),
+        flag("slot.drop.on.stop", false).low().doc(
+            "Whether the slot is dropped when the task stops. Changes are then lost; use it only for tests.",
+        ),
+        flag("slot.failover", false)
+            .doc("Whether a new slot is synchronized to standby servers (PostgreSQL 17 and later)."),
+        optional("slot.stream.params")
+            .low()
+            .doc("Further options for `pgoutput`, as `name=value;name=value`."),
+        text("publication.name", "dbz_publication")
+            .valid(Validator::NonEmptyString)
+            .doc("The publication whose tables the server sends."),
+        choice(
+            "publication.autocreate.mode",
+            &["all_tables", "filtered", "no_tables", "disabled"],
+        )
+        .doc("How a missing publication is created. `filtered` also keeps it equal to the captured tables."),
+        flag("publish.via.partition.root", false)
+            .doc("Whether a created publication reports the changes of partitions as the parent table's."),
+        optional("replica.identity.autoset.values")
+            .doc("Replica identities to set, as `table:FULL,table2:INDEX name`."),
+        int("status.update.interval.ms", 10_000)
+            .valid(Validator::AtLeast(1))
+            .low()
+            .doc("The longest interval between position reports to the server."),
+        choice("lsn.flush.mode", &["connector", "connector_and_driver", "manual"])
+            .low()
+            .doc(
+                "With `manual`, the connector never advances the slot. The other two values are equivalent.",
+            ),
+        flag("flush.lsn.source", true)
+            .low()
+            .doc("The older form of `lsn.flush.mode`. `false` means `manual`."),
+        choice(
+            "offset.mismatch.strategy",
+            &["no_validation", "trust_offset", "trust_slot", "trust_greater_lsn"],
+        )
+        .low()
+        .doc("What happens if the slot is ahead of the stored offset. `trust_offset` fails the task."),
+        long("xmin.fetch.interval.ms", 0)
+            .valid(Validator::AtLeast(0))
+            .low()
+            .doc("The interval at which `source.xmin` is read, or 0 for never."),
+    ]
+}
+
+fn content() -> Vec<ConfigKey> {
+    vec![
+        list("schema.include.list", "").doc("Regular expressions for the schemas to capture."),
+        list("schema.exclude.list", "").doc("Regular expressions for the schemas to leave out."),
+        list("message.prefix.include.list", "")
+            .low()
+            .doc("Regular expressions for the prefixes of logical messages to capture."),
+        list("message.prefix.exclude.list", "")
+            .low()
+            .doc("Regular expressions for the prefixes of logical messages to leave out."),
+        choice("hstore.handling.mode", &["json", "map"])
+            .low()
+            .doc("How `hstore` values are represented."),
+        choice("interval.handling.mode", &["numeric", "string"])
+            .low()
+            .doc("How `interval` values are represented."),
+        flag("include.unknown.datatypes", false)
+            .doc("Whether a column of an unsupported type is included as bytes instead of being left out."),
+        ConfigKey::short("money.fraction.digits")
+            .default("2")
+            .low()
+            .doc("The scale of `money` values."),
+        text("snapshot.locking.mode", "none")
+            .low()
+            .doc("With `shared`, a snapshot locks its tables against schema changes."),
+    ]
+}
+
+fn unsupported() -> Vec<UnsupportedKey> {
+    let java = |name| UnsupportedKey::blocking(name, NEEDS_JAVA);
+    let ignored = UnsupportedKey::ignored;
+    let retries = "a slot that is in use is retried with backoff until the task is stopped";
+    let flush = "the position is reported in the background, and a silent connection ends after `replication.timeout.ms`";
+    let history = "the PostgreSQL connector has no schema history";
+    vec![
+        java("topic.naming.strategy").unless(&["io.debezium.schema.SchemaTopicNamingStrategy"]),
+        java("sourceinfo.struct.maker")
+            .unless(&["io.debezium.connector.postgresql.PostgresSourceInfoStructMaker"]),
+        java("read.only").unless(&["false"]),
+        ignored("slot.max.retries", retries).unless(&["6"]),
+        ignored("slot.retry.delay.ms", retries).unless(&["10000"]),
+        ignored("lsn.flush.timeout.ms", flush).unless(&["30000"]),
+        ignored("lsn.flush.timeout.action", flush).unless(&["fail"]),
+        ignored(
+            "snapshot.isolation.mode",
+            "a snapshot always reads one consistent state of the database",
+        )
+        .unless(&["serializable", "repeatable_read"]),
+        ignored("schema.refresh.mode", "`pgoutput` announces every schema change").unless(&["columns_diff"]),
+        ignored("include.schema.changes", history).unless(&["false"]),
+        ignored("schema.history.internal*", history),
+        ignored("database.history*", history),
+        ignored(
+            "database.include.list",
+            "the connector captures only `database.dbname`",
+        ),
+        ignored(
+            "database.exclude.list",
+            "the connector captures only `database.dbname`",
+        ),
+    ]
+}

@@ -1,0 +1,30 @@
+//! Change data capture for PostgreSQL. The connector reads a snapshot of the captured tables, and then the changes of a
+//! logical replication slot with the `pgoutput` plugin. Its configuration, records and offsets are Debezium's.
+
+mod captured;
+mod connector;
+mod database;
+mod keys;
+mod messages;
+mod position;
+mod publication;
+mod records;
+mod settings;
+mod slot;
+mod snapshot;
+mod stream;
+mod task;
+mod validation;
+
+use towpath_connect::{Plugin, PluginFactory};
+
+/// The connector of this crate.
+pub fn plugins() -> Vec<Plugin> {
+    vec![Plugin {
+        class: "io.debezium.connector.postgresql.PostgresConnector",
+        aliases: &[],
+        version: env!("CARGO_PKG_VERSION"),
+        config_def: keys::definition,
+        factory: PluginFactory::Source(|| Box::<connector::PostgresConnector>::default()),
+    }]
+}

@@ -1,0 +1,259 @@
+//! The connector's position in the log, and its form as a Debezium offset.
+//!
+//! Transactions arrive in commit order. The positions of their changes are not ordered across transactions, and several
+//! changes can share one. A restart therefore begins at the last commit, and skips only inside the one transaction that
+//! the offset names.
+
+use std::sync::{Arc, LazyLock};
+
+use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
+use towpath_postgres_wire::Lsn;
+
+/// The kind of the last message that was processed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Begin,
+    Commit,
+    Insert,
+    Update,
+    Delete,
+    Truncate,
+    Message,
+}
+
+const KINDS: [(Kind, &str); 7] = [
+    (Kind::Begin, "BEGIN"),
+    (Kind::Commit, "COMMIT"),
+    (Kind::Insert, "INSERT"),
+    (Kind::Update, "UPDATE"),
+    (Kind::Delete, "DELETE"),
+    (Kind::Truncate, "TRUNCATE"),
+    (Kind::Message, "MESSAGE"),
+];
+
+static KIND_NAMES: LazyLock<[Arc<str>; 7]> = LazyLock::new(|| KINDS.map(|(_, name)| name.into()));
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// Every transaction that commits before this position has been processed.
+    pub(crate) resume: Lsn,
+    /// The position of the last message.
+    pub(crate) lsn: Lsn,
+    /// Debezium's `lsn_proc`, at which it starts to search.
+    processed: Lsn,
+    /// The end of the last commit, for `source.sequence`. Unlike `resume`, it does not advance while the stream is idle.
+    pub(crate) last_commit: Option<Lsn>,
+    /// `None` until the stream has delivered something.
+    kind: Option<Kind>,
+    pub(crate) xid: Option<i64>,
+    /// The commit time in microseconds.
+    pub(crate) time: i64,
+    /// The number of row changes processed at `lsn`.
+    changes_at_lsn: i64,
+    pub(crate) xmin: Option<i64>,
+}
+
+pub(crate) fn signed(lsn: Lsn) -> i64 {
+    lsn.0.cast_signed()
+}
+
+impl Position {
+    /// The position at which a slot or a snapshot starts.
+    pub(crate) fn at(lsn: Lsn) -> Self {
+        Self {
+            resume: lsn,
+            lsn,
+            processed: lsn,
+            last_commit: None,
+            kind: None,
+            xid: None,
+            time: towpath_clock::now_ms().saturating_mul(1000),
+            changes_at_lsn: 0,
+            xmin: None,
+        }
+    }
+
+    pub(crate) fn from_offset(offset: &OffsetMap) -> Result<Self> {
+        let lsn = |key| match offset.get(key) {
+            None | Some(OffsetValue::Null) => Ok(None),
+            Some(OffsetValue::Long(number)) => Ok(Some(Lsn(number.cast_unsigned()))),
+            Some(_) => Err(ConnectorError::config(format!(
+                "`{key}` in the offset must be an integer; `SELECT '16/B374D848'::pg_lsn - '0/0'` converts a position"
+            ))),
+        };
+        let (last, processed, commit) = (lsn("lsn")?, lsn("lsn_proc")?, lsn("lsn_commit")?);
+        let Some(resume) = commit.or(processed).or(last) else {
+            return Err(ConnectorError::config(
+                "the offset must have `lsn`, `lsn_proc` or `lsn_commit`",
+            ));
+        };
+        let kind = match offset.get("messageType") {
+            Some(OffsetValue::String(text)) => KINDS
+                .iter()
+                .find(|(_, name)| *name == &**text)
+                .map(|(kind, _)| *kind),
+            _ => None,
+        };
+        Ok(Self {
+            resume,
+            lsn: last.unwrap_or(resume),
+            processed: processed.unwrap_or(resume),
+            last_commit: commit.or(processed),
+            kind,
+            xid: offset.get_long("txId"),
+            time: offset.get_long("ts_usec").unwrap_or_default(),
+            changes_at_lsn: offset.get_long("lsn_events_processed").unwrap_or_default(),
+            xmin: offset.get_long("xmin"),
+        })
+    }
+
+    pub(crate) fn to_offset(&self) -> OffsetMap {
+        let mut offset = OffsetMap::with_capacity(8);
+        offset.insert_static("lsn", signed(self.lsn));
+        offset.insert_static("ts_usec", self.time);
+        if let Some(xid) = self.xid {
+            offset.insert_static("txId", xid);
+        }
+        if let Some(xmin) = self.xmin {
+            offset.insert_static("xmin", xmin);
+        }
+        if let Some(kind) = self.kind {
+            offset.insert_static("lsn_proc", signed(self.processed));
+            offset.insert_static("lsn_commit", signed(self.resume));
+            offset.insert_static(
+                "messageType",
+                OffsetValue::String(Arc::clone(&KIND_NAMES[kind as usize])),
+            );
+        }
+        if self.changes_at_lsn > 0 {
+            offset.insert_static("lsn_events_processed", self.changes_at_lsn);
+        }
+        offset
+    }
+
+    /// Whether the stream has delivered anything since the slot or the snapshot started.
+    pub(crate) fn has_streamed(&self) -> bool {
+        self.kind.is_some()
+    }
+
+    pub(crate) fn begin(&mut self, lsn: Lsn, xid: u32, time: i64) {
+        // A `BEGIN` that an origin follows has no position.
+        if lsn != Lsn(0) {
+            self.lsn = lsn;
+        }
+        (self.kind, self.xid, self.time, self.changes_at_lsn) =
+            (Some(Kind::Begin), Some(xid.into()), time, 0);
+    }
+
+    /// Records a row change or a transactional message. `changes_at_lsn` includes it if it is a row change.
+    pub(crate) fn change(&mut self, kind: Kind, lsn: Lsn, changes_at_lsn: i64) {
+        (self.kind, self.lsn, self.processed, self.changes_at_lsn) = (Some(kind), lsn, lsn, changes_at_lsn);
+    }
+
+    /// Records a commit, or a message outside a transaction.
+    pub(crate) fn commit(&mut self, kind: Kind, end: Lsn) {
+        self.change(kind, end, 0);
+        (self.resume, self.last_commit) = (end, Some(end));
+    }
+
+    /// Records that nothing more commits before `wal_end`. Call it only between transactions.
+    pub(crate) fn advance_while_idle(&mut self, wal_end: Lsn) {
+        if wal_end > self.resume {
+            self.change(Kind::Commit, wal_end, 0);
+            self.resume = wal_end;
+            // Debezium would take a change that starts exactly at `lsn_proc` for processed. None starts at an odd position.
+            self.processed = Lsn(wal_end.0 - 1);
+        }
+    }
+
+    /// The part of a transaction that a new stream repeats, if the position is inside one.
+    pub(crate) fn repeated(&self) -> Option<Repeated> {
+        let kind = self
+            .kind
+            .filter(|kind| !matches!(kind, Kind::Begin | Kind::Commit))?;
+        Some(Repeated {
+            xid: self.xid?,
+            lsn: self.lsn,
+            is_message: kind == Kind::Message,
+            changes_at_lsn: self.changes_at_lsn,
+        })
+    }
+}
+
+/// The start of a transaction that was processed before the stream restarted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Repeated {
+    pub(crate) xid: i64,
+    lsn: Lsn,
+    is_message: bool,
+    changes_at_lsn: i64,
+}
+
+impl Repeated {
+    /// Whether an event of that transaction was processed. In doubt it was not, so that it is repeated rather than lost.
+    /// `changes_at_lsn` counts the row changes at `lsn` so far, including this event if it is one.
+    pub(crate) fn covers(&self, is_message: bool, lsn: Lsn, changes_at_lsn: i64) -> bool {
+        if lsn != self.lsn {
+            return lsn < self.lsn;
+        }
+        // A message has the position of its end, which is also the position of the change after it.
+        match (is_message, self.is_message) {
+            (true, true) => true,
+            (true, false) => changes_at_lsn < self.changes_at_lsn,
+            (false, true) => false,
+            (false, false) => changes_at_lsn <= self.changes_at_lsn,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn position(json: &str) -> Result<Position> {
+        Position::from_offset(&serde_json::from_str(json).unwrap())
+    }
+
+    #[test]
+    fn an_offset_of_debezium_resumes_at_its_commit_and_skips_only_what_it_names() {
+        let found = position(
+            r#"{"transaction_id":null,"lsn_proc":200,"messageType":"INSERT","lsn_commit":300,"lsn":200,"txId":555,
+                "ts_usec":1,"lsn_events_processed":2}"#,
+        );
+        let found = found.unwrap();
+        assert_eq!(found.resume, Lsn(300));
+        let repeated = found.repeated().unwrap();
+        let covers = |(is_message, lsn, count)| repeated.covers(is_message, Lsn(lsn), count);
+        let events = [
+            (false, 100, 9),
+            (true, 200, 0),
+            (false, 200, 2),
+            (false, 200, 3),
+            (true, 208, 0),
+        ];
+        assert_eq!(events.map(covers), [true, true, true, false, false]);
+    }
+
+    #[test]
+    fn an_offset_without_a_count_repeats_the_changes_at_its_position() {
+        let found = position(r#"{"lsn_proc":200,"messageType":"UPDATE","lsn":200,"txId":5}"#).unwrap();
+        assert_eq!(found.resume, Lsn(200));
+        assert!(!found.repeated().unwrap().covers(false, Lsn(200), 1));
+    }
+
+    #[test]
+    fn an_offset_without_a_numeric_position_is_refused() {
+        assert!(
+            position(r#"{"lsn":"0/16B3748"}"#)
+                .unwrap_err()
+                .message()
+                .contains("`lsn` in the offset")
+        );
+        assert!(
+            position(r#"{"txId":5}"#)
+                .unwrap_err()
+                .message()
+                .contains("must have `lsn`")
+        );
+    }
+}

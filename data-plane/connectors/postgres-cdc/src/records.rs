@@ -1,0 +1,143 @@
+//! Builds the records of changes, with PostgreSQL's `source` block and with offsets.
+
+use bytestring::ByteString;
+use towpath_cdc::modes::FailureMode;
+use towpath_cdc::{Batch, Change, Emitter, Marker, SourceBlock};
+use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result, Schema, Type, Value};
+use towpath_postgres_wire::Lsn;
+
+use crate::captured::Captured;
+use crate::position::{Position, signed};
+use crate::settings::Settings;
+
+/// The state that outlives a connection: what has been emitted, and how to emit more.
+pub(crate) struct Records {
+    pub(crate) position: Position,
+    pub(crate) emitter: Emitter,
+    pub(crate) source: SourceBlock,
+    /// The replication origin of the current transaction.
+    pub(crate) origin: Option<(ByteString, Lsn)>,
+    database: ByteString,
+    has_origin_fields: bool,
+    on_failure: FailureMode,
+    /// The last `source.sequence` and its two positions. All rows of a snapshot or a `COPY` share one.
+    sequence: (Option<Lsn>, Lsn, Value),
+}
+
+impl Records {
+    pub(crate) fn new(settings: &Settings, position: Position) -> Result<Self> {
+        let has_origin_fields = settings.common.modes.release.is_at_least(3, 5);
+        let mut fields = vec![
+            ("schema", Schema::required(Type::String)),
+            ("table", Schema::required(Type::String)),
+            ("txId", Schema::optional(Type::Int64)),
+            ("lsn", Schema::optional(Type::Int64)),
+            ("xmin", Schema::optional(Type::Int64)),
+        ];
+        if has_origin_fields {
+            fields.extend([
+                ("origin", Schema::optional(Type::String)),
+                ("origin_lsn", Schema::optional(Type::Int64)),
+            ]);
+        }
+        let source = SourceBlock::new(&settings.common, "postgresql", &fields)?;
+        Ok(Self {
+            position,
+            emitter: Emitter::new(&settings.common, &source)?,
+            source,
+            origin: None,
+            database: settings.connection.database().into(),
+            has_origin_fields,
+            on_failure: settings.common.on_event_failure,
+            sequence: (None, Lsn(0), sequence(None, Lsn(0))),
+        })
+    }
+
+    /// The offset from which to continue after everything that has been emitted.
+    pub(crate) fn offset(&self) -> OffsetMap {
+        let mut offset = self.position.to_offset();
+        if let Some(transactions) = &self.emitter.transactions {
+            transactions.store(&mut offset);
+        }
+        offset
+    }
+
+    /// Adds the records of a change at the current position, without an offset.
+    pub(crate) fn emit(
+        &mut self,
+        table: &Captured,
+        change: Change,
+        marker: Marker,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let source = self.source_block(&table.names, marker)?;
+        self.emitter.emit(&table.layout, change, source, batch)
+    }
+
+    /// Gives the next transaction metadata the id `xid:lsn` of the current position.
+    pub(crate) fn label_transaction(&mut self) {
+        if let (Some(transactions), Some(xid)) = (&mut self.emitter.transactions, self.position.xid) {
+            transactions.set_label(format!("{xid}:{}", signed(self.position.lsn)));
+        }
+    }
+
+    pub(crate) fn source_block(&mut self, names: &[ByteString; 2], marker: Marker) -> Result<Value> {
+        let position = &self.position;
+        if (self.sequence.0, self.sequence.1) != (position.last_commit, position.lsn) {
+            self.sequence = (
+                position.last_commit,
+                position.lsn,
+                sequence(position.last_commit, position.lsn),
+            );
+        }
+        let mut values = self.source.begin(
+            self.database.clone(),
+            position.time,
+            marker,
+            self.sequence.2.clone(),
+        );
+        let number = |number: Option<i64>| {
+            number
+                .filter(|_| marker != Marker::Incremental)
+                .map_or(Value::Null, Value::Int64)
+        };
+        values.extend(names.clone().map(Value::String));
+        values.extend([position.xid, Some(signed(position.lsn)), position.xmin].map(number));
+        if self.has_origin_fields {
+            values.extend(match &self.origin {
+                Some((name, lsn)) => [Value::String(name.clone()), Value::Int64(signed(*lsn))],
+                None => [Value::Null, Value::Null],
+            });
+        }
+        self.source.finish(values)
+    }
+
+    /// Applies `event.processing.failure.handling.mode` to a row that could not be converted. `lsn` is the position of
+    /// the change, or `None` in a snapshot.
+    #[cold]
+    pub(crate) fn tolerate(&self, error: ConnectorError, lsn: Option<Lsn>) -> Result<()> {
+        let place = lsn.map_or("a row of the snapshot".to_owned(), |lsn| {
+            format!("the change at {lsn}")
+        });
+        if error.kind() != ErrorKind::Data || self.on_failure == FailureMode::Fail {
+            return Err(
+                ConnectorError::new(error.kind(), format!("failed to process {place}")).with_source(error),
+            );
+        }
+        if self.on_failure == FailureMode::Warn {
+            tracing::warn!(%error, "skipped {place}");
+        }
+        Ok(())
+    }
+}
+
+/// Formats `source.sequence`, a JSON array of the last commit's position and the change's.
+fn sequence(last_commit: Option<Lsn>, lsn: Lsn) -> Value {
+    let (mut text, mut digits) = (String::with_capacity(48), itoa::Buffer::new());
+    match last_commit {
+        Some(commit) => text.extend(["[\"", digits.format(signed(commit)), "\",\""]),
+        None => text.push_str("[null,\""),
+    }
+    text.extend([digits.format(signed(lsn)), "\"]"]);
+    Value::string(text)
+}

@@ -1,0 +1,206 @@
+//! The connector's settings.
+
+use std::time::Duration;
+
+use towpath_cdc::filter::{Patterns, Selection};
+use towpath_cdc::{CommonSettings, TableId};
+use towpath_connect::{ConfigMap, Result};
+use towpath_connector_kit::{SettingError, Values};
+use towpath_postgres_types::TypeOptions;
+
+use crate::keys::Postgres;
+
+#[derive(Clone)]
+pub(crate) struct Settings {
+    pub(crate) common: CommonSettings,
+    pub(crate) connection: towpath_postgres_wire::Settings,
+    pub(crate) slot: SlotSettings,
+    pub(crate) publication: PublicationSettings,
+    pub(crate) types: TypeOptions,
+    pub(crate) message_prefixes: Selection,
+    pub(crate) locks_tables: bool,
+    pub(crate) status_interval: Duration,
+    pub(crate) replication_timeout: Duration,
+    /// Zero if `source.xmin` is not filled in.
+    pub(crate) xmin_interval: Duration,
+    /// The value of `database.query.timeout.ms`; zero for none.
+    pub(crate) query_timeout: Duration,
+    ignores_builtin: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct SlotSettings {
+    pub(crate) name: String,
+    pub(crate) is_dropped_on_stop: bool,
+    pub(crate) is_failover: bool,
+    /// Whether the connector advances the slot.
+    pub(crate) is_confirmed: bool,
+    pub(crate) when_ahead: WhenAhead,
+    /// Further options for the output plugin.
+    pub(crate) options: Vec<(String, String)>,
+}
+
+/// What happens if the slot has advanced past the stored offset (`offset.mismatch.strategy`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WhenAhead {
+    /// Fail only if the slot no longer retains the offset's part of the log.
+    Warn,
+    Fail,
+    TrustSlot,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PublicationSettings {
+    pub(crate) name: String,
+    pub(crate) creation: Creation,
+    pub(crate) is_via_root: bool,
+    pub(crate) replica_identities: Vec<(Patterns, ReplicaIdentity)>,
+}
+
+/// The value of `publication.autocreate.mode`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Creation {
+    AllTables,
+    Filtered,
+    NoTables,
+    Disabled,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ReplicaIdentity {
+    Default,
+    Full,
+    Nothing,
+    Index(String),
+}
+
+impl Settings {
+    pub(crate) fn parse(config: &ConfigMap) -> Result<Self> {
+        Ok(Self::read(&Values::parse(Postgres, config)?)?)
+    }
+
+    pub(crate) fn read(values: &Values<'_, Postgres>) -> Result<Self, SettingError> {
+        if !values.is("plugin.name", "pgoutput") {
+            return Err(SettingError::unknown_value("plugin.name", "`pgoutput`"));
+        }
+        let common = CommonSettings::read(values, "schema")?;
+        Ok(Self {
+            connection: towpath_postgres_wire::Settings::from_config(values.given)?,
+            slot: SlotSettings::read(values)?,
+            publication: PublicationSettings::read(values)?,
+            types: TypeOptions {
+                modes: common.modes.clone(),
+                hstore_as_map: values.is("hstore.handling.mode", "map"),
+                interval_as_string: values.is("interval.handling.mode", "string"),
+                includes_unknown: values.flag("include.unknown.datatypes"),
+                money_scale: i32::try_from(values.long("money.fraction.digits")).unwrap_or_default(),
+            },
+            message_prefixes: Selection::read(values, "message.prefix")?,
+            locks_tables: match values.word("snapshot.locking.mode").as_str() {
+                "none" => false,
+                "shared" => true,
+                _ => {
+                    return Err(SettingError::unknown_value(
+                        "snapshot.locking.mode",
+                        "`none` or `shared`",
+                    ));
+                }
+            },
+            status_interval: values.duration_ms("status.update.interval.ms"),
+            replication_timeout: values.duration_ms("replication.timeout.ms"),
+            xmin_interval: values.duration_ms("xmin.fetch.interval.ms"),
+            query_timeout: values.duration_ms("database.query.timeout.ms"),
+            ignores_builtin: values.flag("table.ignore.builtin"),
+            common,
+        })
+    }
+
+    pub(crate) fn captures(&self, id: &TableId) -> bool {
+        let is_builtin = ["pg_catalog", "information_schema"].contains(&id.namespace.as_str())
+            || id.namespace.starts_with("pg_temp")
+            || id.name == "spatial_ref_sys";
+        !(is_builtin && self.ignores_builtin) && self.common.filters.admits_table(id)
+    }
+}
+
+impl SlotSettings {
+    fn read(values: &Values<'_, Postgres>) -> Result<Self, SettingError> {
+        const OPTIONS: &str = "slot.stream.params";
+        let name = values.text("slot.name");
+        let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+        if !(1..=63).contains(&name.len()) || !name.bytes().all(is_valid) {
+            return Err(SettingError::new(
+                "slot.name",
+                "must have 1 to 63 lower-case letters, digits or underscores",
+            ));
+        }
+        let option = |text: &str| match text.split_once('=') {
+            Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
+            None => Err(SettingError::new(
+                OPTIONS,
+                format!("has `{text}`; write each option as `name=value`"),
+            )),
+        };
+        let options = values
+            .text(OPTIONS)
+            .split(';')
+            .filter(|text| !text.trim().is_empty());
+        Ok(Self {
+            name: name.to_owned(),
+            is_dropped_on_stop: values.flag("slot.drop.on.stop"),
+            is_failover: values.flag("slot.failover"),
+            is_confirmed: match values.untrimmed("lsn.flush.mode") {
+                Some(_) => !values.is("lsn.flush.mode", "manual"),
+                None => values.flag("flush.lsn.source"),
+            },
+            when_ahead: match values.word("offset.mismatch.strategy").as_str() {
+                "trust_offset" => WhenAhead::Fail,
+                "trust_slot" | "trust_greater_lsn" => WhenAhead::TrustSlot,
+                _ => WhenAhead::Warn,
+            },
+            options: options.map(option).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl PublicationSettings {
+    fn read(values: &Values<'_, Postgres>) -> Result<Self, SettingError> {
+        let entries = values
+            .text(IDENTITIES)
+            .split(',')
+            .filter(|entry| !entry.trim().is_empty());
+        Ok(Self {
+            // Debezium passes the name without quotes, so the server folds it to lower case.
+            name: values.text("publication.name").to_ascii_lowercase(),
+            creation: match values.word("publication.autocreate.mode").as_str() {
+                "filtered" => Creation::Filtered,
+                "no_tables" => Creation::NoTables,
+                "disabled" => Creation::Disabled,
+                _ => Creation::AllTables,
+            },
+            is_via_root: values.flag("publish.via.partition.root"),
+            replica_identities: entries.map(replica_identity).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+const IDENTITIES: &str = "replica.identity.autoset.values";
+
+fn replica_identity(entry: &str) -> Result<(Patterns, ReplicaIdentity), SettingError> {
+    let (tables, identity) = entry.rsplit_once(':').unwrap_or_default();
+    let (kind, index) = identity.trim().split_once(' ').unwrap_or((identity.trim(), ""));
+    let identity = match (kind.to_ascii_lowercase().as_str(), index.trim()) {
+        ("default", "") => ReplicaIdentity::Default,
+        ("full", "") => ReplicaIdentity::Full,
+        ("nothing", "") => ReplicaIdentity::Nothing,
+        ("index", name) if !name.is_empty() => ReplicaIdentity::Index(name.to_ascii_lowercase()),
+        _ => {
+            let forms = "`table:DEFAULT`, `table:FULL`, `table:NOTHING` or `table:INDEX name`";
+            return Err(SettingError::new(
+                IDENTITIES,
+                format!("has `{}`; write each entry as {forms}", entry.trim()),
+            ));
+        }
+    };
+    Ok((Patterns::parse(IDENTITIES, tables)?, identity))
+}

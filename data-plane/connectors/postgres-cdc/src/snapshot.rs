@@ -1,0 +1,212 @@
+//! Reads the existing rows of tables over one or more connections that all see the same state of the database.
+//!
+//! A snapshot that resumes sees a newer state than the one it began with. The stream still starts at the original
+//! position, so it repeats the changes in between, and the last record of each key is correct.
+
+mod parts;
+mod plan;
+mod progress;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::select_all;
+use tokio::time::{Instant, timeout_at};
+use towpath_cdc::Batch;
+use towpath_connect::{ConnectorError, OffsetMap, Result};
+use towpath_postgres_wire::{Connection, Error, Fetched, quote_literal};
+
+use self::parts::{Output, Parts};
+pub(crate) use self::progress::Progress;
+use crate::database::{Database, joined, quoted};
+use crate::records::Records;
+use crate::settings::Settings;
+
+const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+/// The planner's penalty for a sort that it cannot avoid would trigger just-in-time compilation.
+const NO_JIT: &str = "SET LOCAL jit = off";
+
+pub(crate) struct Snapshot {
+    settings: Arc<Settings>,
+    parts: Parts,
+    readers: Vec<Reader>,
+    /// How long the task has waited since a connection last delivered anything.
+    silence: Duration,
+}
+
+struct Reader {
+    connection: Connection,
+    /// The part that the connection is reading.
+    part: Option<usize>,
+}
+
+impl Snapshot {
+    /// `exported` names the snapshot of a new slot. Without it, the current state is read.
+    pub(crate) async fn start(
+        mut database: Database,
+        exported: Option<&str>,
+        progress: &Progress,
+        records: &Records,
+    ) -> Result<Self> {
+        let settings = Arc::clone(&database.settings);
+        let import = |name: &str| {
+            format!(
+                "{BEGIN}; SET TRANSACTION SNAPSHOT {}; {NO_JIT}",
+                quote_literal(name)
+            )
+        };
+        database
+            .connection
+            .query(&exported.map_or(format!("{BEGIN}; {NO_JIT}"), import))
+            .await?;
+        let tables = plan::initial_tables(&mut database, progress).await?;
+        if settings.locks_tables && !tables.is_empty() {
+            let timeout = settings.common.snapshot.lock_timeout.as_millis();
+            let names = joined(tables.iter().map(|table| quoted(&table.id)));
+            let sql = format!("SET LOCAL lock_timeout = {timeout}; LOCK TABLE {names} IN ACCESS SHARE MODE");
+            database.connection.query(&sql).await?;
+        }
+        let parts = Parts::new(
+            plan::plan(&mut database, &tables, progress, records.source.schema()).await?,
+            progress,
+        );
+        let count = settings.common.snapshot.connections.min(parts.len());
+        let mut connections = Vec::new();
+        if count > 1 {
+            let name: String = database
+                .value("SELECT pg_catalog.pg_export_snapshot()")
+                .await?
+                .unwrap_or_default();
+            for _ in 1..count {
+                let mut connection = Connection::open(&settings.connection).await?;
+                connection.query(&import(&name)).await?;
+                connections.push(connection);
+            }
+        }
+        connections.push(database.connection);
+        let is_resumed = *progress != Progress::default();
+        tracing::info!(
+            tables = tables.len(),
+            connections = connections.len(),
+            is_resumed,
+            "starting the snapshot"
+        );
+        Ok(Self {
+            settings,
+            parts,
+            readers: connections
+                .into_iter()
+                .map(|connection| Reader {
+                    connection,
+                    part: None,
+                })
+                .collect(),
+            silence: Duration::ZERO,
+        })
+    }
+
+    /// Adds the available rows to the batch, each with `offset`, and returns whether the snapshot is complete. If there are
+    /// none, waits for some until `deadline`.
+    pub(crate) async fn read(
+        &mut self,
+        records: &mut Records,
+        batch: &mut Batch,
+        offset: &OffsetMap,
+        deadline: Instant,
+    ) -> Result<bool> {
+        let mut output = Output {
+            records,
+            batch,
+            offset,
+        };
+        // Start with another connection each time, so that a fast one cannot starve the others.
+        self.readers.rotate_left(1);
+        loop {
+            for reader in &mut self.readers {
+                reader.drain(&mut self.parts, &mut output).await?;
+            }
+            if output.batch.is_full() {
+                return Ok(false);
+            }
+            let busy = self.readers.iter_mut().filter(|reader| reader.part.is_some());
+            let fills: Vec<_> = busy.map(|reader| Box::pin(reader.connection.fill())).collect();
+            if fills.is_empty() {
+                self.parts.release_ended(true, &mut output)?;
+                return Ok(true);
+            }
+            let (began, filled) = (Instant::now(), select_all(fills).map(|(filled, ..)| filled));
+            let filled = if output.batch.is_empty() {
+                timeout_at(deadline, filled).await.ok()
+            } else {
+                filled.now_or_never()
+            };
+            let Some(filled) = filled else {
+                self.silence += began.elapsed();
+                return self.check_silence().map(|()| false);
+            };
+            filled?;
+            self.silence = Duration::ZERO;
+        }
+    }
+
+    fn check_silence(&self) -> Result<()> {
+        let timeout = self.settings.query_timeout;
+        if timeout.is_zero() || self.silence < timeout {
+            return Ok(());
+        }
+        Err(ConnectorError::retriable(format!(
+            "the server {} sent no rows within `database.query.timeout.ms` ({} ms); resuming the snapshot",
+            self.settings.connection,
+            timeout.as_millis()
+        )))
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        self.parts.progress()
+    }
+
+    pub(crate) async fn close(self) {
+        for reader in self.readers {
+            reader.connection.close().await;
+        }
+    }
+}
+
+impl Reader {
+    /// Emits the rows that have been received, and starts further parts, until the batch is full.
+    async fn drain(&mut self, parts: &mut Parts, output: &mut Output<'_>) -> Result<()> {
+        while !output.batch.is_full() {
+            let Some(part) = self.part else {
+                let Some((part, statement)) = parts.start_next() else {
+                    break;
+                };
+                self.connection.start_query(&statement).await?;
+                self.part = Some(part);
+                continue;
+            };
+            match self
+                .connection
+                .try_next_row()
+                .map_err(|error| unreadable(parts.table_name(part), error))?
+            {
+                Fetched::Row(row) => parts.row(part, row, self.connection.column_names(), output)?,
+                Fetched::Pending => break,
+                Fetched::End => {
+                    self.part = None;
+                    parts.end(part, output)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn unreadable(table: &str, error: Error) -> ConnectorError {
+    let cause = ConnectorError::from(error);
+    ConnectorError::new(
+        cause.kind(),
+        format!("the snapshot failed to read the table {table}"),
+    )
+    .with_source(cause)
+}

@@ -1,0 +1,263 @@
+//! Decides which tables a snapshot reads, in which order and with which statements.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use towpath_cdc::{TableId, TableOrder};
+use towpath_connect::{ConnectorError, Result, SchemaRef};
+use towpath_postgres_types::ListedTable;
+use towpath_postgres_wire::{Tuple, quote_identifier, quote_literal};
+
+use super::progress::{Progress, Range};
+use crate::captured::Captured;
+use crate::database::{Database, joined, parsed, quoted};
+
+/// The smallest table that is split among several connections.
+const MIN_SPLIT_BYTES: i64 = 1 << 20;
+/// The amount of a table that is sampled for each of its ranges.
+const SAMPLE_BYTES: i64 = 128 << 10;
+
+/// The primary keys by which a table can be read in ranges: those whose comparison operators are certain to agree with
+/// `ORDER BY`. Rows of inheriting tables can repeat a key, so their parents are left out.
+const RANGE_KEYS: &str = "SELECT i.indrelid, a.attname, pg_catalog.format('%s:%s', a.atttypid, a.attcollation), \
+     t.typtype = 'e' OR COALESCE(b.typnamespace, t.typnamespace) = 'pg_catalog'::regnamespace \
+     FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class c ON c.oid = i.indrelid \
+     CROSS JOIN LATERAL pg_catalog.unnest(i.indkey::int2[]) WITH ORDINALITY k (number, place) \
+     JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum = k.number \
+     JOIN pg_catalog.pg_type t ON t.oid = a.atttypid LEFT JOIN pg_catalog.pg_type b ON b.oid = t.typbasetype \
+     WHERE i.indisprimary AND i.indisvalid AND k.place <= i.indnkeyatts AND (c.relkind = 'p' OR NOT c.relhassubclass) \
+     AND c.relnamespace <> 'pg_catalog'::regnamespace ORDER BY i.indrelid, k.place";
+
+/// How one table is read.
+pub(super) struct TableRead {
+    pub(super) oid: u32,
+    pub(super) captured: Captured,
+    /// The ranges that are left.
+    pub(super) ranges: Vec<Range>,
+    /// Whether a row has been emitted, before or after a restart.
+    pub(super) has_started: bool,
+    /// `None` if the table is read as a whole.
+    pub(super) key: Option<RangeKey>,
+    /// The statement of `snapshot.select.statement.overrides`, whose columns are matched by name.
+    pub(super) custom_statement: Option<String>,
+    row_filter: Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct RangeKey {
+    /// The names and types of the columns.
+    pub(super) signature: String,
+    names: Vec<String>,
+    /// The columns' indexes in a row.
+    indexes: Vec<usize>,
+}
+
+impl RangeKey {
+    pub(super) fn of(&self, row: &Tuple) -> Option<Vec<String>> {
+        self.indexes
+            .iter()
+            .map(|&index| row.text(index).map(str::to_owned))
+            .collect()
+    }
+
+    fn columns(&self) -> String {
+        joined(self.names.iter().map(|name| quote_identifier(name)))
+    }
+}
+
+impl TableRead {
+    pub(super) fn statement(&self, range: &Range) -> String {
+        if let Some(statement) = &self.custom_statement {
+            return format!("SET LOCAL enable_sort = on; {statement}");
+        }
+        let table = &self.captured.table;
+        let is_key = |index| self.key.as_ref().is_some_and(|key| key.indexes.contains(&index));
+        let used = self.captured.layout.used_columns();
+        // The role may have no right to read an excluded column.
+        let columns = table.columns.iter().enumerate().map(|(index, column)| {
+            if used[index] || is_key(index) {
+                quote_identifier(&column.name)
+            } else {
+                "NULL".to_owned()
+            }
+        });
+        let mut conditions = Vec::from_iter(self.row_filter.iter().map(|filter| format!("({filter})")));
+        let mut order = String::new();
+        if let Some(key) = &self.key {
+            for (bound, operator) in [(&range.after, ">"), (&range.through, "<=")] {
+                let Some(values) = bound else { continue };
+                let values = joined(values.iter().map(|value| quote_literal(value)));
+                conditions.push(format!("({}) {operator} ({values})", key.columns()));
+            }
+            order = format!(" ORDER BY {}", key.columns());
+        }
+        let filter = if conditions.is_empty() {
+            "true".to_owned()
+        } else {
+            conditions.join(" AND ")
+        };
+        // Reading the index avoids a sort of the whole table before the first row.
+        format!(
+            "SET LOCAL enable_sort = off; SELECT {} FROM {} WHERE {filter}{order}",
+            joined(columns),
+            quoted(&table.id)
+        )
+    }
+}
+
+/// The captured tables that the initial snapshot still has to read, in order.
+pub(crate) async fn initial_tables(database: &mut Database, progress: &Progress) -> Result<Vec<ListedTable>> {
+    let mut tables = database.captured_tables().await?;
+    let common = &database.settings.common;
+    let wanted = &common.snapshot.tables;
+    tables.retain(|table| {
+        !progress.done.contains(&table.oid) && (wanted.is_empty() || wanted.matches(&table.id.to_string()))
+    });
+    match common.snapshot.order {
+        TableOrder::Listed => {
+            tables.sort_by_cached_key(|table| common.filters.tables.included.position(&table.id.to_string()));
+        }
+        TableOrder::Ascending => tables.sort_by_key(|table| table.estimated_rows),
+        TableOrder::Descending => tables.sort_by_key(|table| Reverse(table.estimated_rows)),
+    }
+    Ok(tables)
+}
+
+pub(super) async fn plan(
+    database: &mut Database,
+    tables: &[ListedTable],
+    progress: &Progress,
+    source: &SchemaRef,
+) -> Result<Vec<TableRead>> {
+    let settings = database.settings.clone();
+    let snapshot = &settings.common.snapshot;
+    let described = database
+        .catalog
+        .describe_tables(&mut database.connection, tables)
+        .await?;
+    let mut described: HashMap<TableId, _> = described
+        .into_iter()
+        .map(|one| (one.table.id.clone(), one))
+        .collect();
+    let mut keys = if snapshot.uses_key_ranges {
+        range_keys(database).await?
+    } else {
+        HashMap::new()
+    };
+    let mut row_filters = row_filters(database).await?;
+    let mut reads = Vec::new();
+    for listed in tables {
+        let Some(described) = described.remove(&listed.id) else {
+            continue;
+        };
+        let captured = Captured::new(described, &settings.common, source)?;
+        let custom_statement = snapshot.overrides.get(&listed.id.to_string()).cloned();
+        let key = keys
+            .remove(&listed.oid)
+            .flatten()
+            .filter(|_| custom_statement.is_none())
+            .and_then(|mut key| {
+                let index = |name: &String| {
+                    captured
+                        .table
+                        .columns
+                        .iter()
+                        .position(|column| column.name == *name)
+                };
+                key.indexes = key.names.iter().map(index).collect::<Option<_>>()?;
+                Some(key)
+            });
+        let left = progress.left.get(&listed.oid);
+        let left = left.filter(|left| key.as_ref().is_some_and(|key| key.signature == left.key));
+        let ranges = match (left, &key) {
+            (Some(left), _) => left.ranges.clone(),
+            (None, Some(key)) if snapshot.connections > 1 && listed.bytes >= MIN_SPLIT_BYTES => {
+                split(database, listed, key).await?
+            }
+            _ => vec![Range::default()],
+        };
+        reads.push(TableRead {
+            oid: listed.oid,
+            has_started: left
+                .is_some_and(|left| left.ranges.first().is_some_and(|range| range.after.is_some())),
+            row_filter: row_filters.remove(&listed.id),
+            captured,
+            ranges,
+            key,
+            custom_statement,
+        });
+    }
+    Ok(reads)
+}
+
+/// The keys by table OID. The value is `None` if a column's type is not suitable.
+async fn range_keys(database: &mut Database) -> Result<HashMap<u32, Option<RangeKey>>> {
+    let mut keys = HashMap::new();
+    for row in database.connection.query(RANGE_KEYS).await? {
+        let (Some(oid), Some(name), Some(kind)) = (parsed(&row, 0), row.text(1), row.text(2)) else {
+            return Err(ConnectorError::external(
+                "the server's description of a primary key is incomplete",
+            ));
+        };
+        let entry = keys.entry(oid).or_insert_with(|| Some(RangeKey::default()));
+        match entry {
+            Some(key) if row.text(3) == Some("t") => {
+                key.names.push(name.to_owned());
+                key.signature.extend([name, ":", kind, ";"]);
+            }
+            _ => *entry = None,
+        }
+    }
+    Ok(keys)
+}
+
+/// The row filters of the publication. Without them, the snapshot would publish rows that the stream never updates.
+async fn row_filters(database: &mut Database) -> Result<HashMap<TableId, String>> {
+    if database.connection.server_version() < 150_000 {
+        return Ok(HashMap::new());
+    }
+    let sql = format!(
+        "SELECT schemaname, tablename, rowfilter FROM pg_catalog.pg_publication_tables WHERE pubname = {} AND rowfilter IS NOT NULL",
+        quote_literal(&database.settings.publication.name)
+    );
+    let rows = database.connection.query(&sql).await?;
+    let entry = |row: &Tuple| {
+        Some((
+            TableId {
+                namespace: parsed(row, 0)?,
+                name: parsed(row, 1)?,
+            },
+            parsed(row, 2)?,
+        ))
+    };
+    Ok(rows.iter().filter_map(entry).collect())
+}
+
+/// Splits a table into one range for each connection, at the quantiles of a sample.
+async fn split(database: &mut Database, table: &ListedTable, key: &RangeKey) -> Result<Vec<Range>> {
+    let count = database.settings.common.snapshot.connections;
+    let sample_bytes = SAMPLE_BYTES.saturating_mul(i64::try_from(count).unwrap_or(1));
+    let sql = format!(
+        "SELECT {columns} FROM {} TABLESAMPLE SYSTEM (LEAST(100, 100.0 * {sample_bytes} / {})) ORDER BY {columns}",
+        quoted(&table.id),
+        table.bytes,
+        columns = key.columns()
+    );
+    let sample = database.connection.query(&sql).await?;
+    let bound = |part: usize| {
+        let row = sample.get(sample.len() * part / count)?;
+        (0..key.names.len())
+            .map(|index| parsed(row, index))
+            .collect::<Option<Vec<String>>>()
+    };
+    let mut bounds: Vec<_> = (1..count).filter_map(bound).collect();
+    bounds.dedup();
+    let mut after = None;
+    let ends = bounds.into_iter().map(Some).chain([None]);
+    Ok(ends
+        .map(|through| Range {
+            after: std::mem::replace(&mut after, through.clone()),
+            through,
+        })
+        .collect())
+}

@@ -1,0 +1,189 @@
+//! Reads the changes of the slot.
+
+mod decoder;
+mod relations;
+mod status;
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use towpath_cdc::Batch;
+use towpath_connect::{ConnectorError, ErrorKind, Result};
+use towpath_postgres_wire::{
+    Connection, Lsn, Received, Relation, ReplicationReader, quote_identifier, quote_literal,
+};
+
+use self::decoder::Decoder;
+use self::status::Status;
+use crate::database::{Database, joined};
+use crate::records::Records;
+use crate::slot::WAL_END;
+
+/// The pause after a read that emptied the socket. The server writes each message separately, so without a pause a busy
+/// stream would cost a system call and a poll for every few changes.
+const READ_PAUSE: Duration = Duration::from_millis(4);
+
+pub(crate) struct Stream {
+    pub(crate) database: Database,
+    reader: ReplicationReader,
+    status: Status,
+    decoder: Decoder,
+    last_read: Instant,
+    /// How long the task has waited since the server last sent anything. Time between polls does not count.
+    silence: Duration,
+    xmin_due: Instant,
+}
+
+impl Stream {
+    pub(crate) async fn start(mut database: Database, records: &Records) -> Result<Self> {
+        let settings = database.settings.clone();
+        let connection = Connection::open_replication(&settings.connection).await?;
+        let publication = quote_identifier(&settings.publication.name);
+        let mut options = vec![("proto_version", "1"), ("publication_names", &publication)];
+        if connection.server_version() >= 140_000 {
+            options.push(("messages", "true"));
+        }
+        options.extend(
+            settings
+                .slot
+                .options
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+        );
+        // The replication grammar has no escape strings, so `quote_literal` does not apply.
+        let option = |(name, value): (&str, &str)| {
+            format!("{} '{}'", quote_identifier(name), value.replace('\'', "''"))
+        };
+        let (slot, start) = (&settings.slot.name, records.position.resume);
+        let options = joined(options.into_iter().map(option));
+        let sql = format!(
+            "START_REPLICATION SLOT {} LOGICAL {start} ({options})",
+            quote_identifier(slot)
+        );
+        let server_timeout =
+            "SELECT setting FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout' AND setting <> '0'";
+        let server_timeout = database
+            .value(server_timeout)
+            .await?
+            .map_or(Duration::MAX, Duration::from_millis);
+        let interval = settings
+            .status_interval
+            .min(settings.replication_timeout.min(server_timeout) / 3);
+        let wal_end = database.value(&format!("SELECT {WAL_END}")).await?;
+        let (reader, writer) = connection.start_replication(&sql).await?;
+        tracing::info!(slot, %start, "streaming changes");
+        Ok(Self {
+            decoder: Decoder::new(&settings, records, wal_end.unwrap_or_default())?,
+            database,
+            reader,
+            status: Status::start(writer, interval),
+            last_read: Instant::now(),
+            silence: Duration::ZERO,
+            xmin_due: Instant::now(),
+        })
+    }
+
+    /// Adds the available changes to the batch. If there are none, waits for some until `deadline`.
+    pub(crate) async fn read(
+        &mut self,
+        records: &mut Records,
+        batch: &mut Batch,
+        deadline: Instant,
+    ) -> Result<()> {
+        self.refresh_xmin(records).await?;
+        loop {
+            self.drain(records, batch).await?;
+            if batch.is_full() || Instant::now() >= deadline {
+                return Ok(());
+            }
+            match self.reader.fill().now_or_never() {
+                Some(filled) => filled?,
+                None if !batch.is_empty() => return Ok(()),
+                None if self.wait(deadline).await? => {}
+                None => return Ok(()),
+            }
+            (self.last_read, self.silence) = (Instant::now(), Duration::ZERO);
+        }
+    }
+
+    /// Processes the messages that have been received, until the batch is full.
+    async fn drain(&mut self, records: &mut Records, batch: &mut Batch) -> Result<()> {
+        while !batch.is_full() {
+            match self.reader.try_next()? {
+                None => break,
+                Some(Received::Keepalive { wal_end, wants_reply }) => {
+                    self.decoder.keepalive(wal_end, records);
+                    self.status.received(wal_end, wants_reply);
+                }
+                Some(Received::Data { lsn, message }) => {
+                    if let Some(relation) = self.decoder.needed_relation(&message) {
+                        self.describe(relation, records).await?;
+                    }
+                    self.decoder.process(lsn, message, records, batch)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn describe(&mut self, relation: Relation, records: &Records) -> Result<()> {
+        let (relations, source) = (&mut self.decoder.relations, records.source.schema());
+        match relations
+            .announce(relation.clone(), &mut self.database, source)
+            .await
+        {
+            // A firewall or the server may have closed the connection, which can be idle for days.
+            Err(error) if error.kind() == ErrorKind::Retriable => {
+                self.database = Database::open(&self.database.settings).await?;
+                relations.announce(relation, &mut self.database, source).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Waits for input, and returns whether any arrived before `deadline`.
+    async fn wait(&mut self, deadline: Instant) -> Result<bool> {
+        let began = Instant::now();
+        sleep_until(self.last_read + READ_PAUSE).await;
+        if let Ok(filled) = timeout_at(deadline, self.reader.fill()).await {
+            filled?;
+            return Ok(true);
+        }
+        self.silence += began.elapsed();
+        let settings = &self.database.settings;
+        if self.silence >= settings.replication_timeout {
+            return Err(ConnectorError::retriable(format!(
+                "the server {} sent nothing within `replication.timeout.ms` ({} ms); reconnecting",
+                settings.connection,
+                settings.replication_timeout.as_millis()
+            )));
+        }
+        Ok(false)
+    }
+
+    async fn refresh_xmin(&mut self, records: &mut Records) -> Result<()> {
+        let settings = &self.database.settings;
+        if settings.xmin_interval.is_zero() || Instant::now() < self.xmin_due {
+            return Ok(());
+        }
+        self.xmin_due = Instant::now() + settings.xmin_interval;
+        let slot = quote_literal(&settings.slot.name);
+        let sql =
+            format!("SELECT catalog_xmin FROM pg_catalog.pg_replication_slots WHERE slot_name = {slot}");
+        records.position.xmin = self.database.value(&sql).await?;
+        Ok(())
+    }
+
+    /// Advances the slot. `lsn` must be part of an offset that is durably stored.
+    pub(crate) fn confirm(&self, lsn: Lsn) {
+        if self.database.settings.slot.is_confirmed {
+            self.status.confirm(lsn);
+        }
+    }
+
+    pub(crate) async fn close(self) {
+        self.status.close().await;
+        self.database.connection.close().await;
+    }
+}

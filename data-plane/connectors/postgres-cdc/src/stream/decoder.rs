@@ -1,0 +1,219 @@
+//! Turns the messages of a stream into records, and advances the position.
+
+use bytes::Bytes;
+use towpath_cdc::filter::Selection;
+use towpath_cdc::{Batch, Change, Marker, Operation};
+use towpath_connect::{ConnectorError, Result};
+use towpath_postgres_wire::{Lsn, Message, Relation, Tuple};
+
+use super::relations::Relations;
+use crate::captured::Captured;
+use crate::messages::Messages;
+use crate::position::{Kind, Repeated};
+use crate::records::Records;
+use crate::settings::Settings;
+
+pub(super) struct Decoder {
+    pub(super) relations: Relations,
+    messages: Messages,
+    message_prefixes: Selection,
+    is_in_transaction: bool,
+    /// What this stream repeats. The position does not move until that has been skipped.
+    repeated: Option<Repeated>,
+    /// The end of the log when the stream started. The repeated transaction commits before it.
+    initial_wal_end: Lsn,
+    /// The position of the last row change, and the number of changes at it.
+    counted: (Lsn, i64),
+}
+
+impl Decoder {
+    pub(super) fn new(settings: &Settings, records: &Records, initial_wal_end: Lsn) -> Result<Self> {
+        Ok(Self {
+            relations: Relations::default(),
+            messages: Messages::new(&settings.common, records.source.schema())?,
+            message_prefixes: settings.message_prefixes.clone(),
+            is_in_transaction: false,
+            repeated: records.position.repeated(),
+            initial_wal_end,
+            counted: (Lsn(0), 0),
+        })
+    }
+
+    /// Returns the table that must be described before the message is processed, if any.
+    pub(super) fn needed_relation(&self, message: &Message) -> Option<Relation> {
+        match message {
+            Message::Relation(relation) => Some(relation.clone()),
+            Message::Insert { relation, new } | Message::Update { relation, new, .. } => {
+                self.relations.outdated(*relation, new).cloned()
+            }
+            _ => None,
+        }
+    }
+
+    /// Notes that the server has sent everything that commits before `wal_end`.
+    pub(super) fn keepalive(&mut self, wal_end: Lsn, records: &mut Records) {
+        // While a transaction may still be repeated, the position must keep naming it.
+        if !self.is_in_transaction && (self.repeated.is_none() || wal_end >= self.initial_wal_end) {
+            self.repeated = None;
+            records.position.advance_while_idle(wal_end);
+        }
+    }
+
+    pub(super) fn process(
+        &mut self,
+        lsn: Lsn,
+        message: Message,
+        records: &mut Records,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let before = batch.len();
+        match message {
+            Message::Begin { time, xid, .. } => self.begin((lsn, xid, time), records, batch)?,
+            Message::Commit { end_lsn, time } => self.commit(end_lsn, time, records, batch)?,
+            Message::Origin { lsn, name } => records.origin = Some((name.into(), lsn)),
+            Message::Relation(_) | Message::Type { .. } => {}
+            Message::Insert { relation, new } => {
+                batch.add_bytes(new.byte_len());
+                self.change((Kind::Insert, lsn, relation), records, batch, &|table| {
+                    Ok(Change::Create(table.row(&new)?))
+                })?;
+            }
+            Message::Update {
+                relation, old, new, ..
+            } => {
+                batch.add_bytes(new.byte_len() + old.as_ref().map_or(0, Tuple::byte_len));
+                self.change((Kind::Update, lsn, relation), records, batch, &|table| {
+                    let (before, after) = match &old {
+                        Some(old) => (Some(table.row(old)?), table.updated_row(old, &new)?),
+                        None => (None, table.row(&new)?),
+                    };
+                    Ok(Change::Update { before, after })
+                })?;
+            }
+            Message::Delete { relation, old } => {
+                batch.add_bytes(old.byte_len());
+                self.change((Kind::Delete, lsn, relation), records, batch, &|table| {
+                    Ok(Change::Delete(table.row(&old)?))
+                })?;
+            }
+            Message::Truncate { .. } if records.emitter.skips(Operation::Truncate) => {}
+            Message::Truncate { relations } => {
+                for relation in relations {
+                    self.change((Kind::Truncate, lsn, relation), records, batch, &|_| {
+                        Ok(Change::Truncate)
+                    })?;
+                }
+            }
+            Message::Logical {
+                is_transactional,
+                prefix,
+                content,
+            } => {
+                batch.add_bytes(content.len());
+                self.message((lsn, is_transactional), (&prefix, content), records, batch)?;
+            }
+        }
+        if batch.len() > before {
+            batch.set_offset(records.offset());
+        }
+        Ok(())
+    }
+
+    fn begin(
+        &mut self,
+        (lsn, xid, time): (Lsn, u32, i64),
+        records: &mut Records,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        (self.is_in_transaction, self.counted, records.origin) = (true, (Lsn(0), 0), None);
+        self.repeated = self.repeated.filter(|repeated| repeated.xid == i64::from(xid));
+        if self.repeated.is_some() {
+            records.position.time = time;
+            return Ok(());
+        }
+        records.position.begin(lsn, xid, time);
+        records.label_transaction();
+        if let Some(transactions) = &mut records.emitter.transactions
+            && let Some(record) = transactions.begin(&xid.to_string(), time.div_euclid(1000))?
+        {
+            batch.push(record);
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self, end: Lsn, time: i64, records: &mut Records, batch: &mut Batch) -> Result<()> {
+        (self.is_in_transaction, self.repeated) = (false, None);
+        records.position.commit(Kind::Commit, end);
+        records.label_transaction();
+        if let Some(transactions) = &mut records.emitter.transactions
+            && let Some(record) = transactions.end(time.div_euclid(1000))?
+        {
+            batch.push(record);
+        }
+        Ok(())
+    }
+
+    /// Counts an event of the current transaction. Returns the number of row changes at its position, or `None` if the
+    /// event was processed before the stream restarted.
+    fn admit(&mut self, lsn: Lsn, is_message: bool) -> Option<i64> {
+        let earlier = if self.counted.0 == lsn { self.counted.1 } else { 0 };
+        let count = earlier + i64::from(!is_message);
+        self.counted = (lsn, count);
+        self.repeated = self
+            .repeated
+            .filter(|repeated| repeated.covers(is_message, lsn, count));
+        self.repeated.is_none().then_some(count)
+    }
+
+    fn change(
+        &mut self,
+        (kind, lsn, relation): (Kind, Lsn, u32),
+        records: &mut Records,
+        batch: &mut Batch,
+        convert: &dyn Fn(&Captured) -> Result<Change>,
+    ) -> Result<()> {
+        if !self.is_in_transaction {
+            return Err(ConnectorError::external(format!(
+                "the server sent a change at {lsn} outside a transaction"
+            )));
+        }
+        let Some(count) = self.admit(lsn, false) else {
+            return Ok(());
+        };
+        // Convert first: the position must not pass a change that fails the task.
+        let change = match self.relations.get(relation)?.map(|table| (table, convert(table))) {
+            Some((table, Ok(change))) => Some((table, change)),
+            Some((_, Err(error))) => records.tolerate(error, Some(lsn)).map(|()| None)?,
+            None => None,
+        };
+        records.position.change(kind, lsn, count);
+        let Some((table, change)) = change else {
+            return Ok(());
+        };
+        records.label_transaction();
+        records.emit(table, change, Marker::Streamed, batch)
+    }
+
+    fn message(
+        &mut self,
+        (lsn, is_transactional): (Lsn, bool),
+        (prefix, content): (&str, Bytes),
+        records: &mut Records,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        if is_transactional {
+            let Some(count) = self.admit(lsn, true) else {
+                return Ok(());
+            };
+            records.position.change(Kind::Message, lsn, count);
+        } else {
+            (records.position.xid, self.repeated) = (None, None);
+            records.position.commit(Kind::Message, lsn);
+        }
+        if self.message_prefixes.admits(prefix) {
+            records.label_transaction();
+            batch.push(self.messages.record(prefix, content, records)?);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,56 @@
+//! The tables that the server has announced on a stream.
+
+use std::collections::HashMap;
+
+use towpath_cdc::TableId;
+use towpath_connect::{ConnectorError, Result, SchemaRef};
+use towpath_postgres_wire::{Relation, Tuple};
+
+use crate::captured::Captured;
+use crate::database::Database;
+
+/// The tables by OID. The value is `None` if the filters exclude the table.
+#[derive(Default)]
+pub(super) struct Relations(HashMap<u32, Option<(Relation, Captured)>>);
+
+impl Relations {
+    /// Describes a table. As in Debezium, nullability, defaults and the key come from the current catalog.
+    pub(super) async fn announce(
+        &mut self,
+        relation: Relation,
+        database: &mut Database,
+        source: &SchemaRef,
+    ) -> Result<()> {
+        let id = TableId {
+            namespace: relation.schema.clone(),
+            name: relation.name.clone(),
+        };
+        if !database.settings.captures(&id) {
+            self.0.insert(relation.oid, None);
+            return Ok(());
+        }
+        let described = database
+            .catalog
+            .describe_relation(&mut database.connection, &relation)
+            .await?;
+        let captured = Captured::new(described, &database.settings.common, source)?;
+        self.0.insert(relation.oid, Some((relation, captured)));
+        Ok(())
+    }
+
+    /// Returns the table, or `None` if it is not captured.
+    pub(super) fn get(&self, oid: u32) -> Result<Option<&Captured>> {
+        match self.0.get(&oid) {
+            Some(entry) => Ok(entry.as_ref().map(|(_, captured)| captured)),
+            None => Err(ConnectorError::external(format!(
+                "the server sent a change of the table with the OID {oid} without describing the table"
+            ))),
+        }
+    }
+
+    /// Returns the announcement of a table that must be described again before `row` is converted.
+    pub(super) fn outdated(&self, oid: u32, row: &Tuple) -> Option<&Relation> {
+        let (relation, captured) = self.0.get(&oid)?.as_ref()?;
+        captured.has_new_label(row).then_some(relation)
+    }
+}

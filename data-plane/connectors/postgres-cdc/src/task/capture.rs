@@ -1,0 +1,287 @@
+//! The phases of a capture: prepare the slot, read the snapshot, then stream. After an error, the connections are closed,
+//! and the next read continues from what has been emitted.
+
+use std::mem;
+use std::sync::Arc;
+
+use tokio::time::{Instant, sleep_until};
+use towpath_cdc::{Batch, Heartbeats, SnapshotWhen};
+use towpath_connect::{ConnectorError, OffsetMap, Result};
+use towpath_postgres_wire::Lsn;
+use tracing::{info, warn};
+
+use crate::database::Database;
+use crate::position::Position;
+use crate::publication;
+use crate::records::Records;
+use crate::settings::Settings;
+use crate::slot::{self, Created};
+use crate::snapshot::{Progress, Snapshot};
+use crate::stream::Stream;
+
+pub(super) struct Capture {
+    settings: Arc<Settings>,
+    records: Records,
+    /// Whether `records.position` is valid. It is not until an offset has been read or the server has given one.
+    has_position: bool,
+    /// The progress of the snapshot, unless that is complete or not wanted.
+    snapshot: Option<Progress>,
+    heartbeats: Option<Heartbeats>,
+    /// The position of the newest offset that is durably stored.
+    durable: Option<Lsn>,
+    phase: Phase,
+    /// Nothing is read before this time (`snapshot.delay.ms` and `streaming.delay.ms`).
+    delayed_until: Instant,
+}
+
+enum Phase {
+    Disconnected,
+    Snapshot(Box<Snapshot>),
+    Streaming(Box<Stream>),
+    /// The snapshot is complete, and `snapshot.mode` does not stream.
+    Finished,
+}
+
+impl Capture {
+    pub(super) fn new(settings: Arc<Settings>, stored: Option<&OffsetMap>) -> Result<Self> {
+        let position = stored.map(Position::from_offset).transpose()?;
+        let mut records = Records::new(
+            &settings,
+            position.clone().unwrap_or_else(|| Position::at(Lsn(0))),
+        )?;
+        if let (Some(transactions), Some(stored)) = (&mut records.emitter.transactions, stored) {
+            transactions.restore(stored);
+        }
+        let snapshot = match (
+            settings.common.snapshot.mode.when,
+            stored.and_then(Progress::from_offset),
+        ) {
+            (SnapshotWhen::Never, Some(_)) => {
+                warn!(
+                    "the snapshot was not completed, and `snapshot.mode` now skips it; the remaining rows are not read"
+                );
+                None
+            }
+            (_, Some(progress)) => Some(progress),
+            (SnapshotWhen::Always, None) => Some(Progress::default()),
+            (SnapshotWhen::Initially, None) => stored.is_none().then(Progress::default),
+            (SnapshotWhen::Never, None) => None,
+        };
+        let delay = snapshot
+            .as_ref()
+            .map(|_| settings.common.snapshot.delay)
+            .unwrap_or_default();
+        Ok(Self {
+            records,
+            has_position: position.is_some(),
+            snapshot,
+            heartbeats: Heartbeats::new(&settings.common)?,
+            durable: position.map(|position| position.resume),
+            phase: Phase::Disconnected,
+            delayed_until: Instant::now() + delay,
+            settings,
+        })
+    }
+
+    /// The offset from which to continue after everything that has been emitted.
+    pub(super) fn offset(&self) -> OffsetMap {
+        let mut offset = self.records.offset();
+        if let Some(progress) = &self.snapshot {
+            progress.store(self.settings.common.modes.release, &mut offset);
+        }
+        offset
+    }
+
+    pub(super) async fn connect(&mut self) -> Result<()> {
+        let streams = self.settings.common.snapshot.mode.streams;
+        if self.has_position && self.snapshot.is_none() && !streams {
+            self.phase = Phase::Finished;
+            return Ok(());
+        }
+        let mut database = Database::open(&self.settings).await?;
+        let created = if streams {
+            publication::prepare(&mut database).await?;
+            self.prepare_slot(&mut database).await?
+        } else {
+            let wal_end = database.value(&format!("SELECT {}", slot::WAL_END)).await?;
+            self.start_at(wal_end.unwrap_or_default());
+            None
+        };
+        self.phase = if Instant::now() < self.delayed_until {
+            // An exported snapshot would hold back vacuum for the whole delay.
+            Phase::Disconnected
+        } else if let Some(progress) = &self.snapshot {
+            if !self.records.position.has_streamed() {
+                let xid =
+                    "SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.txid_current() END";
+                self.records.position.xid = database.value(xid).await?;
+            }
+            self.records.position.time = towpath_clock::now_ms().saturating_mul(1000);
+            let exported = created.as_ref().map(|created| created.snapshot.as_str());
+            Phase::Snapshot(Box::new(
+                Snapshot::start(database, exported, progress, &self.records).await?,
+            ))
+        } else if streams {
+            let stream = Stream::start(database, &self.records).await?;
+            stream.confirm(self.durable.unwrap_or_default());
+            Phase::Streaming(Box::new(stream))
+        } else {
+            Phase::Finished
+        };
+        if let Some(created) = created {
+            created.connection.close().await;
+        }
+        Ok(())
+    }
+
+    fn start_at(&mut self, lsn: Lsn) {
+        (self.records.position, self.has_position, self.durable) = (Position::at(lsn), true, None);
+    }
+
+    /// Makes sure that the slot holds every change after the position. Returns the slot if it had to be created.
+    async fn prepare_slot(&mut self, database: &mut Database) -> Result<Option<Created>> {
+        let settings = Arc::clone(&self.settings);
+        let (found, position) = (slot::find(database).await?, &self.records.position);
+        let usable = found
+            .as_ref()
+            .filter(|slot| slot.restart.is_some())
+            .map(|slot| slot.confirmed);
+        if self.has_position {
+            let is_first_snapshot = self.snapshot.is_some() && !position.has_streamed();
+            let Some(reason) = slot::find_gap(found.as_ref(), position, &settings)? else {
+                // When Debezium repeats a snapshot, its offset skips the changes to rows that it has already emitted.
+                if let Some(confirmed) =
+                    usable.filter(|confirmed| is_first_snapshot && *confirmed < position.resume)
+                {
+                    self.start_at(confirmed);
+                }
+                return Ok(None);
+            };
+            let mode = settings.common.snapshot.mode;
+            let is_expected = found.is_none() && settings.slot.is_dropped_on_stop;
+            if !mode.recovers && !is_expected {
+                return Err(slot::gap_error(&reason, position, &settings));
+            }
+            warn!(
+                slot = settings.slot.name,
+                "the slot {reason}; starting over, and the deletes since the offset are lost"
+            );
+            let reads_again = self.snapshot.is_some() || (mode.recovers && mode.when != SnapshotWhen::Never);
+            self.snapshot = reads_again.then(Progress::default);
+        }
+        // An earlier attempt may have emitted rows without storing an offset, so none of the slot's changes is skipped.
+        if let Some(confirmed) = usable {
+            self.start_at(confirmed);
+            return Ok(None);
+        }
+        if found.is_some() {
+            slot::drop_slot(&settings).await?;
+        }
+        let created = slot::create(&settings).await?;
+        self.start_at(created.start);
+        Ok(Some(created))
+    }
+
+    /// Adds records to the batch. They are valid even if an error is returned.
+    pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
+        let outcome = self.read_phase(batch, deadline).await;
+        if outcome.is_err() {
+            self.phase = Phase::Disconnected;
+        }
+        outcome
+    }
+
+    async fn read_phase(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
+        let offset = self.offset();
+        match &mut self.phase {
+            Phase::Disconnected if Instant::now() < self.delayed_until => {
+                sleep_until(deadline.min(self.delayed_until)).await;
+            }
+            Phase::Disconnected => self.connect().await?,
+            Phase::Finished => sleep_until(deadline).await,
+            Phase::Snapshot(snapshot) => {
+                let outcome = snapshot.read(&mut self.records, batch, &offset, deadline).await;
+                self.snapshot = Some(snapshot.progress());
+                if outcome? {
+                    self.finish_snapshot(batch).await?;
+                }
+            }
+            Phase::Streaming(stream) => {
+                let due_at = self.heartbeats.as_ref().map(Heartbeats::due_at);
+                stream
+                    .read(
+                        &mut self.records,
+                        batch,
+                        due_at.map_or(deadline, |due| due.min(deadline)),
+                    )
+                    .await?;
+                if let Some(heartbeats) = self
+                    .heartbeats
+                    .as_mut()
+                    .filter(|beats| Instant::now() >= beats.due_at())
+                {
+                    batch.push(heartbeats.beat()?);
+                    run_heartbeat_query(&mut stream.database).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
+        info!("the snapshot is complete");
+        self.snapshot = None;
+        self.delayed_until = Instant::now() + self.settings.common.snapshot.streaming_delay;
+        if let Some(heartbeats) = &mut self.heartbeats {
+            batch.push(heartbeats.beat()?);
+        }
+        if let Phase::Snapshot(snapshot) = mem::replace(&mut self.phase, Phase::Disconnected) {
+            snapshot.close().await;
+        }
+        Ok(())
+    }
+
+    /// Lets the slot advance to an offset that Kafka and the offset store both hold.
+    pub(super) fn confirm(&mut self, lsn: Lsn) {
+        // An offset from before the task started over can lie beyond the new position.
+        if lsn > self.records.position.resume {
+            return;
+        }
+        self.durable = Some(lsn);
+        if let Phase::Streaming(stream) = &self.phase {
+            stream.confirm(lsn);
+        }
+    }
+
+    pub(super) async fn stop(self) {
+        match self.phase {
+            Phase::Streaming(stream) => stream.close().await,
+            Phase::Snapshot(snapshot) => snapshot.close().await,
+            Phase::Disconnected | Phase::Finished => {}
+        }
+        if self.settings.slot.is_dropped_on_stop
+            && self.settings.common.snapshot.mode.streams
+            && let Err(error) = slot::drop_slot(&self.settings).await
+        {
+            warn!(slot = self.settings.slot.name, %error, "failed to drop the replication slot, which retains WAL until it is dropped");
+        }
+    }
+}
+
+async fn run_heartbeat_query(database: &mut Database) -> Result<()> {
+    const UNDEFINED_TABLE: &str = "42P01";
+    let Some(query) = &database.settings.common.heartbeat_query else {
+        return Ok(());
+    };
+    match database.connection.query(query).await {
+        Ok(_) => {}
+        Err(error) if error.is_transient() => return Err(error.into()),
+        Err(error) if error.code() == Some(UNDEFINED_TABLE) => {
+            return Err(ConnectorError::config(format!(
+                "`heartbeat.action.query` failed: {error}"
+            )));
+        }
+        Err(error) => warn!(%error, "`heartbeat.action.query` failed"),
+    }
+    Ok(())
+}

@@ -1,0 +1,9 @@
+//! Tests the connector's task against a real PostgreSQL server. The tests take the runtime's place, so that they decide
+//! exactly which offsets are stored before a task is killed.
+#![cfg(test)]
+
+mod records;
+mod restarts;
+mod slots;
+mod snapshots;
+mod support;

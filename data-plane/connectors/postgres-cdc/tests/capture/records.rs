@@ -1,0 +1,133 @@
+//! Tests the content of records. The oracle compares far more of it with Debezium.
+
+use serde_json::json;
+use towpath_connect::error::Chain;
+
+use crate::support::{Database, lines, to_json};
+
+const LARGE: &str = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 400) n)";
+
+#[tokio::test]
+async fn a_snapshot_is_followed_by_changes_tombstones_and_key_changes() {
+    let mut database =
+        Database::create("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a')").await;
+    database.set(&[("skipped.operations", "none")]);
+    let mut task = database.start(None).await;
+    database.sql("INSERT INTO t VALUES (2, 'b'); UPDATE t SET v = 'c' WHERE id = 1; UPDATE t SET id = 3 WHERE id = 2; TRUNCATE t").await;
+    let records = database.catch_up(&mut task).await;
+    let expected = [
+        r#"t r {"id":1,"v":"a"}"#,
+        r#"t c {"id":2,"v":"b"}"#,
+        r#"t u {"id":1,"v":"c"}"#,
+        r#"t d {"id":2}"#,
+        r#"t tombstone {"id":2}"#,
+        r#"t c {"id":3,"v":"b"}"#,
+        "t t null",
+    ];
+    assert_eq!(lines(&records), expected);
+    let header =
+        |index: usize, name| to_json(&records[index].record.headers.last_with_name(name).unwrap().value);
+    assert_eq!(header(3, "__debezium.newkey"), json!({"id": 3}));
+    assert_eq!(header(5, "__debezium.oldkey"), json!({"id": 2}));
+    assert_eq!(&*records[0].record.topic, "db.public.t");
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn an_unchanged_large_value_is_kept_with_a_full_identity_and_marked_otherwise() {
+    let mut database = Database::create(&format!(
+        "CREATE TABLE a (id int PRIMARY KEY, n int, large text); CREATE TABLE b (LIKE a INCLUDING ALL); \
+         ALTER TABLE b REPLICA IDENTITY FULL; INSERT INTO a SELECT 1, 0, {LARGE}; INSERT INTO b SELECT * FROM a"
+    ))
+    .await;
+    let mut task = database.start(None).await;
+    database.sql("UPDATE a SET n = 1; UPDATE b SET n = 1").await;
+    let records = database.catch_up(&mut task).await;
+    let large: Vec<_> = records
+        .iter()
+        .map(|record| to_json(&record.record.value)["after"]["large"].clone())
+        .collect();
+    assert_eq!(
+        large[2..],
+        [json!("__debezium_unavailable_value"), large[1].clone()]
+    );
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn a_partition_with_another_column_order_keeps_its_values_names() {
+    for (via_root, topic) in [("true", "parent"), ("false", "part")] {
+        let mut database = Database::create(
+            "CREATE TABLE parent (id int PRIMARY KEY, a text, b text) PARTITION BY RANGE (id); \
+             CREATE TABLE part (b text, a text, id int NOT NULL); ALTER TABLE parent ATTACH PARTITION part DEFAULT",
+        )
+        .await;
+        database.set(&[("publish.via.partition.root", via_root)]);
+        let mut task = database.start(None).await;
+        database.sql("INSERT INTO parent VALUES (1, 'a', 'b')").await;
+        let records = database.catch_up(&mut task).await;
+        let after = &to_json(&records[0].record.value)["after"];
+        assert_eq!(
+            [&after["id"], &after["a"], &after["b"]],
+            [&json!(1), &json!("a"), &json!("b")]
+        );
+        assert_eq!(*records[0].record.topic, format!("db.public.{topic}"));
+        task.stop().await;
+        database.drop_slot().await;
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_cannot_be_converted_fails_the_task_without_passing_it() {
+    let mut database = Database::create("CREATE TABLE t (id int PRIMARY KEY, v int[])").await;
+    database.set(&[("event.converting.failure.handling.mode", "fail")]);
+    let mut task = database.start(None).await;
+    database
+        .sql("INSERT INTO t VALUES (1, '{1}'), (2, '{{1},{2}}'), (3, '{3}')")
+        .await;
+    let (records, error) = task.until_error().await;
+    assert_eq!(lines(&records), [r#"t c {"id":1,"v":[1]}"#]);
+    assert!(Chain(&error).to_string().contains("public.t.v"), "{error:?}");
+    let offset = task.offset.clone();
+    task.stop().await;
+    database.set(&[("event.converting.failure.handling.mode", "warn")]);
+    let mut task = database.start(offset).await;
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        [r#"t c {"id":2,"v":null}"#, r#"t c {"id":3,"v":[3]}"#]
+    );
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn an_older_release_has_fewer_source_fields_and_no_context_headers() {
+    let mut database =
+        Database::create("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)").await;
+    database.set(&[
+        ("debezium.version", "3.0.6.Final"),
+        ("snapshot.mode", "initial_only"),
+    ]);
+    let mut task = database.start(None).await;
+    let record = task.take(1).await.remove(0).record;
+    let source = &to_json(&record.value)["source"];
+    assert_eq!(source["version"], "3.0.6.Final");
+    assert!(source.get("origin").is_none() && record.headers.is_empty());
+    assert_eq!(
+        record
+            .value_schema
+            .unwrap()
+            .field("source")
+            .unwrap()
+            .schema
+            .version(),
+        None
+    );
+    assert_eq!(
+        database.slot("slot_name").await,
+        "",
+        "`initial_only` must not create a slot"
+    );
+}

@@ -1,0 +1,114 @@
+//! Tests when the slot advances, and what happens if it is lost.
+
+use tokio::time::Instant;
+use towpath_connect::ErrorKind;
+
+use crate::support::{DEADLINE, Database, lines, offset_after, resume_position};
+
+const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE other (id int PRIMARY KEY)";
+
+#[tokio::test]
+async fn the_slot_advances_only_to_stored_offsets() {
+    let mut database = Database::create(TABLES).await;
+    database.set(&[("status.update.interval.ms", "1")]);
+    let mut task = database.start(None).await;
+    for id in 1..=3 {
+        database.sql(&format!("INSERT INTO t VALUES ({id}, 0)")).await;
+    }
+    let records = database.catch_up(&mut task).await;
+    let stored = offset_after(&records[..2]).unwrap();
+    task.commit(&stored).await;
+    task.stop().await;
+    database.wait_for_release().await;
+    assert_eq!(database.confirmed().await, resume_position(&stored));
+    let mut task = database.start(Some(stored)).await;
+    assert_eq!(lines(&database.catch_up(&mut task).await), lines(&records[2..]));
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn the_slot_follows_writes_that_are_not_captured_without_heartbeats() {
+    let mut database = Database::create(TABLES).await;
+    database.set(&[
+        ("table.include.list", "public.t"),
+        ("publication.autocreate.mode", "filtered"),
+    ]);
+    let mut task = database.start(None).await;
+    database
+        .sql("INSERT INTO other SELECT generate_series(1, 1000)")
+        .await;
+    let written = database.sql("SELECT pg_current_wal_flush_lsn()").await[0]
+        .parse()
+        .unwrap();
+    assert!(database.catch_up(&mut task).await.is_empty());
+    let offset = task.offset.clone().unwrap();
+    task.commit(&offset).await;
+    let deadline = Instant::now() + DEADLINE;
+    while database.confirmed().await < written {
+        assert!(Instant::now() < deadline, "the slot did not advance");
+        task.poll().await.unwrap();
+    }
+    // Debezium refuses an offset that fails this check.
+    let restart: i64 = database.slot("restart_lsn - '0/0'").await.parse().unwrap();
+    assert!(restart <= offset.get_long("lsn_proc").unwrap());
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn a_lost_or_recreated_slot_fails_the_task_unless_a_new_snapshot_is_allowed() {
+    let mut database = Database::create(TABLES).await;
+    let mut task = database.start(None).await;
+    database.catch_up(&mut task).await;
+    let offset = task.offset.clone();
+    task.stop().await;
+    database.drop_slot().await;
+    database.sql("INSERT INTO t VALUES (1, 0)").await;
+    let error = database.try_start(offset.clone()).await.err().unwrap();
+    assert!(
+        error.kind() == ErrorKind::External && error.message().contains("does not exist"),
+        "{error}"
+    );
+    assert_eq!(database.slot("slot_name").await, "");
+    database
+        .sql(&format!(
+            "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')",
+            database.name
+        ))
+        .await;
+    let error = database.try_start(offset.clone()).await.err().unwrap();
+    assert!(
+        error.kind() == ErrorKind::External && error.message().contains("recreated"),
+        "{error}"
+    );
+    database.set(&[("snapshot.mode", "when_needed")]);
+    let mut task = database.start(offset).await;
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        [r#"t r {"id":1,"v":0}"#]
+    );
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn a_filtered_publication_follows_the_filters_and_identities_are_set() {
+    let mut database = Database::create(TABLES).await;
+    database.set(&[
+        ("publication.autocreate.mode", "filtered"),
+        ("replica.identity.autoset.values", "public.oth.*:FULL"),
+        ("slot.drop.on.stop", "true"),
+    ]);
+    for table in ["t", "other"] {
+        database.set(&[("table.include.list", &format!("public.{table}"))]);
+        database.start(None).await.stop().await;
+        assert_eq!(
+            database.sql("SELECT tablename FROM pg_publication_tables").await,
+            [table]
+        );
+        assert_eq!(database.slot("slot_name").await, "");
+    }
+    let identities = "SELECT relreplident FROM pg_class WHERE relname IN ('other', 't') ORDER BY relname";
+    assert_eq!(database.sql(identities).await, ["f", "d"]);
+}

@@ -1,0 +1,156 @@
+//! Tests parallel and resumed snapshots.
+
+use std::collections::BTreeSet;
+
+use rand::{Rng, SeedableRng};
+use towpath_connect::SourceRecord;
+
+use crate::support::{Database, lines, offset_after, to_json};
+
+const ROWS: usize = 3000;
+
+/// A table that is large enough to be split, with rows that are not stored in key order.
+async fn large_table() -> Database {
+    let mut database = Database::create(&format!(
+        "CREATE TABLE t (id int PRIMARY KEY, v int, filler text DEFAULT repeat('x', 600)); \
+         INSERT INTO t SELECT n, 0 FROM generate_series(1, {ROWS}) n ORDER BY md5(n::text); ANALYZE t"
+    ))
+    .await;
+    database.set(&[("snapshot.max.threads", "3"), ("max.batch.size", "100")]);
+    database
+}
+
+fn markers(records: &[SourceRecord]) -> Vec<String> {
+    let marker = |record: &SourceRecord| {
+        to_json(&record.record.value)["source"]["snapshot"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    records.iter().map(marker).collect()
+}
+
+#[tokio::test]
+async fn the_first_and_last_rows_are_marked_although_tables_are_empty() {
+    let mut database = Database::create(
+        "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b AS SELECT generate_series(1, 3) id; \
+         CREATE TABLE c AS SELECT generate_series(1, 2) id; CREATE TABLE d (id int)",
+    )
+    .await;
+    database.set(&[("snapshot.mode", "initial_only")]);
+    let records = database.start(None).await.take(5).await;
+    assert_eq!(
+        markers(&records),
+        [
+            "first",
+            "true",
+            "last_in_data_collection",
+            "first_in_data_collection",
+            "last"
+        ]
+    );
+}
+
+#[tokio::test]
+async fn a_parallel_snapshot_that_is_killed_repeatedly_reads_each_row_once() {
+    let mut database = large_table().await;
+    let mut records = Vec::new();
+    while records.len() < ROWS {
+        let mut task = database.start(offset_after(&records)).await;
+        let count = 700.min(ROWS - records.len());
+        records.extend(task.take(count).await);
+        let busy = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND backend_xmin IS NOT NULL \
+             AND pid <> pg_backend_pid() AND backend_type = 'client backend'";
+        if records.len() < 1000 {
+            assert_eq!(database.sql(busy).await, ["3"]);
+        }
+    }
+    assert_eq!(records.len(), ROWS);
+    database.assert_folds_to_table(&records).await;
+    let special: Vec<_> = markers(&records)
+        .into_iter()
+        .filter(|marker| marker == "first" || marker == "last")
+        .collect();
+    assert_eq!(special, ["first", "last"]);
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn writes_and_kills_throughout_a_parallel_snapshot_leave_the_folded_topic_equal_to_the_table() {
+    let mut database = large_table().await;
+    let mut random = rand::rngs::StdRng::seed_from_u64(1);
+    let (mut records, mut stored) = (Vec::new(), None);
+    for round in 1..=6 {
+        let mut task = database.start(stored.clone()).await;
+        let mut polled = Vec::new();
+        for step in 0..4 {
+            let [a, b, c] = [(); 3].map(|()| random.random_range(1..=ROWS));
+            let fresh = ROWS + round * 10 + step;
+            let sql = format!(
+                "UPDATE t SET v = v + 1 WHERE id % 97 = {a} % 97; DELETE FROM t WHERE id = {b}; \
+                 UPDATE t SET id = -id WHERE id = {c}; INSERT INTO t VALUES ({fresh}, 0)"
+            );
+            database.sql(&sql).await;
+            polled.extend(task.take(1).await);
+        }
+        // Only a prefix is acknowledged, and the records after it never reach Kafka.
+        polled.truncate(random.random_range(0..=polled.len()));
+        stored = offset_after(&polled).or(stored);
+        records.extend(polled);
+    }
+    let mut task = database.start(stored).await;
+    records.extend(database.catch_up(&mut task).await);
+    database.assert_folds_to_table(&records).await;
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
+async fn a_composite_text_key_resumes_in_the_servers_order() {
+    let mut database = Database::create(
+        r"CREATE TABLE t (b text, a int, PRIMARY KEY (b, a));
+          INSERT INTO t SELECT b, a FROM unnest(ARRAY['', 'it''s', 'a\b', 'Z', 'é']) b, generate_series(9, 10) a",
+    )
+    .await;
+    database.set(&[("snapshot.mode", "initial_only"), ("max.batch.size", "1")]);
+    let mut records = Vec::new();
+    while records.len() < 10 {
+        records.extend(database.start(offset_after(&records)).await.take(1).await);
+    }
+    assert_eq!(BTreeSet::from_iter(lines(&records)).len(), 10);
+}
+
+#[tokio::test]
+async fn a_publications_row_filter_and_a_custom_statement_limit_the_snapshot() {
+    let mut database = Database::create(
+        "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2); \
+         CREATE TABLE b (id int PRIMARY KEY, v text); INSERT INTO b VALUES (1, 'x'), (2, 'y')",
+    )
+    .await;
+    // Row filters need PostgreSQL 15.
+    let has_filters = database
+        .sql("SELECT current_setting('server_version_num')::int >= 150000")
+        .await
+        == ["t"];
+    database
+        .sql(&format!(
+            "CREATE PUBLICATION dbz_publication FOR TABLE b, a {}",
+            if has_filters { "WHERE (id > 1)" } else { "" }
+        ))
+        .await;
+    database.set(&[
+        ("snapshot.select.statement.overrides", "public.b"),
+        (
+            "snapshot.select.statement.overrides.public.b",
+            "SELECT v, id FROM b WHERE v = 'x';",
+        ),
+    ]);
+    let mut task = database.start(None).await;
+    let all = [r#"a r {"id":1}"#, r#"a r {"id":2}"#, r#"b r {"id":1,"v":"x"}"#];
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        all[usize::from(has_filters)..]
+    );
+    task.stop().await;
+    database.drop_slot().await;
+}
