@@ -18,7 +18,9 @@ use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::{Connection, Error, Fetched, quote_literal};
 
 use self::parts::{Output, Parts};
+use self::plan::TableRead;
 pub(crate) use self::progress::Progress;
+use self::progress::Range;
 use crate::database::{Database, joined, quoted};
 use crate::records::Records;
 use crate::settings::Settings;
@@ -174,14 +176,27 @@ impl Snapshot {
 }
 
 impl Reader {
+    async fn begin(&mut self, table: &TableRead, range: &Range) -> Result<()> {
+        let name = &table.captured.layout.name;
+        if let Some(check) = table.rewrite_check() {
+            let rewritten = self.connection.query(&check).await;
+            if !rewritten.map_err(|error| unreadable(name, error))?.is_empty() {
+                return Err(ConnectorError::retriable(format!(
+                    "the table {name} was rewritten during the snapshot; resuming with its current state"
+                )));
+            }
+        }
+        Ok(self.connection.start_query(&table.statement(range)).await?)
+    }
+
     /// Emits the rows that have been received, and starts further parts, until the batch is full.
     async fn drain(&mut self, parts: &mut Parts, output: &mut Output<'_>) -> Result<()> {
         while !output.batch.is_full() {
             let Some(part) = self.part else {
-                let Some((part, statement)) = parts.start_next() else {
+                let Some((part, table, range)) = parts.start_next() else {
                     break;
                 };
-                self.connection.start_query(&statement).await?;
+                self.begin(table, range).await?;
                 self.part = Some(part);
                 continue;
             };

@@ -72,11 +72,11 @@ impl Parts {
         self.parts.len()
     }
 
-    /// Hands out the next part and its statement.
-    pub(super) fn start_next(&mut self) -> Option<(usize, String)> {
+    /// Hands out the next part, with its table and its range.
+    pub(super) fn start_next(&mut self) -> Option<(usize, &TableRead, &Range)> {
         let part = self.parts.get(self.started)?;
         self.started += 1;
-        Some((self.started - 1, self.tables[part.table].statement(&part.range)))
+        Some((self.started - 1, &self.tables[part.table], &part.range))
     }
 
     pub(super) fn table_name(&self, part: usize) -> &str {

@@ -13,8 +13,9 @@ async fn a_snapshot_is_followed_by_changes_tombstones_and_key_changes() {
         Database::create("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a')").await;
     database.set(&[("skipped.operations", "none")]);
     let mut task = database.start(None).await;
+    let mut records = task.take(1).await;
     database.sql("INSERT INTO t VALUES (2, 'b'); UPDATE t SET v = 'c' WHERE id = 1; UPDATE t SET id = 3 WHERE id = 2; TRUNCATE t").await;
-    let records = database.catch_up(&mut task).await;
+    records.extend(database.catch_up(&mut task).await);
     let expected = [
         r#"t r {"id":1,"v":"a"}"#,
         r#"t c {"id":2,"v":"b"}"#,
@@ -81,14 +82,14 @@ async fn a_partition_with_another_column_order_keeps_its_values_names() {
 
 #[tokio::test]
 async fn a_value_that_cannot_be_converted_fails_the_task_without_passing_it() {
-    let mut database = Database::create("CREATE TABLE t (id int PRIMARY KEY, v int[])").await;
+    let mut database = Database::create("CREATE TABLE t (id int PRIMARY KEY, v numeric(5, 2))").await;
     database.set(&[("event.converting.failure.handling.mode", "fail")]);
     let mut task = database.start(None).await;
     database
-        .sql("INSERT INTO t VALUES (1, '{1}'), (2, '{{1},{2}}'), (3, '{3}')")
+        .sql("INSERT INTO t VALUES (1, NULL), (2, 'NaN'), (3, NULL)")
         .await;
     let (records, error) = task.until_error().await;
-    assert_eq!(lines(&records), [r#"t c {"id":1,"v":[1]}"#]);
+    assert_eq!(lines(&records), [r#"t c {"id":1,"v":null}"#]);
     assert!(Chain(&error).to_string().contains("public.t.v"), "{error:?}");
     let offset = task.offset.clone();
     task.stop().await;
@@ -96,7 +97,7 @@ async fn a_value_that_cannot_be_converted_fails_the_task_without_passing_it() {
     let mut task = database.start(offset).await;
     assert_eq!(
         lines(&database.catch_up(&mut task).await),
-        [r#"t c {"id":2,"v":null}"#, r#"t c {"id":3,"v":[3]}"#]
+        [r#"t c {"id":2,"v":null}"#, r#"t c {"id":3,"v":null}"#]
     );
     task.stop().await;
     database.drop_slot().await;

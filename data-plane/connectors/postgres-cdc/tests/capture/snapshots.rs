@@ -154,3 +154,14 @@ async fn a_publications_row_filter_and_a_custom_statement_limit_the_snapshot() {
     task.stop().await;
     database.drop_slot().await;
 }
+
+#[tokio::test]
+async fn a_table_that_is_rewritten_before_its_turn_is_not_read_as_empty() {
+    let mut database =
+        Database::create("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 7)").await;
+    let mut task = database.start(None).await;
+    database.sql("ALTER TABLE t ALTER v TYPE bigint").await;
+    assert_eq!(lines(&task.take(1).await), [r#"t r {"id":1,"v":7}"#]);
+    task.stop().await;
+    database.drop_slot().await;
+}
