@@ -13,6 +13,7 @@ use towpath_types::{
 use crate::history::History;
 
 const JAVA_HOST: &str = "java.host";
+const CONNECTOR_VERSION: &str = "connector.plugin.version";
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Connector {
@@ -63,11 +64,14 @@ impl Connector {
         config
     }
 
-    /// Returns the implementation (native or Java) to keep across a configuration change. A choice made with
-    /// `java.host` applies only while the configuration has that key.
-    pub fn kept_implementation(&self) -> Option<Implementation> {
+    /// Returns the implementation (native or Java) to keep when the configuration changes to `new`. A choice made with
+    /// `java.host` applies only while the configuration has that key. A new `connector.plugin.version` may select a JAR.
+    pub fn kept_implementation(&self, new: &ConnectorConfig) -> Option<Implementation> {
         let kept = self.implementation.unwrap_or(Implementation::Native);
-        (!self.config.contains_key(JAVA_HOST)).then_some(kept)
+        let asked = new.get(CONNECTOR_VERSION);
+        let may_select_jar =
+            !self.runs_in_java() && asked.is_some() && asked != self.config.get(CONNECTOR_VERSION);
+        (!self.config.contains_key(JAVA_HOST) && !may_select_jar).then_some(kept)
     }
 
     /// Returns the `worker.selector` expression that a worker's labels must match.

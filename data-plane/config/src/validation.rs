@@ -193,11 +193,11 @@ pub async fn validate_with(
     let asked = config.get(CONNECTOR_VERSION).unwrap_or(versions::LATEST);
     versions::VersionRange::parse(asked).map_err(ValidationError::VersionRange)?;
     let newest = find_connector(plugins, name, config)?;
-    // A connector that runs in Java must not become native because its version is missing.
-    let chosen = if options.kept == Some(Implementation::Java) && config.get(JAVA_HOST).is_none() {
-        versions::select(plugins, newest, Some(asked))
-    } else {
-        versions::select_connector(plugins, newest, Some(asked))
+    let chosen = match options.kept.filter(|_| config.get(JAVA_HOST).is_none()) {
+        // A connector that runs in Java must not become native because its version is missing.
+        Some(Implementation::Java) => versions::select(plugins, newest, Some(asked)),
+        Some(Implementation::Native) => versions::select_stored(plugins, newest, Some(asked)),
+        None => versions::select_connector(plugins, newest, Some(asked)),
     };
     let plugin = *chosen.as_ref().unwrap_or(&newest);
 

@@ -55,14 +55,14 @@ impl PluginCatalog {
         Arc::clone(&self.0.borrow())
     }
 
-    /// Finds the connector that a configuration names, in the requested implementation and version.
+    /// Finds the connector that a stored configuration names, in the requested implementation and version.
     pub fn connector(&self, config: &ConfigMap) -> Result<InstalledPlugin> {
         let plugins = self.current();
         let class = config.get(CONNECTOR_CLASS).unwrap_or_default().trim();
         let unusable = || ConnectorError::config("the connector's class cannot be used");
         let newest =
             find_connector(&plugins, class, config).map_err(|cause| unusable().with_source(cause))?;
-        let chosen = versions::select_connector(&plugins, newest, config.get(CONNECTOR_VERSION));
+        let chosen = versions::select_stored(&plugins, newest, config.get(CONNECTOR_VERSION));
         chosen.cloned().map_err(|cause| unusable().with_source(cause))
     }
 

@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use towpath_types::compare_versions;
+use towpath_types::{Implementation, compare_versions};
 
 use crate::{InstalledPlugin, InstalledPlugins};
 
@@ -81,6 +81,18 @@ pub fn select_connector<'p>(
         Err(VersionError::NotInstalled { .. }) if has_towpath_version => Ok(newest),
         selected => selected,
     }
+}
+
+/// Like [`select_connector`], for a stored connector. Its configuration has `java.host` if it runs in Java, so a native
+/// one stays native when a JAR with the requested version is installed later.
+pub fn select_stored<'p>(
+    plugins: &'p InstalledPlugins,
+    newest: &'p InstalledPlugin,
+    asked: Option<&str>,
+) -> Result<&'p InstalledPlugin, VersionError> {
+    let selected = select_connector(plugins, newest, asked)?;
+    let would_switch = !newest.is_hosted() && selected.implementation == Some(Implementation::Java);
+    Ok(if would_switch { newest } else { selected })
 }
 
 /// Every version of a plugin's class.

@@ -131,7 +131,7 @@ impl App {
         let kept = self
             .node
             .store
-            .read_local(|state| kept_implementation(state, name, class));
+            .read_local(|state| kept_implementation(state, name, class, config));
         let request = Request::Validate(ValidateConfig {
             config: Some(config.into()),
             implementation: kept.map(|kept| kept.to_string()).unwrap_or_default(),
@@ -150,7 +150,12 @@ impl App {
 }
 
 /// The implementation that a stored connector is pinned to. `None` for a new connector, or if the class changes.
-fn kept_implementation(state: &ClusterState, name: &str, class: &str) -> Option<Implementation> {
+fn kept_implementation(
+    state: &ClusterState,
+    name: &str,
+    class: &str,
+    config: &ConnectorConfig,
+) -> Option<Implementation> {
     let connector = state.connector(name)?;
     let mut plugins = state
         .workers()
@@ -158,7 +163,7 @@ fn kept_implementation(state: &ClusterState, name: &str, class: &str) -> Option<
         .filter_map(|worker| worker.connector_plugin(class));
     let is_same_class =
         connector.class() == class || plugins.any(|plugin| plugin.is_called(connector.class()));
-    connector.kept_implementation().filter(|_| is_same_class)
+    connector.kept_implementation(config).filter(|_| is_same_class)
 }
 
 fn without_suffix(class: &str) -> &str {

@@ -1,6 +1,7 @@
 //! Connectors whose class is installed both natively and as a jar.
 
 use towpath_state::{ClusterState, Command, PlacementError};
+use towpath_types::{ConnectorConfig, Implementation};
 
 use crate::cluster::{Cluster, instance};
 use crate::golden::{JAVA_COMMANDS, commands};
@@ -29,4 +30,27 @@ fn a_java_connector_waits_for_a_worker_with_the_jar_and_stays_in_java_after_a_sn
         Some("shared")
     );
     assert_eq!(state.connector("orders").unwrap().config.get("java.host"), None);
+}
+
+#[test]
+fn only_a_changed_plugin_version_lets_a_native_connector_switch_to_a_jar() {
+    let [_, connector, _]: [Command; 3] = commands(JAVA_COMMANDS).try_into().unwrap();
+    let mut cluster = Cluster::with_workers(0);
+    cluster.must(connector);
+    let with_version = |version: &str| {
+        let mut config = ConnectorConfig::new();
+        config.insert("connector.plugin.version", version);
+        config
+    };
+    let mut stored = cluster.state.connector("orders").unwrap().clone();
+    stored.config = with_version("1").into();
+    assert_eq!(
+        stored.kept_implementation(&with_version("2")),
+        Some(Implementation::Java)
+    );
+    stored.implementation = Some(Implementation::Native);
+    assert_eq!(stored.kept_implementation(&with_version("2")), None);
+    for same_or_none in [with_version("1"), ConnectorConfig::new()] {
+        assert_eq!(stored.kept_implementation(&same_or_none), stored.implementation);
+    }
 }

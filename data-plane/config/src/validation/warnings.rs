@@ -114,7 +114,7 @@ impl SettingsCheck<'_> {
         let class = config.get(CONNECTOR_CLASS).unwrap_or_default().trim();
         let newest = find_connector(self.plugins, class, config).ok();
         let asked = config.get(CONNECTOR_VERSION);
-        let plugin = newest.and_then(|newest| versions::select_connector(self.plugins, newest, asked).ok());
+        let plugin = newest.and_then(|newest| versions::select_stored(self.plugins, newest, asked).ok());
         plugin.map_or_else(Vec::new, |plugin| self.warnings_for(plugin))
     }
 
@@ -146,8 +146,8 @@ impl SettingsCheck<'_> {
     /// Warns if a native connector runs in place of the requested version of the original.
     fn unmet_version(&self, connector: &InstalledPlugin) -> Option<Warning> {
         let range = versions::VersionRange::parse(self.config().get(CONNECTOR_VERSION)?).ok()??;
-        let message = "this version is not installed, so Towpath's native connector runs; to run the original, put its \
-                       JARs on `plugin.path`";
+        let message = "Towpath's native connector runs instead of this version; to run the original, put its JARs on \
+                       `plugin.path` and set `java.host=shared`";
         (!range.contains(connector.version))
             .then(|| Warning::new(CONNECTOR_VERSION, message, WarningKind::Advisory))
     }

@@ -88,3 +88,31 @@ async fn a_version_that_is_not_there_fails_the_task_and_is_named() {
     );
     harness.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_native_connector_stays_native_when_a_jar_with_its_requested_version_is_installed() {
+    for (name, host, version) in [
+        ("versions-native", None, "2"),
+        ("versions-java", Some("shared"), "7"),
+    ] {
+        let mut harness = harness(name);
+        let catalog = &harness.environment.plugins.set;
+        let mut all = catalog.current().list(false).to_vec();
+        let mut jar = catalog
+            .current()
+            .find_connector("NumberSource")
+            .unwrap()
+            .clone()
+            .in_java();
+        jar.version = "7";
+        all.push(jar);
+        catalog.replace(InstalledPlugins::of(all));
+        let mut config = vec![("connector.plugin.version", "7")];
+        config.extend(host.map(|host| ("java.host", host)));
+        harness.start_source(&config);
+        harness.until("all are there", |h| h.produced().len() == 3).await;
+        let reported = harness.seen.reports.lock().unwrap()[0].version.clone();
+        assert_eq!(reported.as_deref(), Some(version));
+        harness.stop().await;
+    }
+}
