@@ -273,6 +273,7 @@ impl Context<'_> {
             }
         }
         self.check_own_keys(&mut report, instance).await?;
+        choice::check_debezium_version(&mut report, self);
 
         let mut parts = overrides::parts(kind, self.config, self.worker)?;
         parts.extend(of_converters);
@@ -287,7 +288,7 @@ impl Context<'_> {
         warnings::refuse_blocking(
             &mut validation.infos,
             &validation.warnings,
-            self.options.accepted_keys,
+            choice::accepted_keys(self),
         );
         Ok(validation)
     }

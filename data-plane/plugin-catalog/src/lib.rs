@@ -2,6 +2,7 @@
 //! class may be installed in several versions.
 
 mod connector_instance;
+pub mod debezium;
 mod exception;
 pub mod stages;
 pub mod versions;

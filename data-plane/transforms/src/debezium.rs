@@ -5,6 +5,7 @@ mod choice;
 mod envelope;
 mod event_router;
 mod extract_new_record_state;
+mod release;
 
 use towpath_connect::Plugin;
 

@@ -120,7 +120,7 @@ fn kind_of(config: &ConfigMap, stated: Option<Kind>, plugins: &InstalledPlugins)
 fn check_keys(config: &ConfigMap, plugins: &InstalledPlugins) -> Result<Vec<String>> {
     let warnings = pipeline_warnings(config, plugins);
     for (key, value) in config.iter() {
-        let is_used = ["transforms.", "predicates.", ".converter."]
+        let is_used = ["transforms.", "predicates.", ".converter.", "debezium.version"]
             .iter()
             .any(|part| key.contains(part))
             && !warnings

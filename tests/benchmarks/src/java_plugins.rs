@@ -54,6 +54,7 @@ pub(crate) fn snapshot_config(services: &Services, connector: &str) -> Value {
     let postgres = services.postgres();
     json!({
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "java.host": "shared",
         "database.hostname": postgres.host,
         "database.port": postgres.port.to_string(),
         "database.user": postgres.user,

@@ -1,6 +1,7 @@
 //! Chooses between a native connector and a Java plugin with the same class name. The control plane stores the choice.
 
 use towpath_connect::hosts::ALLOWED_HOSTS;
+use towpath_plugin_catalog::debezium::{DEBEZIUM_VERSION, DEFAULT_RELEASE, is_debezium, release_of};
 use towpath_plugin_catalog::{CONNECTOR_VERSION, InstalledPlugin, JAVA_HOST, NO_JAVA, find_hosted, versions};
 use towpath_types::Implementation;
 
@@ -28,7 +29,9 @@ pub(super) async fn validate(context: Context<'_>) -> Result<Validation, Validat
             suggest_java(&mut native.infos, context.plugin);
             Ok(native)
         }
-        None if sets_java_only_key(&context, plugin) => java.validate().await,
+        None if sets_java_only_key(&context, plugin) || keeps_debezium_jar(&context, plugin) => {
+            java.validate().await
+        }
         None => match context.validate().await? {
             native if native.infos.error_count == 0 => Ok(native),
             // The host is not in `connector.allowed.hosts`. Do not fall back to Java, which would connect anyway.
@@ -46,6 +49,48 @@ pub(super) fn check(report: &mut Report, context: &Context<'_>) {
             format!("`{JAVA_HOST}` is `{NO_JAVA}`, but {class} {version} is not native; remove the key");
         report.add_error(JAVA_HOST, problem);
     }
+}
+
+/// Requires `debezium.version` if `java.host=none` replaces the JAR of a release with another record format. Must be
+/// called after the connector's own keys have been checked.
+pub(super) fn check_debezium_version(report: &mut Report, context: &Context<'_>) {
+    let is_forced = context.config.get(JAVA_HOST).map(str::trim) == Some(NO_JAVA);
+    let Ok(jar) = find_hosted(context.plugins, context.plugin.class) else {
+        return;
+    };
+    if is_forced && lacks_debezium_version(context) && is_other_release(jar) {
+        let (version, (major, minor)) = (jar.version, DEFAULT_RELEASE);
+        let problem = format!(
+            "Debezium {version} is installed, but the native connector writes the records of Debezium {major}.{minor} by \
+             default; set `{DEBEZIUM_VERSION}` to `{version}` to keep the format, or to `{major}.{minor}` to change it"
+        );
+        report.add_error(DEBEZIUM_VERSION, problem);
+    }
+}
+
+/// Returns whether a Debezium connector that names no release runs in the installed JAR. That applies if the native
+/// default is another record format, and always in standalone mode, which cannot tell a new connector from an old one.
+fn keeps_debezium_jar(native: &Context<'_>, jar: &InstalledPlugin) -> bool {
+    lacks_debezium_version(native) && (is_other_release(jar) || !native.worker.is_distributed())
+}
+
+fn lacks_debezium_version(context: &Context<'_>) -> bool {
+    let version = context.config.get(DEBEZIUM_VERSION).unwrap_or_default();
+    is_debezium(context.plugin) && !context.plugin.is_hosted() && version.trim().is_empty()
+}
+
+fn is_other_release(jar: &InstalledPlugin) -> bool {
+    jar.implementation == Some(Implementation::Java) && release_of(jar.version) != Some(DEFAULT_RELEASE)
+}
+
+/// Returns the keys whose blocking warnings do not fail validation. Standalone mode accepts all of them, because its files
+/// may have worked with an earlier release. No release has run a Debezium connector natively with such a key.
+pub(super) fn accepted_keys<'a>(context: &Context<'a>) -> &'a [String] {
+    let is_native_debezium = is_debezium(context.plugin) && !context.plugin.is_hosted();
+    if is_native_debezium && !context.worker.is_distributed() {
+        return &[];
+    }
+    context.options.accepted_keys
 }
 
 /// Returns the Java class that could run in place of the native one.
@@ -70,7 +115,10 @@ fn java_alternative<'a>(
 /// Returns whether the configuration sets a key that only the Java class defines, and the native one would ignore.
 fn sets_java_only_key(native: &Context<'_>, java: &InstalledPlugin) -> bool {
     let (own, common) = (native.plugin.config_def(), framework::keys(java.kind()));
-    let is_known = |name: &str| own.keys().iter().chain(&common).any(|key| key.name == name);
+    // The keys that a native Debezium connector ignores do not affect its records, and it reports those that it refuses.
+    let is_listed = |name: &str| is_debezium(native.plugin) && own.knows(name);
+    let is_known =
+        |name: &str| is_listed(name) || own.keys().iter().chain(&common).any(|key| key.name == name);
     let declared = java.config_def();
     declared
         .keys()

@@ -3,6 +3,7 @@
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigKey, ConfigMap, Width};
+use towpath_plugin_catalog::debezium::{DEBEZIUM_VERSION, release_of};
 use towpath_plugin_catalog::{JAVA_HOST, JAVA_OPTIONS, NO_JAVA};
 use towpath_types::Selector;
 
@@ -25,7 +26,7 @@ pub(super) fn check(report: &mut Report, raw: &ConfigMap) {
     }
 }
 
-pub(super) fn keys() -> [ConfigKey; 7] {
+pub(super) fn keys() -> [ConfigKey; 8] {
     [
         ConfigKey::string(WORKER_SELECTOR)
             .default_null()
@@ -61,6 +62,12 @@ pub(super) fn keys() -> [ConfigKey; 7] {
             .low()
             .shown("Java", 2, Width::Long, "Java options")
             .doc("Extra JVM options for `java.host=own`, separated by spaces, for example -Xmx2g."),
+        ConfigKey::string(DEBEZIUM_VERSION)
+            .default_null()
+            .valid(Validator::Custom(debezium_version))
+            .low()
+            .shown("Transforms", 2, Width::Short, "Debezium version")
+            .doc("The Debezium release, such as `3.1`, whose defaults the connector's native Debezium transforms use."),
         ConfigKey::boolean(TRACING)
             .default("true")
             .low()
@@ -84,6 +91,20 @@ pub(super) fn keys() -> [ConfigKey; 7] {
             .shown("Deployment", 1, Width::Long, "Applied from")
             .doc("Set by `kcctl apply`: the source directory whose `--prune` may delete this connector."),
     ]
+}
+
+fn debezium_version(name: &str, value: &ConfigValue) -> Result<(), String> {
+    match value.to_text() {
+        // A config provider reference is checked by the plugins, once it is resolved.
+        Some(text) if !text.is_empty() && !text.contains("${") && release_of(&text).is_none() => {
+            Err(invalid(
+                name,
+                value,
+                "Must be a Debezium release, such as 3.1 or 3.1.3.Final",
+            ))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn ratio(name: &str, value: &ConfigValue) -> Result<(), String> {

@@ -8,6 +8,7 @@ mod spelling;
 use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, PluginKind};
 use towpath_kafka_api::KafkaClients;
+use towpath_plugin_catalog::debezium::{DEBEZIUM_VERSION, is_debezium, release_of};
 use towpath_plugin_catalog::{
     CONNECTOR_CLASS, CONNECTOR_VERSION, ConfigValueInfo, InstalledPlugin, InstalledPlugins, find_connector,
     versions,
@@ -122,6 +123,7 @@ impl SettingsCheck<'_> {
         let config = self.config();
         let mut warnings = keys::check_connector(config, connector, self.plugins, self.worker.config);
         warnings.extend(self.unmet_version(connector));
+        warnings.extend(self.other_debezium_release(connector));
         warnings.extend(self.unresolved_references());
         warnings.extend(clients::check(config, connector.kind(), self.worker));
         if let Some(worker) = self.worker.config {
@@ -150,6 +152,21 @@ impl SettingsCheck<'_> {
                        `plugin.path` and set `java.host=shared`";
         (!range.contains(connector.version))
             .then(|| Warning::new(CONNECTOR_VERSION, message, WarningKind::Advisory))
+    }
+
+    /// Warns if Debezium's JAR runs, and is not the release that `debezium.version` names.
+    fn other_debezium_release(&self, connector: &InstalledPlugin) -> Option<Warning> {
+        let asked = release_of(self.config().get(DEBEZIUM_VERSION)?)?;
+        let is_other =
+            is_debezium(connector) && connector.is_hosted() && release_of(connector.version)? != asked;
+        is_other.then(|| {
+            let message = format!(
+                "the connector runs in Java and writes the records of the installed Debezium {}; this key affects only \
+                 its native transforms",
+                connector.version
+            );
+            Warning::new(DEBEZIUM_VERSION, message, WarningKind::Advisory)
+        })
     }
 
     /// Warns about unresolved references. The message does not quote the value, because a password may look like a

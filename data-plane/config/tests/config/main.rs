@@ -5,6 +5,8 @@
 mod client_overrides;
 mod connector_files;
 mod converters;
+mod debezium;
+#[cfg(test)]
 mod embedded;
 mod fixture;
 mod framework_keys;

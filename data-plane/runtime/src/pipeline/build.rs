@@ -7,7 +7,7 @@ use towpath_plugin_catalog::stages::{
     Direction, PipelineError, PipelineOwner, Placement, Stage, StageHost, StagePlan, StagePlugin, StageSpec,
 };
 use towpath_plugin_catalog::versions::{self, PLUGIN_VERSION};
-use towpath_plugin_catalog::{Constructor, PluginCatalog};
+use towpath_plugin_catalog::{Constructor, PluginCatalog, debezium};
 
 use super::chain::{Condition, Step};
 use super::placement::{InJvm, place};
@@ -211,7 +211,8 @@ impl Plugins {
             .get(&key)
             .ok_or_else(|| PipelineError::Missing { key: key.clone() })?;
         let own = config.with_prefix(&format!("transforms.{alias}."));
-        let named = self.find(PluginKind::Transformation, &key, name, own)?;
+        let mut named = self.find(PluginKind::Transformation, &key, name, own)?;
+        debezium::inherit_version(&named.plugin, config, &mut named.config);
         let setting = |key| named.config.get(key).map(str::trim);
         let predicate = setting("predicate").filter(|alias| !alias.is_empty());
         let predicate = predicate.map(|predicate| self.predicate(config, alias, predicate));

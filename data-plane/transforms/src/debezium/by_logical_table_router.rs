@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use towpath_builtins::transforms::{SchemaCache, require_struct};
+use towpath_builtins::transforms::{SchemaCache, replace_nulls, require_struct};
 use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
@@ -13,8 +13,8 @@ use towpath_connect::{
 };
 use towpath_connector_kit::key::{DefineAll, flag, int, optional, text};
 
-use super::choice;
 use super::envelope::{self, AFTER, BEFORE};
+use super::{choice, release};
 use towpath_connector_kit::schema_names::{Adjustment, CHOICES};
 
 const TOPIC_REGEX: &str = "topic.regex";
@@ -34,6 +34,8 @@ pub(super) struct ByLogicalTableRouter {
     /// The key field to add. If `None`, only the name of the key schema changes.
     table_field: Option<TableField>,
     adjustment: Adjustment,
+    /// Whether null columns become their defaults, as before Debezium 3.5.
+    replaces_nulls: bool,
     /// The maximum number of cached routes.
     limit: usize,
     routes: HashMap<Topic, Route>,
@@ -143,7 +145,10 @@ impl ByLogicalTableRouter {
         } else {
             NEW_CACHE_SIZE
         };
-        Self::from_parsed(&config_def().parse(config)?, cache_key)
+        Ok(Self {
+            replaces_nulls: release::is_before(config, 3, 5) == Some(true),
+            ..Self::from_parsed(&config_def().parse(config)?, cache_key)?
+        })
     }
 
     pub(super) fn topic_router(config: &ConfigMap) -> Result<Self> {
@@ -170,6 +175,7 @@ impl ByLogicalTableRouter {
             table_field,
             adjustment: choice::parse(&CHOICES, parsed.string(SCHEMA_NAME_ADJUSTMENT))
                 .unwrap_or(Adjustment::None),
+            replaces_nulls: false,
             limit: parsed.count(cache_key),
             routes: HashMap::new(),
         })
@@ -215,7 +221,7 @@ impl Transform for ByLogicalTableRouter {
             let field = self.table_field.as_ref().map(|field| &field.name);
             let make = |old: &SchemaRef| key_schema(old, name(".Key"), field);
             let schema = Arc::clone(route.keys.get_or_make(key.schema(), make)?);
-            let mut values = key.into_values();
+            let mut values = columns(key, &schema, self.replaces_nulls);
             values.extend(field.map(|_| route.table.clone()));
             record.key = Value::Struct(Struct::of(Arc::clone(&schema), values)?);
             record.key_schema = Some(schema);
@@ -224,7 +230,7 @@ impl Transform for ByLogicalTableRouter {
             let event = require_struct(std::mem::take(&mut record.value), PURPOSE)?;
             let make = |old: &SchemaRef| envelope_schema(old, name(".Value"), name(envelope::SUFFIX));
             let schema = Arc::clone(route.envelopes.get_or_make(event.schema(), make)?);
-            record.value = Value::Struct(rebuilt(event, &schema)?);
+            record.value = Value::Struct(rebuilt(event, &schema, self.replaces_nulls)?);
             record.value_schema = Some(schema);
         }
         record.topic = topic;
@@ -267,13 +273,23 @@ fn is_row(field: &str) -> bool {
     field == BEFORE || field == AFTER
 }
 
+fn columns(row: Struct, schema: &Schema, replaces_nulls: bool) -> Vec<Value> {
+    let mut values = row.into_values();
+    if replaces_nulls {
+        replace_nulls(schema.fields(), &mut values);
+    }
+    values
+}
+
 /// Rebuilds a change event with its renamed schema.
-fn rebuilt(event: Struct, schema: &SchemaRef) -> Result<Struct> {
+fn rebuilt(event: Struct, schema: &SchemaRef, replaces_nulls: bool) -> Result<Struct> {
     let values = event.into_values().into_iter().zip(schema.fields());
     let values = values.map(|(value, field)| match value {
-        Value::Struct(row) if is_row(&field.name) => {
-            Struct::of(Arc::clone(&field.schema), row.into_values()).map(Value::Struct)
-        }
+        Value::Struct(row) if is_row(&field.name) => Struct::of(
+            Arc::clone(&field.schema),
+            columns(row, &field.schema, replaces_nulls),
+        )
+        .map(Value::Struct),
         Value::Null => Ok(field.schema.default_value().cloned().unwrap_or_default()),
         other => Ok(other),
     });

@@ -88,6 +88,7 @@ async fn kafka_s_own_file_connectors_run_and_go_on_after_their_jvm_was_killed() 
     let listed = cluster.rest.get("/connector-plugins").await;
     let debezium = json!({
         "class": "io.debezium.connector.postgresql.PostgresConnector", "type": "source", "version": "3.7.1.Final",
+        "implementation": "java",
     });
     assert!(listed.as_array().unwrap().contains(&debezium), "{listed}");
     let names: Vec<_> = listed
@@ -186,7 +187,7 @@ async fn what_a_java_sink_reports_late_becomes_a_dead_letter_as_it_was_read() {
 async fn a_configuration_is_validated_by_the_java_class_and_refused_with_what_to_do_without_java() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let class = "io.debezium.connector.postgresql.PostgresConnector";
-    let config = json!({ "name": "refused", "config": { "connector.class": class, "topic.prefix": "a b" } });
+    let config = json!({ "name": "refused", "config": { "connector.class": class, "java.host": "shared", "topic.prefix": "a b" } });
     let with_java = start(&services, "").await;
     let by_the_class = refusal(&with_java, &config).await;
     assert!(

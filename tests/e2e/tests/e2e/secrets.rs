@@ -122,7 +122,7 @@ async fn database_connectors(cluster: &Cluster, services: &Services, topic: &str
         "mode": "bulk", "query": "SELECT 1 AS one", "topic.prefix": format!("{topic}-rows"),
     });
     let java = json!({
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "java.host": "shared",
         "database.hostname": postgres.host, "database.port": postgres.port.to_string(), "database.dbname": "app",
         "database.user": user, "database.password": password, "plugin.name": "pgoutput",
         "topic.prefix": name, "slot.name": name, "table.include.list": "public.none", "snapshot.mode": "initial_only",

@@ -2,7 +2,7 @@
 
 use towpath_connect::{ConfigDef, ConfigMap, PluginKind};
 use towpath_plugin_catalog::versions::{self, PLUGIN_VERSION};
-use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS};
+use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS, debezium};
 
 use super::clients::CLIENTS;
 use super::{CONVERTERS, Warning, WarningKind, spelling};
@@ -22,7 +22,7 @@ const CHAINS: [(&str, PluginKind); 2] = [
 /// A plugin and the keys under its prefix.
 struct Scope {
     prefix: String,
-    class: &'static str,
+    plugin: InstalledPlugin,
     def: ConfigDef,
     /// Keys under the prefix that the framework reads, so the plugin need not declare them.
     framework_keys: Vec<String>,
@@ -34,7 +34,7 @@ impl Scope {
     fn new(prefix: String, plugin: &InstalledPlugin, framework_keys: Vec<String>) -> Self {
         Self {
             prefix,
-            class: plugin.class,
+            plugin: plugin.clone(),
             def: plugin.config_def(),
             framework_keys,
             reads_undeclared_keys: plugin.is_hosted(),
@@ -83,12 +83,13 @@ impl Scope {
     }
 
     fn declared_warnings(&self, config: &ConfigMap) -> Vec<Warning> {
-        let own = config.with_prefix(&self.prefix);
+        let mut own = config.with_prefix(&self.prefix);
+        debezium::inherit_version(&self.plugin, config, &mut own);
         let declared = self.def.warnings(&own).into_iter();
         let mut warnings: Vec<_> = declared
             .map(|warning| Warning::from_plugin(&self.prefix, warning))
             .collect();
-        if self.class == FILTER && own.get("predicate").is_none_or(|alias| alias.trim().is_empty()) {
+        if self.plugin.class == FILTER && own.get("predicate").is_none_or(|alias| alias.trim().is_empty()) {
             let prefix = &self.prefix;
             let message = format!("Filter without a predicate drops every record; set `{prefix}predicate`");
             warnings.push(Warning::new(
@@ -120,7 +121,8 @@ impl Scope {
             .chain(self.framework_keys.iter().map(String::as_str));
         let meant = spelling::closest(name, candidates).or_else(|| self.similar_error_key(name));
         let meant = meant.map(|meant| format!("{prefix}{meant}"));
-        let plugin = self.class.rsplit('.').next().unwrap_or(self.class);
+        let class = self.plugin.class;
+        let plugin = class.rsplit('.').next().unwrap_or(class);
         if self.reads_undeclared_keys || self.def.passes_through(name) {
             // Do not warn if the suggested key is set too, because then this key is not a typo.
             let meant = meant.filter(|meant| !config.contains_key(meant))?;

@@ -4,7 +4,7 @@ use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectorError, ParsedConfig, Result};
 use towpath_connector_kit::key::{DefineAll, flag, optional, text};
 
-use crate::debezium::choice;
+use crate::debezium::{choice, release};
 
 const EVENT_ID: &str = "table.field.event.id";
 const EVENT_KEY: &str = "table.field.event.key";
@@ -14,6 +14,8 @@ const EVENT_TIMESTAMP: &str = "table.field.event.timestamp";
 const SCHEMA_VERSION: &str = "table.field.event.schema.version";
 const ADDITIONAL_PLACEMENT: &str = "table.fields.additional.placement";
 const ADDITIONAL_MISSING: &str = "table.field.additional.missing";
+/// The predecessor of `table.field.additional.missing`, up to Debezium 3.5.
+const ERROR_ON_MISSING: &str = "table.fields.additional.error.on.missing";
 const INVALID_OPERATION: &str = "table.op.invalid.behavior";
 const EXPAND_JSON: &str = "table.expand.json.payload";
 const JSON_NULLS: &str = "table.json.payload.null.behavior";
@@ -121,6 +123,9 @@ fn column_keys() -> ConfigDef {
                 choice::check(&MISSING, key, value)
             }))
             .doc("How to handle a missing additional column: `error` or `ignore`."),
+        flag(ERROR_ON_MISSING, true)
+            .internal()
+            .doc("Whether a missing additional column is an error. Read only if `debezium.version` is 3.5 or earlier."),
         optional(SCHEMA_VERSION)
             .low()
             .doc("The column with the version of the schema of the value, if that is a struct with an envelope."),
@@ -228,7 +233,8 @@ impl Settings {
             additional_fields: additional_fields
                 .filter_map(|item| additional_field(item))
                 .collect(),
-            ignores_missing: choice::parse(&MISSING, parsed.string(ADDITIONAL_MISSING)) == Some(false),
+            ignores_missing: choice::parse(&MISSING, parsed.string(ADDITIONAL_MISSING)) == Some(false)
+                || (release::is_before(config, 3, 6) == Some(true) && !parsed.boolean(ERROR_ON_MISSING)),
             on_update: on_update
                 .ok_or_else(|| ConnectorError::config(format!("`{INVALID_OPERATION}` is not set")))?,
             payload: Payload {

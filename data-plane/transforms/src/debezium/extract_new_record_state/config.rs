@@ -9,7 +9,7 @@ use super::deletes::{Deletes, MODES, OLD_MODES};
 use super::dropped_fields::DroppedFields;
 use super::reference::Reference;
 use super::{Additions, ExtractNewRecordState};
-use crate::debezium::choice;
+use crate::debezium::{choice, release};
 
 pub(super) const DELETE_TOMBSTONE_HANDLING: &str = "delete.tombstone.handling.mode";
 pub(super) const DROP_FIELDS_HEADER: &str = "drop.fields.header.name";
@@ -35,8 +35,8 @@ pub(in crate::debezium) fn config_def() -> ConfigDef {
     old_keys(current_keys()).warn_with(unset_mode_warning)
 }
 
-/// Warns if no delete handling key is set. The default changed in Debezium 3.2, so a migrated sink could start to
-/// delete rows that it used to keep.
+/// Warns if neither a delete handling key nor `debezium.version` is set. The default changed in Debezium 3.2, so a
+/// migrated sink could start to delete rows that it used to keep. Also warns of keys that the named release ignores.
 fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
     let keys = [
         DELETE_TOMBSTONE_HANDLING,
@@ -44,7 +44,13 @@ fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
         DROP_TOMBSTONES,
         DROP_DELETES,
     ];
-    if keys.iter().any(|key| config.get(key).is_some()) {
+    let is_old = release::is_before(config, 3, 2);
+    if is_old == Some(false) {
+        let message = "has no effect, as in the release that `debezium.version` names; use `delete.tombstone.handling.mode`";
+        let set = keys[1..].iter().filter(|key| config.get(key).is_some());
+        return set.map(|key| ConfigWarning::new(*key, message)).collect();
+    }
+    if is_old.is_some() || keys.iter().any(|key| config.get(key).is_some()) {
         return Vec::new();
     }
     let message = "this key is not set, so deletes become tombstones, as in Debezium 3.2 and later; Debezium 3.1 and \
@@ -143,7 +149,7 @@ pub(super) fn parse(config: &ConfigMap) -> Result<ExtractNewRecordState> {
     }
     let route_by_field = parsed.string(ROUTE_BY_FIELD);
     Ok(ExtractNewRecordState {
-        deletes: Deletes::from_config(&parsed),
+        deletes: Deletes::from_config(&parsed, release::is_before(config, 3, 2)),
         replace_null_with_default: parsed.boolean(REPLACE_NULL),
         route_by_field: Some(route_by_field.to_owned()).filter(|field| !field.is_empty()),
         additions: Additions { fields, headers },

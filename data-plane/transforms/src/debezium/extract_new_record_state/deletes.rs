@@ -50,19 +50,23 @@ pub(super) const OLD_MODES: [(&str, Delete); 3] = [
 
 impl Deletes {
     /// Uses `delete.tombstone.handling.mode` if it is set. Otherwise uses the legacy keys, with their own defaults.
-    pub(super) fn from_config(config: &ParsedConfig) -> Self {
+    /// `is_before_3_2` is `None` if no release is named; the legacy keys then apply only if one of them is set.
+    pub(super) fn from_config(config: &ParsedConfig, is_before_3_2: Option<bool>) -> Self {
         let today = config.string(DELETE_TOMBSTONE_HANDLING);
         if let Some(deletes) = choice::parse(&MODES, today) {
             return deletes;
         }
         let is_set = |key| *config.value(key) != ConfigValue::Null;
-        if !(is_set(DELETE_HANDLING) || is_set(DROP_TOMBSTONES) || is_set(DROP_DELETES)) {
+        let has_legacy_key = is_set(DELETE_HANDLING) || is_set(DROP_TOMBSTONES) || is_set(DROP_DELETES);
+        if !is_before_3_2.unwrap_or(has_legacy_key) {
             return deletes(Delete::Null, false);
         }
-        tracing::warn!(
-            "ExtractNewRecordState is using the Debezium 2 keys `{DELETE_HANDLING}` and `{DROP_TOMBSTONES}`; since \
-             Debezium 3, `{DELETE_TOMBSTONE_HANDLING}` replaces both"
-        );
+        if has_legacy_key {
+            tracing::warn!(
+                "ExtractNewRecordState is using the Debezium 2 keys `{DELETE_HANDLING}` and `{DROP_TOMBSTONES}`; since \
+                 Debezium 3, `{DELETE_TOMBSTONE_HANDLING}` replaces both"
+            );
+        }
         let without_mode = if is_set(DROP_DELETES) && !config.boolean(DROP_DELETES) {
             Delete::Null
         } else {

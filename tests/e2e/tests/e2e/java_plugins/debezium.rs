@@ -44,6 +44,7 @@ impl<'s> Shop<'s> {
         let postgres = self.services.postgres();
         json!({
             "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+            "java.host": "shared",
             "database.hostname": postgres.host,
             "database.port": postgres.port.to_string(),
             "database.user": postgres.user,

@@ -1,0 +1,195 @@
+//! Tests the choice between a native Debezium connector and Debezium's JAR. The file source stands in for both.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use towpath_config::validation::{Mode, Options, Request, Validation, validate_with};
+use towpath_connect::config_def::Validator;
+use towpath_connect::{ConfigDef, ConfigKey, UnsupportedKey};
+use towpath_plugin_catalog::{InstalledPlugin, InstalledPlugins};
+use towpath_types::Implementation::{self, Java, Native};
+
+use crate::fixture::{config, plugins, source, worker};
+
+const CLASS: &str = "io.debezium.connector.postgresql.PostgresConnector";
+const OLD: &str = "3.1.3.Final";
+const NEW: &str = "3.7.1.Final";
+
+#[derive(Clone, Copy, Default)]
+struct Worker {
+    jar: Option<&'static str>,
+    is_standalone: bool,
+    kept: Option<Implementation>,
+}
+
+fn with_jar(version: &'static str) -> Worker {
+    Worker {
+        jar: Some(version),
+        ..Worker::default()
+    }
+}
+
+impl Worker {
+    fn plugins(self) -> InstalledPlugins {
+        let file = plugins().find_connector("FileStreamSource").unwrap().clone();
+        let native = || {
+            let release = ConfigKey::string("debezium.version").default_null();
+            let plugin = ConfigKey::string("plugin.name").default("pgoutput");
+            ConfigDef::new()
+                .unsupported(UnsupportedKey::ignored("max.queue.size", "there is no queue"))
+                .unsupported(UnsupportedKey::blocking("post.processors", "it needs Java"))
+                .define(release)
+                .define(plugin.valid(Validator::OneOf(&["pgoutput"])))
+        };
+        let java = || {
+            let keys = ["converters", "max.queue.size", "post.processors"]
+                .map(|name| ConfigKey::string(name).default_null());
+            keys.into_iter().fold(ConfigDef::new(), ConfigDef::define)
+        };
+        let mut all = plugins().list(false).to_vec();
+        all.push(InstalledPlugin::new(
+            CLASS,
+            env!("CARGO_PKG_VERSION"),
+            native,
+            file.constructor.clone(),
+        ));
+        all.extend(
+            self.jar
+                .map(|version| InstalledPlugin::new(CLASS, version, java, file.constructor).in_java()),
+        );
+        InstalledPlugins::of(all)
+    }
+
+    async fn validate(self, more: Value) -> Validation {
+        let mut config = config(&more);
+        config.insert("name", "shop");
+        config.insert("connector.class", CLASS);
+        let mut worker = worker();
+        if self.is_standalone {
+            worker.mode = Mode::Standalone;
+        }
+        let request = Request {
+            raw: &config,
+            resolved: &config,
+            timeout: Duration::from_secs(60),
+        };
+        // The control plane of a standalone process accepts every blocking warning at its start.
+        let accepted_keys = Vec::from_iter(self.is_standalone.then(|| "post.processors".to_owned()));
+        let options = Options {
+            kept: self.kept,
+            accepted_keys: &accepted_keys,
+            ..Options::default()
+        };
+        validate_with(options, request, &self.plugins(), &worker)
+            .await
+            .unwrap()
+    }
+
+    async fn choice(self, more: Value) -> Implementation {
+        let validation = self.validate(more).await;
+        assert_eq!(validation.infos.errors().next(), None);
+        validation.implementation.unwrap()
+    }
+}
+
+#[tokio::test]
+async fn a_new_connector_is_native_unless_that_would_change_the_format_or_a_setting_is_unsupported() {
+    for (worker, config, expected) in [
+        (Worker::default(), json!({}), Native),
+        (with_jar(NEW), json!({}), Native),
+        (with_jar(OLD), json!({}), Java),
+        (with_jar(OLD), json!({"debezium.version": "3.1"}), Native),
+        (with_jar(NEW), json!({"max.queue.size": "1"}), Native),
+        (with_jar(NEW), json!({"post.processors": "again"}), Java),
+        (with_jar(NEW), json!({"converters": "isbn"}), Java),
+        (with_jar(NEW), json!({"plugin.name": "decoderbufs"}), Java),
+    ] {
+        assert_eq!(
+            worker.choice(config.clone()).await,
+            expected,
+            "{config} {:?}",
+            worker.jar
+        );
+    }
+}
+
+#[tokio::test]
+async fn without_a_jar_an_unsupported_key_is_refused_by_name() {
+    for is_standalone in [false, true] {
+        let worker = Worker {
+            is_standalone,
+            ..Worker::default()
+        };
+        let refused = worker.validate(json!({"post.processors": "again"})).await;
+        let errors: Vec<_> = refused.infos.errors().collect();
+        assert!(
+            errors.len() == 1 && errors[0].contains("post.processors"),
+            "{errors:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_connector_that_ran_in_java_stays_there_until_it_is_switched() {
+    let stored = Worker {
+        kept: Some(Java),
+        ..with_jar(NEW)
+    };
+    let standalone = Worker {
+        is_standalone: true,
+        ..with_jar(NEW)
+    };
+    for worker in [stored, standalone] {
+        assert_eq!(worker.choice(json!({})).await, Java);
+        assert_eq!(worker.choice(json!({"java.host": "none"})).await, Native);
+    }
+    assert_eq!(stored.choice(json!({"debezium.version": "3.7"})).await, Java);
+    assert_eq!(
+        standalone.choice(json!({"debezium.version": "3.7"})).await,
+        Native
+    );
+}
+
+#[tokio::test]
+async fn a_switch_from_the_jar_of_another_release_must_name_a_release() {
+    let refused = with_jar(OLD).validate(json!({"java.host": "none"})).await;
+    let errors: Vec<_> = refused.infos.errors().collect();
+    let advice = "set `debezium.version` to `3.1.3.Final`";
+    assert!(errors.len() == 1 && errors[0].contains(advice), "{errors:?}");
+    let named = json!({"java.host": "none", "debezium.version": "3.7"});
+    assert_eq!(with_jar(OLD).choice(named).await, Native);
+}
+
+#[tokio::test]
+async fn a_jar_of_another_release_than_the_named_one_gets_a_warning() {
+    for (jar, count) in [(OLD, 0), (NEW, 1)] {
+        let config = json!({"debezium.version": "3.1", "converters": "isbn"});
+        let warnings = with_jar(jar).validate(config).await.warnings;
+        let about_release = warnings
+            .iter()
+            .filter(|warning| warning.key == "debezium.version");
+        assert_eq!(about_release.count(), count, "{warnings:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_stored_native_connector_ignores_a_later_jar_with_its_plugin_version() {
+    let config = json!({"connector.plugin.version": NEW});
+    assert_eq!(with_jar(NEW).choice(config.clone()).await, Java);
+    let stored = Worker {
+        kept: Some(Native),
+        ..with_jar(NEW)
+    };
+    assert_eq!(stored.choice(config).await, Native);
+}
+
+#[test]
+fn any_connector_may_name_a_release() {
+    assert_eq!(source(json!({"debezium.version": "2.5.4.Final"})).count(), 0);
+    assert_eq!(
+        source(json!({"debezium.version": "latest"}))
+            .errors("debezium.version")
+            .len(),
+        1
+    );
+}

@@ -1,0 +1,95 @@
+//! The Debezium release whose defaults a transform uses. The runtime copies `debezium.version` from the connector.
+
+use towpath_connect::ConfigMap;
+
+/// Returns whether the release is older than `major.minor`, or `None` if the connector names no release.
+pub(super) fn is_before(config: &ConfigMap, major: u16, minor: u16) -> Option<bool> {
+    let mut numbers = config
+        .get("debezium.version")?
+        .trim()
+        .split('.')
+        .map(str::parse::<u16>);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?) < (major, minor))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value as Json, json};
+    use towpath_connect::transform::RecordOrigin;
+    use towpath_connect::{ConfigMap, ConnectRecord, Result, Value};
+
+    use crate::tests::{Text, transform};
+
+    /// Applies a transform to the change event of a row whose `note` is null and has the default `none`.
+    fn apply(class: &str, config: &[(&str, &str)], op: &str) -> Result<Option<ConnectRecord>> {
+        let text = |name: &str| json!({"field": name, "type": "string", "optional": true});
+        let mut note = text("note");
+        note["default"] = json!("none");
+        let columns = json!([
+            text("id"),
+            text("aggregatetype"),
+            text("aggregateid"),
+            text("payload"),
+            note
+        ]);
+        let row = |name| json!({"field": name, "type": "struct", "optional": true, "fields": columns});
+        let fields = json!([row("before"), row("after"), text("op")]);
+        let schema = json!({"type": "struct", "name": "t.Envelope", "fields": fields});
+        let row = json!({"id": "1", "aggregatetype": "a", "aggregateid": "1", "payload": "{}", "note": null});
+        let (before, after) = if op == "d" {
+            (row, Json::Null)
+        } else {
+            (Json::Null, row)
+        };
+        let event = json!({"before": before, "after": after, "op": op});
+        let record = Text::new(json!({"event": schema})).record(&json!({"value": ["event", event]}));
+        let config: ConfigMap = config.iter().copied().collect();
+        transform(&format!("io.debezium.transforms.{class}"), &config)?.apply(record, RecordOrigin::Source)
+    }
+
+    #[test]
+    fn deletes_are_dropped_before_3_2_and_the_legacy_keys_are_ignored_since() {
+        let (mode, old_mode) = ("delete.tombstone.handling.mode", "delete.handling.mode");
+        for (version, setting, is_kept) in [
+            ("", None, true),
+            ("3.1.3.Final", None, false),
+            ("3.2", None, true),
+            ("2.7", Some((mode, "tombstone")), true),
+            ("2.7", Some((old_mode, "none")), true),
+            ("", Some((old_mode, "drop")), false),
+            ("3.2", Some((old_mode, "drop")), true),
+        ] {
+            let mut config = vec![("debezium.version", version)];
+            config.extend(setting);
+            let made = apply("ExtractNewRecordState", &config, "d").unwrap();
+            assert_eq!(made.is_some(), is_kept, "{config:?}");
+        }
+    }
+
+    #[test]
+    fn routing_replaces_nulls_with_defaults_before_3_5() {
+        for (version, note) in [("3.4", "none".into()), ("3.5", Value::Null), ("", Value::Null)] {
+            let config = [
+                ("debezium.version", version),
+                ("topic.regex", "t"),
+                ("topic.replacement", "u"),
+            ];
+            let made = apply("ByLogicalTableRouter", &config, "c").unwrap().unwrap();
+            let after = &made.value.as_struct().unwrap().values()[1];
+            assert_eq!(after.as_struct().unwrap().values()[4], note, "{version}");
+        }
+    }
+
+    #[test]
+    fn the_outbox_router_reads_the_old_key_for_missing_columns_before_3_6() {
+        for (version, is_ignored) in [("3.5", true), ("3.6", false), ("", false)] {
+            let config = [
+                ("debezium.version", version),
+                ("table.fields.additional.placement", "absent:header"),
+                ("table.fields.additional.error.on.missing", "false"),
+            ];
+            let made = apply("outbox.EventRouter", &config, "c");
+            assert_eq!(made.is_ok(), is_ignored, "{version}: {made:?}");
+        }
+    }
+}
