@@ -23,6 +23,8 @@ mod loggers;
 mod member_service;
 mod members;
 mod migrate;
+#[cfg(test)]
+mod migrate_debezium;
 mod monitoring;
 mod monitoring_service;
 mod offsets;

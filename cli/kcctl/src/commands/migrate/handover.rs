@@ -8,7 +8,7 @@ use towpath_types::TargetState;
 use super::args::{AcceptedRisks, OffsetsFrom};
 use super::journal::{Entry, Journal, checksum};
 use super::sides::Sides;
-use super::{fit, offsets, place, watch};
+use super::{debezium, fit, offsets, place, watch};
 use crate::api::{Change, NewConnector};
 use crate::commands::lifecycle::await_stopped;
 use crate::failure::{CommandError, MigrateError, Side};
@@ -81,8 +81,11 @@ impl Handover<'_> {
     async fn prepare(&mut self, entry: Entry) -> Result<u32, CommandError> {
         let to = entry.owner.other();
         let configs = place::configs(self.sides, self.name, entry.owner, self.journal.get(self.name)).await?;
+        let shared = checksum(configs.current.iter());
+        let mut config = configs.current;
         if to == Side::Towpath {
-            let fit = fit::check(self.sides, &configs.current, self.accepted).await?;
+            config = debezium::with_version(self.sides, self.name, &config).await?;
+            let fit = fit::check(self.sides, &config, self.accepted).await?;
             if !fit.problems.is_empty() {
                 return Err(MigrateError::Unfit(fit.problems).into());
             }
@@ -92,11 +95,10 @@ impl Handover<'_> {
         }
         self.journal.record(self.name, entry)?;
         let cluster = &self.sides.session(to).cluster;
-        let shared = checksum(configs.current.iter());
         let Some(other) = configs.other else {
             let connector = NewConnector {
                 name: self.name.to_owned(),
-                config: configs.current,
+                config,
                 initial_state: Some(TargetState::Stopped),
             };
             cluster.create(&connector).await?;
@@ -104,9 +106,9 @@ impl Handover<'_> {
         };
         // Stop the copy explicitly: a failed or unassigned connector could start at any time.
         self.stop(to).await?;
-        if other != configs.current {
+        if other != config {
             self.say(&format!("updating its configuration in {to}"));
-            cluster.put_config(self.name, &configs.current).await?;
+            cluster.put_config(self.name, &config).await?;
         }
         Ok(shared)
     }

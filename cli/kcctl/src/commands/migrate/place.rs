@@ -4,6 +4,7 @@
 use towpath_types::secrets::HIDDEN;
 use towpath_types::{ConnectorConfig, TargetState};
 
+use super::debezium::DEBEZIUM_VERSION;
 use super::journal::{Entry, checksum};
 use super::sides::Sides;
 use crate::api::{ApiError, ConnectorStatus, if_found};
@@ -69,11 +70,22 @@ pub(super) async fn configs(
     owner: Side,
     recorded: Option<Entry>,
 ) -> Result<Configs, CommandError> {
-    let current = sides.session(owner).cluster.connector(name).await?.config;
+    let mut current = sides.session(owner).cluster.connector(name).await?.config;
     if current.iter().any(|(_, value)| value == Some(HIDDEN)) {
         return Err(MigrateError::Hidden(owner).into());
     }
-    let other = config(sides, owner.other(), name).await?;
+    let stored = config(sides, owner.other(), name).await?;
+    // Compare and copy the configurations without the key that the move to Towpath adds.
+    let mut other = stored.clone();
+    if let Some(other) = &mut other {
+        let (in_connect, in_towpath) = match owner {
+            Side::Connect => (&current, other),
+            Side::Towpath => (&*other, &mut current),
+        };
+        if !in_connect.contains_key(DEBEZIUM_VERSION) {
+            in_towpath.remove(DEBEZIUM_VERSION);
+        }
+    }
     if recorded.is_none() && other.as_ref().is_some_and(|other| *other != current) {
         return Err(MigrateError::NameConflict.into());
     }
@@ -83,7 +95,10 @@ pub(super) async fn configs(
     {
         return Err(MigrateError::Edited(owner.other()).into());
     }
-    Ok(Configs { current, other })
+    Ok(Configs {
+        current,
+        other: stored,
+    })
 }
 
 async fn config(sides: &Sides<'_>, side: Side, name: &str) -> Result<Option<ConnectorConfig>, ApiError> {

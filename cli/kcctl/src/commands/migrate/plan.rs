@@ -4,6 +4,7 @@ use serde::Serialize;
 use towpath_types::{Implementation, TargetState};
 
 use super::args::AcceptedRisks;
+use super::debezium::{self, DEBEZIUM_VERSION};
 use super::journal::Journal;
 use super::sides::Sides;
 use super::{fit, place};
@@ -87,10 +88,16 @@ impl Line<'_> {
         self.target_state = Some(entry.state);
         if entry.owner == Side::Connect {
             let configs = place::configs(sides, self.name, entry.owner, recorded).await?;
-            let fit = fit::check(sides, &configs.current, accepted).await?;
+            let config = debezium::with_version(sides, self.name, &configs.current).await?;
+            let fit = fit::check(sides, &config, accepted).await?;
             self.implementation = fit.implementation.filter(|_| fit.problems.is_empty());
             self.problems = fit.problems;
             self.differences = fit.differences;
+            if let Some(version) = config.get(DEBEZIUM_VERSION).filter(|_| config != configs.current) {
+                self.differences.push(format!(
+                    "`{DEBEZIUM_VERSION}` is set to `{version}`, the release in Kafka Connect"
+                ));
+            }
             if entry.had_failed {
                 self.differences
                     .push("it has failed in Kafka Connect, and may fail in Towpath too".to_owned());
