@@ -23,7 +23,6 @@ mod loggers;
 mod member_service;
 mod members;
 mod migrate;
-#[cfg(test)]
 mod migrate_debezium;
 mod monitoring;
 mod monitoring_service;

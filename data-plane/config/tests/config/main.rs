@@ -6,7 +6,6 @@ mod client_overrides;
 mod connector_files;
 mod converters;
 mod debezium;
-#[cfg(test)]
 mod embedded;
 mod fixture;
 mod framework_keys;
