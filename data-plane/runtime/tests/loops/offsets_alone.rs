@@ -202,3 +202,15 @@ async fn an_offsets_topic_that_always_rejects_the_offset_does_not_hold_the_sourc
     assert!(written(&harness).is_empty());
     harness.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_record_without_an_offset_does_not_delete_the_stored_one() {
+    let mut harness = Harness::exactly_once("alone-null");
+    harness
+        .script
+        .with(|s| (s.numbers, s.without_offset) = (12, vec![9, 10, 11]));
+    harness.start_source(&[]);
+    harness.until("all are there", |h| h.produced().len() == 12).await;
+    harness.stop().await;
+    assert_eq!(harness.kafka.values("offsets"), [Some(r#"{"n":8}"#.into())]);
+}

@@ -45,6 +45,8 @@ pub(crate) struct ScriptState {
     /// If set, records have no source offset. Instead, `take_offset` returns the last number polled after every poll,
     /// with this many numbers added once the source has no more records.
     pub(crate) passed_over: Option<i64>,
+    /// The numbers whose records have a source partition but no offset.
+    pub(crate) without_offset: Vec<i64>,
     /// The numbers after which the source commits or aborts its transaction.
     pub(crate) ends_after: Vec<(i64, TransactionEnd)>,
     /// Values that the sink reports as errant instead of accepting.
@@ -285,7 +287,8 @@ impl NumberTask {
         SourceRecord {
             record: ConnectRecord::of_value("numbers".into(), schema, Value::string(n.to_string())),
             source_partition: has_offset.then(|| Arc::clone(&self.partition)),
-            source_offset: has_offset.then(|| OffsetMap::new().with("n", n)),
+            source_offset: (has_offset && !self.script.with(|s| s.without_offset.contains(&n)))
+                .then(|| OffsetMap::new().with("n", n)),
         }
     }
 }

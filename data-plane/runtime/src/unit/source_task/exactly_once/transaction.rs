@@ -121,14 +121,14 @@ impl Transaction {
     }
 
     /// Sends the batch in order, beginning a transaction if none is open. A stopping task may send only part of the
-    /// batch, and then keeps only that part's offsets.
+    /// batch, and then keeps only that part's offsets, or abandons the transaction if no offset covers that part.
     pub(super) async fn send(
         &mut self,
         batch: Batch,
         meter: &TaskMeter,
         stop: &CancellationToken,
     ) -> Result<(), Ended> {
-        if batch.offsets.is_empty() {
+        if batch.offsets.is_empty() || self.is_abandoned {
             return Ok(());
         }
         if batch
@@ -146,7 +146,14 @@ impl Transaction {
         self.sent += sent;
         meter.set_active(self.sending.in_flight());
         let filtered = batch.filtered.partition_point(|before| *before <= sent);
-        let offsets = batch.offsets.into_iter().take(sent + filtered);
+        let mut offsets = batch.offsets;
+        offsets.truncate(sent + filtered);
+        if sent < batch.records.len() && matches!(offsets.last(), Some((Some(_), None))) {
+            self.abandon().await;
+            return Ok(());
+        }
+        // A record without an offset leaves the stored offset as it is.
+        let offsets = offsets.into_iter().filter(|(_, offset)| offset.is_some());
         offsets.for_each(|offset| self.offsets.put(offset));
         Ok(())
     }
