@@ -112,6 +112,42 @@ groups:
             If the panel "Put of sinks" shows long times, the other system is the limit. Otherwise give the connector more
             tasks (`tasks.max`, up to the number of partitions) or the cluster another worker.
 
+      - alert: SlotLagGrows
+        expr: >-
+          max by (cluster, connector) (towpath_task_source_lag_bytes) > 1e9
+          and max by (cluster, connector) (deriv(towpath_task_source_lag_bytes[15m])) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The replication slot of connector {{ $labels.connector }} lags by {{ $value | humanize }}B and keeps growing'
+          description: >-
+            The database writes its log faster than the connector confirms it. `kcctl describe connector {{ $labels.connector }}`
+            shows whether the connector is paused, waits for Kafka or is taking a snapshot.
+
+      - alert: SlotRetainsLog
+        # Set the limit well below the free space of the database's disk and below `max_slot_wal_keep_size`.
+        expr: max by (cluster, connector) (towpath_task_source_retained_bytes) > 10e9
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The database retains {{ $value | humanize }}B of log for connector {{ $labels.connector }}'
+          description: >-
+            Its disk can fill up, or the slot can be invalidated. If `kcctl describe connector {{ $labels.connector }}` shows
+            a small slot lag, a long-running transaction holds the log: find it in `pg_stat_activity`.
+
+      - alert: SnapshotStalled
+        expr: >-
+          max by (cluster, connector) (changes(towpath_task_snapshot_rows_done[5m])) == 0
+          and on (cluster, connector) towpath_task_snapshot_rows_done
+          unless on (cluster, connector) {__name__=~"kafka_connect_connector_(status|metrics)",status=~"paused|stopped"}
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The snapshot of connector {{ $labels.connector }} has read no rows for 20 minutes'
+          description: >-
+            It may be waiting for Kafka, for a table lock or for an open transaction. See
+            `kcctl describe connector {{ $labels.connector }}` and the database's `pg_stat_activity`.
+
   - name: towpath-workers
     rules:
       - alert: WorkerLost

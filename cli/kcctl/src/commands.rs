@@ -22,6 +22,7 @@ mod names;
 mod offsets;
 mod patch;
 mod plugin;
+mod progress;
 mod secrets;
 mod selection;
 mod tap;

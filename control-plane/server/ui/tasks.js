@@ -22,6 +22,29 @@ async function traces(load) {
   return troubled.map(({ id, state, trace }) => card(title(id, state), h("pre", trace)));
 }
 
+function size(bytes) {
+  if (bytes == null) return "–";
+  const power = Math.min(Math.floor(Math.log10(bytes || 1) / 3), 4);
+  return `${(bytes / 1000 ** power).toFixed(power && 1)} ${["B", "kB", "MB", "GB", "TB"][power]}`;
+}
+
+function snapshotText({ tables_done, tables, rows_done, estimated_rows }) {
+  const estimate = estimated_rows > rows_done ? ` of about ${number(estimated_rows)}` : "";
+  return `${tables_done} of ${tables} tables, ${number(rows_done)}${estimate} rows`;
+}
+
+// Only change data capture sources report their progress.
+function progressCard(tasks) {
+  const rows = tasks.filter(({ load }) => load?.progress).map(({ task, load }) => ({ task, ...load.progress }));
+  const columns = [
+    { title: "Task", cell: ({ task }) => task },
+    { title: "Snapshot", cell: ({ snapshot }) => (snapshot ? snapshotText(snapshot) : "–") },
+    { title: "Slot lag", style: "number", cell: ({ lag_bytes }) => size(lag_bytes) },
+    { title: "Retained log", style: "number", cell: ({ retained_bytes }) => size(retained_bytes) },
+  ];
+  return rows.length > 0 && card("Progress", table("Progress", columns, rows, ({ task }) => task));
+}
+
 export function tasksTab(root, { name, may }) {
   const figure = (title, field, style = "") => ({
     title,
@@ -55,6 +78,7 @@ export function tasksTab(root, { name, may }) {
       root,
       charts(name),
       card("Tasks", load.tasks.length ? table("Tasks", columns, load.tasks, ({ task }) => task) : empty("No tasks.")),
+      progressCard(load.tasks),
       failures,
       card("Topics", h("p", used[name].topics.join(", ") || "None used yet.")),
     );

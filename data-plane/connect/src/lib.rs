@@ -11,6 +11,7 @@ pub mod converter;
 pub mod data;
 pub mod error;
 pub mod hosts;
+pub mod metrics;
 pub mod offset;
 pub mod pattern;
 pub mod plugin;

@@ -9,6 +9,7 @@ use crate::config::ConfigMap;
 use crate::config_def::KeyResult;
 use crate::connector::ConnectorContext;
 use crate::error::Result;
+use crate::metrics::SourceMetrics;
 use crate::offset::OffsetMap;
 use crate::record::{SourceRecord, Topic};
 use crate::transaction::TransactionContext;
@@ -173,6 +174,12 @@ pub trait SourceTask: Send {
     /// per-record tracking. Called once, after `start` succeeds.
     #[doc(alias = "SourceTask#commitRecord")]
     fn follower(&self) -> Option<Arc<dyn RecordFollower>> {
+        None
+    }
+
+    /// Returns the task's own metrics. They are published for as long as the task keeps a reference to them. Called
+    /// once, after `start` succeeds.
+    fn metrics(&self) -> Option<Arc<dyn SourceMetrics>> {
         None
     }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use towpath_clock::now;
+use towpath_connect::metrics::SourceProgress;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::{ConnectorError, OffsetMap, Topic};
 use towpath_plugin_catalog::InstalledPlugin;
@@ -53,6 +54,8 @@ pub struct UnitDiagnostics {
     pub record_errors: Vec<RecordError>,
     /// The total number of record errors, including those evicted from the list.
     pub record_error_count: u64,
+    /// The progress that a source task reports.
+    pub progress: Option<SourceProgress>,
 }
 
 /// The state and activity of a connector instance or task, for metrics.
@@ -328,6 +331,7 @@ impl UnitHistory {
     }
 
     fn now(&self) -> UnitDiagnostics {
+        let progress = self.meter.source_progress();
         let state = self.lock();
         let stands_still = |wait: &&Wait| now().duration_since(wait.since).is_ok_and(|t| t >= STALLED_AFTER);
         let stall = |wait: &Wait| Stall {
@@ -341,6 +345,7 @@ impl UnitHistory {
             stall: state.wait.as_ref().filter(stands_still).map(stall),
             record_errors: state.record_errors.iter().cloned().collect(),
             record_error_count: state.record_error_count,
+            progress,
         }
     }
 

@@ -4,11 +4,12 @@
 mod window;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_clock::now;
+use towpath_connect::metrics::{SourceMetrics, SourceProgress};
 
 pub use window::{Window, WindowStats};
 
@@ -53,6 +54,8 @@ pub struct TaskMeter {
     lag: AtomicU64,
     /// The time of the last error in milliseconds since the Unix epoch, or 0 if there was none.
     last_error_ms: AtomicI64,
+    /// The metrics of the current source task instance. A std mutex: never held across an await or a plugin call.
+    source: Mutex<Option<Weak<dyn SourceMetrics>>>,
     /// The sliding windows for [`TaskStats`]. A std mutex: locked once per batch, never across an await.
     windows: Mutex<Windows>,
 }
@@ -157,6 +160,24 @@ impl TaskMeter {
     pub fn set_partitions(&self, partitions: usize) {
         let partitions = u64::try_from(partitions).unwrap_or(u64::MAX);
         self.partitions.store(partitions, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_source_metrics(&self, metrics: Option<Arc<dyn SourceMetrics>>) {
+        *self.source.lock().unwrap_or_else(PoisonError::into_inner) = metrics.as_ref().map(Arc::downgrade);
+    }
+
+    /// Returns the source task's own metrics, or `None` if it has none or is not running.
+    pub fn source_metrics(&self) -> Option<Arc<dyn SourceMetrics>> {
+        self.source
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_ref()?
+            .upgrade()
+    }
+
+    /// Returns the progress that the source task reports, if any.
+    pub fn source_progress(&self) -> Option<SourceProgress> {
+        Some(self.source_metrics()?.progress()).filter(|progress| *progress != SourceProgress::default())
     }
 
     /// Sets a sink task's consumer lag.

@@ -66,7 +66,14 @@ impl Metrics {
         workers::write_worker(out, names, worker, &units);
         clients::write_clients(out, names, &self.clients.statistics());
         plugins::write_plugins(out, &towpath_plugin_host::plugin_metrics());
-        mbeans::write_mbeans(out, &towpath_plugin_host::mbean_samples());
+        let mut samples = towpath_plugin_host::mbean_samples();
+        let native = units.iter().filter_map(|unit| unit.meter.source_metrics());
+        samples.extend(
+            native
+                .flat_map(|metrics| metrics.mbeans())
+                .flat_map(mbeans::samples_of),
+        );
+        mbeans::write_mbeans(out, &samples);
         process::write_process(out, names, self);
         self.write_health(out);
     }

@@ -6,6 +6,8 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 use towpath_wire::v1;
 
+use crate::load::SourceProgress;
+
 use crate::iso;
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -35,6 +37,9 @@ pub struct UnitDiagnostics {
     #[serde(default)]
     #[schemars(!default)]
     pub record_error_count: u64,
+    /// Present if a source task reports its progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<SourceProgress>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -73,11 +78,12 @@ pub struct RecordError {
 }
 
 impl UnitDiagnostics {
-    /// Whether the unit has any failure, pending restart, stall or record error to report.
+    /// Whether the unit has any failure, pending restart, stall, record error or progress to report.
     pub fn has_findings(&self) -> bool {
         !self.failures.is_empty()
             || self.next_start.is_some()
             || self.stall.is_some()
+            || self.progress.is_some()
             || self.record_error_count > 0
             || !self.record_errors.is_empty()
     }
@@ -108,6 +114,7 @@ impl From<v1::UnitDiagnostics> for UnitDiagnostics {
             }),
             record_errors: unit.record_errors.into_iter().map(Into::into).collect(),
             record_error_count: unit.record_error_count,
+            progress: unit.progress.map(Into::into),
         }
     }
 }
@@ -152,6 +159,7 @@ mod tests {
                 }],
                 next_start_ms: Some(1_700_000_060_000),
                 stall: None,
+                progress: None,
                 record_errors: vec![v1::RecordError {
                     outcome: v1::RecordOutcome::DeadLetter.into(),
                     source_partition_json: Some(r#"{"table":"t"}"#.to_owned()),

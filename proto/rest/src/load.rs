@@ -59,6 +59,31 @@ pub struct TaskLoad {
     pub retries: u64,
     /// Records that a sink still has to read.
     pub lag: Option<u64>,
+    /// Present if a source task reports its progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<SourceProgress>,
+}
+
+/// How far a source task is behind its system. A member is `null` if it is unknown or does not apply.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct SourceProgress {
+    /// The bytes of the system's log after the position that the task has confirmed, such as a replication slot's lag.
+    pub lag_bytes: Option<u64>,
+    /// The bytes of log that the system retains for the task.
+    pub retained_bytes: Option<u64>,
+    /// The snapshot in progress.
+    pub snapshot: Option<SnapshotProgress>,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct SnapshotProgress {
+    pub tables_done: u64,
+    pub tables: u64,
+    pub rows_done: u64,
+    /// An estimate, which `rows_done` may exceed.
+    pub estimated_rows: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -148,6 +173,22 @@ impl From<v1::TaskLoad> for TaskLoad {
             errors: load.errors,
             retries: load.retries,
             lag: load.lag,
+            progress: load.progress.map(Into::into),
+        }
+    }
+}
+
+impl From<v1::SourceProgress> for SourceProgress {
+    fn from(progress: v1::SourceProgress) -> Self {
+        Self {
+            lag_bytes: progress.lag_bytes,
+            retained_bytes: progress.retained_bytes,
+            snapshot: progress.snapshot.map(|snapshot| SnapshotProgress {
+                tables_done: snapshot.tables_done,
+                tables: snapshot.tables,
+                rows_done: snapshot.rows_done,
+                estimated_rows: snapshot.estimated_rows,
+            }),
         }
     }
 }

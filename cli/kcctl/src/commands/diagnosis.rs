@@ -1,14 +1,30 @@
-//! The diagnostics section of `describe connector`: recent restarts, stalls, and records that could not be processed.
+//! The diagnostics section of `describe connector`: a source's progress, recent restarts, stalls, and records that could
+//! not be processed.
 
 use serde_json::json;
 use towpath_rest::diagnostics::{RecordError, UnitDiagnostics};
 
+use super::progress;
+
 /// The maximum number of record errors listed. `-o json` lists all.
 const SHOWN_ERRORS: usize = 5;
 
-/// Returns the diagnostic lines for a unit, each prefixed with `indent`. A healthy unit has none.
+/// Returns the diagnostic lines for a unit, each prefixed with `indent`. A healthy unit shows only its progress.
 pub(super) fn lines(unit: &UnitDiagnostics, indent: &str) -> Vec<String> {
     let mut lines = Vec::new();
+    if let Some(reported) = unit.progress {
+        lines.extend(
+            reported
+                .snapshot
+                .map(|snapshot| format!("Snapshot:  {}", progress::snapshot(snapshot))),
+        );
+        for (title, bytes) in [
+            ("Slot lag", reported.lag_bytes),
+            ("Retained log", reported.retained_bytes),
+        ] {
+            lines.extend(bytes.map(|bytes| format!("{title}:  {}", progress::size(bytes))));
+        }
+    }
     if let Some(last) = unit.failures.last() {
         let time = last.time.as_deref().unwrap_or_default();
         let next = match &unit.next_start {

@@ -55,6 +55,7 @@ pub(crate) fn units() -> Vec<v1::UnitDiagnostics> {
         }),
         record_errors: vec![converted, put],
         record_error_count: 12,
+        progress: None,
     };
     vec![v1::UnitDiagnostics::default(), task]
 }
@@ -85,4 +86,15 @@ fn a_connector_is_described_though_its_workers_do_not_answer() {
     assert_eq!(output.code, 0);
     assert!(output.stdout.contains("Topics:"), "{}", output.stdout);
     assert!(output.stderr.contains("Request timed out"), "{}", output.stderr);
+}
+
+#[test]
+fn a_healthy_source_task_shows_its_progress() {
+    let server = RestServer::golden(&[Recorded::Snk, Recorded::SnkStatus, Recorded::SnkTopics]);
+    let answer = r#"{"name": "snk", "units": [{"task": 0, "progress": {"lag_bytes": 999, "retained_bytes": 16777216,
+        "snapshot": {"tables_done": 0, "tables": 1, "rows_done": 70, "estimated_rows": 50}}}]}"#;
+    server.answer("GET /connectors/snk/diagnostics", 200, answer);
+    let output = Kcctl::for_server(&server).run(&["describe", "connector", "snk"]);
+    let expected = "    Snapshot:  0/1 tables, 70 rows\n    Slot lag:  999 B\n    Retained log:  16.7 MB\n";
+    assert!(output.stdout.contains(expected), "{}", output.stdout);
 }

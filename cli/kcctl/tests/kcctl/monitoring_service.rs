@@ -112,6 +112,7 @@ impl Monitoring for FakeMonitoring {
             retries: 1,
             lag: None,
             is_skipping: false,
+            progress: None,
         };
         let orders = v1::ConnectorLoad {
             name: "orders".to_owned(),

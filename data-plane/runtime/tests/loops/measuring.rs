@@ -76,3 +76,24 @@ async fn a_sink_that_is_paused_shows_how_far_it_is_behind() {
     harness.until("five records wait", |h| lag_of(h) == Some(5)).await;
     harness.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sources_progress_is_shown_only_while_its_instance_exists() {
+    for mut harness in [Harness::new("progress"), Harness::exactly_once("progress-eos")] {
+        harness.start_source(&[("restart.policy", "none")]);
+        harness
+            .until("it polls", |h| h.script.with(|s| s.polls) > 3)
+            .await;
+        let lag = harness.diagnostics().progress.unwrap().lag_bytes;
+        assert_eq!(lag, Some(harness.script.with(|s| s.polls)));
+        let error = towpath_connect::ConnectorError::external("the slot is gone");
+        harness.script.with(|s| s.poll_errors.push(error));
+        harness
+            .until("it has failed", |h| {
+                h.last_state() == Some(towpath_types::UnitState::Failed)
+            })
+            .await;
+        assert_eq!(harness.diagnostics().progress, None);
+        harness.stop().await;
+    }
+}

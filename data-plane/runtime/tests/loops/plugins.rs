@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use towpath_connect::metrics::{SourceMetrics, SourceProgress};
 use towpath_connect::source::{RecordEnd, RecordFollower};
 use towpath_connect::*;
 
@@ -208,6 +209,19 @@ struct NumberTask {
     partition: Arc<OffsetMap>,
     next: i64,
     transactions: Option<TransactionContext>,
+    metrics: Option<Arc<dyn SourceMetrics>>,
+}
+
+/// Reports the number of polls as the lag.
+struct PollsAsLag(Arc<Script>);
+
+impl SourceMetrics for PollsAsLag {
+    fn progress(&self) -> SourceProgress {
+        SourceProgress {
+            lag_bytes: Some(self.0.with(|s| s.polls)),
+            ..SourceProgress::default()
+        }
+    }
 }
 
 #[async_trait]
@@ -215,6 +229,7 @@ impl SourceTask for NumberTask {
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
         self.script = script(config.get("script").unwrap());
         self.partition = Arc::new(OffsetMap::new().with("source", "numbers"));
+        self.metrics = Some(Arc::new(PollsAsLag(Arc::clone(&self.script))));
         self.transactions = context.transactions().cloned();
         self.next = context
             .offset(&self.partition)
@@ -254,6 +269,10 @@ impl SourceTask for NumberTask {
         let offsets = durable.iter().filter_map(|(_, o)| o.get_long("n"));
         self.script.with(|s| s.durable.extend(offsets));
         Ok(())
+    }
+
+    fn metrics(&self) -> Option<Arc<dyn SourceMetrics>> {
+        self.metrics.clone()
     }
 
     fn follower(&self) -> Option<Arc<dyn RecordFollower>> {

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use towpath_connect::metrics::SourceProgress;
 use towpath_runtime::diagnostics::UnitActivity;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
@@ -51,6 +52,20 @@ fn task(activity: &UnitActivity) -> v1::MeasuredTask {
             lag: measured.lag,
             // A blocked task's status shows why it is blocked, so do not report it as skipping too.
             is_skipping: activity.is_skipping && activity.waited.is_zero(),
+            progress: meter.source_progress().map(progress),
+        }),
+    }
+}
+
+pub(super) fn progress(progress: SourceProgress) -> v1::SourceProgress {
+    v1::SourceProgress {
+        lag_bytes: progress.lag_bytes,
+        retained_bytes: progress.retained_bytes,
+        snapshot: progress.snapshot.map(|snapshot| v1::SnapshotProgress {
+            tables_done: snapshot.tables_done,
+            tables: snapshot.tables,
+            rows_done: snapshot.rows_done,
+            estimated_rows: snapshot.estimated_rows,
         }),
     }
 }

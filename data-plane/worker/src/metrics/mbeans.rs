@@ -1,8 +1,9 @@
-//! Exports the MBeans that Java plugins register. Debezium's MBeans get the names and labels that its public dashboards
-//! query.
+//! Exports the MBeans that Java plugins register, and their equivalents of native tasks. Debezium's MBeans get the names
+//! and labels that its public dashboards query.
 
 use std::collections::BTreeMap;
 
+use towpath_connect::metrics::MBean;
 use towpath_plugin_catalog::interned;
 use towpath_plugin_host::MBeanSample;
 use towpath_telemetry::metrics::{Kind, Label, Samples};
@@ -19,11 +20,23 @@ pub(super) fn write_mbeans(out: &mut dyn Samples, samples: &[MBeanSample]) {
         families.entry(name).or_default().insert(labels, value);
     }
     for (name, series) in &families {
-        out.family(name, Kind::Gauge, "An attribute of an MBean of a Java plugin");
+        out.family(name, Kind::Gauge, "An attribute of an MBean of a plugin");
         for (labels, value) in series {
             out.sample(labels, *value);
         }
     }
+}
+
+/// Converts the MBean of a native task.
+pub(super) fn samples_of(mbean: MBean) -> impl Iterator<Item = MBeanSample> {
+    let attributes = mbean.attributes.into_iter();
+    attributes.map(move |(attribute, key, value)| MBeanSample {
+        domain: mbean.domain.clone(),
+        properties: mbean.properties.clone(),
+        attribute: attribute.to_owned(),
+        key,
+        value: Some(value),
+    })
 }
 
 fn series(sample: &MBeanSample) -> (String, Vec<Label<'_>>) {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use towpath_connect::PluginKind;
+use towpath_connect::metrics::SourceProgress;
 use towpath_runtime::diagnostics::UnitActivity;
 use towpath_runtime::meter::{TaskMeter, TaskStats, WindowStats};
 use towpath_telemetry::metrics::{Kind, Label, Samples, number};
@@ -108,6 +109,7 @@ pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_
         .into_iter()
         .partition(|row| row.subject.is(PluginKind::Source));
     write(out, names, SOURCE_GROUP, &source(), &sources);
+    write_progress(out, &sources);
     let sinks: Vec<_> = rest
         .into_iter()
         .filter(|row| row.subject.is(PluginKind::Sink))
@@ -121,6 +123,55 @@ pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_
     for row in &sinks {
         if let Some(lag) = row.subject.measured.lag {
             out.sample(&row.labels, number(lag));
+        }
+    }
+}
+
+/// Writes the progress that source tasks report.
+fn write_progress(out: &mut dyn Samples, sources: &[Row<'_, Task<'_>>]) {
+    type Read = fn(&SourceProgress) -> Option<u64>;
+    const GAUGES: [(&str, &str, Read); 6] = [
+        (
+            "towpath_task_source_lag_bytes",
+            "Bytes of the source's log after the position that the task has confirmed",
+            |progress| progress.lag_bytes,
+        ),
+        (
+            "towpath_task_source_retained_bytes",
+            "Bytes of log that the source retains for the task",
+            |progress| progress.retained_bytes,
+        ),
+        (
+            "towpath_task_snapshot_tables",
+            "Tables of the snapshot in progress",
+            |progress| Some(progress.snapshot?.tables),
+        ),
+        (
+            "towpath_task_snapshot_tables_done",
+            "Tables that the snapshot in progress has read",
+            |progress| Some(progress.snapshot?.tables_done),
+        ),
+        (
+            "towpath_task_snapshot_rows_estimated",
+            "Estimated rows of the snapshot in progress",
+            |progress| Some(progress.snapshot?.estimated_rows),
+        ),
+        (
+            "towpath_task_snapshot_rows_done",
+            "Rows that the snapshot in progress has read",
+            |progress| Some(progress.snapshot?.rows_done),
+        ),
+    ];
+    let reported = sources
+        .iter()
+        .filter_map(|row| Some((row, row.subject.meter().source_progress()?)));
+    let reported: Vec<_> = reported.collect();
+    for (name, help, read) in GAUGES {
+        out.family(name, Kind::Gauge, help);
+        for (row, progress) in &reported {
+            if let Some(value) = read(progress) {
+                out.sample(&row.labels, number(value));
+            }
         }
     }
 }

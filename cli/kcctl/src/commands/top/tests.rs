@@ -72,8 +72,26 @@ fn a_connector_is_the_sum_of_its_tasks_and_what_nobody_knows_is_a_dash() {
     assert_eq!(
         serde_json::json!(documents),
         serde_json::json!([{"name": "orders", "type": "sink", "state": "RUNNING", "tasks": {"RUNNING": 2},
-            "in_per_second": 6.0, "out_per_second": 2.0, "lag": 81, "errors": 1, "retries": 0}])
+            "in_per_second": 6.0, "out_per_second": 2.0, "lag": 81, "errors": 1, "retries": 0,
+            "slot_lag_bytes": null, "snapshot": null}])
     );
+}
+
+#[test]
+fn slot_lag_and_snapshot_progress_get_columns_when_a_task_reports_them() {
+    let mut load = load(100, 10);
+    let snapshot =
+        serde_json::json!({"tables_done": 2, "tables": 5, "rows_done": 1200, "estimated_rows": 5000});
+    let progress = serde_json::json!({"lag_bytes": 1_560_000_000, "snapshot": snapshot});
+    load.connectors[0].tasks[0].load.as_mut().unwrap().progress = serde_json::from_value(progress).unwrap();
+    for view in [View::Connectors, View::Tasks] {
+        let lines = view.table(&load, None, &[]).lines();
+        assert!(lines[0].ends_with("RETRIES  SLOT LAG  SNAPSHOT"), "{lines:?}");
+        assert!(
+            lines[1].ends_with(" 1.5 GB  2/5 tables, 1200/~5000 rows"),
+            "{lines:?}"
+        );
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 use towpath_rest::load::{ConnectorTask, Load, ProcessLoad, TaskLoad, WorkerLoad};
 
+use crate::commands::progress;
 use crate::untrusted_text::sanitize_line;
 
 /// Samples closer together than this do not give a meaningful rate.
@@ -50,6 +51,8 @@ pub(super) enum Cell {
     /// A rate per second.
     Rate(Option<f64>),
     Bytes(Option<u64>),
+    /// A number of bytes that most rows do not have, so `None` is shown as an empty cell.
+    Size(Option<u64>),
     /// A percentage of one CPU core.
     Percent(Option<f64>),
 }
@@ -63,6 +66,10 @@ const fn column(header: &'static str, key: &'static str, sort: Option<SortBy>) -
     Column { header, key, sort }
 }
 
+// These two columns are shown only if some task reports a value.
+const SLOT_LAG: Column = column("SLOT LAG", "slot_lag_bytes", None);
+const SNAPSHOT: Column = column("SNAPSHOT", "snapshot", None);
+
 const CONNECTORS: &[Column] = &[
     column("NAME", "name", Some(SortBy::Name)),
     column("TYPE", "type", None),
@@ -73,6 +80,8 @@ const CONNECTORS: &[Column] = &[
     column("LAG", "lag", Some(SortBy::Lag)),
     column("ERRORS", "errors", Some(SortBy::Errors)),
     column("RETRIES", "retries", Some(SortBy::Retries)),
+    SLOT_LAG,
+    SNAPSHOT,
 ];
 
 const TASKS: &[Column] = &[
@@ -84,6 +93,8 @@ const TASKS: &[Column] = &[
     column("LAG", "lag", Some(SortBy::Lag)),
     column("ERRORS", "errors", Some(SortBy::Errors)),
     column("RETRIES", "retries", Some(SortBy::Retries)),
+    SLOT_LAG,
+    SNAPSHOT,
 ];
 
 const WORKERS: &[Column] = &[
@@ -278,6 +289,9 @@ struct Sum {
     lag: Option<u64>,
     errors: Option<u64>,
     retries: Option<u64>,
+    /// The largest lag, because the tasks of a connector read the same log.
+    lag_bytes: Option<u64>,
+    snapshots: Vec<String>,
 }
 
 impl Sum {
@@ -291,17 +305,23 @@ impl Sum {
             if let Some(lag) = load.lag {
                 *sum.lag.get_or_insert(0) += lag;
             }
+            if let Some(reported) = load.progress {
+                sum.lag_bytes = sum.lag_bytes.max(reported.lag_bytes);
+                sum.snapshots.extend(reported.snapshot.map(progress::snapshot));
+            }
         }
         sum
     }
 
-    fn cells(&self) -> [Cell; 5] {
+    fn cells(&self) -> [Cell; 7] {
         [
             Cell::Rate(self.in_per_second),
             Cell::Rate(self.out_per_second),
             Cell::Count(self.lag),
             Cell::Count(self.errors),
             Cell::Count(self.retries),
+            Cell::Size(self.lag_bytes),
+            Cell::Text(self.snapshots.join("; ")),
         ]
     }
 }
@@ -384,7 +404,7 @@ impl Cell {
     /// Returns the sort value. Unknown values sort last.
     fn number(&self) -> f64 {
         match self {
-            Self::Count(number) | Self::Bytes(number) => number.map(as_float),
+            Self::Count(number) | Self::Bytes(number) | Self::Size(number) => number.map(as_float),
             Self::Rate(number) | Self::Percent(number) => *number,
             Self::Text(_) | Self::States(_) => None,
         }
@@ -396,7 +416,7 @@ impl Cell {
             Self::Text(text) if text.is_empty() => Value::Null,
             Self::Text(text) => json!(text),
             Self::States(states) => json!(states),
-            Self::Count(number) | Self::Bytes(number) => json!(number),
+            Self::Count(number) | Self::Bytes(number) | Self::Size(number) => json!(number),
             Self::Rate(number) | Self::Percent(number) => {
                 json!(number.map(|number| (number * 10.0).round() / 10.0))
             }
@@ -415,6 +435,7 @@ impl Cell {
             Self::Count(number) => or_unknown(number.map(|number| number.to_string())),
             Self::Rate(number) => or_unknown(number.map(rate)),
             Self::Bytes(number) => or_unknown(number.map(|bytes| format!("{:.0} MB", as_float(bytes) / 1e6))),
+            Self::Size(number) => number.map(progress::size).unwrap_or_default(),
             Self::Percent(number) => or_unknown(number.map(|number| format!("{number:.0} %"))),
         }
     }

@@ -124,9 +124,10 @@ impl Processing {
         }
     }
 
-    /// Reads the task's options for offsets and timestamps. Must be called after the task has started.
+    /// Reads the task's options for offsets, metrics and timestamps. Must be called after the task has started.
     pub(super) fn begin(&mut self, task: &dyn SourceTask) {
         self.commits_filtered_offsets = task.commits_filtered_offsets();
+        self.outcomes.meter.set_source_metrics(task.metrics());
         if task.stamps_with_now() {
             self.pipeline.use_client_timestamps();
         }

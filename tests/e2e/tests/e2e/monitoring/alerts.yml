@@ -157,6 +157,30 @@ tests:
           - labels: 'ALERTS{alertname="LagGrows",alertstate="firing",severity="warning",cluster="c",connector="slow"}'
             value: 1
 
+  - name: replication slots and snapshots
+    interval: 1m
+    input_series:
+      - series: 'towpath_task_source_lag_bytes{cluster="c",connector="slow",task="0"}'
+        values: '2000000000+1000000x60'
+      - series: 'towpath_task_source_lag_bytes{cluster="c",connector="catching-up",task="0"}'
+        values: '9000000000-1000000x60'
+      - series: 'towpath_task_source_retained_bytes{cluster="c",connector="held",task="0"}'
+        values: '11000000000x60'
+      - series: 'towpath_task_snapshot_rows_done{cluster="c",connector="locked",task="0"}'
+        values: '500x60'
+      - series: 'towpath_task_snapshot_rows_done{cluster="c",connector="reading",task="0"}'
+        values: '0+500x60'
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 50m
+        exp_samples:
+          - labels: 'ALERTS{alertname="SlotLagGrows",alertstate="firing",severity="warning",cluster="c",connector="slow"}'
+            value: 1
+          - labels: 'ALERTS{alertname="SlotRetainsLog",alertstate="firing",severity="critical",cluster="c",connector="held"}'
+            value: 1
+          - labels: 'ALERTS{alertname="SnapshotStalled",alertstate="firing",severity="warning",cluster="c",connector="locked"}'
+            value: 1
+
   - name: three nodes without a leader, and three with one
     interval: 15s
     input_series:
