@@ -33,7 +33,7 @@ mod tests {
             note
         ]);
         let row = |name| json!({"field": name, "type": "struct", "optional": true, "fields": columns});
-        let fields = json!([row("before"), row("after"), text("op")]);
+        let fields = json!([row("before"), row("after"), text("op"), {"field": "ts_ms", "type": "int64"}]);
         let schema = json!({"type": "struct", "name": "t.Envelope", "fields": fields});
         let row = json!({"id": "1", "aggregatetype": "a", "aggregateid": "1", "payload": "{}", "note": null});
         let (before, after) = if op == "d" {
@@ -41,7 +41,7 @@ mod tests {
         } else {
             (Json::Null, row)
         };
-        let event = json!({"before": before, "after": after, "op": op});
+        let event = json!({"before": before, "after": after, "op": op, "ts_ms": 1});
         let record = Text::new(json!({"event": schema})).record(&json!({"value": ["event", event]}));
         let config: ConfigMap = config.iter().copied().collect();
         transform(&format!("io.debezium.transforms.{class}"), &config)?.apply(record, RecordOrigin::Source)
