@@ -21,6 +21,7 @@ const MODULES: &[&str] = &[
     "tonic",
     "towpath_avro",
     "towpath_builtins",
+    "towpath_cdc",
     "towpath_elasticsearch",
     "towpath_file",
     "towpath_jdbc",
@@ -28,6 +29,9 @@ const MODULES: &[&str] = &[
     "towpath_kafka",
     "towpath_key_stores",
     "towpath_librdkafka",
+    "towpath_postgres_cdc",
+    "towpath_postgres_types",
+    "towpath_postgres_wire",
     "towpath_protobuf",
     "towpath_runtime",
     "towpath_schema_registry",
@@ -57,6 +61,15 @@ const JAVA_PACKAGES: &[(&str, &[&str])] = &[
     ("io.confluent.connect.protobuf", &["towpath_protobuf"]),
     ("io.confluent.connect.transforms", &["towpath_transforms"]),
     ("io.confluent.kafka.schemaregistry", &["towpath_schema_registry"]),
+    (
+        "io.debezium.connector.postgresql",
+        &[
+            "towpath_postgres_cdc",
+            "towpath_postgres_types",
+            "towpath_postgres_wire",
+        ],
+    ),
+    ("io.debezium.pipeline", &["towpath_cdc"]),
     ("io.debezium.transforms", &["towpath_transforms"]),
 ];
 
