@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use bytestring::ByteString;
 use towpath_connect::{ConnectRecord, Headers, Result, Schema, Struct, Type, Value};
 
-use crate::{Batch, CommonSettings, Layout, Row, SourceBlock, Transactions};
+use crate::{Batch, CommonSettings, EventCounts, Layout, Row, SourceBlock, Transactions};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
@@ -46,6 +46,8 @@ impl Operation {
 pub struct Emitter {
     /// The transaction in progress, if `provide.transaction.metadata` is set.
     pub transactions: Option<Transactions>,
+    /// The emitter counts the changes that it is given, and the connector those that it drops.
+    pub counts: EventCounts,
     context_headers: Headers,
     skipped: Vec<Operation>,
     has_tombstones: bool,
@@ -109,6 +111,7 @@ impl Emitter {
                 .has_transaction_metadata
                 .then(|| Transactions::new(&settings.naming))
                 .transpose()?,
+            counts: EventCounts::default(),
             context_headers,
             skipped: settings.skipped_operations.clone(),
             has_tombstones: settings.has_tombstones,
@@ -125,6 +128,7 @@ impl Emitter {
     /// # Errors
     /// `Bug` if the values do not fit the layout.
     pub fn emit(&mut self, layout: &Layout, change: Change, source: Value, batch: &mut Batch) -> Result<()> {
+        self.count(&change);
         let event = match change {
             Change::Read(row) => Event::of_row(Operation::Read, row, source),
             Change::Create(row) => Event::of_row(Operation::Create, row, source),
@@ -140,7 +144,10 @@ impl Emitter {
             Change::Update {
                 before: Some(before),
                 after,
-            } if self.skips_unchanged && before.value == after.value => return Ok(()),
+            } if self.skips_unchanged && before.value == after.value => {
+                self.counts.unchanged += 1;
+                return Ok(());
+            }
             Change::Update {
                 before: Some(before),
                 after,
@@ -162,6 +169,29 @@ impl Emitter {
             },
         };
         self.push(layout, event, batch)
+    }
+
+    #[inline]
+    fn count(&mut self, change: &Change) {
+        let operation = match change {
+            Change::Read(_) => Operation::Read,
+            Change::Create(_) => Operation::Create,
+            Change::Update { .. } => Operation::Update,
+            Change::Delete(_) => Operation::Delete,
+            Change::Truncate => Operation::Truncate,
+        };
+        if self.skips(operation) {
+            self.counts.filtered += 1;
+            return;
+        }
+        self.counts.streamed += u64::from(operation != Operation::Read);
+        match operation {
+            Operation::Read => self.counts.read += 1,
+            Operation::Create => self.counts.created += 1,
+            Operation::Update => self.counts.updated += 1,
+            Operation::Delete => self.counts.deleted += 1,
+            Operation::Truncate => {}
+        }
     }
 
     fn push(&mut self, layout: &Layout, event: Event, batch: &mut Batch) -> Result<()> {

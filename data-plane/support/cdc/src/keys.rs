@@ -59,6 +59,7 @@ fn records() -> Vec<ConfigKey> {
         choice("field.name.adjustment.mode", ADJUSTMENTS).doc("How field names are made valid for Avro."),
         choice("event.processing.failure.handling.mode", &["fail", "warn", "skip", "ignore"])
             .doc("Whether an event that cannot be processed fails the task, or is skipped with or without a warning."),
+        optional(crate::metrics::TAGS_KEY).low().doc("Additional labels for the connector's metrics, as `name=value,name=value`."),
         int("max.batch.size", 2048).valid(Validator::AtLeast(1)).low().doc("The most records in one poll."),
     ]
 }

@@ -1,6 +1,6 @@
 //! The settings that all of Debezium's connectors share.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +8,7 @@ use towpath_connector_kit::{SettingError, Values};
 
 use crate::filter::{Filters, Patterns};
 use crate::masks::Rules;
+use crate::metrics::{TAGS_KEY, parse_tags};
 use crate::modes::{BinaryMode, DecimalMode, FailureMode, TimeMode, ValueModes};
 use crate::naming::Naming;
 use crate::{Operation, RELEASE_KEY, Release};
@@ -22,6 +23,7 @@ pub struct CommonSettings {
     pub heartbeat_interval: Duration,
     pub heartbeat_query: Option<String>,
     pub max_batch_size: usize,
+    pub metric_tags: BTreeMap<String, String>,
     /// The value of `event.processing.failure.handling.mode`.
     pub on_event_failure: FailureMode,
     pub(crate) rules: Rules,
@@ -93,6 +95,7 @@ impl CommonSettings {
             heartbeat_interval: values.duration_ms("heartbeat.interval.ms"),
             heartbeat_query: values.optional("heartbeat.action.query").map(str::to_owned),
             max_batch_size: values.count("max.batch.size"),
+            metric_tags: parse_tags(values.optional(TAGS_KEY).unwrap_or_default())?,
             on_event_failure: failure_mode(values, "event.processing.failure.handling.mode"),
             rules: Rules::read(values.given)?,
             version,

@@ -12,10 +12,10 @@ use towpath_connect::{
     SchemaBuilder, SchemaRef, Struct, Topic, Type, Value,
 };
 use towpath_connector_kit::key::{DefineAll, flag, int, optional, text};
+use towpath_connector_kit::schema_names::{Adjustment, CHOICES};
 
 use super::envelope::{self, AFTER, BEFORE};
 use super::{choice, release};
-use towpath_connector_kit::schema_names::{Adjustment, CHOICES};
 
 const TOPIC_REGEX: &str = "topic.regex";
 const TOPIC_REPLACEMENT: &str = "topic.replacement";
