@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::select_all;
 use tokio::time::{Instant, timeout_at};
-use towpath_cdc::Batch;
+use towpath_cdc::{Batch, Metrics};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::{Connection, Error, Fetched, quote_literal};
 
@@ -50,6 +50,7 @@ impl Snapshot {
         exported: Option<&str>,
         progress: &Progress,
         records: &Records,
+        metrics: &Metrics,
     ) -> Result<Self> {
         let settings = Arc::clone(&database.settings);
         let import = |name: &str| {
@@ -72,6 +73,14 @@ impl Snapshot {
         let parts = Parts::new(
             plan::plan(&mut database, &tables, progress, records.source.schema()).await?,
             progress,
+        );
+        let estimates = tables
+            .iter()
+            .map(|table| u64::try_from(table.estimated_rows).unwrap_or_default());
+        metrics.start_snapshot(
+            parts.table_names(),
+            progress.done.len(),
+            estimates.fold(0, u64::saturating_add),
         );
         let count = settings.common.snapshot.connections.min(parts.len());
         let mut connections = Vec::new();
@@ -166,6 +175,10 @@ impl Snapshot {
 
     pub(crate) fn progress(&self) -> Progress {
         self.parts.progress()
+    }
+
+    pub(crate) fn report(&self, metrics: &Metrics) {
+        self.parts.report(metrics);
     }
 
     pub(crate) async fn close(self) {

@@ -1,13 +1,16 @@
 //! The source task, which connects a [`Capture`] to the runtime.
 
+mod backlog;
 mod capture;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use towpath_cdc::Batch;
+use towpath_connect::metrics::SourceMetrics;
 use towpath_connect::{
     ConfigMap, ConnectorError, OffsetMap, Result, SourceRecord, SourceTask, SourceTaskContext,
 };
@@ -32,6 +35,8 @@ struct Running {
     offered: Option<OffsetMap>,
     /// An error that occurred after the last poll had read records. The next poll returns it.
     failure: Option<ConnectorError>,
+    /// Measures the slot's lag until it is dropped.
+    _backlog: JoinSet<()>,
 }
 
 #[async_trait]
@@ -42,9 +47,10 @@ impl SourceTask for PostgresTask {
         let partition = OffsetMap::new().with(PARTITION_KEY, settings.common.naming.prefix.as_str());
         let stored = context.offset(&partition).await?;
         let max_batch_size = settings.common.max_batch_size;
-        let mut capture = Capture::new(settings, stored.as_ref())?;
+        let mut capture = Capture::new(Arc::clone(&settings), stored.as_ref())?;
         capture.connect().await?;
         self.running = Some(Running {
+            _backlog: backlog::watch(settings, Arc::clone(&capture.metrics)),
             capture,
             partition: Arc::new(partition),
             max_batch_size,
@@ -91,6 +97,10 @@ impl SourceTask for PostgresTask {
             running.capture.confirm(Position::from_offset(offset)?.resume);
         }
         Ok(())
+    }
+
+    fn metrics(&self) -> Option<Arc<dyn SourceMetrics>> {
+        Some(Arc::clone(&self.running.as_ref()?.capture.metrics) as _)
     }
 
     fn commits_filtered_offsets(&self) -> bool {

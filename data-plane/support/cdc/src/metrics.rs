@@ -23,12 +23,16 @@ pub struct EventCounts {
     pub created: u64,
     pub updated: u64,
     pub deleted: u64,
+    /// The logical messages, which applications write to the log.
+    pub messages: u64,
     /// The changes of tables that are not captured, and skipped operations.
     pub filtered: u64,
     /// The updates that `skip.messages.without.change` dropped.
     pub unchanged: u64,
     /// The changes that could not be converted and were skipped.
     pub erroneous: u64,
+    /// The same for the rows of snapshots.
+    pub erroneous_rows: u64,
     pub transactions: u64,
 }
 
@@ -183,6 +187,12 @@ impl Metrics {
         let is_completed = snapshot.map(|snapshot| snapshot.ended.is_some());
         let attributes = [
             ("TotalNumberOfEventsSeen", number(state.events.read)),
+            ("TotalNumberOfReadEventsSeen", number(state.events.read)),
+            ("TotalNumberOfCreateEventsSeen", 0.0),
+            ("TotalNumberOfUpdateEventsSeen", 0.0),
+            ("TotalNumberOfDeleteEventsSeen", 0.0),
+            ("NumberOfEventsFiltered", 0.0),
+            ("NumberOfErroneousEvents", number(state.events.erroneous_rows)),
             ("MilliSecondsSinceLastEvent", millis_since(state.last_read)),
             ("TotalTableCount", number(progress.tables)),
             (
@@ -198,6 +208,7 @@ impl Metrics {
             // An interrupted snapshot resumes, so it counts as running.
             ("SnapshotAborted", 0.0),
             ("SnapshotPaused", 0.0),
+            ("SnapshotPausedDurationInSeconds", 0.0),
             (
                 "SnapshotDurationInSeconds",
                 number(duration.unwrap_or_default().as_secs()),
@@ -218,6 +229,8 @@ impl Metrics {
             ("TotalNumberOfCreateEventsSeen", number(events.created)),
             ("TotalNumberOfUpdateEventsSeen", number(events.updated)),
             ("TotalNumberOfDeleteEventsSeen", number(events.deleted)),
+            ("TotalNumberOfReadEventsSeen", 0.0),
+            ("TotalNumberOfLogicalMessageEventsSeen", number(events.messages)),
             ("NumberOfEventsFiltered", number(events.filtered)),
             ("NumberOfUnchangedEventsSkipped", number(events.unchanged)),
             ("NumberOfErroneousEvents", number(events.erroneous)),

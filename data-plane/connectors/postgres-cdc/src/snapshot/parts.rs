@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use towpath_cdc::{Batch, Change, Marker};
+use towpath_cdc::{Batch, Change, Marker, Metrics};
 use towpath_connect::{OffsetMap, Result};
 use towpath_postgres_wire::{Cell, Tuple};
 
@@ -35,6 +35,8 @@ pub(super) struct Parts {
     parts: Vec<Part>,
     /// For each table, the number of its parts that are not done.
     open: Vec<usize>,
+    /// For each table, the number of rows that have been read.
+    rows: Vec<u64>,
     /// The number of parts that have been handed out.
     started: usize,
     /// A part whose rows have all arrived, but whose last row is still held back.
@@ -59,6 +61,7 @@ impl Parts {
         }
         Self {
             has_emitted: !progress.done.is_empty() || tables.iter().any(|table| table.has_started),
+            rows: vec![0; tables.len()],
             tables,
             parts,
             open,
@@ -181,11 +184,26 @@ impl Parts {
                     .emit(&table.captured, Change::Read(converted), marker, output.batch)?;
                 output.batch.set_offset(output.offset.clone());
             }
-            Err(error) => output.records.tolerate(error, None)?,
+            Err(error) => {
+                output.records.tolerate(error, None)?;
+                output.records.emitter.counts.erroneous_rows += 1;
+            }
         }
         output.batch.add_bytes(row.byte_len());
+        self.rows[part.table] += 1;
         (self.has_emitted, table.has_started, part.last) = (true, true, Some(row));
         Ok(())
+    }
+
+    pub(super) fn table_names(&self) -> Vec<String> {
+        self.tables
+            .iter()
+            .map(|table| table.captured.layout.name.to_string())
+            .collect()
+    }
+
+    pub(super) fn report(&self, metrics: &Metrics) {
+        metrics.advance_snapshot(self.done.len(), &self.rows);
     }
 
     /// What has been emitted so far.

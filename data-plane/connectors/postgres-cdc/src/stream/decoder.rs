@@ -144,6 +144,7 @@ impl Decoder {
     fn commit(&mut self, end: Lsn, time: i64, records: &mut Records, batch: &mut Batch) -> Result<()> {
         (self.is_in_transaction, self.repeated) = (false, None);
         records.position.commit(Kind::Commit, end);
+        records.emitter.counts.transactions += 1;
         records.label_transaction();
         if let Some(transactions) = &mut records.emitter.transactions
             && let Some(record) = transactions.end(time.div_euclid(1000))?
@@ -183,8 +184,15 @@ impl Decoder {
         // Convert first: the position must not pass a change that fails the task.
         let change = match self.relations.get(relation)?.map(|table| (table, convert(table))) {
             Some((table, Ok(change))) => Some((table, change)),
-            Some((_, Err(error))) => records.tolerate(error, Some(lsn)).map(|()| None)?,
-            None => None,
+            Some((_, Err(error))) => {
+                records.tolerate(error, Some(lsn))?;
+                records.emitter.counts.erroneous += 1;
+                None
+            }
+            None => {
+                records.emitter.counts.filtered += 1;
+                None
+            }
         };
         records.position.change(kind, lsn, count);
         let Some((table, change)) = change else {
@@ -213,6 +221,8 @@ impl Decoder {
         if self.message_prefixes.admits(prefix) {
             records.label_transaction();
             batch.push(self.messages.record(prefix, content, records)?);
+            records.emitter.counts.streamed += 1;
+            records.emitter.counts.messages += 1;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::mem;
 use std::sync::Arc;
 
 use tokio::time::{Instant, sleep_until};
-use towpath_cdc::{Batch, Heartbeats, SnapshotWhen};
+use towpath_cdc::{Batch, Heartbeats, Metrics, SnapshotWhen};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::Lsn;
 use tracing::{info, warn};
@@ -21,6 +21,7 @@ use crate::stream::Stream;
 
 pub(super) struct Capture {
     settings: Arc<Settings>,
+    pub(super) metrics: Arc<Metrics>,
     records: Records,
     /// Whether `records.position` is valid. It is not until an offset has been read or the server has given one.
     has_position: bool,
@@ -71,7 +72,13 @@ impl Capture {
             .as_ref()
             .map(|_| settings.common.snapshot.delay)
             .unwrap_or_default();
+        let common = &settings.common;
         Ok(Self {
+            metrics: Arc::new(Metrics::new(
+                "postgres",
+                &common.naming.prefix,
+                &common.metric_tags,
+            )),
             records,
             has_position: position.is_some(),
             snapshot,
@@ -119,7 +126,7 @@ impl Capture {
             self.records.position.time = towpath_clock::now_ms().saturating_mul(1000);
             let exported = created.as_ref().map(|created| created.snapshot.as_str());
             Phase::Snapshot(Box::new(
-                Snapshot::start(database, exported, progress, &self.records).await?,
+                Snapshot::start(database, exported, progress, &self.records, &self.metrics).await?,
             ))
         } else if streams {
             let stream = Stream::start(database, &self.records).await?;
@@ -188,6 +195,12 @@ impl Capture {
         if outcome.is_err() {
             self.phase = Phase::Disconnected;
         }
+        self.metrics.set_events(
+            self.records.emitter.counts,
+            self.records.position.time.div_euclid(1000),
+        );
+        self.metrics
+            .set_connected(matches!(self.phase, Phase::Streaming(_)));
         outcome
     }
 
@@ -202,6 +215,7 @@ impl Capture {
             Phase::Snapshot(snapshot) => {
                 let outcome = snapshot.read(&mut self.records, batch, &offset, deadline).await;
                 self.snapshot = Some(snapshot.progress());
+                snapshot.report(&self.metrics);
                 if outcome? {
                     self.finish_snapshot(batch).await?;
                 }
@@ -230,6 +244,7 @@ impl Capture {
 
     async fn finish_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
         info!("the snapshot is complete");
+        self.metrics.complete_snapshot();
         self.snapshot = None;
         self.delayed_until = Instant::now() + self.settings.common.snapshot.streaming_delay;
         if let Some(heartbeats) = &mut self.heartbeats {

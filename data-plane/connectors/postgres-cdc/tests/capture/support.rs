@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;
+use towpath_connect::metrics::SourceMetrics;
 use towpath_connect::{
     ConfigMap, ConnectorError, ErrorKind, OffsetMap, OffsetReader, PluginFactory, Result, SourceConnector,
     SourceRecord, SourceTask, SourceTaskContext, Value,
@@ -231,6 +232,10 @@ impl Task {
                 Err(error) => return (records, error),
             }
         }
+    }
+
+    pub(crate) fn metrics(&self) -> Arc<dyn SourceMetrics> {
+        self.task.metrics().unwrap()
     }
 
     /// Tells the task that an offset is durably stored.
