@@ -20,6 +20,7 @@ fn server(towpath_version: Option<&str>, config: &Value, states: &[Value]) -> Re
         json!({"version": "4.3.1", "kafka_cluster_id": "k", "towpath_version": towpath_version}),
     );
     get("/connectors", json!(["a"]));
+    get("/connectors/a/offsets", json!({"offsets": []}));
     let connector = json!({"name": "a", "type": "sink", "config": config});
     server.answer("PUT /connectors/a/config", 200, &connector.to_string());
     get("/connectors/a", connector);
