@@ -1,7 +1,5 @@
 //! Loads AWS credentials from the configured source, optionally assumes a role with them, and renews them.
 
-mod instance;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +8,10 @@ use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use reqsign_aws_v4 as aws;
 use reqsign_core::time::Timestamp;
-use reqsign_core::{
-    CommandExecute, CommandOutput, Context, Error, FileRead, OsEnv, ProvideCredential,
-    ProvideCredentialChain, ProvideCredentialDyn, Signer, SigningCredential,
-};
+use reqsign_core::{Context, ProvideCredentialDyn, Signer, SigningCredential};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
+use towpath_aws_credentials::{DefaultChain, InstanceRole};
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::error::Chain;
@@ -23,10 +19,8 @@ use towpath_connector_kit::SettingError;
 use towpath_connector_kit::key::{long, secret, text};
 use tracing::warn;
 
-use super::transport::Transport;
 use crate::keys::Flavour;
 use crate::settings::{Values, class_name};
-use instance::InstanceRole;
 
 const ID: &str = "aws.access.key.id";
 const SECRET: &str = "aws.secret.access.key";
@@ -54,18 +48,6 @@ struct Cached {
     /// Until this instant the credential is reused without a refresh, unless it expires first.
     fresh_until: Instant,
 }
-
-/// The default provider chain, in the Java SDK's order: environment, web identity, profile, container, EC2 instance.
-#[derive(Debug)]
-struct DefaultChain {
-    configured: aws::DefaultCredentialProvider,
-    /// The EC2 provider. Its own chain turns the lookup error outside EC2 into a log line and "no credentials".
-    instance: ProvideCredentialChain<aws::Credential>,
-}
-
-/// Reads the files and runs the `credential_process` programs that the worker's AWS profile refers to.
-#[derive(Debug)]
-struct LocalSystem;
 
 fn class_key(flavour: Flavour) -> &'static str {
     flavour.pick("s3.credentials.provider.class", "aws.credentials.provider")
@@ -118,14 +100,6 @@ fn is_default_class(class: &str) -> bool {
         class,
         "" | "DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider" | ASSUME_ROLE
     )
-}
-
-pub(super) fn context(transport: Transport) -> Context {
-    Context::new()
-        .with_env(OsEnv)
-        .with_file_read(LocalSystem)
-        .with_command_execute(LocalSystem)
-        .with_http_send(transport)
 }
 
 impl Credentials {
@@ -208,39 +182,12 @@ impl Cached {
     }
 }
 
-impl DefaultChain {
-    fn new() -> Self {
-        let others = aws::DefaultCredentialProvider::builder()
-            .no_env()
-            .no_web_identity()
-            .no_imds();
-        Self {
-            configured: others
-                .build()
-                .push_front(aws::AssumeRoleWithWebIdentityCredentialProvider::new())
-                .push_front(aws::EnvCredentialProvider::new()),
-            instance: ProvideCredentialChain::new().push(InstanceRole),
-        }
-    }
-}
-
-impl ProvideCredential for DefaultChain {
-    type Credential = aws::Credential;
-
-    async fn provide_credential(&self, context: &Context) -> reqsign_core::Result<Option<aws::Credential>> {
-        match self.configured.provide_credential(context).await? {
-            None => self.instance.provide_credential(context).await,
-            found => Ok(found),
-        }
-    }
-}
-
 fn source(values: &Values<'_>) -> Result<Provider, SettingError> {
     let key = class_key(values.flavour);
     Ok(match class_name(values, key) {
         class if is_default_class(class) => match (values.optional(ID), values.optional(SECRET)) {
             (Some(id), Some(secret)) => Arc::new(aws::StaticCredentialProvider::new(id, secret)),
-            (None, None) => Arc::new(DefaultChain::new()),
+            (None, None) => Arc::new(DefaultChain::default()),
             _ => {
                 return Err(SettingError::new(
                     ID,
@@ -287,35 +234,6 @@ impl CredentialProvider for Credentials {
             secret_key: found.secret_access_key,
             token: found.session_token,
         }))
-    }
-}
-
-impl FileRead for LocalSystem {
-    async fn file_read(&self, path: &str) -> reqsign_core::Result<Vec<u8>> {
-        tokio::fs::read(path)
-            .await
-            .map_err(|cause| Error::unexpected(format!("could not read `{path}`")).with_source(cause))
-    }
-}
-
-impl CommandExecute for LocalSystem {
-    async fn command_execute(
-        &self,
-        program: &str,
-        arguments: &[&str],
-    ) -> reqsign_core::Result<CommandOutput> {
-        let output = tokio::process::Command::new(program)
-            .args(arguments)
-            .kill_on_drop(true)
-            .output()
-            .await;
-        let output = output
-            .map_err(|cause| Error::unexpected(format!("could not run `{program}`")).with_source(cause))?;
-        Ok(CommandOutput {
-            status: output.status.code().unwrap_or(-1),
-            stdout: output.stdout,
-            stderr: output.stderr,
-        })
     }
 }
 

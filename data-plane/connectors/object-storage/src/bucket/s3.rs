@@ -8,7 +8,7 @@ use towpath_connect::ConfigKey;
 use towpath_connector_kit::SettingError;
 use towpath_connector_kit::key::{choice, flag, list, secret, text};
 
-use super::aws_credentials::{self, Credentials};
+use super::aws_credentials::Credentials;
 use super::canned_acl::{self, CannedAcl};
 use super::{Connection, allowed, label};
 use crate::keys::Flavour;
@@ -65,7 +65,7 @@ pub(super) fn store(
     connection: Connection<'_>,
 ) -> Result<Box<dyn ObjectStore>, SettingError> {
     let region = label(values, values.flavour.pick("s3.region", "aws.s3.region"))?;
-    let context = aws_credentials::context(connection.transport.clone());
+    let context = towpath_aws_credentials::context(connection.transport.clone());
     let credentials = Arc::new(Credentials::read(values, region, context)?);
     let mut builder = AmazonS3Builder::new()
         .with_region(region)

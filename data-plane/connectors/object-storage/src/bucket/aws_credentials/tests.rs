@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use reqsign_core::{HttpSend, StaticEnv};
+use reqsign_core::{Error, HttpSend, StaticEnv};
+use towpath_aws_credentials::LocalSystem;
 use towpath_connect::ConfigMap;
 
 use super::*;

@@ -11,8 +11,9 @@ const TOKEN_HEADER: &str = "x-aws-ec2-metadata-token";
 /// The timeout for the IMDSv2 token request. With a hop limit of 1, the response never reaches a container.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The credentials of the EC2 instance's role.
 #[derive(Debug)]
-pub(super) struct InstanceRole;
+pub struct InstanceRole;
 
 /// An HTTP wrapper for the IMDSv1 fallback: a failed token request yields an empty token, which later requests omit.
 #[derive(Debug)]

@@ -1,0 +1,88 @@
+//! Finds AWS credentials as the Java SDK does, for the S3 sink and the MSK login.
+
+mod instance;
+
+use reqsign_aws_v4 as aws;
+use reqsign_core::{
+    CommandExecute, CommandOutput, Context, Error, FileRead, HttpSend, OsEnv, ProvideCredential,
+    ProvideCredentialChain,
+};
+
+pub use instance::InstanceRole;
+
+/// The default provider chain, in the Java SDK's order: environment, web identity, profile, container, EC2 instance.
+#[derive(Debug)]
+pub struct DefaultChain {
+    configured: aws::DefaultCredentialProvider,
+    /// The EC2 provider. Its own chain turns the lookup error outside EC2 into a log line and "no credentials".
+    instance: ProvideCredentialChain<aws::Credential>,
+}
+
+/// Reads the files and runs the `credential_process` programs that the worker's AWS profile refers to.
+#[derive(Debug)]
+pub struct LocalSystem;
+
+/// Returns the context in which providers see the worker's environment and files, and send requests with `transport`.
+pub fn context(transport: impl HttpSend) -> Context {
+    Context::new()
+        .with_env(OsEnv)
+        .with_file_read(LocalSystem)
+        .with_command_execute(LocalSystem)
+        .with_http_send(transport)
+}
+
+impl Default for DefaultChain {
+    fn default() -> Self {
+        let others = aws::DefaultCredentialProvider::builder()
+            .no_env()
+            .no_web_identity()
+            .no_imds();
+        Self {
+            configured: others
+                .build()
+                .push_front(aws::AssumeRoleWithWebIdentityCredentialProvider::new())
+                .push_front(aws::EnvCredentialProvider::new()),
+            instance: ProvideCredentialChain::new().push(InstanceRole),
+        }
+    }
+}
+
+impl ProvideCredential for DefaultChain {
+    type Credential = aws::Credential;
+
+    async fn provide_credential(&self, context: &Context) -> reqsign_core::Result<Option<aws::Credential>> {
+        match self.configured.provide_credential(context).await? {
+            None => self.instance.provide_credential(context).await,
+            found => Ok(found),
+        }
+    }
+}
+
+impl FileRead for LocalSystem {
+    async fn file_read(&self, path: &str) -> reqsign_core::Result<Vec<u8>> {
+        tokio::fs::read(path)
+            .await
+            .map_err(|cause| Error::unexpected(format!("could not read `{path}`")).with_source(cause))
+    }
+}
+
+impl CommandExecute for LocalSystem {
+    async fn command_execute(
+        &self,
+        program: &str,
+        arguments: &[&str],
+    ) -> reqsign_core::Result<CommandOutput> {
+        let output = tokio::process::Command::new(program)
+            .args(arguments)
+            .kill_on_drop(true)
+            .output()
+            .await;
+        let output = output
+            .map_err(|cause| Error::unexpected(format!("could not run `{program}`")).with_source(cause))?;
+        Ok(CommandOutput {
+            status: output.status.code().unwrap_or(-1),
+            stdout: output.stdout,
+            stderr: output.stderr,
+        })
+    }
+}
