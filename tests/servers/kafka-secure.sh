@@ -1,9 +1,10 @@
 # shellcheck shell=bash
-# Apache Kafka behind TLS: one listener with SASL, one that asks clients for a certificate. Certificates are for
+# Apache Kafka behind TLS: one listener with SASL, one that asks clients for a certificate, and one that verifies
+# tokens with kafka/TokenValidator.java and ends each session when its token expires. Certificates are for
 # localhost and 127.0.0.1, from an authority of this server's own, in the folder KAFKA_SECURE_KEYS.
 
 about="Apache Kafka, TLS, SASL PLAIN alice/alice-secret, SCRAM-SHA-512 bob/bob-secret, OAUTHBEARER, GSSAPI"
-ports=(main tls internal controller)
+ports=(main tls internal controller tokens)
 
 # shellcheck source=tests/servers/kafka/jars.sh
 source "$files/kafka/jars.sh"
@@ -11,6 +12,12 @@ source "$files/kafka/jars.sh"
 source "$files/kafka/kerberos.sh"
 
 keys=$(cache_folder kafka-keys "$files/kafka-secure.sh")
+validator=$(cache_folder kafka-token-validator "$files/kafka/TokenValidator.java" "$files/kafka/pom.xml")
+
+build_validator() { # FOLDER
+    "$(need_jdk 17)/bin/javac" -J-XX:TieredStopAtLevel=1 -proc:none -cp "$kafka_home/lib/*" -d "$1" \
+        "$files/kafka/TokenValidator.java"
+}
 
 # An authority, and a server and a client certificate that it signed, each as PEM (key and chain) and PKCS#12.
 make_keys() { # FOLDER
@@ -35,9 +42,9 @@ node.id=1
 controller.quorum.bootstrap.servers=127.0.0.1:$(port controller)
 controller.listener.names=CONTROLLER
 inter.broker.listener.name=INTERNAL
-listeners=SASL_SSL://127.0.0.1:$(port main),SSL://127.0.0.1:$(port tls),INTERNAL://127.0.0.1:$(port internal),CONTROLLER://127.0.0.1:$(port controller)
-advertised.listeners=SASL_SSL://localhost:$(port main),SSL://localhost:$(port tls),INTERNAL://127.0.0.1:$(port internal)
-listener.security.protocol.map=SASL_SSL:SASL_SSL,SSL:SSL,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT
+listeners=SASL_SSL://127.0.0.1:$(port main),SSL://127.0.0.1:$(port tls),TOKENS://127.0.0.1:$(port tokens),INTERNAL://127.0.0.1:$(port internal),CONTROLLER://127.0.0.1:$(port controller)
+advertised.listeners=SASL_SSL://localhost:$(port main),SSL://localhost:$(port tls),TOKENS://localhost:$(port tokens),INTERNAL://127.0.0.1:$(port internal)
+listener.security.protocol.map=SASL_SSL:SASL_SSL,SSL:SSL,TOKENS:SASL_SSL,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT
 ssl.keystore.type=PKCS12
 ssl.keystore.location=$keys/server.p12
 ssl.keystore.password=secret
@@ -48,6 +55,10 @@ sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER,GSSAPI
 listener.name.sasl_ssl.plain.sasl.jaas.config=$jaas.plain.PlainLoginModule required user_alice="alice-secret";
 listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config=$jaas.scram.ScramLoginModule required;
 listener.name.sasl_ssl.oauthbearer.sasl.jaas.config=$jaas.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";
+listener.name.tokens.sasl.enabled.mechanisms=OAUTHBEARER
+listener.name.tokens.oauthbearer.sasl.jaas.config=$jaas.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";
+listener.name.tokens.oauthbearer.sasl.server.callback.handler.class=TokenValidator
+listener.name.tokens.oauthbearer.connections.max.reauth.ms=60000
 log.dirs=$data
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=5
@@ -63,6 +74,7 @@ END
 prepare() {
     need_command openssl openssl
     build_once "$keys" make_keys
+    build_once "$validator" build_validator
     write_configuration
     format_storage "$dir/broker.properties" --add-scram 'SCRAM-SHA-512=[name=bob,password=bob-secret]'
 }
@@ -71,7 +83,8 @@ launch() {
     write_configuration
     kafka_java -Xms128m -Xmx512m -XX:+UseSerialGC "$broker_compiler"
     command+=("$(kerberos_option)")
-    command+=(kafka.Kafka "$dir/broker.properties")
+    # The last class path takes precedence.
+    command+=(-cp "$kafka_home/lib/*:$validator" kafka.Kafka "$dir/broker.properties")
 }
 
 ready() { tail -c "+$log_start" "$log" | grep -q 'Kafka Server started'; }
@@ -80,6 +93,7 @@ addresses() {
     cat <<END
 KAFKA_SECURE_SASL=localhost:$(port main)
 KAFKA_SECURE_TLS=localhost:$(port tls)
+KAFKA_SECURE_TOKENS=localhost:$(port tokens)
 KAFKA_SECURE_KEYS=$keys
 END
 }

@@ -12,7 +12,7 @@ use futures::TryFutureExt as _;
 use rdkafka::admin::{
     AdminClient, AdminOptions, NewTopic as KafkaTopic, ResourceSpecifier, TopicReplication,
 };
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{ClientError, NewTopic, Subscription};
 use towpath_librdkafka::{
-    DropOnThread, ErrorCode, GroupOffsets, GroupOffsetsError, LoggingContext,
+    Authenticated, DropOnThread, ErrorCode, GroupOffsets, GroupOffsetsError, LoggingContext,
     TopicPartition as GroupPartition, change_group_offsets, controller_id, take_connection_error,
 };
 
@@ -37,7 +37,7 @@ const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
 /// How often to check for connection errors while waiting for a response.
 const ERROR_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-type KafkaAdmin = DropOnThread<AdminClient<LoggingContext>>;
+type KafkaAdmin = DropOnThread<Authenticated<AdminClient<LoggingContext>>>;
 
 /// Runs admin operations with a given set of admin client settings.
 #[derive(Clone)]
@@ -262,9 +262,7 @@ impl Admin {
 
     /// Creates a client for one request. It is dropped on another thread, so cancelling the request does not block.
     fn client(&self) -> KafkaResult<KafkaAdmin> {
-        self.config
-            .create_with_context(LoggingContext)
-            .map(DropOnThread::new)
+        Authenticated::admin(&self.config).map(DropOnThread::new)
     }
 
     fn options(&self) -> AdminOptions {
@@ -356,7 +354,7 @@ pub(crate) async fn group_offsets(
     let (config, timeout) = (librdkafka.to_client_config(), local.api_timeout);
     // This consumer does not subscribe, so it does not join the group or cause a rebalance.
     blocking(&what, move || {
-        let consumer: BaseConsumer<LoggingContext> = config.create_with_context(LoggingContext)?;
+        let consumer = Authenticated::consumer(&config)?;
         let metadata = consumer.fetch_metadata(None, timeout)?;
         let mut wanted = TopicPartitionList::new();
         for topic in metadata.topics().iter().filter(|topic| is_meant(topic.name())) {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{Headers, Message};
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use towpath_kafka_api::{ClientError, CompactedRecord, CompactedTopic, NewTopic};
-use towpath_librdkafka::{ErrorCode, LoggingContext, ResilientConsumer};
+use towpath_librdkafka::{Authenticated, ErrorCode, ResilientConsumer};
 
 use crate::admin::{Admin, blocking};
 use crate::config::Translated;
@@ -93,7 +93,7 @@ async fn ends(
     config.set("isolation.level", "read_uncommitted");
     let topic = topic.to_owned();
     blocking(what, move || {
-        let consumer: BaseConsumer<LoggingContext> = config.create_with_context(LoggingContext)?;
+        let consumer = Authenticated::consumer(&config)?;
         let metadata = consumer.fetch_metadata(Some(&topic), timeout)?;
         if let Some(error) = metadata.topics().iter().find_map(MetadataTopic::error) {
             return Err(KafkaError::MetadataFetch(error.into()));

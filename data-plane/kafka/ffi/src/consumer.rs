@@ -222,6 +222,8 @@ impl BatchConsumer {
             match events::read(&event) {
                 events::Seen::Nothing => {}
                 events::Seen::Error(mut error) => {
+                    let rk = self.inner.client().native_ptr();
+                    (error.code, error.text) = crate::tokens::reclassify(rk, error.code, error.text);
                     if let (RDKafkaErrorCode::Fatal, Some((code, _))) =
                         (error.code, self.inner.client().fatal_error())
                     {

@@ -13,6 +13,7 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 
 use crate::native::{self, Event};
 use crate::producer::ConnectionError;
+use crate::tokens;
 
 /// A client context that logs as producers do. Errors are logged only at debug level, because callers get them from
 /// their requests.
@@ -48,7 +49,8 @@ pub fn take_connection_error<C: ClientContext>(client: &Client<C>) -> Option<Con
         let code = RDKafkaErrorCode::from(event.error());
         // `AllBrokersDown` does not include the cause.
         if event.kind() == sys::RD_KAFKA_EVENT_ERROR && code != RDKafkaErrorCode::AllBrokersDown {
-            last = Some(ConnectionError::new(code, event.error_text()));
+            let (code, text) = tokens::reclassify(client.native_ptr(), code, event.error_text());
+            last = Some(ConnectionError::new(code, text));
         }
     }
     // SAFETY: the reference is ours and not used after this.

@@ -22,6 +22,7 @@ mod mock;
 mod native;
 mod producer;
 mod rebootstrap;
+mod tokens;
 
 pub use consumer::{
     BatchConsumer, Commit, Coverage, GroupError, GroupEvent, GroupMetadata, GroupView, MIN_FETCH_BYTES,
@@ -41,6 +42,7 @@ pub use producer::{
 };
 pub use rdkafka_sys::types::RDKafkaErrorCode as ErrorCode;
 pub use rebootstrap::ResilientConsumer;
+pub use tokens::{Authenticated, TOKEN_LOGIN};
 
 /// Name and value of a header.
 pub type Header = (Arc<str>, Option<Bytes>);

@@ -440,8 +440,9 @@ impl Shared {
     }
 
     fn note_connection_error(&self, event: &Event) {
-        let mut connection_error =
-            ConnectionError::new(RDKafkaErrorCode::from(event.error()), event.error_text());
+        let (code, text) =
+            crate::tokens::reclassify(self.client.ptr(), event.error().into(), event.error_text());
+        let mut connection_error = ConnectionError::new(code, text);
         tracing::debug!(client = %self.client.name(), code = %connection_error.code, "{}", connection_error.text);
         // A fatal error is not about the connection, and `AllBrokersDown` does not include the cause.
         if !matches!(

@@ -24,6 +24,7 @@ use rdkafka_sys as sys;
 use crate::context::LoggingContext;
 use crate::drop_on_thread::DropOnThread;
 use crate::native;
+use crate::tokens::Authenticated;
 
 /// The interval between checks. An outage of the only broker lasts longer than this.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -167,12 +168,12 @@ struct Watching {
     /// Declared first so that it is dropped first. A consumer that loses its brokers while closing does not reconnect
     /// to leave its group.
     _guard: RebootstrapGuard,
-    consumer: BaseConsumer<LoggingContext>,
+    consumer: Authenticated<BaseConsumer<LoggingContext>>,
 }
 
 impl ResilientConsumer {
     pub fn new(config: &ClientConfig) -> KafkaResult<Self> {
-        let consumer: BaseConsumer<LoggingContext> = config.create_with_context(LoggingContext)?;
+        let consumer = Authenticated::consumer(config)?;
         let rk =
             NonNull::new(consumer.client().native_ptr()).expect("the crate checks that there is a client");
         // SAFETY: the consumer owns the client and is dropped after the guard. Moving the consumer does not move the client.

@@ -54,6 +54,11 @@ impl Services {
         self.get("KAFKA_BOOTSTRAP")
     }
 
+    /// `host:port` of the secure Kafka's listener that verifies OAUTHBEARER tokens and enforces their expiry.
+    pub fn kafka_with_tokens(&self) -> &str {
+        self.get("KAFKA_SECURE_TOKENS")
+    }
+
     pub fn kafka_secure(&self) -> SecureKafka {
         SecureKafka {
             sasl: self.get("KAFKA_SECURE_SASL").to_owned(),

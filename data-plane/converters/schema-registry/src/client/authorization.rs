@@ -18,6 +18,15 @@ impl Login {
         match self {
             Self::Urls(users) => users.get(url).and_then(Option::as_ref).map(sensitive).transpose(),
             Self::Fixed(header) => sensitive(header).map(Some),
+            Self::OAuth(oauth) if let Some(kafka) = &oauth.kafka => match kafka.tokens().token().await {
+                Ok(token) => sensitive(&Password::new(format!("Bearer {}", token.value.expose()))).map(Some),
+                Err(error) if error.is_transient => Err(RegistryError::Unavailable {
+                    address: "login".to_owned(),
+                    problem: format!("failed: {error}"),
+                    source: None,
+                }),
+                Err(error) => Err(RegistryError::Unusable(format!("login failed: {error}"))),
+            },
             Self::OAuth(oauth) => match oauth.tokens.token(http).await {
                 Ok(token) => Ok(Some(token.header)),
                 Err(error) => Err(login_error(&oauth.tokens.request().url, error)),
@@ -33,7 +42,10 @@ impl Login {
     /// Discards the cached token after the registry rejects it.
     pub(super) async fn forget_token(&self) {
         if let Self::OAuth(oauth) = self {
-            oauth.tokens.invalidate().await;
+            match &oauth.kafka {
+                Some(kafka) => kafka.tokens().refresh().await,
+                None => oauth.tokens.invalidate().await,
+            }
         }
     }
 }

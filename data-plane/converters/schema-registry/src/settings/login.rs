@@ -1,6 +1,6 @@
 //! Authentication settings for the registry.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine;
@@ -9,6 +9,7 @@ use towpath_connect::{ConfigMap, ConnectorError, ParsedConfig, Password, Result}
 use towpath_http_client::Credentials;
 use towpath_http_client::oauth::{Refresh, TokenRequest, TokenSource};
 use towpath_key_stores::Login as Jaas;
+use towpath_token_logins::{TokenLogin, Tokens};
 use url::Url;
 
 use super::filled;
@@ -32,8 +33,51 @@ pub(crate) enum Login {
 #[derive(Clone, Debug)]
 pub(crate) struct OAuth {
     pub(crate) tokens: Arc<TokenSource>,
+    /// The inherited Kafka login, if its tokens are used instead of those of `tokens`.
+    pub(crate) kafka: Option<KafkaLogin>,
     /// The `extension_identityPoolId` option of `sasl.jaas.config`, if the Kafka login is inherited.
     identity_pool: Option<String>,
+}
+
+/// A login whose tokens are shared with the worker's Kafka clients.
+#[derive(Clone, Debug)]
+pub(crate) struct KafkaLogin {
+    login: Box<TokenLogin>,
+    /// Set by the first request, so that validating a configuration fetches no token.
+    tokens: OnceLock<Arc<Tokens>>,
+}
+
+impl KafkaLogin {
+    /// Returns `None` if the converter's own settings change the token request or its connection.
+    fn read(config: &ConfigMap, url: &Url, jaas: &Jaas) -> Result<Option<Self>> {
+        const OVERRIDES: [&str; 5] = [
+            "bearer.auth.cache.",
+            "bearer.auth.issuer.",
+            "bearer.auth.client.",
+            "bearer.auth.scope",
+            "proxy.host",
+        ];
+        let has = |part: &str| {
+            let is_filled = |value: Option<&str>| value.is_some_and(|value| !value.trim().is_empty());
+            config
+                .iter()
+                .any(|(key, value)| key.contains(part) && is_filled(value))
+        };
+        let uses_registry_tls = has("schema.registry.ssl.") && jaas.options_with("ssl.").next().is_none();
+        if uses_registry_tls || OVERRIDES.into_iter().any(has) {
+            return Ok(None);
+        }
+        let login = TokenLogin::client_credentials(url, jaas)
+            .map_err(|error| ConnectorError::config(format!("`{}` {}", error.key, error.message)))?;
+        Ok(Some(Self {
+            login: Box::new(login),
+            tokens: OnceLock::new(),
+        }))
+    }
+
+    pub(crate) fn tokens(&self) -> &Tokens {
+        self.tokens.get_or_init(|| self.login.tokens())
+    }
 }
 
 impl Login {
@@ -61,10 +105,10 @@ impl Login {
                     "`bearer.auth.token` must be set, as `{BEARER}` is STATIC_TOKEN"
                 ))),
             },
-            (None, Some("OAUTHBEARER")) => OAuth::read(parsed, None).map(Self::OAuth),
+            (None, Some("OAUTHBEARER")) => OAuth::read(config, parsed, None).map(Self::OAuth),
             (None, Some("SASL_OAUTHBEARER_INHERIT")) => {
                 let kafka = kafka_login(parsed, &format!("`{BEARER}` is SASL_OAUTHBEARER_INHERIT"))?;
-                OAuth::read(parsed, Some(&kafka)).map(Self::OAuth)
+                OAuth::read(config, parsed, Some(&kafka)).map(Self::OAuth)
             }
             (None, Some(_)) => Err(ConnectorError::config(format!(
                 "`{BEARER}` must be STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT; others are not supported"
@@ -121,7 +165,7 @@ fn inherited(parsed: &ParsedConfig) -> Result<Login> {
 
 impl OAuth {
     /// Parses the OAuth settings. `kafka` is the inherited `sasl.jaas.config`, which `bearer.auth.*` keys override.
-    fn read(parsed: &ParsedConfig, kafka: Option<&Jaas>) -> Result<Self> {
+    fn read(config: &ConfigMap, parsed: &ParsedConfig, kafka: Option<&Jaas>) -> Result<Self> {
         const ENDPOINT: &str = "bearer.auth.issuer.endpoint.url";
         const KAFKA_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
         const CLIENT: &str = "bearer.auth.client.id";
@@ -149,6 +193,7 @@ impl OAuth {
         let buffer =
             u64::try_from(parsed.long("bearer.auth.cache.expiry.buffer.seconds")).unwrap_or_default();
         Ok(Self {
+            kafka: kafka.map_or(Ok(None), |jaas| KafkaLogin::read(config, &url, jaas))?,
             tokens: Arc::new(TokenSource::new(TokenRequest {
                 refresh: Refresh::Ahead(Duration::from_secs(buffer)),
                 ..TokenRequest::new(url, &Credentials::new(client, secret), scope)

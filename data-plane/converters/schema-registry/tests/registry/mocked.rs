@@ -270,6 +270,37 @@ async fn a_wrong_path_is_never_taken_for_a_missing_schema() {
 }
 
 #[tokio::test]
+async fn an_inherited_login_uses_the_token_of_the_kafka_clients() {
+    let mock = Mock::start(|line| match line {
+        "POST /token" => (200, r#"{"access_token":"abc","expires_in":3600}"#),
+        _ => (200, r#"{"id":1}"#),
+    })
+    .await;
+    let endpoint = format!("{}/token", mock.url);
+    let jaas =
+        "OAuthBearerLoginModule required clientId=alice clientSecret=secret extension_logicalCluster=k;";
+    let settings = [
+        STRATEGY,
+        ("bearer.auth.credentials.source", "SASL_OAUTHBEARER_INHERIT"),
+        ("sasl.jaas.config", jaas),
+        ("sasl.oauthbearer.token.endpoint.url", &endpoint),
+        ("bearer.auth.scope", "registry"),
+    ];
+    let get = |key: &str| Some(settings.iter().find(|(known, _)| *known == key)?.1);
+    let jaas = towpath_key_stores::Login::parse(jaas).unwrap();
+    let (kafka, _) = towpath_token_logins::TokenLogin::read(&get, &jaas).unwrap();
+    kafka.tokens().token().await.unwrap();
+    // A scope of its own makes the second converter fetch its own token.
+    for settings in [&settings[..4], &settings[..]] {
+        let mut serde = serde(&mock.url, settings);
+        writer(&mut serde, "t", &record("A", &[])).await.unwrap();
+    }
+    let (asked, register) = (mock.asked(), "POST /subjects/t-value/versions");
+    assert_eq!(paths(&asked), ["POST /token", register, "POST /token", register]);
+    assert!(asked[1].contains("authorization: Bearer abc\r\n"), "{}", asked[1]);
+}
+
+#[tokio::test]
 async fn a_token_that_has_just_ended_is_replaced() {
     static ENDED: AtomicBool = AtomicBool::new(true);
     let mock = Mock::start(|line| match line {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rdkafka::error::{KafkaError, KafkaResult};
 use tokio::time::Instant;
 use towpath_kafka_api::ClientError;
-use towpath_librdkafka::{ErrorCode, ping, take_connection_error};
+use towpath_librdkafka::{ErrorCode, TOKEN_LOGIN, ping, take_connection_error};
 
 use super::{Admin, KafkaAdmin, answered, blocking};
 use crate::errors::kafka_error;
@@ -20,8 +20,8 @@ const PING_ATTEMPTS: usize = 3;
 /// Reads the cluster id, with a round trip to a broker each time.
 #[derive(Default)]
 pub(crate) struct Probe {
-    /// The cached client, kept after its first success if it uses an OAuth endpoint. A new client per check would need
-    /// a new token, so an outage of the endpoint would fail the check while the tasks' tokens are still valid.
+    /// The cached client, kept after its first success if it logs in with a token. Like the tasks' connections, its
+    /// connection can outlast the token, so an outage of the token's source fails the check no sooner than the tasks.
     kept: OnceLock<Arc<KafkaAdmin>>,
 }
 
@@ -55,7 +55,7 @@ impl Probe {
             Err(KafkaError::MetadataFetch(ErrorCode::OperationTimedOut))
         });
         let id = answered(&client, WHAT, found).await?;
-        if admin.config.get("sasl.oauthbearer.method") == Some("oidc") {
+        if admin.config.get(TOKEN_LOGIN).is_some() {
             self.kept.get_or_init(|| client);
         }
         Ok(id)

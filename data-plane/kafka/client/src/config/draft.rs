@@ -138,7 +138,7 @@ impl<'a> Draft<'a> {
 
     /// Records a warning about `key`, unless its value is one of Towpath's defaults.
     pub(super) fn warn(&mut self, key: &str, what_happens: impl Into<String>) {
-        if self.chosen(key).is_some() {
+        if self.chosen(key).is_some() || self.inherited.contains_key(key) {
             let (key, what_happens) = (self.full(key), what_happens.into());
             self.warnings.push(Warning { key, what_happens });
         }

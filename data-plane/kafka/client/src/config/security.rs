@@ -5,12 +5,21 @@ mod tokens;
 use towpath_key_stores::{
     Identity, KeyStoreError, Login, Passwords, certificates_to_pem, identity, key_to_pem, trusted,
 };
+use towpath_token_logins::AWS_MSK_IAM;
 
 use super::draft::Draft;
 
-const MECHANISMS: [&str; 5] = ["GSSAPI", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
+const MECHANISMS: [&str; 6] = [
+    "GSSAPI",
+    "PLAIN",
+    "SCRAM-SHA-256",
+    "SCRAM-SHA-512",
+    "OAUTHBEARER",
+    AWS_MSK_IAM,
+];
 
 pub(super) fn apply(draft: &mut Draft<'_>) {
+    tokens::check_client_handler(draft);
     let protocol = draft
         .filled("security.protocol")
         .unwrap_or("PLAINTEXT")
@@ -134,7 +143,7 @@ fn authentication(draft: &mut Draft<'_>) {
     };
     if mechanism == "GSSAPI" {
         super::kerberos::apply(draft, login.as_ref());
-    } else if mechanism == "OAUTHBEARER" {
+    } else if mechanism == "OAUTHBEARER" || mechanism == AWS_MSK_IAM {
         tokens::apply(draft, login.as_ref());
     } else {
         username_and_password(draft, login.as_ref());

@@ -29,7 +29,8 @@ const BYTES: &str = "does nothing: converters serialize the records, so clients 
 const CLASS: &str = "does nothing: Java classes are not loaded";
 const JVM_TLS: &str = "does nothing: TLS is done by OpenSSL, not by the JVM";
 const KERBEROS: &str = "does nothing: Kerberos tickets are renewed after half of their lifetime";
-const LOGIN: &str = "does nothing: librdkafka refreshes tokens automatically after 80% of their lifetime";
+const LOGIN: &str =
+    "does nothing: tokens are refreshed after 80% of their lifetime, with retries at most 10 s apart";
 const TOKEN_CHECK: &str = "does nothing: tokens are checked by the broker, not by the client";
 
 const fn row(key: &'static str, clients: &'static [Client], rule: Rule) -> Row {
@@ -223,7 +224,7 @@ pub(super) const ROWS: &[Row] = &[
     // Authentication and encryption.
     row("security.protocol", ALL, Elsewhere("security")),
     row("security.providers", ALL, Without(JVM_TLS)),
-    row("sasl.client.callback.handler.class", ALL, Without(CLASS)),
+    row("sasl.client.callback.handler.class", ALL, Elsewhere("security")),
     row("sasl.jaas.config", ALL, Elsewhere("security")),
     row("sasl.kerberos.kinit.cmd", ALL, Elsewhere("kerberos")),
     row("sasl.kerberos.min.time.before.relogin", ALL, Without(KERBEROS)),
@@ -232,8 +233,8 @@ pub(super) const ROWS: &[Row] = &[
     row("sasl.kerberos.ticket.renew.window.factor", ALL, Without(KERBEROS)),
     row("sasl.login.callback.handler.class", ALL, Elsewhere("security")),
     row("sasl.login.class", ALL, Without(CLASS)),
-    row("sasl.login.connect.timeout.ms", ALL, Without(LOGIN)),
-    row("sasl.login.read.timeout.ms", ALL, Without(LOGIN)),
+    row("sasl.login.connect.timeout.ms", ALL, Elsewhere("security")),
+    row("sasl.login.read.timeout.ms", ALL, Elsewhere("security")),
     row("sasl.login.refresh.buffer.seconds", ALL, Without(LOGIN)),
     row("sasl.login.refresh.min.period.seconds", ALL, Without(LOGIN)),
     row("sasl.login.refresh.window.factor", ALL, Without(LOGIN)),
@@ -241,79 +242,55 @@ pub(super) const ROWS: &[Row] = &[
     row("sasl.login.retry.backoff.max.ms", ALL, Without(LOGIN)),
     row("sasl.login.retry.backoff.ms", ALL, Without(LOGIN)),
     row("sasl.mechanism", ALL, Elsewhere("security")),
-    row(
-        "sasl.oauthbearer.assertion.algorithm",
-        ALL,
-        Text("sasl.oauthbearer.assertion.algorithm"),
-    ),
-    row(
-        "sasl.oauthbearer.assertion.claim.aud",
-        ALL,
-        Text("sasl.oauthbearer.assertion.claim.aud"),
-    ),
+    row("sasl.oauthbearer.assertion.algorithm", ALL, Elsewhere("security")),
+    row("sasl.oauthbearer.assertion.claim.aud", ALL, Elsewhere("security")),
     row(
         "sasl.oauthbearer.assertion.claim.exp.seconds",
         ALL,
-        Number("sasl.oauthbearer.assertion.claim.exp.seconds", 1, INT),
+        Elsewhere("security"),
     ),
-    row(
-        "sasl.oauthbearer.assertion.claim.iss",
-        ALL,
-        Text("sasl.oauthbearer.assertion.claim.iss"),
-    ),
+    row("sasl.oauthbearer.assertion.claim.iss", ALL, Elsewhere("security")),
     row(
         "sasl.oauthbearer.assertion.claim.jti.include",
         ALL,
-        Flag("sasl.oauthbearer.assertion.claim.jti.include"),
+        Elsewhere("security"),
     ),
     row(
         "sasl.oauthbearer.assertion.claim.nbf.seconds",
         ALL,
-        Number("sasl.oauthbearer.assertion.claim.nbf.seconds", 0, INT),
+        Elsewhere("security"),
     ),
-    row(
-        "sasl.oauthbearer.assertion.claim.sub",
-        ALL,
-        Text("sasl.oauthbearer.assertion.claim.sub"),
-    ),
-    row(
-        "sasl.oauthbearer.assertion.file",
-        ALL,
-        Text("sasl.oauthbearer.assertion.file"),
-    ),
+    row("sasl.oauthbearer.assertion.claim.sub", ALL, Elsewhere("security")),
+    row("sasl.oauthbearer.assertion.file", ALL, Elsewhere("security")),
     row(
         "sasl.oauthbearer.assertion.private.key.file",
         ALL,
-        Text("sasl.oauthbearer.assertion.private.key.file"),
+        Elsewhere("security"),
     ),
     row(
         "sasl.oauthbearer.assertion.private.key.passphrase",
         ALL,
-        Text("sasl.oauthbearer.assertion.private.key.passphrase"),
+        Elsewhere("security"),
     ),
     row(
         "sasl.oauthbearer.assertion.template.file",
         ALL,
-        Text("sasl.oauthbearer.assertion.jwt.template.file"),
+        Elsewhere("security"),
     ),
     row(
         "sasl.oauthbearer.client.credentials.client.id",
         ALL,
-        Text("sasl.oauthbearer.client.id"),
+        Elsewhere("security"),
     ),
     row(
         "sasl.oauthbearer.client.credentials.client.secret",
         ALL,
-        Text("sasl.oauthbearer.client.secret"),
+        Elsewhere("security"),
     ),
     row("sasl.oauthbearer.clock.skew.seconds", ALL, Without(TOKEN_CHECK)),
     row("sasl.oauthbearer.expected.audience", ALL, Without(TOKEN_CHECK)),
     row("sasl.oauthbearer.expected.issuer", ALL, Without(TOKEN_CHECK)),
-    row(
-        "sasl.oauthbearer.header.urlencode",
-        ALL,
-        Without("does nothing: id and secret are sent as they are"),
-    ),
+    row("sasl.oauthbearer.header.urlencode", ALL, Elsewhere("security")),
     row(
         "sasl.oauthbearer.jwks.endpoint.refresh.ms",
         ALL,
@@ -332,14 +309,10 @@ pub(super) const ROWS: &[Row] = &[
     row("sasl.oauthbearer.jwks.endpoint.url", ALL, Without(TOKEN_CHECK)),
     row("sasl.oauthbearer.jwt.retriever.class", ALL, Elsewhere("security")),
     row("sasl.oauthbearer.jwt.validator.class", ALL, Without(TOKEN_CHECK)),
-    row("sasl.oauthbearer.scope", ALL, Text("sasl.oauthbearer.scope")),
+    row("sasl.oauthbearer.scope", ALL, Elsewhere("security")),
     row("sasl.oauthbearer.scope.claim.name", ALL, Without(TOKEN_CHECK)),
     row("sasl.oauthbearer.sub.claim.name", ALL, Without(TOKEN_CHECK)),
-    row(
-        "sasl.oauthbearer.token.endpoint.url",
-        ALL,
-        Text("sasl.oauthbearer.token.endpoint.url"),
-    ),
+    row("sasl.oauthbearer.token.endpoint.url", ALL, Elsewhere("security")),
     row(
         "ssl.cipher.suites",
         ALL,

@@ -29,4 +29,6 @@ mod settings;
 #[cfg(test)]
 mod support;
 #[cfg(test)]
+mod token_logins;
+#[cfg(test)]
 mod transactions;

@@ -28,7 +28,7 @@ fn key(kafka: &SecureKafka, file: &str) -> String {
 }
 
 /// Returns a client factory whose producers, consumers and admin clients all have these settings.
-fn worker(bootstrap: &str, settings: &[(&str, &str)]) -> RdKafkaClients {
+pub(crate) fn worker(bootstrap: &str, settings: &[(&str, &str)]) -> RdKafkaClients {
     let mut all = Vec::new();
     for prefix in ["", "producer.", "consumer."] {
         all.extend(
@@ -104,7 +104,7 @@ async fn tokens_come_from_the_endpoint_with_the_id_and_the_secret() {
             let count = connection.read(&mut request).await.unwrap();
             let request = String::from_utf8_lossy(&request[..count]).into_owned();
             // "id:secret" in Base64.
-            assert!(request.contains("Authorization: Basic aWQ6c2VjcmV0"), "{request}");
+            assert!(request.contains("authorization: Basic aWQ6c2VjcmV0"), "{request}");
             counted.fetch_add(1, Ordering::SeqCst);
             let body = format!(r#"{{"access_token":"{TOKEN}","token_type":"bearer","expires_in":3600}}"#);
             let answer = format!(

@@ -16,6 +16,7 @@ use super::{client_name, pipelining, text};
 use crate::drop_on_thread::DropOnThread;
 use crate::error::ClientError;
 use crate::rebootstrap::RebootstrapGuard;
+use crate::tokens::TokenFeed;
 
 /// librdkafka writes at most this much of an error text.
 const ERROR_TEXT_BYTES: usize = 512;
@@ -34,10 +35,11 @@ unsafe impl Send for Client {}
 // SAFETY: as above.
 unsafe impl Sync for Client {}
 
-/// Destroys the client when dropped. `guard` is dropped before the client, and the other fields after it.
+/// Destroys the client when dropped. `guard` and `feed` are dropped before the client, and the other fields after it.
 struct NativeOwner {
     rk: NonNull<sys::rd_kafka_t>,
     guard: Option<RebootstrapGuard>,
+    feed: Option<TokenFeed>,
     /// The client's opaque, which the throttle callback writes to.
     throttled_at: Arc<ThrottledAt>,
 }
@@ -48,6 +50,7 @@ unsafe impl Send for NativeOwner {}
 impl Drop for NativeOwner {
     fn drop(&mut self) {
         drop(self.guard.take());
+        drop(self.feed.take());
         // SAFETY: this is the only owner; topics and queues hold an `Arc` of the client, so they are gone by now.
         unsafe { sys::rd_kafka_destroy(self.rk.as_ptr()) };
     }
@@ -73,9 +76,12 @@ impl Client {
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
         // SAFETY: `NativeOwner` drops this value before it destroys the client.
         let guard = unsafe { RebootstrapGuard::new(rk, config) };
+        // SAFETY: as above.
+        let feed = unsafe { TokenFeed::new(rk.as_ptr(), config) };
         let owner = NativeOwner {
             rk,
             guard: Some(guard),
+            feed,
             throttled_at,
         };
         Ok(Self {

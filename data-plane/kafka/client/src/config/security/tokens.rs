@@ -1,78 +1,60 @@
-//! The OAUTHBEARER mechanism.
+//! The mechanisms OAUTHBEARER and AWS_MSK_IAM, whose tokens come from `towpath-token-logins`.
 
 use towpath_key_stores::Login;
+use towpath_librdkafka::TOKEN_LOGIN;
+use towpath_token_logins::TokenLogin;
 
 use crate::config::draft::Draft;
 
-/// Configures OAUTHBEARER from the JAAS options and the newer `sasl.oauthbearer.*` keys, which take precedence.
 pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
-    const JAAS: &str = "sasl.jaas.config";
-    let Some(login) = login.filter(|login| login.module_name() == "OAuthBearerLoginModule") else {
-        return draft.problem(
-            JAAS,
-            "must name `OAuthBearerLoginModule` for `sasl.mechanism=OAUTHBEARER`",
-        );
+    let Some(login) = login else {
+        let message = "must be set, and name `OAuthBearerLoginModule`, or `IAMLoginModule` for `AWS_MSK_IAM`";
+        return draft.problem("sasl.jaas.config", message);
     };
-    if draft.filled("sasl.oauthbearer.token.endpoint.url").is_none() {
-        return unsecured(draft, login);
-    }
-    handler(draft);
-    draft.set("sasl.oauthbearer.method", "oidc");
-    for (option, name) in [
-        ("clientId", "sasl.oauthbearer.client.id"),
-        ("clientSecret", "sasl.oauthbearer.client.secret"),
-        ("scope", "sasl.oauthbearer.scope"),
-    ] {
-        if let Some(value) = login.option(option)
-            && draft.settings.get(name).is_none()
-        {
-            draft.set(name, value);
-        }
-    }
-    let extensions: Vec<_> = login
-        .options_with("extension_")
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
-    if !extensions.is_empty() {
-        draft.set("sasl.oauthbearer.extensions", extensions.join(","));
-    }
-    let retriever = draft
-        .filled("sasl.oauthbearer.jwt.retriever.class")
-        .unwrap_or_default();
-    if retriever.ends_with("JwtBearerJwtRetriever") {
-        draft.set(
-            "sasl.oauthbearer.grant.type",
-            "urn:ietf:params:oauth:grant-type:jwt-bearer",
-        );
-    } else if draft.settings.get("sasl.oauthbearer.client.id").is_none()
-        || draft.settings.get("sasl.oauthbearer.client.secret").is_none()
+    draft.set("sasl.mechanism", "OAUTHBEARER");
+    if let Some(principal) = login.option("unsecuredLoginStringClaim_sub")
+        && draft.filled("sasl.oauthbearer.token.endpoint.url").is_none()
+        && draft
+            .filled("sasl.login.callback.handler.class")
+            .is_none_or(|class| class.ends_with("OAuthBearerUnsecuredLoginCallbackHandler"))
     {
-        draft.problem(JAAS, "must have the options `clientId` and `clientSecret`");
+        return unsecured(draft, login, principal);
+    }
+    match TokenLogin::read(&|key| draft.filled(key), login) {
+        Ok((login, warnings)) => {
+            draft.set(TOKEN_LOGIN, login.encode());
+            // Diverts librdkafka's token requests to a queue that nothing reads, because tokens are pushed to it.
+            draft.set("enable_sasl_queue", "true");
+            for warning in warnings {
+                draft.warn(warning.key, warning.message);
+            }
+        }
+        Err(error) => draft.problem(error.key, error.message),
     }
 }
 
-/// Configures unsigned tokens, for testing. The claims come from the login module's options.
-fn unsecured(draft: &mut Draft<'_>, login: &Login) {
-    let principal = login.option("unsecuredLoginStringClaim_sub");
-    let Some(principal) = principal else {
-        return draft.problem(
-            "sasl.oauthbearer.token.endpoint.url",
-            "must be set for `sasl.mechanism=OAUTHBEARER`",
-        );
-    };
+/// Configures unsigned tokens, for testing. librdkafka creates them.
+fn unsecured(draft: &mut Draft<'_>, login: &Login, principal: &str) {
     draft.set("enable.sasl.oauthbearer.unsecure.jwt", "true");
     draft.set("sasl.oauthbearer.config", format!("principal={principal}"));
+    let names = login.options_with("").map(|(name, _)| name);
+    let ignored: Vec<_> = names
+        .filter(|name| *name != "unsecuredLoginStringClaim_sub")
+        .collect();
+    if !ignored.is_empty() {
+        let message = format!("has options that this login ignores: `{}`", ignored.join("`, `"));
+        draft.warn("sasl.jaas.config", message);
+    }
 }
 
-fn handler(draft: &mut Draft<'_>) {
-    const KEY: &str = "sasl.login.callback.handler.class";
+/// Warns about a client callback handler, unless it is one of MSK's, which the MSK login replaces.
+pub(super) fn check_client_handler(draft: &mut Draft<'_>) {
+    const KEY: &str = "sasl.client.callback.handler.class";
+    const BUILT_IN: [&str; 2] = [".IAMClientCallbackHandler", ".IAMOAuthBearerLoginCallbackHandler"];
     if draft
         .filled(KEY)
-        .is_some_and(|class| !class.ends_with("OAuthBearerLoginCallbackHandler"))
+        .is_some_and(|class| !BUILT_IN.iter().any(|name| class.ends_with(name)))
     {
-        draft.warn(
-            KEY,
-            "is a Java class and is not loaded: tokens come from `sasl.oauthbearer.token.endpoint.url`",
-        );
+        draft.warn(KEY, "does nothing: Java classes are not loaded");
     }
 }

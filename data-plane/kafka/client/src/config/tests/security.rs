@@ -5,6 +5,8 @@ use std::fs;
 use towpath_connect::ConfigMap;
 use towpath_kafka_api::Client::{Admin, Consumer};
 use towpath_key_stores::Login;
+use towpath_librdkafka::TOKEN_LOGIN;
+use towpath_token_logins::TokenLogin;
 
 use super::super::{Layer, Translated, translate};
 use super::{overrides, problems};
@@ -81,80 +83,43 @@ fn plain_and_scram_take_name_and_password_from_the_login_module() {
 }
 
 #[test]
-fn oauthbearer_takes_id_secret_and_extensions_from_the_login_module() {
+fn token_logins_reach_librdkafka_as_oauthbearer() {
     let url = ("sasl.oauthbearer.token.endpoint.url", "https://idp/token");
-    let handler = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler";
-    let done = done(&sasl(
-        "OAUTHBEARER",
-        OAUTH,
-        &[url, ("sasl.login.callback.handler.class", handler)],
-    ));
-    for (name, expected) in [
-        ("sasl.oauthbearer.method", "oidc"),
-        ("sasl.oauthbearer.token.endpoint.url", "https://idp/token"),
-        ("sasl.oauthbearer.client.id", "id"),
-        ("sasl.oauthbearer.client.secret", "secret"),
-        ("sasl.oauthbearer.scope", "all"),
-        ("sasl.oauthbearer.extensions", "logicalCluster=lkc,pool=p"),
+    let handler = (
+        "sasl.client.callback.handler.class",
+        "software.amazon.msk.auth.iam.IAMClientCallbackHandler",
+    );
+    let msk = "software.amazon.msk.auth.iam.IAMLoginModule required;";
+    for settings in [
+        sasl("OAUTHBEARER", OAUTH, &[url]),
+        sasl("AWS_MSK_IAM", msk, &[handler]),
     ] {
-        assert_eq!(value(&done, name), Some(expected), "{name}");
+        let done = done(&settings);
+        assert_eq!(value(&done, "sasl.mechanism"), Some("OAUTHBEARER"));
+        assert!(TokenLogin::decode(value(&done, TOKEN_LOGIN).unwrap()).is_some());
+        assert_eq!(done.warnings, []);
+        done.librdkafka.to_client_config().create_native_config().unwrap();
     }
-    assert_eq!(done.warnings, []);
 }
 
 #[test]
-fn oauthbearer_prefers_the_newer_keys() {
+fn unknown_handlers_are_reported() {
     let settings = [
         ("sasl.oauthbearer.token.endpoint.url", "https://idp/token"),
-        ("sasl.oauthbearer.client.credentials.client.id", "new"),
-        ("sasl.oauthbearer.client.credentials.client.secret", "newer"),
-        ("sasl.oauthbearer.scope", "some"),
-        ("sasl.login.callback.handler.class", "com.example.Handler"),
+        ("sasl.client.callback.handler.class", "com.example.Client"),
+        ("sasl.login.callback.handler.class", "com.example.Login"),
     ];
     let done = done(&sasl("OAUTHBEARER", OAUTH, &settings));
-    assert_eq!(value(&done, "sasl.oauthbearer.client.id"), Some("new"));
-    assert_eq!(value(&done, "sasl.oauthbearer.client.secret"), Some("newer"));
-    assert_eq!(value(&done, "sasl.oauthbearer.scope"), Some("some"));
-    assert_eq!(done.warnings.len(), 1, "the Java class is named");
-}
-
-#[test]
-fn oauthbearer_with_an_assertion_needs_no_secret() {
-    let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ;";
-    let assertion = [
-        ("algorithm", "ES256", "algorithm"),
-        ("claim.aud", "a", "claim.aud"),
-        ("claim.exp.seconds", "60", "claim.exp.seconds"),
-        ("claim.iss", "i", "claim.iss"),
-        ("claim.jti.include", "true", "claim.jti.include"),
-        ("claim.nbf.seconds", "5", "claim.nbf.seconds"),
-        ("claim.sub", "s", "claim.sub"),
-        ("file", "/a", "file"),
-        ("private.key.file", "/k", "private.key.file"),
-        ("private.key.passphrase", "p", "private.key.passphrase"),
-        ("template.file", "/t", "jwt.template.file"),
-    ];
-    let mut settings = sasl(
-        "OAUTHBEARER",
-        jaas,
-        &[("sasl.oauthbearer.token.endpoint.url", "https://idp/token")],
+    let keys: Vec<_> = done.warnings.iter().map(|warning| warning.key.clone()).collect();
+    assert_eq!(
+        keys,
+        [1, 2].map(|index| format!("x.override.{}", settings[index].0))
     );
-    let retriever = "org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever";
-    settings.push(("sasl.oauthbearer.jwt.retriever.class".into(), retriever.into()));
-    for (key, value, _) in assertion {
-        settings.push((format!("sasl.oauthbearer.assertion.{key}"), value.into()));
-    }
-    let done = done(&settings);
-    let grant = "urn:ietf:params:oauth:grant-type:jwt-bearer";
-    assert_eq!(value(&done, "sasl.oauthbearer.grant.type"), Some(grant));
-    for (_, expected, name) in assertion {
-        assert_eq!(
-            value(&done, &format!("sasl.oauthbearer.assertion.{name}")),
-            Some(expected),
-            "{name}"
-        );
-    }
-    done.librdkafka.to_client_config().create_native_config().unwrap();
+    let wrong = wrong(&sasl("OAUTHBEARER", OAUTH, &settings[2..]));
+    assert!(
+        wrong.contains("sasl.login.callback.handler.class: names `Login`"),
+        "{wrong}"
+    );
 }
 
 #[test]

@@ -1,0 +1,177 @@
+//! The login of Google's `GcpLoginCallbackHandler`: an access token from the application default credentials (ADC),
+//! wrapped in the format that Managed Service for Apache Kafka expects.
+
+use std::path::PathBuf;
+
+use reqsign_core::Context;
+use reqwest::Url;
+use serde_json::{Value as Json, json};
+use towpath_key_stores::private_key;
+
+use crate::endpoint::{JWT_BEARER_GRANT, http_url, no_token};
+use crate::options::{Finding, HANDLER, Options};
+use crate::{LoginError, Source, Token, jwt, read_file, requests};
+
+const FILE_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+const PRINCIPAL_VARIABLE: &str = "GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL";
+const TOKEN_URL: &str = "https://oauth2.googleapis.com/token";
+const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
+
+/// The application default credentials. The files are JSON.
+enum Credentials {
+    ServiceAccount(Json),
+    User(Json),
+    /// The URL of the default service account on the metadata server.
+    Metadata(String),
+}
+
+/// Checks that the worker has credentials of a supported type.
+pub(crate) fn read(options: &Options<'_>) -> Result<Source, Finding> {
+    match Credentials::find(&options.environment) {
+        Ok(_) => Ok(Source::Google),
+        Err(error) => Err(Finding::new(
+            HANDLER,
+            format!("needs Google credentials: {error}"),
+        )),
+    }
+}
+
+pub(crate) async fn fetch(environment: &Context) -> Result<Token, LoginError> {
+    let credentials = Credentials::find(environment)?;
+    let (url, response) = credentials.request_token().await?;
+    let response: Json = serde_json::from_slice(&response).unwrap_or_default();
+    let access_token = response["access_token"].as_str().ok_or_else(|| no_token(&url))?;
+    let lifetime_ms = jwt::seconds_as_ms(&response["expires_in"]).ok_or_else(|| no_token(&url))?;
+    let now_ms = towpath_clock::now_ms();
+    let principal = match variable(environment, PRINCIPAL_VARIABLE) {
+        Some(principal) => principal,
+        None => credentials.email(&response).await?,
+    };
+    let expiry = now_ms.saturating_add(lifetime_ms) / 1000;
+    let header = json!({"typ": "JWT", "alg": "GOOG_OAUTH2_TOKEN"});
+    let claims = json!({"exp": expiry, "iat": now_ms / 1000, "scope": "kafka", "sub": principal});
+    let parts = [header.to_string(), claims.to_string(), access_token.to_owned()];
+    Ok(Token::new(parts.map(jwt::encode).join("."), expiry * 1000))
+}
+
+impl Credentials {
+    fn find(environment: &Context) -> Result<Self, LoginError> {
+        let Some(path) = variable(environment, FILE_VARIABLE).or_else(|| gcloud_file(environment)) else {
+            if variable(environment, "NO_GCE_CHECK").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+                let message =
+                    format!("`{FILE_VARIABLE}` is not set, and `NO_GCE_CHECK` excludes the metadata server");
+                return Err(LoginError::permanent(message));
+            }
+            let host = variable(environment, "GCE_METADATA_HOST");
+            let host = host.as_deref().unwrap_or("metadata.google.internal");
+            return Ok(Self::Metadata(format!(
+                "http://{host}/computeMetadata/v1/instance/service-accounts/default"
+            )));
+        };
+        let file: Json = serde_json::from_slice(&read_file(&path)?).unwrap_or_default();
+        match file["type"].as_str() {
+            Some("service_account") => Ok(Self::ServiceAccount(file)),
+            Some("authorized_user") => Ok(Self::User(file)),
+            Some(other) => Err(LoginError::permanent(format!(
+                "`{path}` has the type `{other}`; only `service_account` and `authorized_user` are supported"
+            ))),
+            None => Err(LoginError::permanent(format!(
+                "`{path}` is not a credentials file"
+            ))),
+        }
+    }
+
+    /// Returns the URL that was asked, and its response.
+    async fn request_token(&self) -> Result<(Url, Vec<u8>), LoginError> {
+        match self {
+            Self::Metadata(account) => metadata(&format!("{account}/token?scopes={SCOPE}")).await,
+            Self::ServiceAccount(file) => {
+                let assertion = assertion(file)?;
+                post(
+                    file,
+                    &[("grant_type", JWT_BEARER_GRANT), ("assertion", &assertion)],
+                )
+                .await
+            }
+            Self::User(file) => {
+                let mut form = vec![("grant_type", "refresh_token")];
+                for name in ["client_id", "client_secret", "refresh_token"] {
+                    form.push((name, field(file, name)?));
+                }
+                post(file, &form).await
+            }
+        }
+    }
+
+    /// Returns the address of the account that `response` was issued to.
+    async fn email(&self, response: &Json) -> Result<String, LoginError> {
+        match self {
+            Self::ServiceAccount(file) => field(file, "client_email").map(str::to_owned),
+            Self::Metadata(account) => {
+                let (_, email) = metadata(&format!("{account}/email")).await?;
+                Ok(String::from_utf8_lossy(&email).trim().to_owned())
+            }
+            Self::User(_) => {
+                let claims = response["id_token"]
+                    .as_str()
+                    .and_then(jwt::claims)
+                    .unwrap_or_default();
+                claims["email"].as_str().map(str::to_owned).ok_or_else(|| {
+                    LoginError::permanent(format!(
+                        "Google did not name the user; set `{PRINCIPAL_VARIABLE}`"
+                    ))
+                })
+            }
+        }
+    }
+}
+
+fn variable(environment: &Context, name: &str) -> Option<String> {
+    environment.env_var(name).filter(|value| !value.is_empty())
+}
+
+/// The file that `gcloud auth application-default login` writes, if it exists.
+fn gcloud_file(environment: &Context) -> Option<String> {
+    let folder = variable(environment, "CLOUDSDK_CONFIG").map(PathBuf::from);
+    let folder = folder.or_else(|| Some(environment.home_dir()?.join(".config/gcloud")))?;
+    let path = folder.join("application_default_credentials.json");
+    path.is_file().then(|| path.display().to_string())
+}
+
+fn field<'a>(file: &'a Json, name: &str) -> Result<&'a str, LoginError> {
+    let value = file[name].as_str();
+    value.ok_or_else(|| LoginError::permanent(format!("the Google credentials file has no `{name}`")))
+}
+
+fn assertion(file: &Json) -> Result<String, LoginError> {
+    let key = private_key(field(file, "private_key")?.as_bytes(), None)
+        .map_err(|cause| LoginError::permanent(format!("the Google credentials file {cause}")))?;
+    let mut header = json!({"alg": "RS256", "typ": "JWT"});
+    if let Some(id) = file["private_key_id"].as_str() {
+        header["kid"] = id.into();
+    }
+    let now = towpath_clock::now_ms() / 1000;
+    let issuer = field(file, "client_email")?;
+    let claims = json!({"iss": issuer, "scope": SCOPE, "aud": TOKEN_URL, "iat": now, "exp": now + 3600});
+    jwt::sign(&header, &claims, key.secret_der())
+}
+
+async fn post(file: &Json, form: &[(&str, &str)]) -> Result<(Url, Vec<u8>), LoginError> {
+    let url = http_url(file["token_uri"].as_str().unwrap_or(TOKEN_URL))
+        .ok_or_else(|| LoginError::permanent("the Google credentials file has an invalid `token_uri`"))?;
+    let request = requests::cloud_client(&url)?.post(url.clone()).form(form);
+    let body = requests::send(&url, request).await?;
+    Ok((url, body))
+}
+
+async fn metadata(url: &str) -> Result<(Url, Vec<u8>), LoginError> {
+    let url =
+        http_url(url).ok_or_else(|| LoginError::permanent("`GCE_METADATA_HOST` must be a host name"))?;
+    let request = requests::cloud_client(&url)?.get(url.clone());
+    let body = requests::send(&url, request.header("Metadata-Flavor", "Google")).await;
+    let body = body.map_err(|error| {
+        let message = format!("the metadata server {error}; outside Google Cloud, set `{FILE_VARIABLE}`");
+        LoginError::new(message, error.is_transient)
+    })?;
+    Ok((url, body))
+}

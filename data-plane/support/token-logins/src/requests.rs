@@ -1,0 +1,75 @@
+//! Sends requests to token services, and describes their failures without quoting a request or a response.
+
+use std::time::Duration;
+
+use reqwest::{Client, RequestBuilder, StatusCode, Url};
+use towpath_connect::error::Chain;
+use towpath_http_client::oauth::error_code;
+use towpath_http_client::{FailureKind, Proxy, Tls, Verification, read_body};
+
+use crate::LoginError;
+
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(20);
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+pub(crate) fn client(tls: &Tls, proxy: &Proxy, [connect, read]: [Duration; 2]) -> Result<Client, LoginError> {
+    let builder =
+        towpath_http_client::builder(tls, proxy).map_err(|error| LoginError::permanent(error.message))?;
+    let built = builder.connect_timeout(connect).timeout(connect + read).build();
+    built.map_err(|cause| LoginError::permanent(format!("cannot create an HTTP client: {}", Chain(&cause))))
+}
+
+/// Returns the client for a cloud provider's service. The services without TLS are local to the machine, so requests to
+/// them bypass the proxy.
+pub(crate) fn cloud_client(url: &Url) -> Result<Client, LoginError> {
+    let tls =
+        Tls::read("", |_| None, Verification::Full).map_err(|error| LoginError::permanent(error.message))?;
+    let proxy = match url.scheme() {
+        "http" => Proxy::Direct,
+        _ => Proxy::Environment,
+    };
+    client(&tls, &proxy, [CONNECT_TIMEOUT, READ_TIMEOUT])
+}
+
+/// Names a service in a message. The rest of its URL may contain a secret.
+pub(crate) fn origin(url: &Url) -> String {
+    url.origin().ascii_serialization()
+}
+
+/// Returns the status and the body of the response.
+pub(crate) async fn exchange(
+    url: &Url,
+    request: RequestBuilder,
+) -> Result<(StatusCode, Vec<u8>), LoginError> {
+    let failed = |cause: reqwest::Error| {
+        let kind = FailureKind::from_error(&cause);
+        let (service, what) = (origin(url), kind.description());
+        let message = format!("{service} {what} ({})", Chain(&cause.without_url()));
+        LoginError::new(message, kind.is_transient())
+    };
+    let mut response = request.send().await.map_err(failed)?;
+    let mut body = Vec::new();
+    read_body(&mut response, &mut body, MAX_RESPONSE_BYTES)
+        .await
+        .map_err(failed)?;
+    Ok((response.status(), body))
+}
+
+/// Returns the body of a successful response.
+pub(crate) async fn send(url: &Url, request: RequestBuilder) -> Result<Vec<u8>, LoginError> {
+    match exchange(url, request).await? {
+        (status, body) if status.is_success() => Ok(body),
+        (status, body) => Err(rejection(url, status, error_code(&body))),
+    }
+}
+
+/// Describes an error response. Only 400, 401 and 403 reject the credentials: a proxy in front of a restarting service
+/// can send any other status, including 404.
+pub(crate) fn rejection(url: &Url, status: StatusCode, code: Option<&str>) -> LoginError {
+    let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
+    LoginError::new(
+        format!("{} responded with {status}{code}", origin(url)),
+        ![400, 401, 403].contains(&status.as_u16()),
+    )
+}

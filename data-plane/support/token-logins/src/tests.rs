@@ -1,0 +1,143 @@
+//! Runs the logins against a local mock, with a made-up environment that points every cloud service at that mock.
+
+mod cloud;
+mod oauth;
+
+use std::sync::Mutex;
+
+use axum::http::{HeaderMap, StatusCode, Uri};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use reqsign_core::StaticEnv;
+use serde_json::{Value as Json, json};
+use tokio::task::JoinSet;
+
+use super::*;
+
+type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+/// A server that records its requests. In all texts that it is given, `{mock}` stands for its `host:port`, and `{home}`
+/// for its folder.
+struct Mock {
+    address: String,
+    home: tempfile::TempDir,
+    /// Each request as `URI|Authorization header|body`.
+    requests: Arc<Mutex<Vec<String>>>,
+    response: Arc<Mutex<(u16, String)>>,
+    _serving: JoinSet<std::io::Result<()>>,
+}
+
+impl Mock {
+    async fn start() -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let requests = Arc::<Mutex<Vec<String>>>::default();
+        let token = json!({"access_token": "opaque", "expires_in": 3600});
+        let response = Arc::new(Mutex::new((200, token.to_string())));
+        let (log, next) = (Arc::clone(&requests), Arc::clone(&response));
+        let respond = move |uri: Uri, headers: HeaderMap, body: String| {
+            let authorization = headers
+                .get("authorization")
+                .map_or("", |value| value.to_str().unwrap());
+            log.lock().unwrap().push(format!("{uri}|{authorization}|{body}"));
+            let (status, body) = next.lock().unwrap().clone();
+            std::future::ready((StatusCode::from_u16(status).unwrap(), body))
+        };
+        let mut serving = JoinSet::new();
+        serving.spawn(axum::serve(listener, axum::Router::new().fallback(respond)).into_future());
+        Self {
+            address,
+            home: tempfile::tempdir().unwrap(),
+            requests,
+            response,
+            _serving: serving,
+        }
+    }
+
+    fn respond(&self, status: u16, body: &str) {
+        *self.response.lock().unwrap() = (status, body.to_owned());
+    }
+
+    fn take_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.requests.lock().unwrap())
+    }
+
+    fn fill(&self, text: &str) -> String {
+        let home = self.home.path().to_str().unwrap();
+        text.replace("{mock}", &self.address).replace("{home}", home)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.home.path().join(name), self.fill(text)).unwrap();
+    }
+
+    fn environment(&self, variables: Pairs<'_>) -> Context {
+        let base = [
+            ("AWS_EC2_METADATA_DISABLED", "true"),
+            ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://{mock}"),
+            ("AWS_ENDPOINT_URL_STS", "http://{mock}"),
+            ("GCE_METADATA_HOST", "{mock}"),
+        ];
+        let all = base.iter().chain(variables);
+        Context::new().with_env(StaticEnv {
+            home_dir: Some(self.home.path().to_owned()),
+            envs: all
+                .map(|(name, value)| ((*name).to_owned(), self.fill(value)))
+                .collect(),
+        })
+    }
+
+    /// Reads a login from the options of its login module and the other settings.
+    fn read(
+        &self,
+        options: &str,
+        settings: Pairs<'_>,
+        variables: Pairs<'_>,
+    ) -> Result<(TokenLogin, Vec<Finding>), Finding> {
+        let is_iam = settings.contains(&("sasl.mechanism", AWS_MSK_IAM));
+        let module = if is_iam {
+            "IAMLoginModule"
+        } else {
+            "OAuthBearerLoginModule"
+        };
+        let jaas = Login::parse(&format!("{module} required {};", self.fill(options))).unwrap();
+        let settings: Vec<_> = settings
+            .iter()
+            .map(|(key, value)| (*key, self.fill(value)))
+            .collect();
+        let get = |key: &str| Some(settings.iter().find(|(known, _)| *known == key)?.1.as_str());
+        TokenLogin::from_options(Options::new(&get, &jaas, self.environment(variables)))
+    }
+
+    async fn fetch(
+        &self,
+        options: &str,
+        settings: Pairs<'_>,
+        variables: Pairs<'_>,
+    ) -> Result<Token, LoginError> {
+        let (login, warnings) = self.read(options, settings, variables).unwrap();
+        assert_eq!(warnings, []);
+        let login = TokenLogin::decode(&login.encode()).unwrap();
+        let (environment, mut identity) = (self.environment(variables), msk::Identity::default());
+        Box::pin(login.source.fetch(&environment, &mut identity)).await
+    }
+}
+
+fn decode(part: &str) -> Vec<u8> {
+    URL_SAFE_NO_PAD.decode(part).unwrap()
+}
+
+/// Checks the signature of the assertion in a request, and returns its header and its claims.
+fn verified(request: &str, key: &ring::signature::UnparsedPublicKey<&[u8]>) -> (Json, Json) {
+    let assertion = request
+        .split_once("assertion=")
+        .unwrap()
+        .1
+        .split('&')
+        .next()
+        .unwrap();
+    let (content, signature) = assertion.rsplit_once('.').unwrap();
+    key.verify(content.as_bytes(), &decode(signature)).unwrap();
+    let header = serde_json::from_slice(&decode(content.split_once('.').unwrap().0)).unwrap();
+    (header, jwt::claims(assertion).unwrap())
+}
