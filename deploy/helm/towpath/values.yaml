@@ -18,7 +18,7 @@ kafka:
     clientCertKey: tls.crt
     clientKeyKey: tls.key
   sasl:
-    # PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER.
+    # PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM.
     mechanism: ""
     # With a user name, the Secret holds the password. Without one, it holds the whole sasl.jaas.config.
     username: ""

@@ -40,8 +40,8 @@ sasl.mechanism: {{ $sasl.mechanism }}
 {{- $secret := "${kafka-login:/etc/towpath-kafka:sasl}" }}
 {{- if not $sasl.username }}
 sasl.jaas.config: {{ quote $secret }}
-{{- else if eq $sasl.mechanism "OAUTHBEARER" }}
-{{- fail "OAUTHBEARER takes no `kafka.sasl.username`; put the whole `sasl.jaas.config` into the Secret" }}
+{{- else if has $sasl.mechanism (list "OAUTHBEARER" "AWS_MSK_IAM") }}
+{{- fail (printf "%s takes no `kafka.sasl.username`; put the whole `sasl.jaas.config` into the Secret" $sasl.mechanism) }}
 {{- else }}
 {{- $module := eq $sasl.mechanism "PLAIN" | ternary "plain.PlainLoginModule" "scram.ScramLoginModule" }}
 sasl.jaas.config: {{ printf "org.apache.kafka.common.security.%s required username=%q password=%q;" $module $sasl.username $secret | quote }}
