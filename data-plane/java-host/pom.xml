@@ -134,6 +134,25 @@
               <outputDirectory>${host.folder}/lib</outputDirectory>
             </configuration>
           </execution>
+          <!-- Only `./bundle` runs this. -->
+          <execution>
+            <id>bundle</id>
+            <configuration>
+              <artifactItems>
+                <artifactItem>
+                  <groupId>org.apache.kafka</groupId>
+                  <artifactId>connect-mirror</artifactId>
+                  <version>${kafka.version}</version>
+                </artifactItem>
+                <artifactItem>
+                  <groupId>org.apache.kafka</groupId>
+                  <artifactId>connect-mirror-client</artifactId>
+                  <version>${kafka.version}</version>
+                </artifactItem>
+              </artifactItems>
+              <outputDirectory>${host.folder}/bundled/mirror-maker-2</outputDirectory>
+            </configuration>
+          </execution>
         </executions>
       </plugin>
     </plugins>

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use crate::plugin_path::{self, Contents, PLUGIN_PATH};
 use crate::process::{Host, Program, opens_port};
-use crate::{Hosted, Language, manifest, unusable};
+use crate::{Hosted, Language, bundled, manifest, unusable};
 
 const MAIN_CLASS: &str = "io.towpath.host.Host";
 /// The location of the host in an installed package, relative to the worker executable's directory.
@@ -35,8 +35,8 @@ pub fn set_worker_file(file: &Path) {
     WORKER_FILE.get_or_init(|| file.to_owned());
 }
 
-/// Finds the plugins on `plugin.path`. If there are jars, blocks until a JVM has listed them. If Java or the host
-/// program is missing, the connectors are still listed, and report what is missing when used.
+/// Finds the bundled plugins and those on `plugin.path`. If that has jars, blocks until a JVM has listed them. If Java
+/// or the host program is missing, its connectors are still listed, and report what is missing when used.
 pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
     let path = file.get(PLUGIN_PATH).unwrap_or_default().trim();
     let mut hosted = Hosted::default();
@@ -44,7 +44,16 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
     for entry in plugin_path::entries(path).filter(|entry| !Path::new(entry).exists()) {
         warn!(entry, "`{PLUGIN_PATH}` names a folder or jar that does not exist");
     }
+    let mut bundled = match host_folder(file) {
+        Ok(host) if bundled::are_enabled(file) => bundled::plugins(&host),
+        _ => Vec::new(),
+    };
     if !contents.has_java() {
+        if !bundled.is_empty()
+            && let Ok(program) = program(file, path)
+        {
+            hosted.add(Host::new(program).with_known(&bundled), bundled, Language::Java);
+        }
         return hosted;
     }
     let asked = program(file, path).and_then(|program| {
@@ -57,7 +66,7 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
         })
     });
     match asked {
-        Ok((host, plugins)) => {
+        Ok((host, mut plugins)) => {
             if plugins.is_empty() {
                 warn!(
                     "no plugin was found on `{PLUGIN_PATH}`; if it names a plugin's own folder, name the parent instead"
@@ -65,6 +74,10 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
             } else {
                 info!(plugins = plugins.len(), "Java plugins are on `{PLUGIN_PATH}`");
             }
+            // A copy on `plugin.path` replaces the bundled one, even if it is older.
+            bundled.retain(|bundled| plugins.iter().all(|plugin| plugin.class != bundled.class));
+            let host = host.with_known(&bundled);
+            plugins.extend(bundled);
             hosted.add(host, plugins, Language::Java);
         }
         Err(reason) => {

@@ -3,6 +3,7 @@
 //! connector, task or request. Kafka clients, record delivery and offsets stay in the worker.
 
 mod blocking;
+mod bundled;
 mod connector;
 mod definition;
 mod failure;

@@ -332,7 +332,7 @@ pub(crate) struct DescribedPlugin {
     #[serde(default)]
     pub(crate) runs_stages: bool,
     /// The plugin's directory or jar.
-    location: Option<String>,
+    pub(crate) location: Option<String>,
 }
 
 /// A plugin, and where it was found.

@@ -46,7 +46,7 @@ pub(crate) struct Program {
     pub(crate) port_options: String,
     /// A comma-separated list of plugin directories and files.
     pub(crate) plugin_path: String,
-    /// The plugins that [`Host::discover`] found on `plugin_path`.
+    /// The plugins that [`Host::discover`] found on `plugin_path`, and the bundled ones.
     pub(crate) known: Vec<KnownPlugin>,
     /// The working directory. `None` uses the worker's.
     pub(crate) folder: Option<PathBuf>,
@@ -146,13 +146,19 @@ impl Drop for SocketFolder {
 
 impl Host {
     /// Runs the program briefly to list its plugins. The process is started again when a plugin is needed.
-    pub(crate) fn discover(mut program: Program) -> Result<(Self, Vec<DescribedPlugin>), HostError> {
+    pub(crate) fn discover(program: Program) -> Result<(Self, Vec<DescribedPlugin>), HostError> {
         let (_process, plugins) = Process::start(&program.with_options(program.quick_options))?;
-        program.known = plugins.iter().filter_map(KnownPlugin::from_described).collect();
-        Ok((Self::new(program), plugins))
+        Ok((Self::new(program).with_known(&plugins), plugins))
     }
 
-    fn new(program: Program) -> Self {
+    /// Adds plugins that the process loads from their locations, without a scan.
+    pub(crate) fn with_known(mut self, plugins: &[DescribedPlugin]) -> Self {
+        let known = plugins.iter().filter_map(KnownPlugin::from_described);
+        self.program.known.extend(known);
+        self
+    }
+
+    pub(crate) fn new(program: Program) -> Self {
         Self {
             program,
             running: Mutex::default(),

@@ -141,7 +141,7 @@ pub(crate) fn limit_hosts(config: &WorkerConfig, has_hosted_plugins: bool) -> to
     list.parse::<AllowedHosts>()?.enforce();
     if has_hosted_plugins {
         tracing::warn!(
-            "`{ALLOWED_HOSTS}` does not apply to the plugins on `plugin.path`; limit them with a firewall"
+            "`{ALLOWED_HOSTS}` does not apply to the plugins on `plugin.path`, or to bundled ones; limit them with a firewall"
         );
     }
     if config.defaults.override_policy == OverridePolicy::All {

@@ -76,6 +76,9 @@ fn data() -> Vec<ConfigKey> {
         ConfigKey::string("java.home").default_null().low(),
         ConfigKey::string("java.options").default("").low(),
         ConfigKey::string("java.host.path").default_null().low(),
+        ConfigKey::boolean("java.bundled.plugins.enable")
+            .default_null()
+            .low(),
         ConfigKey::long("java.stuck.timeout.ms")
             .default("120000")
             .valid(Validator::AtLeast(1000))
