@@ -10,6 +10,7 @@ mod dry_run;
 mod file_limit;
 mod kafka;
 mod levels;
+mod log4j;
 mod log_lines;
 mod logging;
 mod metrics;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
+use futures::future::OptionFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use towpath_config::worker_config::WorkerKind;
 use towpath_connect::Plugin;
@@ -17,6 +18,8 @@ use towpath_telemetry::{LogFormat, Program, Traces, init_subscriber, log_layer};
 use towpath_types::LogLevels;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
+use crate::log4j::Log4jFile;
+use crate::logging::log_control;
 use crate::{VERSION, Worker, WorkerSettings, log_filter, log_lines, task_runtime};
 
 /// The exit code for an invalid configuration: `EX_USAGE` in sysexits.h.
@@ -40,6 +43,9 @@ struct Args {
     /// The log format: `text`, or `json` for one object per line
     #[arg(long, env = "TOWPATH_LOG_FORMAT", default_value = "text")]
     log_format: LogFormat,
+    /// Take log levels from this Log4j 2 properties file once the worker has started, and follow changes to it
+    #[arg(long, value_name = "FILE")]
+    log4j_levels: Option<PathBuf>,
     /// Refuse to start unless the control plane and all `listeners` use TLS
     #[arg(long, env = "TOWPATH_REQUIRE_TLS")]
     require_tls: bool,
@@ -76,6 +82,9 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
             return BAD_CONFIGURATION.into();
         }
     };
+    // The settings come first, because they determine whether the worker has Java loggers.
+    let log4j = args.log4j_levels.zip(log_control().cloned());
+    let log4j = log4j.map(|(file, control)| Log4jFile::open(file, control));
     let traces = Traces::start(&Program {
         name: "towpath-worker",
         version: VERSION,
@@ -88,7 +97,7 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
             return BAD_CONFIGURATION.into();
         }
     };
-    let outcome = run_until_signal(settings);
+    let outcome = run_until_signal(settings, log4j);
     // Export failures have already been logged.
     traces.end(TRACES_DEADLINE);
     match outcome {
@@ -104,7 +113,10 @@ fn init_log(filter: impl Layer<Registry> + Send + Sync, format: LogFormat) {
     init_subscriber(filter, log_layer(format).and_then(log_lines()));
 }
 
-fn run_until_signal(settings: WorkerSettings) -> Result<(), Box<dyn Error + Send + Sync>> {
+fn run_until_signal(
+    settings: WorkerSettings,
+    log4j: Option<Log4jFile>,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
     let runtime = task_runtime()?;
     let outcome = runtime.block_on(async {
         let (mut terminate, mut interrupt) =
@@ -114,6 +126,7 @@ fn run_until_signal(settings: WorkerSettings) -> Result<(), Box<dyn Error + Send
         tokio::select! {
             _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
             _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
+            Some(never) = OptionFuture::from(log4j.map(Log4jFile::follow)) => match never {},
         }
         worker.stop().await;
         Ok(())
