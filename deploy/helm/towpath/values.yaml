@@ -1,7 +1,7 @@
 # Required: the image built from deploy/docker/Dockerfile, with its tag.
 image: ""
 imagePullSecrets: []
-# Required: Kafka's brokers, separated by commas.
+# Required for the chart's workers: Kafka's brokers, separated by commas.
 bootstrapServers: ""
 # Lets OpenShift choose the group that owns the volumes, as its restricted-v2 policy requires.
 openshift: false
@@ -52,6 +52,8 @@ nodes:
     mountToken: false
 
 workers:
+  # `false` installs only the control plane, for workers that run elsewhere, such as under Strimzi's operator.
+  enabled: true
   # With autoscaling, this is the minimum.
   replicas: 2
   # Keys of the worker configuration. They override those that the chart sets.
@@ -116,14 +118,18 @@ autoscaling:
   # The label of that metric that holds the release's name.
   releaseLabel: app_kubernetes_io_instance
 
-# Names of existing Secrets. Set both to turn on TLS and logins.
+# Names of existing Secrets. Set both to turn on TLS and logins; without the chart's workers, only the first.
 security:
   # With the keys cert.pem, ca.pem, crl.pem and access.yaml.
   nodeSecret: ""
   # With the keys cert.pem, ca.pem and crl.pem.
   workerSecret: ""
+  # `false` keeps TLS but needs no access.yaml: anyone who can reach the nodes or a worker's REST port may do anything.
+  logins: true
 
 networkPolicy:
   enabled: true
   # Who may reach the APIs and metrics from outside the release, as in `from` of a NetworkPolicy.
   clients: []
+  # Workers outside the release that may reach the nodes, in the same form.
+  workers: []

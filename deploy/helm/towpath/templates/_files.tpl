@@ -26,15 +26,19 @@ esac
 exec towpath-control-plane --peer-address 0.0.0.0:7084 --advertised-host "$pod.{{ $domain }}" "$@"
 {{- end }}
 
-{{- define "towpath.workerFile" -}}
+{{- define "towpath.endpoints" -}}
 {{- $endpoints := list }}
 {{- range until (int .Values.nodes.replicas) }}
 {{- $endpoints = append $endpoints (printf "%s-node-%d.%s:7083" $.Release.Name . (include "towpath.domain" $)) }}
 {{- end }}
+{{- join "," $endpoints }}
+{{- end }}
+
+{{- define "towpath.workerFile" -}}
 {{- $keys := dict
   "bootstrap.servers" (required "set `bootstrapServers` to Kafka's brokers" .Values.bootstrapServers)
   "group.id" .Release.Name
-  "control.plane.endpoints" (join "," $endpoints)
+  "control.plane.endpoints" (include "towpath.endpoints" .)
   "worker.admin.listener" "0.0.0.0:8084"
   "plugin.path" "/usr/share/towpath/plugins" }}
 {{- if .Values.workers.secrets }}

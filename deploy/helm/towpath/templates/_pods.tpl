@@ -3,6 +3,16 @@ What the chart's pods share. Each template takes (list $ COMPONENT), where COMPO
 Any value may be missing, because `helm upgrade --reuse-values` does not add the defaults of a newer chart.
 */}}
 
+{{/* Takes $. Empty if the release has only the control plane. */}}
+{{- define "towpath.hasWorkers" -}}
+{{- if ne (toString .Values.workers.enabled) "false" }}true{{ end }}
+{{- end }}
+
+{{/* Takes $. Empty if the nodes have no access file. */}}
+{{- define "towpath.hasLogins" -}}
+{{- if and .Values.security.nodeSecret (ne (toString .Values.security.logins) "false") }}true{{ end }}
+{{- end }}
+
 {{- define "towpath.labels" -}}
 app.kubernetes.io/name: towpath
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}

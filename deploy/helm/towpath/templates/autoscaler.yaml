@@ -1,4 +1,7 @@
 {{- if .Values.autoscaling.enabled }}
+{{- if not (include "towpath.hasWorkers" .) }}
+{{- fail "`autoscaling.enabled` needs `workers.enabled`" }}
+{{- end }}
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:

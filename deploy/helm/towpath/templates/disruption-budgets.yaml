@@ -1,4 +1,4 @@
-{{- range list "node" "worker" }}
+{{- range list "node" (include "towpath.hasWorkers" . | empty | ternary "" "worker") | compact }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -12,6 +12,10 @@ spec:
     - from: [{ podSelector: {{ $nodes }} }]
     - from: [{ podSelector: {{ $workers }} }]
       ports: [{ port: 7083 }]
+    {{- with .Values.networkPolicy.workers }}
+    - from: {{ toJson . }}
+      ports: [{ port: 7083 }]
+    {{- end }}
     {{- if (.Values.backups).schedule }}
     - from: [{ podSelector: {{ dict "matchLabels" (include "towpath.labels" (list . "backup") | fromYaml) | toJson }} }]
       ports: [{ port: 7083 }]
@@ -20,6 +24,7 @@ spec:
     - from: {{ toJson . }}
       ports: [{ port: 8083 }, { port: 7083 }]
     {{- end }}
+{{- if include "towpath.hasWorkers" . }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -35,4 +40,5 @@ spec:
     - from: {{ toJson . }}
       ports: [{ port: 8084 }]
     {{- end }}
+{{- end }}
 {{- end }}

@@ -1,6 +1,6 @@
 {{- $node := list . "node" }}
 {{- $secret := .Values.security.nodeSecret }}
-{{- if ne (empty $secret) (empty .Values.security.workerSecret) }}
+{{- if and (include "towpath.hasWorkers" .) (ne (empty $secret) (empty .Values.security.workerSecret)) }}
 {{- fail "set both `security.nodeSecret` and `security.workerSecret`, or neither" }}
 {{- end }}
 {{- $restoreVolume := (.Values.restore).volume }}
@@ -54,6 +54,8 @@ spec:
             - --tls-cert=/etc/towpath-security/cert.pem
             - --tls-ca=/etc/towpath-security/ca.pem
             - --tls-crl=/etc/towpath-security/crl.pem
+            {{- end }}
+            {{- if include "towpath.hasLogins" . }}
             - --access-file=/etc/towpath-security/access.yaml
             {{- end }}
           ports:

@@ -1,3 +1,4 @@
+{{- if include "towpath.hasWorkers" . }}
 {{- $worker := list . "worker" }}
 {{- $file := include "towpath.workerFile" . }}
 {{- $kafkaSecrets := include "towpath.kafkaSecrets" . }}
@@ -70,3 +71,4 @@ spec:
         {{- range .Values.workers.volumes }}
         - {{ toJson . }}
         {{- end }}
+{{- end }}
