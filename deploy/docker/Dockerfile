@@ -21,14 +21,16 @@ FROM debian:bookworm-slim
 # Set it to nothing for a smaller image that cannot run Java plugins.
 ARG JAVA=default-jre-headless
 # The certificates are for public brokers and token servers. Java's package needs the folder for manual pages.
-RUN mkdir -p /usr/share/man/man1 /usr/share/towpath/plugins \
+# Strimzi's `spec.build` runs curl and unzip in this image.
+RUN mkdir -p /usr/share/man/man1 /usr/share/towpath/plugins /opt/kafka/plugins \
     && apt-get update \
-    && apt-get install --yes --no-install-recommends ca-certificates libsasl2-modules-gssapi-mit $JAVA \
+    && apt-get install --yes --no-install-recommends ca-certificates curl libsasl2-modules-gssapi-mit unzip $JAVA \
     && apt-get clean \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --system --gid 999 towpath \
     && useradd --system --uid 999 --gid 999 --home-dir /var/lib/towpath --create-home --shell /usr/sbin/nologin towpath
 COPY --from=build /staged/ /usr/local/
+COPY deploy/strimzi/kafka_connect_run.sh /opt/kafka/
 # The control plane listens on 127.0.0.1 unless told otherwise, which nobody outside a container can reach.
 ENV TOWPATH_REST_ADDRESS=0.0.0.0:8083 \
     TOWPATH_GRPC_ADDRESS=0.0.0.0:7083 \

@@ -75,6 +75,8 @@ mod spread;
 #[cfg(test)]
 mod stability;
 #[cfg(test)]
+mod strimzi;
+#[cfg(test)]
 mod tables;
 #[cfg(test)]
 mod traces;
