@@ -110,3 +110,6 @@ impl Inbox {
         self.buffer = buffer;
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -205,3 +205,6 @@ fn relation(cursor: &mut Cursor<'_>) -> Result<Relation, DecodeError> {
     }
     Ok(relation)
 }
+
+#[cfg(test)]
+mod tests;

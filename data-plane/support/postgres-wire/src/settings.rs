@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use towpath_connect::config::Password;
+use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigMap, hosts};
 use towpath_connector_kit::SettingError;
 use towpath_database::postgres::options::{self as pgjdbc, ChannelBinding, ServerKind};
@@ -49,7 +50,7 @@ pub struct Settings {
     pub(crate) query_timeout: Option<Duration>,
     pub(crate) has_keepalive: bool,
     pub(crate) initial_statements: Vec<String>,
-    warnings: Vec<String>,
+    warnings: Vec<ConfigWarning>,
 }
 
 #[derive(Clone, Debug)]
@@ -101,8 +102,8 @@ impl Settings {
         &self.user
     }
 
-    /// One message for each property that is set but has no effect. Properties that only tune pgjdbc are not listed.
-    pub fn warnings(&self) -> &[String] {
+    /// One warning for each property that is set but has no effect. Properties that only tune pgjdbc are not listed.
+    pub fn warnings(&self) -> &[ConfigWarning] {
         &self.warnings
     }
 }
@@ -225,10 +226,13 @@ fn has_factory(properties: &Properties, classes: &[&str]) -> bool {
     classes.iter().any(|class| factory.ends_with(class))
 }
 
-fn warnings(config: &ConfigMap, properties: &Properties) -> Vec<String> {
+fn warnings(config: &ConfigMap, properties: &Properties) -> Vec<ConfigWarning> {
     let mut warnings = Vec::new();
     let mut warn = |name: &str, reason: &str| {
-        warnings.push(format!("`{}` has no effect: {reason}", key_of(config, name)));
+        warnings.push(ConfigWarning::new(
+            key_of(config, name),
+            format!("has no effect: {reason}"),
+        ));
     };
     let [supported, tuning] = pgjdbc::KNOWN;
     for name in properties.unknown_names(&[&CONNECTOR_KEYS, supported, tuning]) {
@@ -263,6 +267,14 @@ fn warnings(config: &ConfigMap, properties: &Properties) -> Vec<String> {
             "hosts are tried in order, because a replication slot is on one server",
         );
     }
-    warnings.extend(pgjdbc::gss_warning(properties));
+    if pgjdbc::gss_warning(properties).is_some() {
+        warn(
+            "gssEncMode",
+            "only TLS encrypts connections; use `database.sslmode`",
+        );
+    }
     warnings
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,204 @@
+//! Tests queries, session settings, timeouts and errors.
+
+use std::time::Duration;
+
+use towpath_connect::ConnectorError;
+use towpath_connect::error::ErrorKind;
+use towpath_postgres_wire::{Cell, Connection, Fetched, quote_identifier, quote_literal};
+use towpath_testkit::wait_until;
+
+use crate::database::{self, DEADLINE, open, shared, value};
+
+#[tokio::test]
+async fn several_statements_return_all_their_rows() {
+    let mut connection = open(&[]).await;
+    let odd = "a'b\\c\"é";
+    let sql = format!(
+        "SELECT 1; SET work_mem = '5MB'; SELECT {} AS {}, NULL AS b, '' AS c",
+        quote_literal(odd),
+        quote_identifier(odd)
+    );
+    let rows = connection.query(&sql).await.unwrap();
+    assert_eq!(rows.len(), 2);
+    assert_eq!(
+        rows[1].cells().collect::<Vec<_>>(),
+        [Cell::Text(odd.as_bytes()), Cell::Null, Cell::Text(b"")]
+    );
+    assert_eq!((rows[1].len(), rows[1].text(1), rows[1].text(3)), (3, None, None));
+    assert_eq!(connection.column_names(), [odd, "b", "c"]);
+    assert!(connection.query("").await.unwrap().is_empty());
+    let version = value(&mut connection, "SHOW server_version_num").await;
+    assert_eq!(connection.server_version().to_string(), version);
+    connection.close().await;
+}
+
+#[tokio::test]
+async fn value_formats_override_options_and_initial_statements() {
+    let overrides = [
+        (
+            "options",
+            "-c DateStyle=German -c statement_timeout=50000 -c bytea_output=escape",
+        ),
+        (
+            "initial.statements",
+            "SET TimeZone = 'Asia/Tokyo'; SET my.mark = 'a;;b'",
+        ),
+        ("ApplicationName", "tester"),
+    ];
+    let sql = "SELECT concat_ws('|', '2020-01-02 03:04Z'::timestamptz, 'a'::bytea, current_setting('statement_timeout'), \
+               current_setting('application_name'), current_setting('my.mark', true))";
+    let expected = "2020-01-02 03:04:00+00|\\x61|0|tester";
+    assert_eq!(
+        value(&mut open(&overrides).await, sql).await,
+        format!("{expected}|a;b")
+    );
+    let mut replication = Connection::open_replication(&shared(&overrides).await)
+        .await
+        .unwrap();
+    assert_eq!(value(&mut replication, sql).await, expected);
+
+    let error = Connection::open(&shared(&[("initial.statements", "SELEC")]).await)
+        .await
+        .unwrap_err();
+    assert_eq!(
+        (error.key(), error.code()),
+        (Some("database.initial.statements"), Some("42601"))
+    );
+}
+
+#[tokio::test]
+async fn a_large_result_is_streamed_in_bounded_portions() {
+    let mut connection = open(&[]).await;
+    let sql =
+        "SELECT n, repeat('x', CASE n WHEN 500 THEN 3000000 ELSE 100 END) FROM generate_series(1, 30000) n";
+    connection.start_query(sql).await.unwrap();
+    let (mut count, mut since_fill) = (0, 0);
+    loop {
+        match connection.try_next_row().unwrap() {
+            Fetched::Row(row) => {
+                (count, since_fill) = (count + 1, since_fill + 1);
+                assert_eq!(row.text(0), Some(count.to_string().as_str()));
+                assert_eq!(
+                    row.text(1).unwrap().len(),
+                    if count == 500 { 3_000_000 } else { 100 }
+                );
+                assert!(since_fill < 5000);
+            }
+            Fetched::Pending => {
+                since_fill = 0;
+                connection.fill().await.unwrap();
+            }
+            Fetched::End => break,
+        }
+    }
+    assert_eq!(count, 30000);
+}
+
+#[tokio::test]
+async fn the_connection_survives_errors_and_abandoned_queries() {
+    let mut connection = open(&[]).await;
+    let error = connection
+        .query("SELECT 1 / (3 - n) FROM generate_series(1, 5) n")
+        .await
+        .unwrap_err();
+    assert_eq!((error.code(), error.is_transient()), (Some("22012"), false));
+    assert_eq!(ConnectorError::from(error).kind(), ErrorKind::External);
+    let duplicate = "CREATE TEMP TABLE t (a text UNIQUE); INSERT INTO t VALUES ('private'), ('private')";
+    let error = connection.query(duplicate).await.unwrap_err().to_string();
+    assert!(error.contains("23505") && !error.contains("private"), "{error}");
+    assert!(connection.query("SELECT '\0'").await.is_err());
+    connection
+        .start_query("SELECT generate_series(1, 1000)")
+        .await
+        .unwrap();
+    assert_eq!(value(&mut connection, "SELECT 'next'").await, "next");
+}
+
+#[tokio::test]
+async fn a_slow_query_is_cancelled_on_timeout_and_on_close() {
+    let mut connection = open(&[("query.timeout.ms", "1500")]).await;
+    let error = connection.query("SELECT pg_sleep(600)").await.unwrap_err();
+    assert!(
+        error.is_transient() && error.to_string().contains("database.query.timeout.ms"),
+        "{error}"
+    );
+    let pid = connection.query_without_timeout("SELECT pg_backend_pid()");
+    let pid = tokio::time::timeout(DEADLINE, pid).await.unwrap().unwrap();
+    let activity = format!(
+        "SELECT FROM pg_stat_activity WHERE pid = {}",
+        pid[0].text(0).unwrap()
+    );
+    let exists = async |condition: &str| {
+        let rows = open(&[]).await.query(&format!("{activity} {condition}")).await;
+        !rows.unwrap().is_empty()
+    };
+    connection.start_query("SELECT pg_sleep(600)").await.unwrap();
+    wait_until("the query to start", DEADLINE, || {
+        exists("AND wait_event = 'PgSleep'")
+    })
+    .await
+    .unwrap();
+    // Dropping `fill` loses nothing.
+    drop(tokio::time::timeout(Duration::ZERO, connection.fill()).await);
+    connection.close().await;
+    wait_until("the session to end", DEADLINE, || async { !exists("").await })
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_terminated_session_and_too_many_connections_are_transient() {
+    let error = open(&[])
+        .await
+        .query("SELECT pg_terminate_backend(pg_backend_pid())")
+        .await
+        .unwrap_err();
+    assert_eq!(error.code(), Some("57P01"));
+    assert_eq!(ConnectorError::from(error).kind(), ErrorKind::Retriable);
+
+    let name = database::create("limit").await;
+    open(&[])
+        .await
+        .query(&format!("ALTER DATABASE {name} CONNECTION LIMIT 0"))
+        .await
+        .unwrap();
+    let error = Connection::open(&shared(&[("dbname", &name), ("user", "app")]).await)
+        .await
+        .unwrap_err();
+    assert_eq!((error.code(), error.is_transient()), (Some("53300"), true));
+    database::remove(&name).await;
+}
+
+#[tokio::test]
+async fn a_wrong_setting_is_permanent_and_names_its_key() {
+    for (name, value, key) in [
+        ("password", "hush", "database.password"),
+        ("password", "", "database.password"),
+        ("dbname", "absent", "database.dbname"),
+        ("sslmode", "require", "database.sslmode"),
+        ("channelBinding", "require", "database.sslmode"),
+    ] {
+        let error = Connection::open(&shared(&[(name, value)]).await)
+            .await
+            .unwrap_err();
+        assert_eq!((error.key(), error.is_transient()), (Some(key), false), "{error}");
+        assert!(!error.to_string().contains("hush"));
+    }
+}
+
+#[tokio::test]
+async fn the_kind_of_server_is_checked() {
+    for kind in ["primary", "preferSecondary"] {
+        assert_eq!(
+            value(&mut open(&[("targetServerType", kind)]).await, "SELECT 1").await,
+            "1"
+        );
+    }
+    let error = Connection::open(&shared(&[("targetServerType", "secondary")]).await)
+        .await
+        .unwrap_err();
+    assert!(
+        error.is_transient() && error.to_string().contains("targetServerType"),
+        "{error}"
+    );
+}
