@@ -22,7 +22,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures::FutureExt;
-use towpath_connect::config_def::KeyResult;
+use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::{ConfigKey, ConfigMap, ConverterRole, LookupError, PluginKind};
 use towpath_plugin_catalog::versions::{self, VersionError};
 use towpath_plugin_catalog::{
@@ -272,7 +272,7 @@ impl Context<'_> {
                 of_converters.extend(converter.own_keys(&mut report, self.config).await);
             }
         }
-        self.check_own_keys(&mut report, instance).await?;
+        let own_warnings = self.check_own_keys(&mut report, instance).await?;
         choice::check_debezium_version(&mut report, self);
 
         let mut parts = overrides::parts(kind, self.config, self.worker)?;
@@ -285,6 +285,9 @@ impl Context<'_> {
             worker: self.options.worker,
         };
         validation.warnings = check.warnings_for(self.plugin);
+        validation
+            .warnings
+            .extend(own_warnings.into_iter().map(|warning| check.advisory(warning)));
         warnings::refuse_blocking(
             &mut validation.infos,
             &validation.warnings,
@@ -336,11 +339,12 @@ impl Context<'_> {
     }
 
     /// Validates the connector's own keys. If the framework defines the same key, the connector's result wins.
+    /// Returns the warnings of the connector's checks.
     async fn check_own_keys(
         &self,
         report: &mut Report,
         instance: ConnectorInstance,
-    ) -> Result<(), ValidationError> {
+    ) -> Result<Vec<ConfigWarning>, ValidationError> {
         let def = self.plugin.config_def();
         let internal = |name: &str| def.key(name).is_some_and(|key| key.internal);
         let remote = remote::results(self.plugin, "", self.config, report, CONNECTOR_CLASS).await;
@@ -351,10 +355,10 @@ impl Context<'_> {
             for result in results.into_iter().filter(|result| !internal(&result.name)) {
                 report.revise(result);
             }
-            return Ok(());
+            return Ok(Vec::new());
         }
         let mut results = def.validate(self.config);
-        self.run_connector_checks(instance, &mut results).await?;
+        let warnings = self.run_connector_checks(instance, &mut results).await?;
         results.retain(|result| !internal(&result.name));
         for key in def.keys().iter().filter(|key| !key.internal) {
             let found = results
@@ -369,7 +373,7 @@ impl Context<'_> {
                 None => report.put_undefined(result),
             }
         }
-        Ok(())
+        Ok(warnings)
     }
 
     /// Runs the connector's own checks, which can span several keys.
@@ -377,10 +381,8 @@ impl Context<'_> {
         &self,
         instance: ConnectorInstance,
         results: &mut Vec<KeyResult>,
-    ) -> Result<(), ValidationError> {
-        let checks = async {
-            instance.validate(self.config, results).await;
-        };
+    ) -> Result<Vec<ConfigWarning>, ValidationError> {
+        let checks = instance.validate(self.config, results);
         // The instance and the results are not used after a panic.
         let checked = AssertUnwindSafe(checks).catch_unwind().await;
         checked.map_err(|_| ValidationError::Panicked {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::config::ConfigMap;
-use crate::config_def::KeyResult;
+use crate::config_def::{ConfigWarning, KeyResult};
 use crate::connector::ConnectorContext;
 use crate::error::Result;
 use crate::metrics::SourceMetrics;
@@ -47,6 +47,17 @@ pub trait SourceConnector: Send + Sync {
     /// outcome of `ConfigDef` validation; add error messages to it. Called on a separate instance that has not been
     /// started. May run until the request's deadline.
     async fn validate(&self, _config: &ConfigMap, _results: &mut Vec<KeyResult>) {}
+
+    /// Like [`validate`](Self::validate), but also returns warnings about the external system, which are shown to the
+    /// user and never reject the configuration. The worker calls only this method; the default calls `validate`.
+    async fn validate_with_warnings(
+        &self,
+        config: &ConfigMap,
+        results: &mut Vec<KeyResult>,
+    ) -> Vec<ConfigWarning> {
+        self.validate(config, results).await;
+        Vec::new()
+    }
 
     /// Whether the connector supports exactly-once delivery with this configuration, or `None` if it does not declare
     /// this. Called on an instance that has not been started, when a user sets `exactly.once.support=required`.

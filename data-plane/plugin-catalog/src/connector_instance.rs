@@ -1,6 +1,6 @@
 //! Creates a source or sink connector instance from a plugin.
 
-use towpath_connect::config_def::KeyResult;
+use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::{ConfigMap, ConnectorContext, ConnectorError, Result, SinkConnector, SourceConnector};
 
 use crate::{Constructor, InstalledPlugin};
@@ -49,10 +49,14 @@ impl ConnectorInstance {
         }
     }
 
-    pub async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
+    /// Adds the connector's errors to `results`, and returns its warnings.
+    pub async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) -> Vec<ConfigWarning> {
         match self {
-            Self::Source(connector) => connector.validate(config, results).await,
-            Self::Sink(connector) => connector.validate(config, results).await,
+            Self::Source(connector) => connector.validate_with_warnings(config, results).await,
+            Self::Sink(connector) => {
+                connector.validate(config, results).await;
+                Vec::new()
+            }
         }
     }
 

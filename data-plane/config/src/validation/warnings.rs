@@ -141,6 +141,13 @@ impl SettingsCheck<'_> {
         warnings
     }
 
+    /// Converts a warning from the connector's own validation.
+    pub(super) fn advisory(&self, warning: ConfigWarning) -> Warning {
+        let values = self.raw.get(&warning.key).zip(self.config().get(&warning.key));
+        let message = secrets::redact(&warning.message, values);
+        Warning::new(warning.key, message, WarningKind::Advisory)
+    }
+
     fn config(&self) -> &ConfigMap {
         self.resolved.unwrap_or(self.raw)
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use towpath_connect::config_def::{ConfigValue, KeyResult, Validator};
+use towpath_connect::config_def::{ConfigValue, ConfigWarning, KeyResult, Validator};
 use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConnectorContext, ConnectorError, Converter, ConverterRole,
     ExactlyOnceSupport, HeaderConverter, Plugin, PluginFactory, Predicate, Result, SourceConnector,
@@ -208,6 +208,16 @@ impl SourceConnector for Odd {
             Some("forget") => results.retain(|result| result.name != "mode"),
             _ => {}
         }
+    }
+
+    async fn validate_with_warnings(
+        &self,
+        config: &ConfigMap,
+        results: &mut Vec<KeyResult>,
+    ) -> Vec<ConfigWarning> {
+        self.validate(config, results).await;
+        let warns = config.get("mode") == Some("warn");
+        Vec::from_iter(warns.then(|| ConfigWarning::blocking("mode", "the system has doubts")))
     }
 
     fn exactly_once_support(&self, config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {

@@ -1,7 +1,7 @@
 //! Tests of the validation rules for sources, and of a connector's own checks.
 
 use serde_json::{Value, json};
-use towpath_config::validation::{Mode, ValidationError, WorkerDefaults};
+use towpath_config::validation::{Mode, ValidationError, Warning, WarningKind, WorkerDefaults};
 
 use crate::fixture::{Answer, check, odd, source, worker};
 
@@ -149,6 +149,18 @@ fn what_the_connector_finds_is_in_the_answer() {
 
     let answer = Answer(odd("forget", json!({})).unwrap().infos);
     assert!(answer.key("mode").value.is_none());
+}
+
+#[test]
+fn a_warning_from_the_connectors_checks_is_returned_and_rejects_nothing() {
+    let validation = odd("warn", json!({})).unwrap();
+    let expected = Warning {
+        key: "mode".to_owned(),
+        message: "the system has doubts".to_owned(),
+        kind: WarningKind::Advisory,
+    };
+    assert_eq!(validation.warnings, [expected]);
+    assert_eq!(validation.infos.error_count, 0);
 }
 
 #[test]
