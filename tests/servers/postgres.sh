@@ -39,7 +39,8 @@ launch() {
         listen_addresses=127.0.0.1 port="$(port main)" unix_socket_directories= \
         wal_level=logical max_replication_slots=100 max_wal_senders=100 max_connections=300 \
         fsync=off full_page_writes=off shared_buffers=32MB; do
-        command+=(-c "$setting")
+        # A test can change a setting of its private server with ALTER SYSTEM, which the command line would override.
+        grep -qs "^${setting%%=*} " "$data/db/postgresql.auto.conf" || command+=(-c "$setting")
     done
 }
 

@@ -1,7 +1,7 @@
 //! The connector, which has one task because a slot has one reader.
 
 use async_trait::async_trait;
-use towpath_connect::config_def::KeyResult;
+use towpath_connect::config_def::{ConfigWarning, KeyResult};
 use towpath_connect::{
     ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, OffsetMap, OffsetValue, Result,
     SourceConnector, SourceTask,
@@ -31,6 +31,14 @@ impl SourceConnector for PostgresConnector {
 
     async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
         validation::validate(config, results).await;
+    }
+
+    async fn validate_with_warnings(
+        &self,
+        config: &ConfigMap,
+        results: &mut Vec<KeyResult>,
+    ) -> Vec<ConfigWarning> {
+        validation::validate(config, results).await
     }
 
     fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {

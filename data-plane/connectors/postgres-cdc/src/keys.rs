@@ -20,7 +20,8 @@ pub(crate) fn definition() -> ConfigDef {
         .define_all(replication())
         .define_all(content())
         .pass_through("database.")
-        .pass_through("driver.");
+        .pass_through("driver.")
+        .warn_with(crate::validation::property_warnings);
     unsupported().into_iter().fold(definition, ConfigDef::unsupported)
 }
 

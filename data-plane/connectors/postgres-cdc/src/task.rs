@@ -18,6 +18,7 @@ use towpath_connect::{
 use self::capture::Capture;
 use crate::position::Position;
 use crate::settings::Settings;
+use crate::validation;
 
 /// The only key of the source partition. Its value is `topic.prefix`.
 pub(crate) const PARTITION_KEY: &str = "server";
@@ -44,6 +45,7 @@ impl SourceTask for PostgresTask {
     /// Connects, so that the slot exists, and captures every later change, once the task is reported as running.
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
         let settings = Arc::new(Settings::parse(config)?);
+        validation::log_findings(&settings, config).await;
         let partition = OffsetMap::new().with(PARTITION_KEY, settings.common.naming.prefix.as_str());
         let stored = context.offset(&partition).await?;
         let max_batch_size = settings.common.max_batch_size;

@@ -1,32 +1,176 @@
-//! Validates a configuration against the server.
+//! Checks a configuration against the server, without changing anything there.
+//!
+//! A finding is an error only if the task is certain to fail. Everything else is a warning, so that a configuration
+//! that works in Debezium, or belongs to a running connector, stays acceptable.
+
+mod identity;
+mod publication;
+mod server;
+mod tables;
+
+use std::time::Duration;
 
 use towpath_connect::ConfigMap;
-use towpath_connect::config_def::KeyResult;
+use towpath_connect::config_def::{ConfigValue, ConfigWarning, KeyResult};
 use towpath_connector_kit::{SettingError, Values};
-use towpath_postgres_wire::Connection;
+use towpath_postgres_wire::{Connection, Error};
+use tracing::warn;
 
+use self::server::Server;
+use self::tables::{Table, Tables};
+use crate::database::joined;
 use crate::keys::Postgres;
 use crate::settings::Settings;
 
-pub(crate) async fn validate(config: &ConfigMap, results: &mut Vec<KeyResult>) {
-    if results.iter().any(|result| !result.errors.is_empty()) {
-        return;
-    }
-    let settings = Settings::read(&Values::from_results(Postgres, config, results));
-    let error = match settings {
-        Ok(settings) => match Connection::open(&settings.connection).await {
-            Ok(connection) => return connection.close().await,
-            Err(error) => SettingError::new("database.hostname", format!("cannot be used: {error}")),
-        },
-        Err(error) => error,
-    };
-    // A mask's key is not in the definition.
-    if !results.iter().any(|result| result.name == error.key) {
-        results.push(KeyResult {
-            name: error.key.clone(),
-            value: towpath_connect::config_def::ConfigValue::Null,
-            errors: Vec::new(),
+const HOSTNAME: &str = "database.hostname";
+const USER: &str = "database.user";
+/// How many tables one message names.
+const MAX_LISTED: usize = 20;
+/// How long the checks may delay the start of a task.
+const START_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+struct Findings {
+    errors: Vec<SettingError>,
+    warnings: Vec<ConfigWarning>,
+}
+
+impl Findings {
+    fn error(&mut self, key: &str, message: String) {
+        self.errors.push(SettingError {
+            key: key.to_owned(),
+            message,
         });
     }
-    SettingError::add_to_results(vec![error], results);
+
+    fn warning(&mut self, key: &str, message: String) {
+        self.warnings.push(ConfigWarning::new(key, message));
+    }
+
+    fn error_if(&mut self, is_certain: bool, key: &str, message: String) {
+        if is_certain {
+            self.error(key, message);
+        } else {
+            self.warning(key, message);
+        }
+    }
+}
+
+/// Adds the errors to `results`, and returns the warnings.
+pub(crate) async fn validate(config: &ConfigMap, results: &mut Vec<KeyResult>) -> Vec<ConfigWarning> {
+    if results.iter().any(|result| !result.errors.is_empty()) {
+        return Vec::new();
+    }
+    let mut findings = Findings::default();
+    let settings = Settings::read(&Values::from_results(Postgres, config, results));
+    match settings {
+        Ok(settings) => check(&settings, config, &mut findings).await,
+        Err(error) => findings.errors.push(error),
+    }
+    for SettingError { key, .. } in &findings.errors {
+        // The keys of masks and driver properties are not in the definition.
+        if !results.iter().any(|result| result.name == *key) {
+            results.push(KeyResult {
+                name: key.clone(),
+                value: ConfigValue::Null,
+                errors: Vec::new(),
+            });
+        }
+    }
+    SettingError::add_to_results(findings.errors, results);
+    findings.warnings
+}
+
+/// Logs the findings when a task starts, because the server may have changed since the validation.
+pub(crate) async fn log_findings(settings: &Settings, config: &ConfigMap) {
+    let mut findings = Findings::default();
+    // After a timeout, the findings up to that point are logged.
+    drop(tokio::time::timeout(START_CHECK_TIMEOUT, check(settings, config, &mut findings)).await);
+    let errors = findings
+        .errors
+        .into_iter()
+        .map(|error| (error.key, error.message));
+    let warnings = findings
+        .warnings
+        .into_iter()
+        .map(|warning| (warning.key, warning.message));
+    for (key, message) in errors.chain(warnings) {
+        warn!(key, "{message}");
+    }
+}
+
+/// Warns about driver properties that have no effect. Needs no connection.
+pub(crate) fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let settings = towpath_postgres_wire::Settings::from_config(config);
+    let mut warnings = settings
+        .map(|settings| settings.warnings().to_vec())
+        .unwrap_or_default();
+    // The key definitions have more specific warnings for these.
+    warnings.retain(|warning| {
+        !["database.include.list", "database.exclude.list"].contains(&warning.key.as_str())
+    });
+    warnings
+}
+
+async fn check(settings: &Settings, config: &ConfigMap, findings: &mut Findings) {
+    let mut connection = match Connection::open(&settings.connection).await {
+        Ok(connection) => connection,
+        Err(error) => return findings.error(error.key().unwrap_or(HOSTNAME), error.to_string()),
+    };
+    if let Err(error) = Box::pin(check_connected(&mut connection, settings, config, findings)).await {
+        findings.warning(
+            HOSTNAME,
+            format!("the server's settings and privileges could not be checked: {error}"),
+        );
+    }
+    connection.close().await;
+}
+
+async fn check_connected(
+    connection: &mut Connection,
+    settings: &Settings,
+    config: &ConfigMap,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    if !server::check_version(connection.server_version(), findings) {
+        return Ok(());
+    }
+    let server = Server::read(connection, settings).await?;
+    let streams = settings.common.snapshot.mode.streams;
+    if streams {
+        server.check_replication(settings, findings).await;
+    }
+    let tables = Tables::read(connection, settings).await?;
+    tables.check_filters(config, findings);
+    tables
+        .check_snapshot(connection, &server, settings, findings)
+        .await?;
+    if streams {
+        let publication = publication::Publication::read(connection, settings, &tables).await?;
+        publication.check(&server, findings);
+        identity::check(connection, &publication, findings).await?;
+    }
+    Ok(())
+}
+
+/// The quoted names of the first tables, for use in SQL.
+fn sql_list(tables: &[&Table]) -> String {
+    joined(tables.iter().take(MAX_LISTED).map(|table| table.quoted.clone()))
+}
+
+/// The names of the first tables, and how many others there are.
+fn names(tables: &[&Table]) -> String {
+    match tables.len().saturating_sub(MAX_LISTED) {
+        0 => sql_list(tables),
+        others => format!("{} and {others} more", sql_list(tables)),
+    }
+}
+
+/// One `ALTER TABLE` statement for each of the first tables.
+fn alter_each(tables: &[&Table], action: &str) -> String {
+    let statements = tables
+        .iter()
+        .take(MAX_LISTED)
+        .map(|table| format!("ALTER TABLE {} {action};", table.quoted));
+    statements.collect::<Vec<_>>().join(" ")
 }

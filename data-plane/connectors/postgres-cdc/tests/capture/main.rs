@@ -8,3 +8,4 @@ mod restarts;
 mod slots;
 mod snapshots;
 mod support;
+mod validation;

@@ -1,0 +1,247 @@
+//! Checks that the task can create or update the publication, and that the publication has the captured tables.
+
+use std::collections::BTreeSet;
+
+use towpath_postgres_wire::{Connection, Error, quote_identifier, quote_literal};
+
+use super::server::{Hosting, Server};
+use super::tables::{Table, Tables};
+use super::{Findings, USER, alter_each, names, sql_list};
+use crate::database::{is_true, parsed};
+use crate::settings::{Creation, Settings};
+
+const NAME: &str = "publication.name";
+const MODE: &str = "publication.autocreate.mode";
+
+pub(super) struct Publication<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) tables: &'a Tables,
+    pub(super) quoted: String,
+    existing: Option<Existing>,
+}
+
+struct Existing {
+    is_for_all_tables: bool,
+    is_owned: bool,
+    is_via_root: bool,
+    has_updates_or_deletes: bool,
+    /// The tables that were added by name.
+    listed: BTreeSet<u32>,
+    /// The tables under whose names changes are sent.
+    published: BTreeSet<u32>,
+}
+
+impl<'a> Publication<'a> {
+    pub(super) async fn read(
+        connection: &mut Connection,
+        settings: &'a Settings,
+        tables: &'a Tables,
+    ) -> Result<Self, Error> {
+        let name = quote_literal(&settings.publication.name);
+        let sql = format!(
+            "SELECT puballtables, pg_has_role(pubowner, 'USAGE'), (to_jsonb(p) ->> 'pubviaroot')::bool, pubupdate OR pubdelete, \
+             (SELECT string_agg(prrelid::text, ',') FROM pg_catalog.pg_publication_rel WHERE prpubid = p.oid), \
+             (SELECT string_agg(c.oid::text, ',') FROM pg_catalog.pg_publication_tables t \
+               JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
+               JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname = {name}) \
+             FROM pg_catalog.pg_publication p WHERE pubname = {name}"
+        );
+        let existing = connection.query(&sql).await?.first().map(|row| {
+            let oids = |index| {
+                let list: String = parsed(row, index).unwrap_or_default();
+                list.split(',').filter_map(|oid| oid.parse().ok()).collect()
+            };
+            Existing {
+                is_for_all_tables: is_true(row, 0),
+                is_owned: is_true(row, 1),
+                is_via_root: is_true(row, 2),
+                has_updates_or_deletes: is_true(row, 3),
+                listed: oids(4),
+                published: oids(5),
+            }
+        });
+        Ok(Self {
+            settings,
+            tables,
+            quoted: quote_identifier(&settings.publication.name),
+            existing,
+        })
+    }
+
+    fn creation(&self) -> Creation {
+        self.settings.publication.creation
+    }
+
+    /// Whether the table's changes will be published once the task has started.
+    fn will_publish(&self, table: &Table) -> bool {
+        let mut lineage = self.tables.with_ancestors(table);
+        table.is_logged
+            && match (&self.existing, self.creation()) {
+                (_, Creation::Filtered) => lineage.any(|table| table.is_captured),
+                (Some(existing), _) => lineage.any(|table| existing.published.contains(&table.oid)),
+                (None, creation) => creation == Creation::AllTables,
+            }
+    }
+
+    /// The tables that need a replica identity, because their updates or deletes will be published.
+    pub(super) fn tables_needing_identity(&self) -> Vec<&'a Table> {
+        let is_needed = self
+            .existing
+            .as_ref()
+            .is_none_or(|existing| existing.has_updates_or_deletes);
+        self.tables
+            .matching(&|table| is_needed && !table.is_partitioned && self.will_publish(table))
+    }
+
+    pub(super) fn check(&self, server: &Server, findings: &mut Findings) {
+        let captured = self
+            .tables
+            .matching(&|table| table.is_captured && table.is_logged);
+        match (&self.existing, self.creation()) {
+            (None, _) => self.check_creation(&captured, server, findings),
+            (Some(existing), Creation::Filtered) => self.check_update(existing, &captured, server, findings),
+            (Some(_), _) => {}
+        }
+        if self.existing.is_some() || self.creation() != Creation::Disabled {
+            self.check_coverage(findings);
+        }
+    }
+
+    fn check_creation(&self, captured: &[&Table], server: &Server, findings: &mut Findings) {
+        let (name, Server { role, database, .. }) = (&self.quoted, server);
+        let contents = match self.creation() {
+            Creation::AllTables => " FOR ALL TABLES".to_owned(),
+            _ if captured.is_empty() => String::new(),
+            _ => format!(" FOR TABLE {}", sql_list(captured)),
+        };
+        let create = format!("`CREATE PUBLICATION {name}{contents};`");
+        match self.creation() {
+            Creation::Disabled => {
+                let message = format!(
+                    "the publication {name} does not exist, and `{MODE}` is `disabled`; run {create}"
+                );
+                return findings.error(NAME, message);
+            }
+            _ if server.is_standby => {
+                let message = format!(
+                    "the publication {name} cannot be created on a standby; run {create} on the primary"
+                );
+                return findings.error(NAME, message);
+            }
+            Creation::AllTables if !server.is_admin => {
+                let message = format!(
+                    "only a superuser can create a publication for all tables; run {create} as one, or set `{MODE}` to \
+                     `filtered`"
+                );
+                // Hosted services relax this rule in different ways.
+                findings.error_if(server.hosting == Hosting::SelfManaged, MODE, message);
+            }
+            Creation::Filtered if captured.is_empty() => {
+                findings.error(
+                    MODE,
+                    format!("the publication {name} cannot be created, because the filters match no table"),
+                );
+            }
+            Creation::Filtered => check_ownership(captured, server, findings),
+            Creation::AllTables | Creation::NoTables => {}
+        }
+        if !server.can_create {
+            let message = format!(
+                "the role {role} may not create a publication; run `GRANT CREATE ON DATABASE {database} TO {role};`"
+            );
+            findings.error_if(!server.is_admin, USER, message);
+        }
+    }
+
+    /// The task alters a `filtered` publication only if its tables differ from the captured ones.
+    fn check_update(
+        &self,
+        existing: &Existing,
+        captured: &[&Table],
+        server: &Server,
+        findings: &mut Findings,
+    ) {
+        let (name, role) = (&self.quoted, &server.role);
+        if existing.is_for_all_tables {
+            let message = format!(
+                "the publication {name} is for all tables, so `filtered` cannot change it; set another `{NAME}`, or use \
+                 `all_tables`"
+            );
+            return findings.error(MODE, message);
+        }
+        let wanted: BTreeSet<u32> = captured.iter().map(|table| table.oid).collect();
+        if wanted.is_empty() || wanted == existing.listed {
+            return;
+        }
+        if server.is_standby {
+            let message = format!(
+                "the publication cannot be changed on a standby; run `ALTER PUBLICATION {name} SET TABLE {};` on the primary",
+                sql_list(captured)
+            );
+            return findings.error(MODE, message);
+        }
+        if !existing.is_owned {
+            let message = format!(
+                "the publication {name} differs from the captured tables, and only its owner can change it; run \
+                 `ALTER PUBLICATION {name} OWNER TO {role};`, or set `{MODE}` to `disabled`"
+            );
+            findings.error_if(!server.is_admin, MODE, message);
+        }
+        let added = captured
+            .iter()
+            .copied()
+            .filter(|table| !existing.listed.contains(&table.oid));
+        check_ownership(&added.collect::<Vec<_>>(), server, findings);
+    }
+
+    /// Warns about captured tables whose changes would never arrive.
+    fn check_coverage(&self, findings: &mut Findings) {
+        let (name, tables) = (&self.quoted, self.tables);
+        let lacking = tables.matching(&|table| {
+            let is_wanted = tables.with_ancestors(table).any(|table| table.is_captured);
+            is_wanted && table.is_logged && !table.is_partitioned && !self.will_publish(table)
+        });
+        if !lacking.is_empty() {
+            let message = format!(
+                "the publication lacks {}, so their changes are not captured; run `ALTER PUBLICATION {name} ADD TABLE {};`",
+                names(&lacking),
+                sql_list(&lacking)
+            );
+            findings.warning(NAME, message);
+        }
+        let is_via_root = self
+            .existing
+            .as_ref()
+            .map_or(self.settings.publication.is_via_root, |existing| {
+                existing.is_via_root
+            });
+        let missed = tables.matching(&|table| {
+            let has_captured_ancestor = tables.with_ancestors(table).any(|table| table.is_captured);
+            !is_via_root && has_captured_ancestor && !table.is_captured && !table.is_partitioned
+        });
+        if !missed.is_empty() {
+            let fix = match self.existing {
+                Some(_) => format!("run `ALTER PUBLICATION {name} SET (publish_via_partition_root = true);`"),
+                None => "set this key to `true`".to_owned(),
+            };
+            let message = format!(
+                "the changes of the partitions {} are sent under their own names, which the filters do not match; {fix}",
+                names(&missed)
+            );
+            findings.warning("publish.via.partition.root", message);
+        }
+    }
+}
+
+fn check_ownership(added: &[&Table], server: &Server, findings: &mut Findings) {
+    let foreign: Vec<_> = added.iter().copied().filter(|table| !table.is_owned).collect();
+    if !foreign.is_empty() {
+        let message = format!(
+            "only their owner can add {} to a publication; run `{}`, or let the owner manage the publication and set \
+             `{MODE}` to `disabled`",
+            names(&foreign),
+            alter_each(&foreign, &format!("OWNER TO {}", server.role))
+        );
+        findings.error_if(!server.is_admin, MODE, message);
+    }
+}

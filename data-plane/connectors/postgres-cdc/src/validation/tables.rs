@@ -1,0 +1,206 @@
+//! Lists the database's tables, and checks the filters and the snapshot's access to the captured tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use towpath_cdc::filter::Patterns;
+use towpath_cdc::{SnapshotWhen, TableId};
+use towpath_connect::ConfigMap;
+use towpath_postgres_wire::{Connection, Error, Tuple};
+
+use super::server::Server;
+use super::{Findings, USER, names, sql_list};
+use crate::database::{is_true, joined, parsed};
+use crate::settings::Settings;
+
+const TABLES: &str = "SELECT c.oid, n.nspname, c.relname, format('%I.%I', n.nspname, c.relname), quote_ident(n.nspname), \
+    (SELECT inhparent FROM pg_catalog.pg_inherits WHERE inhrelid = c.oid AND c.relispartition), \
+    c.relkind = 'p', c.relpersistence = 'p', pg_has_role(c.relowner, 'USAGE'), has_schema_privilege(n.oid, 'USAGE'), \
+    has_table_privilege(c.oid, 'SELECT'), row_security_active(c.oid) \
+    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
+    WHERE c.relkind IN ('r', 'p') AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' ORDER BY 2, 3";
+
+pub(super) struct Table {
+    pub(super) oid: u32,
+    pub(super) id: TableId,
+    /// The qualified name for SQL, with quotes only where they are needed.
+    pub(super) quoted: String,
+    quoted_schema: String,
+    /// The partitioned table of which this is a partition.
+    parent: Option<u32>,
+    pub(super) is_partitioned: bool,
+    /// Whether changes are written to the WAL. No other table can be published.
+    pub(super) is_logged: bool,
+    pub(super) is_owned: bool,
+    has_schema_usage: bool,
+    has_select: bool,
+    has_row_security: bool,
+    pub(super) is_captured: bool,
+}
+
+impl Table {
+    fn from_row(row: &Tuple, settings: &Settings) -> Option<Self> {
+        let id = TableId {
+            namespace: parsed(row, 1)?,
+            name: parsed(row, 2)?,
+        };
+        Some(Self {
+            oid: parsed(row, 0)?,
+            quoted: parsed(row, 3)?,
+            quoted_schema: parsed(row, 4)?,
+            parent: parsed(row, 5),
+            is_partitioned: is_true(row, 6),
+            is_logged: is_true(row, 7),
+            is_owned: is_true(row, 8),
+            has_schema_usage: is_true(row, 9),
+            has_select: is_true(row, 10),
+            has_row_security: is_true(row, 11),
+            is_captured: settings.captures(&id),
+            id,
+        })
+    }
+}
+
+/// All user tables, in name order.
+pub(super) struct Tables {
+    all: Vec<Table>,
+    index_by_oid: BTreeMap<u32, usize>,
+}
+
+impl Tables {
+    pub(super) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self, Error> {
+        let rows = connection.query(TABLES).await?;
+        let all: Vec<_> = rows
+            .iter()
+            .filter_map(|row| Table::from_row(row, settings))
+            .collect();
+        let index_by_oid = all.iter().map(|table| table.oid).zip(0..).collect();
+        Ok(Self { all, index_by_oid })
+    }
+
+    pub(super) fn matching(&self, condition: &dyn Fn(&Table) -> bool) -> Vec<&Table> {
+        self.all.iter().filter(|table| condition(table)).collect()
+    }
+
+    /// The table, followed by the partitioned tables that contain it.
+    pub(super) fn with_ancestors<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Table> {
+        std::iter::successors(Some(table), |table| {
+            self.all.get(*self.index_by_oid.get(&table.parent?)?)
+        })
+    }
+
+    pub(super) fn check_filters(&self, config: &ConfigMap, findings: &mut Findings) {
+        const TABLE_LIST: &str = "table.include.list";
+        let captured = self.matching(&|table| table.is_captured);
+        if captured.is_empty() {
+            let keys = [
+                TABLE_LIST,
+                "schema.include.list",
+                "table.exclude.list",
+                "schema.exclude.list",
+            ];
+            let key = keys
+                .into_iter()
+                .find(|key| config.get(key).is_some_and(|list| !list.trim().is_empty()));
+            let message = "no table is captured; each expression in `table.include.list` must match a whole \
+                           `schema.table` name in `database.dbname`";
+            return findings.warning(key.unwrap_or("database.dbname"), message.to_owned());
+        }
+        let qualified: Vec<String> = captured.iter().map(|table| table.id.to_string()).collect();
+        // A comma after a backslash is part of the expression.
+        let mut previous = ' ';
+        let is_separator =
+            |character| std::mem::replace(&mut previous, character) != '\\' && character == ',';
+        let entries = config.get(TABLE_LIST).unwrap_or_default().split(is_separator);
+        let unmatched = entries.filter(|entry| {
+            Patterns::parse(TABLE_LIST, entry).is_ok_and(|pattern| {
+                !pattern.is_empty() && !qualified.iter().any(|name| pattern.matches(name))
+            })
+        });
+        let unmatched = joined(unmatched.map(|entry| format!("`{}`", entry.trim())));
+        if !unmatched.is_empty() {
+            let message = format!(
+                "no captured table matches {unmatched}; an expression must match a whole `schema.table` name"
+            );
+            findings.warning(TABLE_LIST, message);
+        }
+    }
+
+    pub(super) async fn check_snapshot(
+        &self,
+        connection: &mut Connection,
+        server: &Server,
+        settings: &Settings,
+        findings: &mut Findings,
+    ) -> Result<(), Error> {
+        let snapshot = &settings.common.snapshot;
+        // Validation cannot see offsets. Without a slot, there is no position from which the task could resume.
+        let is_certain = match snapshot.mode.when {
+            SnapshotWhen::Never => return Ok(()),
+            SnapshotWhen::Always => true,
+            SnapshotWhen::Initially => {
+                snapshot.mode.streams && server.slot.is_none() && !settings.slot.is_dropped_on_stop
+            }
+        };
+        let read = self.matching(&|table| {
+            let name = table.id.to_string();
+            let is_selected = snapshot.tables.is_empty() || snapshot.tables.matches(&name);
+            table.is_captured && is_selected && !snapshot.overrides.contains_key(&name)
+        });
+        let role = &server.role;
+        let schemas = read.iter().filter(|table| !table.has_schema_usage);
+        let schemas: BTreeSet<String> = schemas.map(|table| table.quoted_schema.clone()).collect();
+        if !schemas.is_empty() {
+            let schemas = joined(schemas.into_iter());
+            let message = format!(
+                "a snapshot cannot use the schemas {schemas}; run `GRANT USAGE ON SCHEMA {schemas} TO {role};`"
+            );
+            findings.error_if(is_certain, USER, message);
+        }
+        let denied = unreadable(connection, &read, settings).await?;
+        if !denied.is_empty() {
+            let message = format!(
+                "a snapshot cannot read {}; run `GRANT SELECT ON {} TO {role};`",
+                names(&denied),
+                sql_list(&denied)
+            );
+            findings.error_if(is_certain, USER, message);
+        }
+        let restricted: Vec<_> = read.into_iter().filter(|table| table.has_row_security).collect();
+        if !restricted.is_empty() {
+            let message = format!(
+                "row-level security can hide rows of {} from a snapshot, although all of their changes are streamed; \
+                 run `ALTER ROLE {role} BYPASSRLS;`",
+                names(&restricted)
+            );
+            findings.warning(USER, message);
+        }
+        Ok(())
+    }
+}
+
+/// The tables with a captured column that the role may not read. Privileges on single columns are enough.
+async fn unreadable<'a>(
+    connection: &mut Connection,
+    tables: &[&'a Table],
+    settings: &Settings,
+) -> Result<Vec<&'a Table>, Error> {
+    let mut candidates: Vec<_> = tables.iter().copied().filter(|table| !table.has_select).collect();
+    if candidates.is_empty() {
+        return Ok(candidates);
+    }
+    let sql = format!(
+        "SELECT attrelid, attname FROM pg_catalog.pg_attribute WHERE attrelid IN ({}) AND attnum > 0 \
+         AND NOT attisdropped AND NOT has_column_privilege(attrelid, attnum, 'SELECT')",
+        joined(candidates.iter().map(|table| table.oid.to_string()))
+    );
+    let rows = connection.query(&sql).await?;
+    let mut denied: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
+    for (oid, column) in rows.iter().filter_map(|row| parsed(row, 0).zip(row.text(1))) {
+        denied.entry(oid).or_default().push(column);
+    }
+    candidates.retain(|table| {
+        let mut columns = denied.get(&table.oid).into_iter().flatten();
+        columns.any(|column| settings.common.filters.admits_column(&table.id, column))
+    });
+    Ok(candidates)
+}
