@@ -3,12 +3,14 @@
 //! - Throughput: the same workload against the same real broker, run by Towpath's worker, by librdkafka's own batch
 //!   calls (the upper bound) and by the Java runtime after a warm-up.
 //! - Network: throughput and latency of the same three systems when the brokers are far away.
+//! - CDC: snapshots, backlogs and latency of change data capture, compared with Debezium.
 //! - Failover: how long records and API requests are delayed when a process fails.
 //! - Scale: the resources that a thousand connectors need.
 
 mod api_load;
 mod apicurio_converter;
 mod case;
+mod cdc;
 mod control_plane;
 mod failover;
 mod flow;
@@ -62,6 +64,8 @@ enum Command {
     JavaPlugins(Throughput),
     /// Upsert into PostgreSQL and MariaDB, compared with Debezium's JDBC sink
     JdbcSink(Throughput),
+    /// Capture changes from PostgreSQL, compared with Debezium and with the server alone
+    Cdc(cdc::Args),
     /// Send 10,000 REST requests from 200 clients, some malformed, slow or too large, while a source runs
     ApiLoad,
     /// Count instructions per record with and without tracing; needs valgrind
@@ -110,6 +114,7 @@ async fn main() -> ExitCode {
         Command::Converters(args) => measure(Case::Converters, &args).await,
         Command::JavaPlugins(args) => measure(Case::JavaPlugins, &args).await,
         Command::JdbcSink(args) => measure(Case::JdbcSink, &args).await,
+        Command::Cdc(args) => cdc::run(&args).await,
         Command::ApiLoad => api_load::run().await,
         Command::Tracing => tracing_cost::run().await,
         Command::Failover(args) => failover::run(&args).await,

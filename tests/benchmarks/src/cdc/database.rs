@@ -1,0 +1,157 @@
+//! The tables that are captured, their replication slots, and the server's own clients.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::Command;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_postgres::{Client, Config, NoTls};
+use towpath_testkit::services::Database as Server;
+
+use crate::Outcome;
+use crate::report::note;
+
+pub(super) const DATABASE: &str = "app";
+/// The timeout for a statement or a client program.
+const TIMEOUT: Duration = Duration::from_secs(600);
+const COLUMNS: &str = "id bigint PRIMARY KEY, customer text, city text, quantity int, price numeric(10,2), \
+                       gift boolean, note text, created timestamp";
+const ROW: &str = "id, 'Customer ' || id, 'Rotterdam', id % 90, id % 900 + 0.25, false, NULL, now()";
+
+/// A table, with a publication and a replication slot of the same name. The slot holds all of its inserts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Table {
+    pub(super) name: &'static str,
+    pub(super) rows: u32,
+    /// `None` if the rows are inserted during the run.
+    pub(super) transaction_rows: Option<u32>,
+}
+
+pub(super) struct Database {
+    pub(super) server: Server,
+    client: Client,
+    /// The tables that exist, each with the log position after its last insert.
+    tables: Vec<(&'static str, String)>,
+    _connection: JoinSet<Result<(), tokio_postgres::Error>>,
+}
+
+impl Database {
+    pub(super) async fn connect(server: Server) -> Outcome<Self> {
+        let mut config = Config::new();
+        config.host(&server.host).port(server.port).dbname(DATABASE);
+        config.user(&server.user).password(&server.password);
+        let (client, driver) = config.connect(NoTls).await?;
+        let mut connection = JoinSet::new();
+        connection.spawn(driver);
+        Ok(Self {
+            server,
+            client,
+            tables: Vec::new(),
+            _connection: connection,
+        })
+    }
+
+    async fn execute(&self, sql: &str) -> Outcome<()> {
+        let result = timeout(TIMEOUT, self.client.batch_execute(sql)).await;
+        Ok(result.map_err(|_| format!("timed out: {sql}"))??)
+    }
+
+    /// Creates and fills the table, unless it exists.
+    pub(super) async fn prepare(&mut self, table: Table) -> Outcome<()> {
+        let Table { name, rows, .. } = table;
+        if self.tables.iter().any(|(existing, _)| *existing == name) {
+            return Ok(());
+        }
+        let create = format!("CREATE TABLE {name} ({COLUMNS}); CREATE PUBLICATION {name} FOR TABLE {name}");
+        self.execute(&create).await?;
+        self.execute(&format!(
+            "SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')"
+        ))
+        .await?;
+        if let Some(step) = table.transaction_rows {
+            note(&format!("inserting {rows} rows into {name}"));
+            self.execute(&format!(
+                "DO $$ BEGIN FOR low IN 1..{rows} BY {step} LOOP \
+                   INSERT INTO {name} SELECT {ROW} FROM generate_series(low, least(low + {step} - 1, {rows})) id; \
+                   COMMIT; \
+                 END LOOP; END $$"
+            ))
+            .await?;
+        }
+        let end = self
+            .client
+            .query_one("SELECT pg_current_wal_insert_lsn()::text", &[])
+            .await?;
+        self.tables.push((name, end.try_get(0)?));
+        // Otherwise the first reader would pay for setting hint bits, and autovacuum would start during a run.
+        self.execute(&format!("VACUUM ANALYZE {name}")).await
+    }
+
+    /// Creates a slot for one run: at the table's first insert, or at the current position if it is filled later.
+    pub(super) async fn create_slot(&self, table: Table, slot: &str) -> Outcome<()> {
+        self.execute(&match table.transaction_rows {
+            Some(_) => format!(
+                "SELECT pg_copy_logical_replication_slot('{}', '{slot}')",
+                table.name
+            ),
+            None => format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')"),
+        })
+        .await
+    }
+
+    pub(super) async fn truncate(&self, table: Table) -> Outcome<()> {
+        self.execute(&format!("TRUNCATE {}", table.name)).await
+    }
+
+    pub(super) async fn insert(&self, table: Table, id: usize) -> Outcome<()> {
+        self.execute(&format!(
+            "INSERT INTO {} SELECT {ROW} FROM (SELECT {id} AS id) new",
+            table.name
+        ))
+        .await
+    }
+
+    /// Fails while the slot is in use.
+    pub(super) async fn drop_slot(&self, slot: &str) -> Outcome<()> {
+        let sql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots";
+        self.execute(&format!("{sql} WHERE slot_name = '{slot}'")).await
+    }
+
+    pub(super) async fn discard_rows(&self, table: Table) -> Outcome<()> {
+        self.run("psql", &["-X", "-c", &format!("COPY {} TO STDOUT", table.name)])
+            .await
+    }
+
+    pub(super) async fn discard_changes(&self, table: Table, slot: &str) -> Outcome<()> {
+        let known = self.tables.iter().find(|(name, _)| *name == table.name);
+        let (_, end) = known.ok_or("the table was not prepared")?;
+        let publication = format!("publication_names={}", table.name);
+        let options = ["-S", slot, "-E", end, "-o", "proto_version=1", "-o", &publication];
+        self.run(
+            "pg_recvlogical",
+            &[&["--start", "--no-loop", "-f", "-"], &options[..]].concat(),
+        )
+        .await
+    }
+
+    async fn run(&self, program: &str, arguments: &[&str]) -> Outcome<()> {
+        let Server {
+            host,
+            port,
+            user,
+            password,
+        } = &self.server;
+        let mut command = Command::new(program);
+        command.args(["-h", host, "-p", &port.to_string(), "-U", user, "-d", DATABASE]);
+        command.args(arguments).env("PGPASSWORD", password);
+        let status = command.stdout(Stdio::null()).kill_on_drop(true).status();
+        let status = timeout(TIMEOUT, status)
+            .await
+            .map_err(|_| format!("{program} timed out"))?;
+        match status.map_err(|error| format!("cannot run {program}: {error}"))? {
+            status if status.success() => Ok(()),
+            status => Err(format!("{program} failed: {status}").into()),
+        }
+    }
+}
