@@ -2,19 +2,30 @@
 # PostgreSQL from Debian's packages, ready for logical decoding. User app owns the database app, may make further
 # databases and replicate; postgres may do everything. Nothing is forced to disk: the data survives a kill of the server,
 # not of the machine. synchronous_commit stays on, since logical decoding sees a commit late without it.
+# TOWPATH_POSTGRES_VERSION selects a major version from conda-forge instead.
 
 about="PostgreSQL, app/secret"
 stop_signal=INT # ends open sessions; TERM would wait for them
 
-# The folder of the newest version's programs.
+postgres_version=${TOWPATH_POSTGRES_VERSION:-}
+postgres_home="$TOWPATH_CACHE/postgres-$postgres_version"
+postgres_settings=()
+
+# The folder of the programs: the server's own copy, or else Debian's newest version.
 postgres_bin() {
     local newest
+    if [[ -d $data/env ]]; then
+        echo "$data/env/bin"
+        return
+    fi
     newest=$(find /usr/lib/postgresql -mindepth 3 -maxdepth 3 -path '*/bin/postgres' 2>/dev/null | sort -V | tail -n 1)
     [[ -n $newest ]] && dirname "$newest"
 }
 
 fetch() {
-    if ! postgres_bin >/dev/null; then
+    if [[ -n $postgres_version ]]; then
+        build_once "$postgres_home" postgres_packages
+    elif ! postgres_bin >/dev/null; then
         # Debian would make and start a server of its own; this asks it not to.
         install_packages postgresql-common
         echo 'create_main_cluster = false' >>/etc/postgresql-common/createcluster.conf
@@ -23,8 +34,18 @@ fetch() {
     need_command psql postgresql-client
 }
 
-prepare() {
+postgres_packages() { # FOLDER
+    conda_packages "$1" "postgresql=$postgres_version" && micromamba env export -p "$1/env" --explicit >"$1/packages.txt"
+}
+
+# The programs contain their own path, and the user nobody cannot enter root's cache, so they are installed again here.
+prepare_folder() {
+    if [[ -n $postgres_version ]]; then conda_packages "$data" --file "$postgres_home/packages.txt" || return; fi
     if is_root; then chown nobody "$data"; fi
+}
+
+prepare() {
+    prepare_folder || return
     echo secret >"$data/password"
     (cd "$data" && "${unprivileged[@]}" "$(postgres_bin)/initdb" -D "$data/db" -U postgres --pwfile="$data/password" \
         --auth=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 --no-sync)
@@ -38,7 +59,7 @@ launch() {
     for setting in \
         listen_addresses=127.0.0.1 port="$(port main)" unix_socket_directories= \
         wal_level=logical max_replication_slots=100 max_wal_senders=100 max_connections=300 \
-        fsync=off full_page_writes=off shared_buffers=32MB; do
+        fsync=off full_page_writes=off shared_buffers=32MB "${postgres_settings[@]}"; do
         # A test can change a setting of its private server with ALTER SYSTEM, which the command line would override.
         grep -qs "^${setting%%=*} " "$data/db/postgresql.auto.conf" || command+=(-c "$setting")
     done
@@ -54,14 +75,16 @@ populate() {
     sql -U postgres -c "CREATE ROLE app LOGIN CREATEDB REPLICATION PASSWORD 'secret'" -c 'CREATE DATABASE app OWNER app'
 }
 
-addresses() {
+postgres_addresses() { # PREFIX
     cat <<END
-POSTGRES_HOST=127.0.0.1
-POSTGRES_PORT=$(port main)
-POSTGRES_USER=app
-POSTGRES_PASSWORD=secret
-POSTGRES_DATABASE=app
+$1_HOST=127.0.0.1
+$1_PORT=$(port main)
+$1_USER=app
+$1_PASSWORD=secret
+$1_DATABASE=app
 END
 }
+
+addresses() { postgres_addresses POSTGRES; }
 
 tool() { sql -U app "$@"; } # PSQL_ARG...
