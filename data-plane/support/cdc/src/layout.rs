@@ -79,7 +79,9 @@ impl Layout {
             let (schema, mask) = match settings.rules.find(&table.id, column) {
                 Some(rule) => {
                     let (schema, mask) = rule.apply(column, SchemaBuilder::like(schema), schema.doc());
-                    (schema.build()?, mask)
+                    let schema = schema.build()?;
+                    let for_struct = (schema.kind() == Type::Struct).then(|| Mask::Schema(schema.clone()));
+                    (schema, for_struct.or(mask))
                 }
                 None => (schema.clone(), None),
             };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use md5::{Digest, Md5};
 use ring::digest;
-use towpath_connect::{ConfigMap, SchemaBuilder, Value};
+use towpath_connect::{ConfigMap, SchemaBuilder, SchemaRef, Struct, Value};
 use towpath_connector_kit::SettingError;
 
 use crate::filter::Patterns;
@@ -32,6 +32,8 @@ pub(crate) enum Mask {
     Replace(Value),
     /// The hash, and the column's length, to which it is cut.
     Hash(Arc<Hash>, usize),
+    /// The field's schema after a rule has changed it. Converters reject a struct whose own schema differs from that.
+    Schema(SchemaRef),
 }
 
 pub(crate) struct Hash {
@@ -165,6 +167,9 @@ impl Mask {
                 Value::Bytes(bytes.slice(..bytes.len().min(*limit)))
             }
             (Self::Hash(hash, limit), Value::String(text)) => Value::from(prefix(&hash.of(&text), *limit)),
+            (Self::Schema(schema), Value::Struct(fields)) => {
+                Struct::of(schema.clone(), fields.into_values()).map_or(Value::Null, Value::Struct)
+            }
             (_, other) => other,
         }
     }

@@ -1,6 +1,7 @@
 //! Tests the content of records. The oracle compares far more of it with Debezium.
 
 use serde_json::json;
+use towpath_connect::data::validate;
 use towpath_connect::error::Chain;
 
 use crate::support::{Database, lines, to_json};
@@ -131,4 +132,20 @@ async fn an_older_release_has_fewer_source_fields_and_no_context_headers() {
         "",
         "`initial_only` must not create a slot"
     );
+}
+
+#[tokio::test]
+async fn structs_fit_their_fields_when_source_types_are_propagated() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id numeric PRIMARY KEY, p point); INSERT INTO t VALUES (1.5, '(1,2)')",
+    )
+    .await;
+    database.set(&[("column.propagate.source.type", ".*")]);
+    let mut task = database.start(None).await;
+    let record = task.take(1).await.remove(0).record;
+    validate::value(record.key_schema.as_ref().unwrap(), &record.key).unwrap();
+    validate::value(record.value_schema.as_ref().unwrap(), &record.value).unwrap();
+    assert!(to_json(&record.value)["after"]["p"].is_object());
+    task.stop().await;
+    database.drop_slot().await;
 }
