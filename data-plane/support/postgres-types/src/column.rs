@@ -1,6 +1,7 @@
 //! Describes one column: its schema, its converter, and the metadata of its source type.
 
 use towpath_cdc::Column;
+use towpath_cdc::modes::DecimalMode;
 use towpath_connect::{Result, SchemaBuilder};
 
 use crate::mapping::Kind;
@@ -26,7 +27,13 @@ pub(crate) fn describe(
     let size = Size::new(pg_type, attribute.modifier);
     let mut converter = Converter::unmapped();
     let mut schema = None;
-    if let Some(kind) = Kind::new(root, size, options) {
+    let kind = match Kind::new(root, size, options) {
+        Some(Kind::Money(DecimalMode::String, _)) if origin == Origin::Snapshot && !options.is_since_3(6) => {
+            Some(Kind::DoubleText)
+        }
+        kind => kind,
+    };
+    if let Some(kind) = kind {
         let mut field = schemas::builder(&kind, options)?;
         if !attribute.is_required {
             field = field.optional();

@@ -60,12 +60,6 @@ impl Converter {
         &self.schema
     }
 
-    /// Replaces the schema by a copy that has more parameters. A struct carries its schema, which must equal the
-    /// schema of its field.
-    pub fn set_schema(&mut self, schema: SchemaRef) {
-        self.schema = schema;
-    }
-
     /// Converts a cell. Strings are slices of `buffer` if the cell lies in it. NULL in a required column, which the old
     /// row of an update or delete can have, becomes the column's default or else the type's zero value. A column
     /// without a schema yields null.
@@ -100,3 +94,6 @@ impl Converter {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

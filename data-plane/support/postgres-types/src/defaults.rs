@@ -41,6 +41,9 @@ pub(crate) fn parse(
     if name == "bool" {
         return Some(Value::Boolean(text.eq_ignore_ascii_case("true")));
     }
+    if name == "timestamptz" && text.ends_with("infinity") {
+        return None;
+    }
     if name == "uuid" {
         return uuid::Uuid::try_parse(&text)
             .ok()

@@ -7,7 +7,7 @@ pub enum ValueError {
     Malformed,
     #[error("the value is out of range for the field's schema")]
     OutOfRange,
-    #[error("the timestamp does not fit in 64 bits; set `time.precision.mode` to `isostring`")]
+    #[error("nanoseconds cover only the years 1678 to 2261; set `time.precision.mode` to `microseconds`")]
     TimestampOverflow,
     #[error("a Decimal cannot hold NaN or infinity; set `decimal.handling.mode` to `string` or `double`")]
     NotFinite,

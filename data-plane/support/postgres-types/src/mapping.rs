@@ -21,6 +21,8 @@ pub(crate) enum Kind {
     Bytea(BinaryMode),
     /// The text of a type without a mapping, as binary data.
     Unknown(BinaryMode),
+    /// Like `Unknown`, for a geometric type. The JDBC driver rewrites its numbers in Java's notation.
+    UnknownShape(BinaryMode),
     Bit,
     Bits {
         length: i32,
@@ -30,9 +32,11 @@ pub(crate) enum Kind {
     /// A `numeric`, with its precision and scale if the column has them.
     Numeric(DecimalMode, Option<(i32, u16)>),
     Money(DecimalMode, i16),
-    Date(Unit),
+    /// `money` as the text of a Java double, which is what `decimal.handling.mode=string` gives in snapshots before 3.6.
+    DoubleText,
+    Date(Unit, Infinities),
     Time(Unit),
-    Timestamp(Unit),
+    Timestamp(Unit, Infinities),
     ZonedTime,
     ZonedTimestamp {
         digits: usize,
@@ -67,6 +71,14 @@ pub(crate) enum Unit {
     Iso,
 }
 
+/// The finite dates and timestamps that stand for the infinite ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Infinities {
+    /// Those of Debezium 3.7 and later.
+    Current,
+    Legacy,
+}
+
 /// A built-in geometric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
@@ -92,7 +104,10 @@ impl Kind {
             Class::Enum(labels) => Some(Self::Enum(labels.clone())),
             Class::Array { element, delimiter } => {
                 let is_vector = matches!(pg_type.name.as_str(), "int2vector" | "oidvector");
-                let kind = Box::new(Self::new(element, size, options)?);
+                let kind = Box::new(match element.base_name() {
+                    "time" if !options.is_since_3(1) => Self::Time(Unit::Micros),
+                    _ => Self::new(element, size, options)?,
+                });
                 let allows_null = match element.base_name() {
                     "money" | "name" | "interval" | "varbit" | "xml" | "point" | "refcursor" => return None,
                     "bit" => return Some(Self::BitArray(kind)),
@@ -113,7 +128,12 @@ impl Kind {
     fn is_optional_in_arrays(&self) -> bool {
         !matches!(
             self,
-            Self::Enum(_) | Self::Unknown(_) | Self::DoubleVector | Self::FloatVector | Self::SparseVector
+            Self::Enum(_)
+                | Self::Unknown(_)
+                | Self::UnknownShape(_)
+                | Self::DoubleVector
+                | Self::FloatVector
+                | Self::SparseVector
         )
     }
 
@@ -121,6 +141,11 @@ impl Kind {
         let modes = &options.modes;
         let as_micros = modes.time == TimeMode::AdaptiveTimeMicroseconds;
         let scale = u16::try_from(size.scale).unwrap_or_default();
+        let infinities = if options.is_since_3(7) {
+            Infinities::Current
+        } else {
+            Infinities::Legacy
+        };
         Some(match name {
             "bool" => Self::Boolean,
             "int2" => Self::Int16,
@@ -147,10 +172,10 @@ impl Kind {
                 modes.decimal,
                 i16::try_from(options.money_scale).unwrap_or(i16::MAX),
             ),
-            "date" => Self::Date(unit(modes.time, 0)),
+            "date" => Self::Date(unit(modes.time, 0), infinities),
             "time" if as_micros => Self::Time(Unit::Micros),
             "time" => Self::Time(unit(modes.time, scale)),
-            "timestamp" => Self::Timestamp(unit(modes.time, scale)),
+            "timestamp" => Self::Timestamp(unit(modes.time, scale), infinities),
             "timetz" => Self::ZonedTime,
             "timestamptz" => Self::ZonedTimestamp {
                 digits: usize::from(scale),
@@ -167,7 +192,11 @@ impl Kind {
             "vector" if options.is_since_3(0) => Self::DoubleVector,
             "halfvec" if options.is_since_3(0) => Self::FloatVector,
             "sparsevec" if options.is_since_3(0) => Self::SparseVector,
-            _ if !options.is_since_3(7) => return None,
+            "box" | "lseg" | "path" | "polygon" | "circle" | "line" if !options.is_since_3(7) => {
+                return options
+                    .includes_unknown
+                    .then_some(Self::UnknownShape(modes.binary));
+            }
             "box" => Self::Shape(Shape::Box),
             "lseg" => Self::Shape(Shape::Segment),
             "path" => Self::Shape(Shape::Path),

@@ -5,10 +5,11 @@ mod binary;
 pub(crate) mod geometry;
 pub(crate) mod hstore;
 mod interval;
-mod java_order;
 mod number;
 mod temporal;
 mod vector;
+
+use std::borrow::Cow;
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -34,6 +35,7 @@ pub(crate) fn value(kind: &Kind, schema: &SchemaRef, text: &[u8], buffer: &Bytes
         Kind::Float64 => number::float(text).map(Value::Float64),
         Kind::Bytea(mode) => binary::bytea(text).map(|bytes| mode.encode(bytes)),
         Kind::Unknown(mode) => Ok(mode.encode(share(text, buffer))),
+        Kind::UnknownShape(mode) => geometry::java_text(text).map(|text| mode.encode(text.into())),
         Kind::Bit => binary::bits(text).map(|bits| Value::Boolean(!bits.is_empty())),
         Kind::Bits { .. } => binary::bits(text).map(Value::Bytes),
         Kind::BitArray(_) => Err(ValueError::BitArray),
@@ -41,9 +43,10 @@ pub(crate) fn value(kind: &Kind, schema: &SchemaRef, text: &[u8], buffer: &Bytes
             number::numeric(*mode, size.map(|(_, scale)| scale), schema, text, buffer)
         }
         Kind::Money(mode, scale) => number::money(*mode, *scale, text),
-        Kind::Date(unit) => temporal::date(*unit, text),
+        Kind::DoubleText => number::money_as_double_text(text),
+        Kind::Date(unit, infinities) => temporal::date(*unit, *infinities, text),
         Kind::Time(unit) => temporal::time(*unit, text),
-        Kind::Timestamp(unit) => temporal::timestamp(*unit, text),
+        Kind::Timestamp(unit, infinities) => temporal::timestamp(*unit, *infinities, text),
         Kind::ZonedTime => temporal::zoned_time(text),
         Kind::ZonedTimestamp { digits } => temporal::zoned_timestamp(*digits, text),
         Kind::Interval { as_string } => interval::parse(*as_string, text),
@@ -99,10 +102,10 @@ fn split_once(text: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
 
 /// Reads a string in double quotes, from just after the opening quote. Returns its content, in which a backslash
 /// escapes the next byte, and the text after the closing quote.
-fn quoted(text: &[u8]) -> Parsed<(std::borrow::Cow<'_, [u8]>, &[u8])> {
+fn quoted(text: &[u8]) -> Parsed<(Cow<'_, [u8]>, &[u8])> {
     let plain = text.iter().position(|&byte| byte == b'"' || byte == b'\\');
     let (start, mut rest) = text.split_at(plain.ok_or(ValueError::Malformed)?);
-    let mut content = std::borrow::Cow::Borrowed(start);
+    let mut content = Cow::Borrowed(start);
     loop {
         match rest {
             [b'"', after @ ..] => return Ok((content, after)),

@@ -17,13 +17,13 @@ pub(crate) fn unchanged(kind: &Kind, schema: &Schema, placeholder: &Bytes) -> Op
             vec![(text.to_string(), Some(text.to_string()))],
             *as_map,
         )),
-        Kind::Bytea(_) | Kind::Unknown(_) if schema.kind() == Type::Bytes => {
+        Kind::Bytea(_) | Kind::Unknown(_) | Kind::UnknownShape(_) if schema.kind() == Type::Bytes => {
             Some(Value::Bytes(placeholder.clone()))
         }
         Kind::Array { element, .. } => {
             let numbers = placeholder.iter().map(|byte| byte.cast_signed());
             Some(Value::Array(match **element {
-                Kind::Int32 | Kind::Date(Unit::Millis | Unit::Micros | Unit::Nanos) => {
+                Kind::Int32 | Kind::Date(Unit::Millis | Unit::Micros | Unit::Nanos, _) => {
                     numbers.map(|number| Value::Int32(number.into())).collect()
                 }
                 Kind::Int64 => numbers.map(|number| Value::Int64(number.into())).collect(),
@@ -41,7 +41,7 @@ pub(crate) fn unchanged(kind: &Kind, schema: &Schema, placeholder: &Bytes) -> Op
 /// The value for NULL in a required column that has no default.
 pub(crate) fn zero(kind: &Kind, schema: &SchemaRef) -> Result<Value, ValueError> {
     let text = match kind {
-        Kind::Text(_) | Kind::Enum(_) | Kind::Unknown(_) => "",
+        Kind::Text(_) | Kind::Enum(_) | Kind::Unknown(_) | Kind::UnknownShape(_) => "",
         Kind::Boolean => "f",
         Kind::Bytea(_) => "\\x",
         Kind::BitArray(element) => return zero(element, schema),
@@ -58,8 +58,9 @@ pub(crate) fn zero(kind: &Kind, schema: &SchemaRef) -> Result<Value, ValueError>
         | Kind::Bit
         | Kind::Bits { .. }
         | Kind::Numeric(..)
-        | Kind::Money(..) => "0",
-        Kind::Date(_) | Kind::Timestamp(_) => "1970-01-01",
+        | Kind::Money(..)
+        | Kind::DoubleText => "0",
+        Kind::Date(..) | Kind::Timestamp(..) => "1970-01-01",
         Kind::ZonedTimestamp { .. } => return Ok("1970-01-01T00:00:00Z".into()),
         Kind::Time(_) | Kind::ZonedTime | Kind::Interval { .. } => "00:00:00",
         Kind::Hstore { as_map: true } => return Ok(Value::Map(Map::new())),

@@ -19,12 +19,13 @@ pub(crate) fn builder(kind: &Kind, options: &TypeOptions) -> Result<SchemaBuilde
         Kind::Float64 | Kind::Numeric(DecimalMode::Double, _) | Kind::Money(DecimalMode::Double, _) => {
             plain(Type::Float64)
         }
-        Kind::Text(None) | Kind::Numeric(DecimalMode::String, _) | Kind::Money(DecimalMode::String, _) => {
-            plain(Type::String)
-        }
+        Kind::Text(None)
+        | Kind::DoubleText
+        | Kind::Numeric(DecimalMode::String, _)
+        | Kind::Money(DecimalMode::String, _) => plain(Type::String),
         Kind::Text(Some(name)) => data(plain(Type::String), name),
         Kind::Enum(labels) => data(plain(Type::String), "Enum").parameter("allowed", labels.join(",")),
-        Kind::Bytea(mode) | Kind::Unknown(mode) => plain(mode.kind()),
+        Kind::Bytea(mode) | Kind::Unknown(mode) | Kind::UnknownShape(mode) => plain(mode.kind()),
         Kind::Bits { length } => data(plain(Type::Bytes), "Bits").parameter("length", length.to_string()),
         Kind::BitArray(element) => builder(element, options)?,
         Kind::Numeric(DecimalMode::Precise, Some((precision, scale))) => {
@@ -36,19 +37,19 @@ pub(crate) fn builder(kind: &Kind, options: &TypeOptions) -> Result<SchemaBuilde
                 .field("value", Schema::required(Type::Bytes))
         }
         Kind::Money(DecimalMode::Precise, scale) => logical::decimal(i32::from(*scale)),
-        Kind::Date(Unit::Connect) => logical::date(),
-        Kind::Date(Unit::Iso) => time(Type::String, "IsoDate"),
-        Kind::Date(_) => time(Type::Int32, "Date"),
+        Kind::Date(Unit::Connect, _) => logical::date(),
+        Kind::Date(Unit::Iso, _) => time(Type::String, "IsoDate"),
+        Kind::Date(..) => time(Type::Int32, "Date"),
         Kind::Time(Unit::Connect) => logical::time(),
         Kind::Time(Unit::Iso) => time(Type::String, "IsoTime"),
         Kind::Time(Unit::Millis) => time(Type::Int32, "Time"),
         Kind::Time(Unit::Micros) => time(Type::Int64, "MicroTime"),
         Kind::Time(Unit::Nanos) => time(Type::Int64, "NanoTime"),
-        Kind::Timestamp(Unit::Connect) => logical::timestamp(),
-        Kind::Timestamp(Unit::Iso) => time(Type::String, "IsoTimestamp"),
-        Kind::Timestamp(Unit::Millis) => time(Type::Int64, "Timestamp"),
-        Kind::Timestamp(Unit::Micros) => time(Type::Int64, "MicroTimestamp"),
-        Kind::Timestamp(Unit::Nanos) => time(Type::Int64, "NanoTimestamp"),
+        Kind::Timestamp(Unit::Connect, _) => logical::timestamp(),
+        Kind::Timestamp(Unit::Iso, _) => time(Type::String, "IsoTimestamp"),
+        Kind::Timestamp(Unit::Millis, _) => time(Type::Int64, "Timestamp"),
+        Kind::Timestamp(Unit::Micros, _) => time(Type::Int64, "MicroTimestamp"),
+        Kind::Timestamp(Unit::Nanos, _) => time(Type::Int64, "NanoTimestamp"),
         Kind::ZonedTime => time(Type::String, "ZonedTime"),
         Kind::ZonedTimestamp { .. } => time(Type::String, "ZonedTimestamp"),
         Kind::Interval { as_string: true } => time(Type::String, "Interval"),

@@ -19,7 +19,9 @@ impl Size {
     pub(crate) fn new(pg_type: &PgType, modifier: i32) -> Self {
         match &pg_type.class {
             Class::Domain { base, modifier } => Self::new(base, *modifier),
-            Class::Array { element, .. } => Self::of_base(element.base_name(), modifier),
+            Class::Array { element, .. } if pg_type.name.starts_with('_') => {
+                Self::of_base(element.base_name(), modifier)
+            }
             _ => Self::of_base(pg_type.base_name(), modifier),
         }
     }

@@ -1,5 +1,6 @@
 //! Parses the built-in geometric types and those of PostGIS. Most become well-known binary (WKB).
 
+use towpath_connect::data::java_text;
 use towpath_connect::{Map, SchemaRef, Value};
 
 use super::{Parsed, binary, number, record};
@@ -13,7 +14,7 @@ const POLYGON: u32 = 3;
 const HAS_SRID: u32 = 0x2000_0000;
 
 pub(super) fn shape(shape: Shape, schema: &SchemaRef, text: &[u8]) -> Parsed {
-    let parts = text.split(|byte| b"()[]{}<>,".contains(byte));
+    let parts = text.split(is_punctuation);
     let parts = parts.filter(|part| !part.is_empty()).map(number::float);
     let mut numbers = parts.collect::<Parsed<Vec<f64>>>()?;
     match (shape, numbers.as_slice()) {
@@ -44,6 +45,24 @@ pub(super) fn shape(shape: Shape, schema: &SchemaRef, text: &[u8]) -> Parsed {
         }
         _ => Err(ValueError::Malformed),
     }
+}
+
+/// Rewrites the numbers of a shape as Java's `Double.toString` does.
+pub(super) fn java_text(text: &[u8]) -> Parsed<String> {
+    let mut rewritten = String::new();
+    for part in text.split_inclusive(is_punctuation) {
+        let end = part.last().filter(|byte| is_punctuation(byte));
+        let digits = &part[..part.len() - usize::from(end.is_some())];
+        if !digits.is_empty() {
+            rewritten.push_str(&java_text::float64(number::float(digits)?));
+        }
+        rewritten.extend(end.copied().map(char::from));
+    }
+    Ok(rewritten)
+}
+
+fn is_punctuation(byte: &u8) -> bool {
+    b"()[]{}<>,".contains(byte)
 }
 
 /// The value for NULL in a required `path` column. It does not say whether it is closed.

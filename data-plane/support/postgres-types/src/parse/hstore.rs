@@ -2,8 +2,9 @@
 
 use towpath_cdc::modes::hex;
 use towpath_connect::{Map, Value};
+use towpath_connector_kit::java_order;
 
-use super::{Parsed, java_order, quoted};
+use super::{Parsed, quoted};
 use crate::ValueError;
 
 pub(super) fn parse(as_map: bool, mut rest: &[u8]) -> Parsed {
@@ -31,8 +32,8 @@ fn string(rest: &mut &[u8]) -> Parsed<String> {
 }
 
 pub(crate) fn from_entries(mut entries: Vec<(String, Option<String>)>, as_map: bool) -> Value {
-    let mask = java_order::bucket_mask(16, entries.len());
-    entries.sort_by_key(|(key, _)| java_order::hash(key) & mask);
+    let capacity = java_order::grown(entries.len());
+    java_order::sort(&mut entries, capacity, |(key, _)| key);
     if as_map {
         let entry = |(key, value): (String, Option<String>)| {
             (Value::string(key), value.map_or(Value::Null, Value::string))

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use towpath_cdc::modes::DecimalMode;
+use towpath_connect::data::java_text;
 use towpath_connect::{Decimal, SchemaRef, Value};
 
 use super::{Parsed, owned_string, record, split_once, string};
@@ -173,6 +174,11 @@ pub(super) fn money(mode: DecimalMode, scale: i16, text: &[u8]) -> Parsed {
             Ok(Value::Decimal(Decimal::new(rounded, scale.into())))
         }
     }
+}
+
+pub(super) fn money_as_double_text(text: &[u8]) -> Parsed {
+    let plain = plain_money(text).ok_or(ValueError::Malformed)?;
+    Ok(Value::string(java_text::float64(float(&plain)?)))
 }
 
 /// Rewrites an amount in the format of any `lc_monetary`, such as `-$1,234.50` or `1.234,50 €`, in plain notation.

@@ -7,15 +7,16 @@ use towpath_java_time::moment::days_from_civil;
 
 use super::{Parsed, narrow, owned_string};
 use crate::ValueError;
-use crate::mapping::Unit;
+use crate::mapping::{Infinities, Unit};
 
 const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
-/// Debezium's values for the infinite timestamps, in microseconds.
+/// Debezium's values for the infinite timestamps. They count milliseconds, and microseconds before 3.7.
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
 /// Debezium's values for the infinite dates, in days.
-const INFINITE_DATE: i64 = -2_147_472_692;
+const INFINITE_DATE: i64 = 2_146_033_979;
+const LEGACY_INFINITE_DATE: i64 = -2_147_472_692;
 const NEGATIVE_INFINITE_DATE: i64 = -2_147_472_691;
 
 /// Reads the parts of a date or time from the front of a text.
@@ -99,8 +100,9 @@ fn moment(text: &[u8]) -> Option<(i64, i64)> {
     is_valid.then(|| (days + micros.div_euclid(DAY), micros.rem_euclid(DAY)))
 }
 
-pub(super) fn date(unit: Unit, text: &[u8]) -> Parsed {
+pub(super) fn date(unit: Unit, infinities: Infinities, text: &[u8]) -> Parsed {
     let days = match text {
+        b"infinity" if infinities == Infinities::Legacy => LEGACY_INFINITE_DATE,
         b"infinity" => INFINITE_DATE,
         b"-infinity" => NEGATIVE_INFINITE_DATE,
         _ => moment(text).ok_or(ValueError::Malformed)?.0,
@@ -135,30 +137,39 @@ pub(super) fn zoned_time(text: &[u8]) -> Parsed {
     }
 }
 
-pub(super) fn timestamp(unit: Unit, text: &[u8]) -> Parsed {
+pub(super) fn timestamp(unit: Unit, infinities: Infinities, text: &[u8]) -> Parsed {
+    let split = |sentinel: i64| match infinities {
+        Infinities::Current => (
+            sentinel.div_euclid(MILLIS_PER_DAY),
+            sentinel.rem_euclid(MILLIS_PER_DAY) * 1000,
+        ),
+        Infinities::Legacy => (sentinel.div_euclid(DAY), sentinel.rem_euclid(DAY)),
+    };
     let (days, micros) = match (text, unit) {
         (b"infinity", Unit::Nanos) => return Ok(Value::Int64(i64::MAX)),
         (b"-infinity", Unit::Nanos) => return Ok(Value::Int64(i64::MIN)),
-        (b"infinity", _) => (INFINITY.div_euclid(DAY), INFINITY.rem_euclid(DAY)),
-        (b"-infinity", _) => (
-            NEGATIVE_INFINITY.div_euclid(DAY),
-            NEGATIVE_INFINITY.rem_euclid(DAY),
-        ),
+        (b"infinity", _) => split(INFINITY),
+        (b"-infinity", _) => split(NEGATIVE_INFINITY),
         _ => moment(text).ok_or(ValueError::Malformed)?,
     };
-    let scaled = |factor: i128| {
-        let total = (i128::from(days) * i128::from(DAY) + i128::from(micros)) * factor;
-        i64::try_from(total)
-            .map(Value::Int64)
-            .map_err(|_| ValueError::TimestampOverflow)
+    // The product can be out of range although the sum is not.
+    let total = |per_day: i64, of_day: i64| {
+        i64::try_from(i128::from(days) * i128::from(per_day) + i128::from(of_day))
     };
-    match unit {
-        Unit::Micros => scaled(1),
-        Unit::Nanos => scaled(1000),
-        Unit::Millis => Ok(Value::Int64(days * MILLIS_PER_DAY + micros / 1000)),
-        Unit::Connect => Ok(Value::Instant(days * MILLIS_PER_DAY + micros / 1000)),
-        Unit::Iso => iso(Some(days), Some(micros), 0),
-    }
+    let millis = || total(MILLIS_PER_DAY, micros / 1000);
+    let value = match unit {
+        // Saturates for the infinities, and for the last 30 of the years that PostgreSQL supports.
+        Unit::Micros => Ok(Value::Int64(total(DAY, micros).unwrap_or(if days < 0 {
+            i64::MIN
+        } else {
+            i64::MAX
+        }))),
+        Unit::Nanos => total(DAY * 1000, micros * 1000).map(Value::Int64),
+        Unit::Millis => millis().map(Value::Int64),
+        Unit::Connect => millis().map(Value::Instant),
+        Unit::Iso => return iso(Some(days), Some(micros), 0),
+    };
+    value.map_err(|_| ValueError::TimestampOverflow)
 }
 
 pub(super) fn zoned_timestamp(digits: usize, text: &[u8]) -> Parsed {
@@ -214,7 +225,7 @@ fn iso(days: Option<i64>, micros: Option<i64>, digits: usize) -> Parsed {
     owned_string(text.bytes[..text.len].to_vec())
 }
 
-/// A buffer that is large enough for a timestamp with a year of eight digits.
+/// A buffer that is large enough for a timestamp with a year of nine digits.
 struct Ascii {
     bytes: [u8; 40],
     len: usize,

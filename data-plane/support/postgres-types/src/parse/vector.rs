@@ -1,9 +1,10 @@
 //! Parses the types of pgvector: `[1,2.5]` and the sparse `{1:0.5,3:2}/5`.
 
 use towpath_connect::{Map, SchemaRef, Value};
+use towpath_connector_kit::java_order;
 
 use super::number::{float, integer};
-use super::{Parsed, java_order, narrow, record, split_once};
+use super::{Parsed, narrow, record, split_once};
 use crate::ValueError;
 
 pub(super) fn dense(text: &[u8], element: fn(&[u8]) -> Parsed) -> Parsed {
@@ -29,8 +30,9 @@ pub(super) fn sparse(schema: &SchemaRef, text: &[u8]) -> Parsed {
             Value::Float64(float(number)?),
         ));
     }
-    let mask = java_order::bucket_mask(entries.len().next_power_of_two(), entries.len());
-    entries.sort_by_key(|(index, _)| index.as_integer().map(|index| index & i64::from(mask)));
+    // The order of a Java `HashMap`, in which the hash of a small number is the number.
+    let buckets = i64::try_from(java_order::made_for(entries.len())).unwrap_or(i64::MAX);
+    entries.sort_by_key(|(index, _)| index.as_integer().map(|index| index % buckets));
     let dimensions = Value::Int16(narrow(integer(dimensions)?)?);
     record(schema, vec![dimensions, Value::Map(Map::from_entries(entries))])
 }
