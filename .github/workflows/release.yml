@@ -35,6 +35,8 @@ jobs:
       - name: Run the demo from the archive
         run: |
           tar --extract --file release/towpath-*-linux-*.tar.gz --strip-components=1 --directory "$RUNNER_TEMP"
+          # Red Hat's distributions have another version of Cyrus SASL.
+          if ldd "$RUNNER_TEMP"/bin/* | grep libsasl2; then exit 1; fi
           "$RUNNER_TEMP"/bin/towpath dev --demo --rows 1000 --exit-when-done
       - uses: actions/upload-artifact@v6
         with:
