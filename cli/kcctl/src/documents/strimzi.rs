@@ -30,7 +30,13 @@ pub(super) fn add(input: &mut Input, members: &Members, origin: String) -> Resul
         {
             return Err(fields::invalid("kind", "`KafkaConnector`", &origin));
         }
-        input.skip(origin, format!("its kind is {kind}"), MayHold::Nothing);
+        let is_truncated = KIND.starts_with(&kind) && !members.contains_key("metadata");
+        let may_hold = if is_truncated || members.values().any(contains_connector) {
+            MayHold::Anything
+        } else {
+            MayHold::Nothing
+        };
+        input.skip(origin, format!("its kind is {kind}"), may_hold);
         return Ok(());
     }
     let mut resource = Resource {
@@ -59,6 +65,18 @@ pub(super) fn add(input: &mut Input, members: &Members, origin: String) -> Resul
         ..Document::default()
     });
     Ok(())
+}
+
+/// Whether a `KafkaConnector` is nested in `value`, as in an OpenShift `Template`. A reference to one has no `spec`.
+fn contains_connector(value: &Value) -> bool {
+    match value {
+        Value::Object(members) => {
+            (value["kind"] == KIND && members.contains_key("spec"))
+                || members.values().any(contains_connector)
+        }
+        Value::Array(items) => items.iter().any(contains_connector),
+        _ => false,
+    }
 }
 
 struct Resource<'a> {

@@ -227,3 +227,22 @@ fn a_kafka_connector_whose_reconciliation_is_paused_is_left_alone() {
     assert_eq!(input.documents, []);
     assert_eq!(input.skipped[0].may_hold, MayHold::Connector("a".into()));
 }
+
+#[test]
+fn a_skipped_resource_that_may_define_a_connector_prevents_pruning() {
+    for (fields, expected) in [
+        (
+            "kind: Template, objects: [{kind: KafkaConnector, metadata: {name: a}, spec: {class: A}}]",
+            MayHold::Anything,
+        ),
+        ("kind: KafkaCo", MayHold::Anything),
+        ("kind: KafkaConnect, metadata: {name: a}", MayHold::Nothing),
+        (
+            "kind: Kustomization, patches: [{target: {kind: KafkaConnector}}]",
+            MayHold::Nothing,
+        ),
+    ] {
+        let input = parse(&format!("{{apiVersion: v1, {fields}}}"), true).unwrap();
+        assert_eq!(input.skipped[0].may_hold, expected, "{fields}");
+    }
+}
