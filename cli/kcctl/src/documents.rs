@@ -321,8 +321,10 @@ fn read_text(path: &Path) -> Result<(String, String), DocumentError> {
 
 impl Document {
     /// Returns the connector name: the document's own, or else `given`, or else the one in the configuration.
+    /// It is trimmed, as the server does when it creates the connector.
     pub(crate) fn name_or<'a>(&'a self, given: Option<&'a str>) -> Option<&'a str> {
-        self.name.as_deref().or(given).or_else(|| self.config.get("name"))
+        let name = self.name.as_deref().or(given).or_else(|| self.config.get("name"));
+        name.map(|name| name.trim_matches(|c| c <= ' '))
     }
 
     pub(crate) fn has_class(&self) -> bool {

@@ -37,6 +37,16 @@ fn json_and_yaml_of_the_same_connector_are_the_same() {
 }
 
 #[test]
+fn a_name_is_trimmed_as_the_server_trims_it() {
+    for text in [
+        "{name: ' a b ', config: {}}",
+        "{name: 'a b ', connector.class: A}",
+    ] {
+        assert_eq!(parsed(text)[0].name_or(None), Some("a b"), "{text}");
+    }
+}
+
+#[test]
 fn a_configuration_alone_has_no_name_of_its_own() {
     for text in [
         r#"{"connector.class":"X","name":"a"}"#,
