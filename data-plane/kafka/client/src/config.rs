@@ -27,7 +27,7 @@ use towpath_kafka_api::Client;
 
 use crate::KerberosLogin;
 use draft::Draft;
-pub(crate) use java_options::client_entry;
+pub(crate) use java_options::{JAAS_OPTION, client_entry};
 
 /// Java's default `buffer.memory`: the buffer size of one producer, shared by all tasks that use it.
 const BUFFER_MEMORY: NonZeroUsize = NonZeroUsize::new(32 << 20).unwrap();

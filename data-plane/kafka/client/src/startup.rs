@@ -52,23 +52,22 @@ fn is_login_key(key: &str) -> bool {
 }
 
 fn first_fatal(problems: Vec<InvalidSetting>, worker: &ConfigMap, prefix: &str) -> Option<InvalidSetting> {
-    // A worker may leave `sasl.jaas.config` to each connector's overrides. Only the admin client, which the worker
-    // itself connects with, must be complete.
-    let jaas = worker.get(&format!("{prefix}sasl.jaas.config"));
-    let is_incomplete = prefix != "admin."
-        && jaas.is_none_or(|jaas| jaas.trim().is_empty())
-        && matches!(config::client_entry(), Ok(None));
-    let inherits_protocol = prefix == "admin." && worker.get("admin.security.protocol").is_none();
+    let is_set = |key: &str| worker.get(key).is_some_and(|text| !text.trim().is_empty());
+    // A worker may leave the credentials to each connector's overrides. Only the admin client, which the worker itself
+    // connects with, must be complete.
+    let is_admin = prefix == "admin.";
+    let has_no_entry =
+        !is_set(&format!("{prefix}sasl.jaas.config")) && !matches!(config::client_entry(), Ok(Some(_)));
+    let inherits_protocol = is_admin && worker.get("admin.security.protocol").is_none();
     problems.into_iter().find_map(|mut problem| {
         let name = problem.key.strip_prefix(prefix).unwrap_or(&problem.key);
-        let is_set = name.starts_with("-D")
-            || worker
-                .get(&problem.key)
-                .is_some_and(|text| !text.trim().is_empty());
-        if !is_login_key(name) || (is_incomplete && !is_set && name.starts_with("sasl.")) {
+        let lacks_credentials = name == config::JAAS_OPTION
+            || (name == "sasl.jaas.config" && problem.message.starts_with("must have the option"))
+            || (has_no_entry && name.starts_with("sasl.") && !is_set(&format!("{prefix}{name}")));
+        if !is_login_key(name) || (lacks_credentials && !is_admin) {
             return None;
         }
-        let is_inherited = name.starts_with("-D") || (prefix == "admin." && is_set) || inherits_protocol;
+        let is_inherited = name.starts_with("-D") || (is_admin && is_set(&problem.key)) || inherits_protocol;
         if !is_inherited {
             problem.key = format!("{prefix}{name}");
         }
@@ -124,5 +123,20 @@ mod tests {
                 "{refusal}"
             );
         }
+    }
+
+    #[test]
+    fn a_worker_with_its_own_login_may_leave_the_credentials_of_tasks_to_connectors() {
+        let mut worker = ConfigMap::new();
+        for prefix in ["", "producer.", "consumer."] {
+            worker.insert(format!("{prefix}security.protocol"), "SASL_SSL");
+            worker.insert(format!("{prefix}sasl.mechanism"), "PLAIN");
+        }
+        worker.insert("sasl.jaas.config", PLAIN);
+        worker.insert("consumer.sasl.jaas.config", "PlainLoginModule required;");
+        assert_eq!(prepare_logins(&worker), Ok(()));
+
+        worker.insert("sasl.jaas.config", "PlainLoginModule required;");
+        assert_eq!(prepare_logins(&worker).unwrap_err().key, "sasl.jaas.config");
     }
 }

@@ -9,7 +9,7 @@ use towpath_key_stores::JavaOptions;
 
 use super::draft::Draft;
 
-const JAAS_OPTION: &str = "-Djava.security.auth.login.config";
+pub(crate) const JAAS_OPTION: &str = "-Djava.security.auth.login.config";
 const TRUST_STORE_OPTION: &str = "-Djavax.net.ssl.trustStore";
 
 pub(super) fn apply(draft: &mut Draft<'_>) {
