@@ -33,13 +33,23 @@ pub(crate) fn is_permanent(code: ErrorCode) -> bool {
 }
 
 /// Whether a client error is permanent, judging by its code and its text. The code alone is ambiguous: a disconnect
-/// during the SASL handshake, as when a broker stops, has the code of a rejected login, and a rejected certificate has
-/// the code of a disconnect.
+/// during the SASL handshake, as when a broker stops, has the code of a rejected login, as does an outage of the KDC. A
+/// rejected certificate has the code of a disconnect.
 pub(crate) fn is_unrecoverable(code: ErrorCode, text: &str) -> bool {
     let is_broken_handshake = code == ErrorCode::Authentication && text.contains("handshake failed: Local: ");
-    (is_permanent(code) && !is_broken_handshake)
+    let lacks_ticket =
+        code == ErrorCode::Authentication && TICKET_OUTAGES.iter().any(|cause| text.contains(cause));
+    (is_permanent(code) && !is_broken_handshake && !lacks_ticket)
         || TLS_REJECTIONS.iter().any(|refusal| text.contains(refusal))
 }
+
+/// MIT Kerberos's messages for a login that can succeed once the KDC has issued the next ticket.
+const TICKET_OUTAGES: [&str; 4] = [
+    "Ticket expired",
+    "Cannot contact any KDC",
+    "The referenced context has expired",
+    "The referenced credential has expired",
+];
 
 /// OpenSSL's messages for a TLS handshake that either side rejects, because of a certificate or a protocol mismatch.
 const TLS_REJECTIONS: [&str; 9] = [
@@ -102,6 +112,26 @@ mod tests {
             ErrorCode::BrokerTransportFailure,
             "Connection refused"
         ));
+    }
+
+    #[test]
+    fn an_outage_of_the_kdc_is_transient() {
+        for (cause, is_permanent) in [
+            ("Ticket expired", false),
+            ("Cannot contact any KDC for realm 'A'", false),
+            ("Server kafka/b@A not found in Kerberos database", true),
+        ] {
+            let text = format!(
+                "sasl_ssl://b:9092/1: Failed to initialize SASL authentication: SASL handshake failed (start (-1)): \
+                 SASL(-1): generic failure: GSSAPI Error: Unspecified GSS failure.  Minor code may provide more \
+                 information ({cause})"
+            );
+            assert_eq!(
+                is_unrecoverable(ErrorCode::Authentication, &text),
+                is_permanent,
+                "{cause}"
+            );
+        }
     }
 
     #[test]
