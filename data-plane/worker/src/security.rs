@@ -146,7 +146,7 @@ pub(crate) fn limit_hosts(config: &WorkerConfig, has_hosted_plugins: bool) -> to
     }
     if config.defaults.override_policy == OverridePolicy::All {
         tracing::warn!(
-            "`{ALLOWED_HOSTS}` does not apply to Kafka clients; limit them with `connector.client.config.override.policy`"
+            "`{ALLOWED_HOSTS}` does not apply to Kafka clients, except to their token endpoints; limit them with `connector.client.config.override.policy`"
         );
     }
     Ok(())

@@ -35,6 +35,12 @@ impl JavaOptions {
             .filter(|value| !value.is_empty())
     }
 
+    /// Whether the comma-separated list in a property contains `value`. Without the property, every value is allowed.
+    pub fn allows(&self, name: &str, value: &str) -> bool {
+        let list = self.0.get(name);
+        list.is_none_or(|list| list.split(',').any(|allowed| allowed == value))
+    }
+
     /// Returns the path of the JAAS file. Java also accepts `==` before it, and a `file:` URL.
     pub fn jaas_file(&self) -> Option<&str> {
         let path = self.property("java.security.auth.login.config")?;

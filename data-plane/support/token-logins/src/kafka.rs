@@ -10,7 +10,8 @@ use crate::assertion::{Assertion, KEY_FILE};
 use crate::endpoint::{Endpoint, JWT_ASSERTION_TYPE, JWT_BEARER_GRANT, Lifetime, Stored, Value, http_url};
 use crate::options::{Finding, HANDLER, JAAS, Options, readable};
 
-const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+pub(crate) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
 const ASSERTION_FILE: &str = "sasl.oauthbearer.assertion.file";
 const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
@@ -47,7 +48,7 @@ pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
 
 fn source(options: &mut Options<'_>) -> Result<Source, Finding> {
     let url = options
-        .setting(URL)
+        .listed(URL, ALLOWED_URLS)?
         .ok_or_else(|| Finding::new(URL, "must be set for `sasl.mechanism=OAUTHBEARER`"))?;
     match http_url(url) {
         Some(url) => read_endpoint(options, &url),

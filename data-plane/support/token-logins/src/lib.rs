@@ -21,13 +21,13 @@ use std::sync::Arc;
 
 use reqsign_core::{Context, OsEnv};
 use serde::{Deserialize, Serialize};
-use towpath_connect::Password;
+use towpath_connect::{Password, hosts};
 use towpath_key_stores::Login;
 
 pub use cache::{Subscription, Tokens};
 pub use options::Finding;
 
-use options::{HANDLER, Options};
+use options::{HANDLER, JAAS, Options};
 
 /// Amazon's own SASL mechanism. librdkafka lacks it, but MSK accepts the same signature through OAUTHBEARER.
 pub const AWS_MSK_IAM: &str = "AWS_MSK_IAM";
@@ -200,6 +200,27 @@ impl LoginError {
     fn permanent(message: impl Into<String>) -> Self {
         Self::new(message, false)
     }
+}
+
+/// Checks the token endpoints that a connector names against `connector.allowed.hosts`. `get_override` looks up the
+/// client settings that the connector overrides.
+///
+/// # Errors
+/// If the worker has an allowlist and an endpoint is not on it.
+pub fn check_overridden_endpoints<'a>(
+    get_override: &dyn Fn(&str) -> Option<&'a str>,
+    jaas: &'a Login,
+) -> Result<(), Finding> {
+    for (key, url) in [
+        (kafka::URL, get_override(kafka::URL)),
+        (JAAS, get_override(JAAS).and(jaas.option(strimzi::URL))),
+    ] {
+        if let Some(url) = url.and_then(endpoint::http_url) {
+            hosts::check(url.host_str(), url.port_or_known_default())
+                .map_err(|error| Finding::new(key, error.to_string()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Reads a file that holds a credential. A failure is transient, because the file may be in the middle of a rotation.

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use reqsign_core::Context;
-use towpath_key_stores::Login;
+use towpath_key_stores::{JavaOptions, Login};
 
 pub(crate) const JAAS: &str = "sasl.jaas.config";
 pub(crate) const HANDLER: &str = "sasl.login.callback.handler.class";
+const ALLOWED_FILES: &str = "org.apache.kafka.sasl.oauthbearer.allowed.files";
 
 /// An error or a warning about a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,9 +74,21 @@ impl<'a> Options<'a> {
         self.setting(key)?.rsplit('.').next()
     }
 
-    /// Returns the path in a setting, after checking that the file can be opened.
+    /// Returns a setting, after checking it against the list in the system property `list`, if `KAFKA_OPTS` has that.
+    pub(crate) fn listed(&self, key: &'static str, list: &str) -> Result<Option<&'a str>, Finding> {
+        let java = JavaOptions::parse(&self.environment.env_var("KAFKA_OPTS").unwrap_or_default());
+        match self.setting(key) {
+            Some(value) if !java.allows(list, value) => {
+                let message = format!("must be listed in `-D{list}` in the worker's `KAFKA_OPTS`");
+                Err(Finding::new(key, message))
+            }
+            value => Ok(value),
+        }
+    }
+
+    /// Returns the path in a setting, after checking that the file is allowed and can be opened.
     pub(crate) fn file(&self, key: &'static str) -> Result<Option<String>, Finding> {
-        let checked = self.setting(key).map(readable).transpose();
+        let checked = self.listed(key, ALLOWED_FILES)?.map(readable).transpose();
         checked.map_err(|rest| Finding::new(key, rest))
     }
 

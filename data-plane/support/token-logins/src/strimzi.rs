@@ -6,7 +6,7 @@ use crate::Source;
 use crate::endpoint::{Endpoint, JWT_ASSERTION_TYPE, Lifetime, Stored, Value, http_url};
 use crate::options::{Finding, JAAS, Options, readable};
 
-const URL: &str = "oauth.token.endpoint.uri";
+pub(crate) const URL: &str = "oauth.token.endpoint.uri";
 
 pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
     let lifetime = Lifetime {

@@ -181,6 +181,33 @@ async fn what_cannot_be_honored_is_named() {
 }
 
 #[tokio::test]
+async fn kafkas_lists_of_allowed_urls_and_files_apply_if_they_are_set() {
+    const FILE: (&str, &str) = ("sasl.oauthbearer.assertion.file", "{home}/assertion");
+    const KEY: (&str, &str) = ("sasl.oauthbearer.assertion.private.key.file", FILE.1);
+    let mock = Mock::start().await;
+    mock.write("assertion", "a.b.c");
+    let signed = [URL, KEY, ("sasl.oauthbearer.assertion.claim.iss", "a")];
+    let cases: [(&str, Pairs<'_>, Option<&str>); 7] = [
+        ("urls=a,http://{mock}/token", &[URL, FILE], None),
+        ("urls=http://{mock}/", &[URL], Some(URL.0)),
+        ("urls=", &[URL], Some(URL.0)),
+        (
+            "urls=http://{mock}/token",
+            &[(URL.0, "file://{home}/assertion")],
+            Some(URL.0),
+        ),
+        ("files={home}/assertion", &[URL, FILE], None),
+        ("files={home}", &[URL, FILE], Some(FILE.0)),
+        ("files={home}", &signed, Some(KEY.0)),
+    ];
+    for (list, settings, refused) in cases {
+        let option = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.{list}");
+        let login = mock.read(CLIENT, settings, &[("KAFKA_OPTS", &option)]);
+        assert_eq!(login.err().map(|error| error.key), refused, "{list}");
+    }
+}
+
+#[tokio::test]
 async fn equal_logins_share_a_token_which_outlasts_a_failed_refresh() {
     let mock = Mock::start().await;
     let login = |options: &str| mock.read(options, &[URL], &[]).unwrap().0;

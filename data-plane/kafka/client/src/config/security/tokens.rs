@@ -2,7 +2,7 @@
 
 use towpath_key_stores::Login;
 use towpath_librdkafka::TOKEN_LOGIN;
-use towpath_token_logins::TokenLogin;
+use towpath_token_logins::{TokenLogin, check_overridden_endpoints};
 
 use crate::config::draft::Draft;
 
@@ -20,7 +20,9 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
     {
         return unsecured(draft, login, principal);
     }
-    match TokenLogin::read(&|key| draft.filled(key), login) {
+    let allowed =
+        check_overridden_endpoints(&|key| draft.filled(key).filter(|_| draft.is_override(key)), login);
+    match allowed.and_then(|()| TokenLogin::read(&|key| draft.filled(key), login)) {
         Ok((login, warnings)) => {
             draft.set(TOKEN_LOGIN, login.encode());
             // Diverts librdkafka's token requests to a queue that nothing reads, because tokens are pushed to it.
