@@ -13,6 +13,8 @@ pub(crate) struct Captured {
     pub(crate) layout: Layout,
     /// The values of `source.schema` and `source.table`.
     pub(crate) names: [ByteString; 2],
+    /// Whether its inserted rows are signals.
+    pub(crate) has_signals: bool,
     converters: Vec<Converter>,
     has_enums: bool,
     on_failure: FailureMode,
@@ -24,6 +26,7 @@ impl Captured {
         Ok(Self {
             layout: Layout::new(&table, settings, source)?,
             names: [table.id.namespace.as_str().into(), table.id.name.as_str().into()],
+            has_signals: settings.signals.listens_to(&table.id),
             has_enums: converters.iter().any(Converter::is_enum),
             converters,
             table,

@@ -7,6 +7,7 @@ use towpath_connect::{
     SourceConnector, SourceTask,
 };
 
+use crate::on_demand::check_backfills;
 use crate::position::Position;
 use crate::settings::Settings;
 use crate::task::{PARTITION_KEY, PostgresTask};
@@ -47,7 +48,7 @@ impl SourceConnector for PostgresConnector {
 
     async fn alter_offsets(
         &mut self,
-        _config: &ConfigMap,
+        config: &ConfigMap,
         offsets: &[(Option<OffsetMap>, Option<OffsetMap>)],
     ) -> Result<bool> {
         for (partition, offset) in offsets {
@@ -61,6 +62,7 @@ impl SourceConnector for PostgresConnector {
                 ));
             }
             Position::from_offset(offset)?;
+            check_backfills(config, offset).await?;
         }
         // The slot keeps its own position, which no offset can move back.
         Ok(false)

@@ -160,7 +160,6 @@ fn unsupported() -> Vec<UnsupportedKey> {
         java("topic.naming.strategy").unless(&["io.debezium.schema.SchemaTopicNamingStrategy"]),
         java("sourceinfo.struct.maker")
             .unless(&["io.debezium.connector.postgresql.PostgresSourceInfoStructMaker"]),
-        java("read.only").unless(&["false"]),
         ignored("slot.max.retries", retries).unless(&["6"]),
         ignored("slot.retry.delay.ms", retries).unless(&["10000"]),
         ignored("lsn.flush.timeout.ms", flush).unless(&["30000"]),

@@ -6,6 +6,7 @@ mod connector;
 mod database;
 mod keys;
 mod messages;
+mod on_demand;
 mod position;
 mod publication;
 mod records;

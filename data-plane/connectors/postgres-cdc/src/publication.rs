@@ -15,6 +15,7 @@ pub(crate) async fn prepare(database: &mut Database) -> Result<()> {
     let settings = database.settings.clone();
     let (publication, name) = (&settings.publication, &settings.publication.name);
     let tables = database.captured_tables().await?;
+    settings.common.check_table_count(tables.len())?;
     set_replica_identities(database, &tables).await?;
     let sql = format!(
         "SELECT puballtables, oid FROM pg_catalog.pg_publication WHERE pubname = {}",

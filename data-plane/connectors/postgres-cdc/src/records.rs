@@ -2,7 +2,8 @@
 
 use bytestring::ByteString;
 use towpath_cdc::modes::FailureMode;
-use towpath_cdc::{Batch, Change, Emitter, Marker, SourceBlock};
+use towpath_cdc::requests::Requests;
+use towpath_cdc::{Batch, Change, Emitter, Marker, Notifier, SourceBlock};
 use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result, Schema, Type, Value};
 use towpath_postgres_wire::Lsn;
 
@@ -15,6 +16,8 @@ pub(crate) struct Records {
     pub(crate) position: Position,
     pub(crate) emitter: Emitter,
     pub(crate) source: SourceBlock,
+    pub(crate) requests: Requests,
+    pub(crate) notifier: Notifier,
     /// The replication origin of the current transaction.
     pub(crate) origin: Option<(ByteString, Lsn)>,
     database: ByteString,
@@ -45,6 +48,8 @@ impl Records {
             position,
             emitter: Emitter::new(&settings.common, &source)?,
             source,
+            requests: Requests::default(),
+            notifier: Notifier::new(&settings.common)?,
             origin: None,
             database: settings.connection.database().into(),
             has_origin_fields,
@@ -59,6 +64,7 @@ impl Records {
         if let Some(transactions) = &self.emitter.transactions {
             transactions.store(&mut offset);
         }
+        self.requests.store(&mut offset);
         offset
     }
 

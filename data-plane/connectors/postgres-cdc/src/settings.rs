@@ -119,7 +119,8 @@ impl Settings {
         let is_builtin = ["pg_catalog", "information_schema"].contains(&id.namespace.as_str())
             || id.namespace.starts_with("pg_temp")
             || id.name == "spatial_ref_sys";
-        !(is_builtin && self.ignores_builtin) && self.common.filters.admits_table(id)
+        (!(is_builtin && self.ignores_builtin) && self.common.filters.admits_table(id))
+            || self.common.signals.is_table(id)
     }
 }
 

@@ -13,12 +13,13 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::select_all;
 use tokio::time::{Instant, timeout_at};
-use towpath_cdc::{Batch, Metrics};
+use towpath_cdc::{Batch, Metrics, Notifier};
 use towpath_connect::{ConnectorError, OffsetMap, Result};
 use towpath_postgres_wire::{Connection, Error, Fetched, quote_literal};
 
 use self::parts::{Output, Parts};
 use self::plan::TableRead;
+pub(crate) use self::plan::row_filters;
 pub(crate) use self::progress::Progress;
 use self::progress::Range;
 use crate::database::{Database, joined, quoted};
@@ -177,8 +178,11 @@ impl Snapshot {
         self.parts.progress()
     }
 
-    pub(crate) fn report(&self, metrics: &Metrics) {
+    pub(crate) fn report(&self, metrics: &Metrics, notifier: &mut Notifier) {
         self.parts.report(metrics);
+        if notifier.is_enabled() {
+            notifier.tables(&self.parts.scans());
+        }
     }
 
     pub(crate) async fn close(self) {

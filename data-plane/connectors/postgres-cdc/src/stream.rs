@@ -2,6 +2,7 @@
 
 mod decoder;
 mod relations;
+mod reselect;
 mod status;
 
 use std::time::Duration;
@@ -11,12 +12,13 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use towpath_cdc::Batch;
 use towpath_connect::{ConnectorError, ErrorKind, Result};
 use towpath_postgres_wire::{
-    Connection, Lsn, Received, Relation, ReplicationReader, quote_identifier, quote_literal,
+    Connection, Lsn, Message, Received, Relation, ReplicationReader, quote_identifier, quote_literal,
 };
 
 use self::decoder::Decoder;
 use self::status::Status;
 use crate::database::{Database, joined};
+use crate::on_demand::visibility::Gate;
 use crate::records::Records;
 use crate::slot::WAL_END;
 
@@ -26,6 +28,10 @@ const READ_PAUSE: Duration = Duration::from_millis(4);
 
 pub(crate) struct Stream {
     pub(crate) database: Database,
+    /// Set while a requested snapshot is in progress.
+    pub(crate) gate: Option<Gate>,
+    /// The `BEGIN` at which the gate stopped the stream.
+    held: Option<Received>,
     reader: ReplicationReader,
     status: Status,
     decoder: Decoder,
@@ -76,6 +82,8 @@ impl Stream {
         Ok(Self {
             decoder: Decoder::new(&settings, records, wal_end.unwrap_or_default())?,
             database,
+            gate: None,
+            held: None,
             reader,
             status: Status::start(writer, interval),
             last_read: Instant::now(),
@@ -94,7 +102,7 @@ impl Stream {
         self.refresh_xmin(records).await?;
         loop {
             self.drain(records, batch).await?;
-            if batch.is_full() || Instant::now() >= deadline {
+            if batch.is_full() || self.is_at_gate(records) || Instant::now() >= deadline {
                 return Ok(());
             }
             match self.reader.fill().now_or_never() {
@@ -109,22 +117,59 @@ impl Stream {
 
     /// Processes the messages that have been received, until the batch is full.
     async fn drain(&mut self, records: &mut Records, batch: &mut Batch) -> Result<()> {
+        let reselects = self.database.settings.common.reselect.is_some();
         while !batch.is_full() {
-            match self.reader.try_next()? {
+            let received = if self.held.is_some() {
+                self.held.take()
+            } else {
+                self.reader.try_next()?
+            };
+            match received {
                 None => break,
                 Some(Received::Keepalive { wal_end, wants_reply }) => {
                     self.decoder.keepalive(wal_end, records);
                     self.status.received(wal_end, wants_reply);
                 }
-                Some(Received::Data { lsn, message }) => {
+                Some(Received::Data { lsn, mut message }) => {
+                    if let Some(gate) = &mut self.gate
+                        && let Message::Begin { xid, final_lsn, .. } = message
+                        && !gate.admits(xid, final_lsn)
+                    {
+                        self.held = Some(Received::Data { lsn, message });
+                        break;
+                    }
                     if let Some(relation) = self.decoder.needed_relation(&message) {
                         self.describe(relation, records).await?;
+                    }
+                    if reselects {
+                        Box::pin(self.decoder.relations.reselect(&mut message, &mut self.database)).await?;
                     }
                     self.decoder.process(lsn, message, records, batch)?;
                 }
             }
         }
         Ok(())
+    }
+
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.decoder.is_in_transaction
+    }
+
+    /// Whether the gate has stopped the stream, which is then between two transactions.
+    pub(crate) fn is_at_gate(&self, records: &Records) -> bool {
+        let is_reached = |gate: &Gate| self.held.is_some() || gate.is_reached(records.position.resume);
+        !self.is_in_transaction() && self.gate.as_ref().is_some_and(is_reached)
+    }
+
+    /// Begins the transaction at which the gate stopped the stream, if there is one.
+    pub(crate) fn admit_held(&mut self, records: &mut Records, batch: &mut Batch) -> Result<()> {
+        let Some(Received::Data { lsn, message }) = self.held.take() else {
+            return Ok(());
+        };
+        if let (Some(gate), Message::Begin { xid, .. }) = (&mut self.gate, &message) {
+            gate.unseen.push(*xid);
+        }
+        self.decoder.process(lsn, message, records, batch)
     }
 
     async fn describe(&mut self, relation: Relation, records: &Records) -> Result<()> {

@@ -47,6 +47,22 @@ impl Patterns {
         Self::parse(key, values.untrimmed(key).unwrap_or_default())
     }
 
+    /// Matches these names.
+    ///
+    /// # Errors
+    /// If a name is too long for an expression.
+    pub fn of_names(names: &[String]) -> Result<Self, SettingError> {
+        let mut text = String::new();
+        for name in names {
+            for character in name.chars() {
+                text.extend(r"\.+*?()|[]{}^$,".contains(character).then_some('\\'));
+                text.push(character);
+            }
+            text.push(',');
+        }
+        Self::parse("data-collections", &text)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -16,6 +16,8 @@ pub fn define(definition: ConfigDef) -> ConfigDef {
         .define_all(records())
         .define_all(values())
         .define_all(snapshots())
+        .define_all(signals())
+        .pass_through("post.processors.")
         .pass_through("column.mask.")
         .pass_through("column.truncate.")
         .pass_through("snapshot.select.statement.overrides.");
@@ -38,6 +40,9 @@ fn selection() -> Vec<ConfigKey> {
         list("column.exclude.list", "").doc("Regular expressions for the qualified columns to leave out of values."),
         optional("message.key.columns").doc("The key columns of tables, as `table:column1,column2;table2:column3`."),
         list("skipped.operations", "t").doc("The operations that give no record: `c`, `u`, `d`, `t` (truncate), or `none`."),
+        int("guardrail.collections.max", 0).valid(Validator::AtLeast(0)).low().doc("The most tables to capture, or 0 for no limit."),
+        choice("guardrail.collections.limit.action", &["warn", "fail"]).low().doc("What happens if the filters select more tables."),
+        list("post.processors", "").low().doc("The name of a `ReselectColumnsPostProcessor`, whose options follow `post.processors.NAME.`."),
         flag("skip.messages.without.change", false).doc("Whether an update that changes no included column is skipped."),
     ]
 }
@@ -112,17 +117,48 @@ fn snapshots() -> Vec<ConfigKey> {
     ]
 }
 
+fn signals() -> Vec<ConfigKey> {
+    vec![
+        list("signal.enabled.channels", "source")
+            .doc("Where signals are read: `source` (the signal table) and `file`."),
+        list("signal.data.collection", "")
+            .doc("The qualified name of the signal table, which has the columns `id`, `type` and `data`."),
+        text("signal.file", "file-signals.txt")
+            .low()
+            .doc("The file of the `file` channel. It is emptied when its signals are read."),
+        long("signal.poll.interval.ms", 5000)
+            .valid(Validator::AtLeast(1))
+            .low()
+            .doc("The interval at which `signal.file` is read."),
+        int("incremental.snapshot.chunk.size", 1024)
+            .valid(Validator::AtLeast(1))
+            .doc("The rows in one query of an incremental snapshot."),
+        choice(
+            "incremental.snapshot.watermarking.strategy",
+            &["insert_insert", "insert_delete"],
+        )
+        .low()
+        .doc("Both values are equivalent, because an incremental snapshot writes no watermarks."),
+        flag("incremental.snapshot.allow.schema.changes", false)
+            .low()
+            .doc(
+                "Both values are equivalent, because an incremental snapshot always follows schema changes.",
+            ),
+        flag("read.only", false)
+            .low()
+            .doc("Both values are equivalent, because an incremental snapshot never writes to the database."),
+        list("notification.enabled.channels", "")
+            .doc("Where the progress of snapshots is reported: `sink` (a topic) and `log`."),
+        optional("notification.sink.topic.name").doc("The topic of the `sink` channel."),
+    ]
+}
+
 /// Keys that would change the records, so that a configuration with them is refused.
 fn unsupported() -> Vec<UnsupportedKey> {
     let java = |name| UnsupportedKey::blocking(name, NEEDS_JAVA);
     let mut keys = vec![
         java("converters"),
-        java("post.processors"),
-        java("signal.data.collection"),
-        java("signal.enabled.channels").unless(&["source"]),
-        java("notification.enabled.channels"),
         java("openlineage.integration.enabled").unless(&["false"]),
-        java("guardrail.collections.max").unless(&["0"]),
         java("snapshot.query.mode").unless(&["select_all"]),
         java("transaction.metadata.factory")
             .unless(&["io.debezium.pipeline.txmetadata.DefaultTransactionMetadataFactory"]),
@@ -169,6 +205,10 @@ fn without_effect() -> Vec<UnsupportedKey> {
             "validation has the timeout of its request",
         )
         .unless(&["60000"]),
+        ignored(
+            "signal.emit.failure.*",
+            "an incremental snapshot writes no watermarks",
+        ),
         ignored("topic.cache.size", "every table's topic name is kept"),
         ignored("heartbeat.topics.prefix", "use `topic.heartbeat.prefix`").unless(&["__debezium-heartbeat"]),
         ignored("database.server.name", "use `topic.prefix`"),

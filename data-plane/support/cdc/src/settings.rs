@@ -11,7 +11,9 @@ use crate::masks::Rules;
 use crate::metrics::{TAGS_KEY, parse_tags};
 use crate::modes::{BinaryMode, DecimalMode, FailureMode, TimeMode, ValueModes};
 use crate::naming::Naming;
-use crate::{Operation, RELEASE_KEY, Release};
+use crate::notifications::NotificationSettings;
+use crate::signals::SignalSettings;
+use crate::{Operation, RELEASE_KEY, Release, Reselect};
 
 #[derive(Clone, Debug)]
 pub struct CommonSettings {
@@ -26,6 +28,11 @@ pub struct CommonSettings {
     pub metric_tags: BTreeMap<String, String>,
     /// The value of `event.processing.failure.handling.mode`.
     pub on_event_failure: FailureMode,
+    pub signals: SignalSettings,
+    pub reselect: Option<Reselect>,
+    pub(crate) notifications: NotificationSettings,
+    /// The value of `guardrail.collections.max`, and whether exceeding it fails the task.
+    table_limit: (usize, bool),
     pub(crate) rules: Rules,
     /// The value of `source.version`.
     pub(crate) version: String,
@@ -97,6 +104,13 @@ impl CommonSettings {
             max_batch_size: values.count("max.batch.size"),
             metric_tags: parse_tags(values.optional(TAGS_KEY).unwrap_or_default())?,
             on_event_failure: failure_mode(values, "event.processing.failure.handling.mode"),
+            signals: SignalSettings::read(values)?,
+            reselect: Reselect::read(values)?,
+            notifications: NotificationSettings::read(values)?,
+            table_limit: (
+                usize::try_from(values.long("guardrail.collections.max")).unwrap_or_default(),
+                values.is("guardrail.collections.limit.action", "fail"),
+            ),
             rules: Rules::read(values.given)?,
             version,
             skipped_operations: skipped_operations(values)?,
@@ -105,6 +119,28 @@ impl CommonSettings {
             has_context_headers: values.flag("extended.headers.enabled") && release.is_at_least(3, 2),
             skips_unchanged: values.flag("skip.messages.without.change"),
         })
+    }
+
+    /// Applies `guardrail.collections.max` to the number of captured tables.
+    ///
+    /// # Errors
+    /// If there are too many, and `guardrail.collections.limit.action` is `fail`.
+    pub fn check_table_count(&self, count: usize) -> Result<(), SettingError> {
+        let (limit, fails) = self.table_limit;
+        if limit == 0 || count <= limit {
+            return Ok(());
+        }
+        let error = SettingError::new(
+            "guardrail.collections.max",
+            format!(
+                "is {limit}, but the filters select {count} tables; narrow `table.include.list`, or raise the limit"
+            ),
+        );
+        if fails {
+            return Err(error);
+        }
+        tracing::warn!("{error}");
+        Ok(())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use towpath_cdc::{Batch, Change, Marker, Metrics};
+use towpath_cdc::{Batch, Change, Marker, Metrics, Scan};
 use towpath_connect::{OffsetMap, Result};
 use towpath_postgres_wire::{Cell, Tuple};
 
@@ -204,6 +204,18 @@ impl Parts {
 
     pub(super) fn report(&self, metrics: &Metrics) {
         metrics.advance_snapshot(self.done.len(), &self.rows);
+    }
+
+    pub(super) fn scans(&self) -> Vec<(&str, Scan)> {
+        let scan = |index: usize| match (self.open[index], self.rows[index]) {
+            (0, rows) => Scan::Completed(rows),
+            (_, 0) => Scan::Waiting,
+            _ => Scan::Started,
+        };
+        let tables = self.tables.iter().enumerate();
+        tables
+            .map(|(index, table)| (&*table.captured.layout.name, scan(index)))
+            .collect()
     }
 
     /// What has been emitted so far.

@@ -123,6 +123,7 @@ pub(crate) async fn initial_tables(database: &mut Database, progress: &Progress)
     let mut tables = database.captured_tables().await?;
     let common = &database.settings.common;
     let wanted = &common.snapshot.tables;
+    tables.retain(|table| !common.signals.is_table(&table.id));
     tables.retain(|table| {
         !progress.done.contains(&table.oid) && (wanted.is_empty() || wanted.matches(&table.id.to_string()))
     });
@@ -225,7 +226,7 @@ async fn range_keys(database: &mut Database) -> Result<HashMap<u32, Option<Range
 }
 
 /// The row filters of the publication. Without them, the snapshot would publish rows that the stream never updates.
-async fn row_filters(database: &mut Database) -> Result<HashMap<TableId, String>> {
+pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<TableId, String>> {
     if database.connection.server_version() < 150_000 {
         return Ok(HashMap::new());
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use towpath_cdc::filter::Selection;
+use towpath_cdc::signals::Signal;
 use towpath_cdc::{Batch, Change, Marker, Operation};
 use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_wire::{Lsn, Message, Relation, Tuple};
@@ -17,7 +18,7 @@ pub(super) struct Decoder {
     pub(super) relations: Relations,
     messages: Messages,
     message_prefixes: Selection,
-    is_in_transaction: bool,
+    pub(super) is_in_transaction: bool,
     /// What this stream repeats. The position does not move until that has been skipped.
     repeated: Option<Repeated>,
     /// The end of the log when the stream started. The repeated transaction commits before it.
@@ -198,6 +199,11 @@ impl Decoder {
         let Some((table, change)) = change else {
             return Ok(());
         };
+        if table.has_signals
+            && let Change::Create(row) = &change
+        {
+            records.requests.receive(Vec::from_iter(Signal::from_row(row)));
+        }
         records.label_transaction();
         records.emit(table, change, Marker::Streamed, batch)
     }

@@ -4,14 +4,15 @@ use std::collections::HashMap;
 
 use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Result, SchemaRef};
-use towpath_postgres_wire::{Relation, Tuple};
+use towpath_postgres_wire::{Message, Relation, Tuple};
 
+use super::reselect::Reselection;
 use crate::captured::Captured;
 use crate::database::Database;
 
 /// The tables by OID. The value is `None` if the filters exclude the table.
 #[derive(Default)]
-pub(super) struct Relations(HashMap<u32, Option<(Relation, Captured)>>);
+pub(super) struct Relations(HashMap<u32, Option<(Relation, Captured, Option<Reselection>)>>);
 
 impl Relations {
     /// Describes a table. As in Debezium, nullability, defaults and the key come from the current catalog.
@@ -34,23 +35,46 @@ impl Relations {
             .describe_relation(&mut database.connection, &relation)
             .await?;
         let captured = Captured::new(described, &database.settings.common, source)?;
-        self.0.insert(relation.oid, Some((relation, captured)));
+        let reselection = Reselection::new(
+            &captured.table,
+            captured.layout.used_columns(),
+            &database.settings.common,
+        );
+        self.0
+            .insert(relation.oid, Some((relation, captured, reselection)));
         Ok(())
     }
 
     /// Returns the table, or `None` if it is not captured.
     pub(super) fn get(&self, oid: u32) -> Result<Option<&Captured>> {
         match self.0.get(&oid) {
-            Some(entry) => Ok(entry.as_ref().map(|(_, captured)| captured)),
+            Some(entry) => Ok(entry.as_ref().map(|(_, captured, _)| captured)),
             None => Err(ConnectorError::external(format!(
                 "the server sent a change of the table with the OID {oid} without describing the table"
             ))),
         }
     }
 
+    /// Applies `post.processors` to the new row of a change.
+    pub(super) async fn reselect(&self, message: &mut Message, database: &mut Database) -> Result<()> {
+        let (oid, rows) = match message {
+            Message::Insert { relation, new } => (*relation, (None, new)),
+            Message::Update {
+                relation, old, new, ..
+            } => (*relation, (old.as_ref(), new)),
+            _ => return Ok(()),
+        };
+        match self.0.get(&oid) {
+            Some(Some((_, captured, Some(reselection)))) => {
+                reselection.complete(&captured.table, rows, database).await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the announcement of a table that must be described again before `row` is converted.
     pub(super) fn outdated(&self, oid: u32, row: &Tuple) -> Option<&Relation> {
-        let (relation, captured) = self.0.get(&oid)?.as_ref()?;
+        let (relation, captured, _) = self.0.get(&oid)?.as_ref()?;
         captured.has_new_label(row).then_some(relation)
     }
 }

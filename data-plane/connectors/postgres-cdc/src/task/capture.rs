@@ -5,12 +5,14 @@ use std::mem;
 use std::sync::Arc;
 
 use tokio::time::{Instant, sleep_until};
+use towpath_cdc::requests::Requests;
 use towpath_cdc::{Batch, Heartbeats, Metrics, SnapshotWhen};
-use towpath_connect::{ConnectorError, OffsetMap, Result};
+use towpath_connect::{ConnectorError, ErrorKind, OffsetMap, Result};
 use towpath_postgres_wire::Lsn;
 use tracing::{info, warn};
 
 use crate::database::Database;
+use crate::on_demand::{OnDemand, blocking};
 use crate::position::Position;
 use crate::publication;
 use crate::records::Records;
@@ -38,9 +40,21 @@ pub(super) struct Capture {
 enum Phase {
     Disconnected,
     Snapshot(Box<Snapshot>),
-    Streaming(Box<Stream>),
+    Streaming(Box<Stream>, Box<OnDemand>),
+    /// A requested snapshot, for which the stream is closed.
+    Blocking(Box<Snapshot>),
     /// The snapshot is complete, and `snapshot.mode` does not stream.
     Finished,
+}
+
+impl Phase {
+    async fn close(self) {
+        match self {
+            Self::Streaming(stream, _) => stream.close().await,
+            Self::Snapshot(snapshot) | Self::Blocking(snapshot) => snapshot.close().await,
+            Self::Disconnected | Self::Finished => {}
+        }
+    }
 }
 
 impl Capture {
@@ -53,6 +67,7 @@ impl Capture {
         if let (Some(transactions), Some(stored)) = (&mut records.emitter.transactions, stored) {
             transactions.restore(stored);
         }
+        records.requests = stored.map(Requests::from_offset).transpose()?.unwrap_or_default();
         let snapshot = match (
             settings.common.snapshot.mode.when,
             stored.and_then(Progress::from_offset),
@@ -68,6 +83,9 @@ impl Capture {
             (SnapshotWhen::Initially, None) => stored.is_none().then(Progress::default),
             (SnapshotWhen::Never, None) => None,
         };
+        records
+            .notifier
+            .snapshot(if snapshot.is_some() { "STARTED" } else { "SKIPPED" });
         let delay = snapshot
             .as_ref()
             .map(|_| settings.common.snapshot.delay)
@@ -131,7 +149,7 @@ impl Capture {
         } else if streams {
             let stream = Stream::start(database, &self.records).await?;
             stream.confirm(self.durable.unwrap_or_default());
-            Phase::Streaming(Box::new(stream))
+            Phase::Streaming(Box::new(stream), Box::default())
         } else {
             Phase::Finished
         };
@@ -192,6 +210,14 @@ impl Capture {
     /// Adds records to the batch. They are valid even if an error is returned.
     pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
         let outcome = self.read_phase(batch, deadline).await;
+        if outcome
+            .as_ref()
+            .is_err_and(|error| error.kind() != ErrorKind::Retriable)
+            && self.snapshot.is_some()
+        {
+            self.records.notifier.snapshot("ABORTED");
+        }
+        let outcome = outcome.and(self.records.notifier.flush(batch));
         if outcome.is_err() {
             self.phase = Phase::Disconnected;
         }
@@ -200,7 +226,7 @@ impl Capture {
             self.records.position.time.div_euclid(1000),
         );
         self.metrics
-            .set_connected(matches!(self.phase, Phase::Streaming(_)));
+            .set_connected(matches!(self.phase, Phase::Streaming(..)));
         outcome
     }
 
@@ -215,15 +241,26 @@ impl Capture {
             Phase::Snapshot(snapshot) => {
                 let outcome = snapshot.read(&mut self.records, batch, &offset, deadline).await;
                 self.snapshot = Some(snapshot.progress());
-                snapshot.report(&self.metrics);
+                snapshot.report(&self.metrics, &mut self.records.notifier);
                 if outcome? {
                     self.finish_snapshot(batch).await?;
                 }
             }
-            Phase::Streaming(stream) => {
+            Phase::Blocking(snapshot) => {
+                let outcome = snapshot.read(&mut self.records, batch, &offset, deadline).await;
+                blocking::save(snapshot, &mut self.records);
+                snapshot.report(&self.metrics, &mut self.records.notifier);
+                if !matches!(outcome, Ok(false)) {
+                    blocking::end(outcome.map(drop), &mut self.records)?;
+                    self.metrics.complete_snapshot();
+                    mem::replace(&mut self.phase, Phase::Disconnected).close().await;
+                }
+            }
+            Phase::Streaming(stream, on_demand) => {
                 let due_at = self.heartbeats.as_ref().map(Heartbeats::due_at);
-                stream
+                let is_blocking_due = on_demand
                     .read(
+                        stream,
                         &mut self.records,
                         batch,
                         due_at.map_or(deadline, |due| due.min(deadline)),
@@ -237,6 +274,13 @@ impl Capture {
                     batch.push(heartbeats.beat()?);
                     run_heartbeat_query(&mut stream.database).await?;
                 }
+                if is_blocking_due {
+                    mem::replace(&mut self.phase, Phase::Disconnected).close().await;
+                    match Box::pin(blocking::start(&self.settings, &mut self.records, &self.metrics)).await {
+                        Ok(snapshot) => self.phase = Phase::Blocking(Box::new(snapshot)),
+                        Err(error) => blocking::end(Err(error), &mut self.records)?,
+                    }
+                }
             }
         }
         Ok(())
@@ -245,14 +289,13 @@ impl Capture {
     async fn finish_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
         info!("the snapshot is complete");
         self.metrics.complete_snapshot();
+        self.records.notifier.snapshot("COMPLETED");
         self.snapshot = None;
         self.delayed_until = Instant::now() + self.settings.common.snapshot.streaming_delay;
         if let Some(heartbeats) = &mut self.heartbeats {
             batch.push(heartbeats.beat()?);
         }
-        if let Phase::Snapshot(snapshot) = mem::replace(&mut self.phase, Phase::Disconnected) {
-            snapshot.close().await;
-        }
+        mem::replace(&mut self.phase, Phase::Disconnected).close().await;
         Ok(())
     }
 
@@ -263,17 +306,13 @@ impl Capture {
             return;
         }
         self.durable = Some(lsn);
-        if let Phase::Streaming(stream) = &self.phase {
+        if let Phase::Streaming(stream, _) = &self.phase {
             stream.confirm(lsn);
         }
     }
 
     pub(super) async fn stop(self) {
-        match self.phase {
-            Phase::Streaming(stream) => stream.close().await,
-            Phase::Snapshot(snapshot) => snapshot.close().await,
-            Phase::Disconnected | Phase::Finished => {}
-        }
+        self.phase.close().await;
         if self.settings.slot.is_dropped_on_stop
             && self.settings.common.snapshot.mode.streams
             && let Err(error) = slot::drop_slot(&self.settings).await

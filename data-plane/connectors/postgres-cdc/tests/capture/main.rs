@@ -4,6 +4,7 @@
 
 mod metrics;
 mod records;
+mod requests;
 mod restarts;
 mod slots;
 mod snapshots;

@@ -1,0 +1,289 @@
+//! Snapshots on request, while the connector streams.
+//!
+//! An incremental snapshot reads a table in chunks, and inserts each whole chunk between two transactions of the stream:
+//! after those that the chunk's query saw, and before the first one that it did not see. No row is dropped, and nothing
+//! is written to the database. The server logs a commit before queries can see it, so a chunk is read only when every
+//! transaction that was already streamed is visible.
+
+pub(crate) mod blocking;
+mod chunks;
+mod signals;
+pub(crate) mod visibility;
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use towpath_cdc::requests::Cursor;
+use towpath_cdc::{Batch, Change, Marker};
+use towpath_connect::{ErrorKind, Result};
+use towpath_postgres_wire::{Lsn, Tuple};
+use tracing::{info, warn};
+
+use self::chunks::{Chunk, Reader, Unreadable};
+pub(crate) use self::signals::check_backfills;
+use self::visibility::Until;
+use crate::records::Records;
+use crate::settings::Settings;
+use crate::stream::Stream;
+
+/// How long the stream runs before a chunk that could not be read is tried again.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long a chunk waits for a position that the stream may not reach. An early chunk is safe, because the stream then
+/// repeats the changes that it saw.
+const STALL_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a snapshot waits for transactions before that is logged.
+const WAIT_WARNING: Duration = Duration::from_secs(30);
+
+/// The state that belongs to one stream. What has to outlive it is in `Records::requests`.
+#[derive(Default)]
+pub(crate) struct OnDemand {
+    reader: Option<Reader>,
+    window: Option<Window>,
+    /// Whether the stream's gate has the transactions that the next blocking snapshot waits for.
+    is_blocking_prepared: bool,
+    retry_at: Option<Instant>,
+    waiting_since: Option<Instant>,
+    file_read_at: Option<Instant>,
+}
+
+/// A chunk that waits for its place in the stream, or is being emitted.
+struct Window {
+    rows: std::vec::IntoIter<Tuple>,
+    is_last: bool,
+    is_due: bool,
+    may_stall: bool,
+    /// The stream's position, and when it got there.
+    seen: (Lsn, Instant),
+}
+
+impl OnDemand {
+    /// Like [`Stream::read`], but also carries out the requests. Returns whether a blocking snapshot can start now.
+    pub(crate) async fn read(
+        &mut self,
+        stream: &mut Stream,
+        records: &mut Records,
+        batch: &mut Batch,
+        deadline: Instant,
+    ) -> Result<bool> {
+        self.read_file(&stream.database.settings, records).await;
+        while records.requests.has_work() {
+            if self.window.is_some() {
+                if !self.is_window_due(stream, records, batch, deadline).await?
+                    || !self.emit(records, batch)?
+                {
+                    return Ok(false);
+                }
+                stream.admit_held(records, batch)?;
+            } else if let Some(retry_at) = self.retry_at.filter(|at| Instant::now() < *at) {
+                stream.gate.get_or_insert_default().until = Until::Deadline;
+                stream.read(records, batch, deadline.min(retry_at)).await?;
+                return Ok(false);
+            } else if stream.is_in_transaction() {
+                stream.gate.get_or_insert_default().until = Until::Boundary;
+                stream.read(records, batch, deadline).await?;
+                if stream.is_in_transaction() {
+                    return Ok(false);
+                }
+            } else if Box::pin(self.step(stream, records)).await? {
+                return Ok(true);
+            }
+            records.notifier.flush(batch)?;
+            if batch.is_full() || Instant::now() >= deadline {
+                return Ok(false);
+            }
+        }
+        (stream.gate, self.reader) = (None, None);
+        stream.read(records, batch, deadline).await.map(|()| false)
+    }
+
+    async fn read_file(&mut self, settings: &Settings, records: &mut Records) {
+        let signals = &settings.common.signals;
+        if signals.file.is_some()
+            && self
+                .file_read_at
+                .is_none_or(|at| at.elapsed() >= signals.poll_interval)
+        {
+            self.file_read_at = Some(Instant::now());
+            records.requests.receive(signals.take_from_file().await);
+        }
+    }
+
+    /// Does the next piece of work between two transactions. Returns whether a blocking snapshot can start now.
+    async fn step(&mut self, stream: &mut Stream, records: &mut Records) -> Result<bool> {
+        let (database, gate) = (&mut stream.database, stream.gate.get_or_insert_default());
+        if !records.requests.signals.is_empty() {
+            signals::carry_out(database, records).await?;
+            if records.requests.cursor.signature.is_none() {
+                self.reader = None;
+            }
+            return Ok(false);
+        }
+        if let Some(request) = records.requests.blocking.first() {
+            if !self.is_blocking_prepared {
+                let tables = database.captured_tables().await?.into_iter();
+                let wanted = tables.filter(|table| request.tables.contains(&table.id.to_string()));
+                let oids: Vec<_> = wanted.map(|table| table.oid).collect();
+                gate.add_writers(database, &oids).await?;
+                self.is_blocking_prepared = true;
+            }
+            return self.await_visibility(stream).await;
+        }
+        match self.read_chunk(stream, records).await {
+            Ok(()) => {}
+            Err(Unreadable { error, .. }) if error.kind() == ErrorKind::Retriable => return Err(error),
+            Err(Unreadable { status, error }) => {
+                warn!(%error, "the incremental snapshot skips a table");
+                self.finish_table(status, records);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether queries see everything that was streamed. If not, schedules another attempt.
+    async fn await_visibility(&mut self, stream: &mut Stream) -> Result<bool> {
+        let gate = stream.gate.get_or_insert_default();
+        if gate.is_all_visible(&mut stream.database).await? {
+            self.waiting_since = None;
+            return Ok(true);
+        }
+        self.retry_at = Some(Instant::now() + RETRY_DELAY);
+        if self.waiting_since.get_or_insert_with(Instant::now).elapsed() >= WAIT_WARNING {
+            self.waiting_since = None;
+            warn!(transactions = ?gate.unseen, "the snapshot is waiting for transactions to end; see `backend_xid` in `pg_stat_activity`");
+        }
+        Ok(false)
+    }
+
+    async fn read_chunk(&mut self, stream: &mut Stream, records: &mut Records) -> Result<(), Unreadable> {
+        if let (None, Some(collection)) = (&self.reader, records.requests.queue.first()) {
+            let reader = Reader::open(&mut stream.database, collection, records.source.schema()).await?;
+            if reader.bind(&mut records.requests.cursor) {
+                warn!(
+                    table = collection.name,
+                    "the stored position does not fit the table's key, so the table is read from its start"
+                );
+            }
+            let gate = stream.gate.get_or_insert_default();
+            gate.add_writers(&mut stream.database, &[reader.oid]).await?;
+            self.reader = Some(reader);
+        }
+        let (true, Some(reader)) = (self.await_visibility(stream).await?, &mut self.reader) else {
+            return Ok(());
+        };
+        match reader
+            .read(&mut stream.database, &mut records.requests.cursor)
+            .await?
+        {
+            Chunk::Rows {
+                rows,
+                horizon,
+                is_last,
+            } => {
+                self.window = Some(Window {
+                    rows: rows.into_iter(),
+                    is_last,
+                    is_due: false,
+                    may_stall: horizon.may_split_record(),
+                    seen: (records.position.resume, Instant::now()),
+                });
+                stream.gate.get_or_insert_default().until = Until::Horizon(horizon);
+            }
+            Chunk::Empty => self.finish_table("EMPTY", records),
+            Chunk::Altered => self.reader = None,
+            Chunk::Locked => self.retry_at = Some(Instant::now() + RETRY_DELAY * 10),
+        }
+        Ok(())
+    }
+
+    /// Streams up to the chunk's place, and returns whether that is reached.
+    async fn is_window_due(
+        &mut self,
+        stream: &mut Stream,
+        records: &mut Records,
+        batch: &mut Batch,
+        deadline: Instant,
+    ) -> Result<bool> {
+        let Some(window) = self.window.as_mut().filter(|window| !window.is_due) else {
+            return Ok(true);
+        };
+        stream.read(records, batch, deadline).await?;
+        if window.seen.0 != records.position.resume {
+            window.seen = (records.position.resume, Instant::now());
+        }
+        let is_stalled =
+            window.may_stall && !stream.is_in_transaction() && window.seen.1.elapsed() >= STALL_TIMEOUT;
+        window.is_due = is_stalled || stream.is_at_gate(records);
+        Ok(window.is_due)
+    }
+
+    /// Emits rows of the chunk until the batch is full, and returns whether none is left.
+    fn emit(&mut self, records: &mut Records, batch: &mut Batch) -> Result<bool> {
+        let (Some(window), Some(reader)) = (&mut self.window, &self.reader) else {
+            self.window = None;
+            return Ok(true);
+        };
+        (records.position.time, records.origin) = (towpath_clock::now_ms().saturating_mul(1000), None);
+        let mut last = None;
+        while !batch.is_full()
+            && let Some(row) = window.rows.next()
+        {
+            match reader.captured.row(&row) {
+                Ok(row) => records.emit(&reader.captured, Change::Read(row), Marker::Incremental, batch)?,
+                Err(error) => records.tolerate(error, None)?,
+            }
+            batch.add_bytes(row.byte_len());
+            records.requests.cursor.rows += 1;
+            last = Some(row);
+        }
+        let is_done = window.rows.as_slice().is_empty();
+        if let Some(row) = last {
+            reader.advance(&mut records.requests.cursor, &row, is_done);
+            records.requests.refresh();
+            batch.set_offset(records.offset());
+            if is_done {
+                report_chunk(&reader.captured.layout.name, records);
+            }
+        }
+        if is_done && self.window.take().is_some_and(|window| window.is_last) {
+            self.finish_table("SUCCEEDED", records);
+        }
+        Ok(is_done)
+    }
+
+    fn finish_table(&mut self, status: &str, records: &mut Records) {
+        let (requests, notifier) = (&mut records.requests, &mut records.notifier);
+        let (names, rows) = (requests.names(), requests.cursor.rows);
+        let Some(table) = names.first() else { return };
+        info!(
+            table,
+            rows, status, "the incremental snapshot of the table has ended"
+        );
+        let data = [
+            ("scanned_collection", table.as_str()),
+            ("data_collections", &names.join(",")),
+            ("total_rows_scanned", &rows.to_string()),
+            ("status", status),
+        ];
+        notifier.incremental(requests.correlation_id.as_deref(), "TABLE_SCAN_COMPLETED", &data);
+        requests.queue.remove(0);
+        if requests.queue.is_empty() {
+            notifier.incremental(requests.correlation_id.take().as_deref(), "COMPLETED", &[]);
+        }
+        (self.reader, requests.cursor) = (None, Cursor::default());
+        requests.refresh();
+    }
+}
+
+fn report_chunk(table: &str, records: &mut Records) {
+    let requests = &records.requests;
+    let key = |key: &Option<Vec<String>>| key.as_deref().unwrap_or_default().join(",");
+    let data = [
+        ("current_collection_in_progress", table),
+        ("data_collections", &requests.names().join(",")),
+        ("maximum_key", &key(&requests.cursor.maximum)),
+        ("last_processed_key", &key(&requests.cursor.after)),
+    ];
+    records
+        .notifier
+        .incremental(requests.correlation_id.as_deref(), "IN_PROGRESS", &data);
+}

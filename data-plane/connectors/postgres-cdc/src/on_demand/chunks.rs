@@ -1,0 +1,317 @@
+//! Reads a table in chunks, in key order.
+
+use towpath_cdc::java_key::JavaType;
+use towpath_cdc::requests::{Collection, Cursor};
+use towpath_cdc::{Column, Table};
+use towpath_connect::{ConnectorError, Result, SchemaRef};
+use towpath_postgres_wire::{Error, Tuple, quote_identifier, quote_literal};
+
+use super::visibility::{HORIZON, Horizon};
+use crate::captured::Captured;
+use crate::database::{Database, joined, parsed, quoted};
+use crate::settings::Settings;
+use crate::snapshot::row_filters;
+
+/// Each statement sees at least what the one before it saw. The stream stands still during a chunk, so a lock is not
+/// awaited for long.
+const BEGIN: &str =
+    "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY; SET LOCAL lock_timeout = 200; SET LOCAL jit = off";
+const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+pub(super) struct Reader {
+    pub(super) oid: u32,
+    pub(super) captured: Captured,
+    /// The indexes of the columns by which the table is ordered.
+    key: Vec<usize>,
+    java_types: Option<Vec<JavaType>>,
+    /// The request's condition and the publication's row filter.
+    filter: String,
+    /// The result of [`definition`] before the table was described.
+    definition: Option<String>,
+    /// Whether the key is known to have no nulls.
+    is_checked: bool,
+}
+
+pub(super) enum Chunk {
+    Rows {
+        rows: Vec<Tuple>,
+        horizon: Horizon,
+        is_last: bool,
+    },
+    /// No row matches the request.
+    Empty,
+    /// The table must be described again.
+    Altered,
+    /// Another session holds an exclusive lock.
+    Locked,
+}
+
+/// Why a table cannot be read.
+pub(super) struct Unreadable {
+    /// The `status` of the notification.
+    pub(super) status: &'static str,
+    pub(super) error: ConnectorError,
+}
+
+impl From<ConnectorError> for Unreadable {
+    fn from(error: ConnectorError) -> Self {
+        Self {
+            status: "SQL_EXCEPTION",
+            error,
+        }
+    }
+}
+
+impl Reader {
+    pub(super) async fn open(
+        database: &mut Database,
+        request: &Collection,
+        source: &SchemaRef,
+    ) -> Result<Self, Unreadable> {
+        let (settings, name) = (database.settings.clone(), &request.name);
+        let unknown = || Unreadable {
+            status: "UNKNOWN_SCHEMA",
+            error: ConnectorError::config(format!(
+                "the table {name} does not exist or is not captured; write it as `schema.table`, and check \
+                 `table.include.list` and `schema.include.list`"
+            )),
+        };
+        let mut tables = database.captured_tables().await?.into_iter();
+        let listed = tables
+            .find(|table| table.id.to_string() == *name)
+            .ok_or_else(unknown)?;
+        let (oid, id) = (listed.oid, listed.id.clone());
+        let definition = database.value(&format!("SELECT {}", definition(oid))).await?;
+        let mut described = database
+            .catalog
+            .describe_tables(&mut database.connection, &[listed])
+            .await?;
+        let captured = Captured::new(described.pop().ok_or_else(unknown)?, &settings.common, source)?;
+        let key = key_of(&captured.table, request, &settings)?;
+        let filters = [
+            request.condition.clone(),
+            row_filters(database).await?.remove(&id),
+        ];
+        let filters = filters
+            .into_iter()
+            .flatten()
+            .filter(|filter| !filter.trim().is_empty());
+        Ok(Self {
+            oid,
+            java_types: key
+                .iter()
+                .map(|&index| java_type(&captured.table.columns[index]))
+                .collect(),
+            // The line break ends a comment.
+            filter: filters.fold("true".to_owned(), |all, filter| format!("{all} AND ({filter}\n)")),
+            captured,
+            key,
+            definition,
+            is_checked: false,
+        })
+    }
+
+    /// Makes the cursor refer to this table. Returns whether its position had to be discarded.
+    pub(super) fn bind(&self, cursor: &mut Cursor) -> bool {
+        let columns = joined(
+            self.key_columns()
+                .map(|column| format!("{} {}", column.name, column.type_name)),
+        );
+        cursor.bind(&format!("{}: {columns}", self.oid), self.java_types.as_deref())
+    }
+
+    /// Moves the cursor past a row. Rows that share a key are in one chunk, so such a key counts only at its end.
+    pub(super) fn advance(&self, cursor: &mut Cursor, row: &Tuple, ends_chunk: bool) {
+        if (ends_chunk || self.key == self.captured.table.key)
+            && let Some(key) = self.key.iter().map(|&index| parsed(row, index)).collect()
+        {
+            cursor.advance(key, self.java_types.as_deref());
+        }
+    }
+
+    fn key_columns(&self) -> impl Iterator<Item = &Column> {
+        self.key.iter().map(|&index| &self.captured.table.columns[index])
+    }
+
+    fn key_list(&self, suffix: &str) -> String {
+        joined(
+            self.key_columns()
+                .map(|column| quote_identifier(&column.name) + suffix),
+        )
+    }
+
+    /// Fails if the role may not read the table or the condition is invalid.
+    pub(super) async fn probe(&self, database: &mut Database) -> Result<()> {
+        let sql = format!("{} LIMIT 0", self.select(&Cursor::default()));
+        match query(database, &sql).await {
+            Err(error) if error.code() != Some(LOCK_NOT_AVAILABLE) => Err(self.failure(error)),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn read(&mut self, database: &mut Database, cursor: &mut Cursor) -> Result<Chunk> {
+        match self.try_read(database, cursor).await {
+            Ok(outcome) => outcome,
+            Err(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => Ok(Chunk::Locked),
+            Err(error) if error.is_transient() => Err(error.into()),
+            Err(error) => {
+                let current: Option<String> = database
+                    .value(&format!("SELECT {}", definition(self.oid)))
+                    .await?;
+                if current == self.definition {
+                    return Err(self.failure(error));
+                }
+                Ok(Chunk::Altered)
+            }
+        }
+    }
+
+    /// The outer error is that of a statement.
+    async fn try_read(
+        &mut self,
+        database: &mut Database,
+        cursor: &mut Cursor,
+    ) -> Result<Result<Chunk>, Error> {
+        let (id, filter) = (&self.captured.table.id, &self.filter);
+        let table = quoted(id);
+        let may_be_null = |column: &Column| column.schema.as_ref().is_none_or(|schema| schema.is_optional());
+        if !self.is_checked && self.key_columns().any(may_be_null) {
+            let key = self.key_list("");
+            let sql = format!("SELECT FROM {table} WHERE {filter} AND NOT (({key}) IS NOT NULL) LIMIT 1");
+            if !query(database, &sql).await?.is_empty() {
+                return Ok(Err(ConnectorError::config(format!(
+                    "the table {id} has rows with a null in the key ({key}); name a column without nulls as \
+                     `surrogate-key`, or request a blocking snapshot"
+                ))));
+            }
+        }
+        self.is_checked = true;
+        if cursor.maximum.is_none() {
+            let (key, order) = (self.key_list(""), self.key_list(" DESC"));
+            let sql = format!(
+                "SELECT {key} FROM {table} WHERE {filter} AND ({key}) IS NOT NULL ORDER BY {order} LIMIT 1"
+            );
+            let Some(row) = query(database, &sql).await?.pop() else {
+                return Ok(Ok(Chunk::Empty));
+            };
+            cursor.maximum = (0..row.len()).map(|index| parsed(&row, index)).collect();
+        }
+        let size = database.settings.common.signals.chunk_size;
+        let has_ties = self.key != self.captured.table.key && database.connection.server_version() >= 130_000;
+        // The first statement takes the lock, so that the table cannot change after its definition is read.
+        let sql = format!(
+            "SELECT FROM {table} LIMIT 0; SELECT {HORIZON}, {}; {} FETCH FIRST {size} ROWS {}",
+            definition(self.oid),
+            self.select(cursor),
+            if has_ties { "WITH TIES" } else { "ONLY" }
+        );
+        let mut rows = query(database, &sql).await?.into_iter();
+        let header = rows.next();
+        if header.as_ref().and_then(|row| row.text(2)) != self.definition.as_deref() {
+            return Ok(Ok(Chunk::Altered));
+        }
+        Ok(Horizon::parse(header.as_ref()).map(|horizon| Chunk::Rows {
+            is_last: rows.len() < size,
+            rows: rows.collect(),
+            horizon,
+        }))
+    }
+
+    fn select(&self, cursor: &Cursor) -> String {
+        let (table, used, key) = (
+            &self.captured.table,
+            self.captured.layout.used_columns(),
+            self.key_list(""),
+        );
+        // The role may have no right to read an excluded column.
+        let columns = joined(table.columns.iter().enumerate().map(|(index, column)| {
+            if used[index] || self.key.contains(&index) {
+                quote_identifier(&column.name)
+            } else {
+                "NULL".to_owned()
+            }
+        }));
+        let mut sql = format!(
+            "SELECT {columns} FROM {} WHERE {}",
+            quoted(&table.id),
+            self.filter
+        );
+        for (bound, operator) in [(&cursor.after, ">"), (&cursor.maximum, "<=")] {
+            if let Some(values) = bound {
+                let values = joined(values.iter().map(|value| quote_literal(value)));
+                sql = format!("{sql} AND ({key}) {operator} ({values})");
+            }
+        }
+        format!("{sql} ORDER BY {key}")
+    }
+
+    fn failure(&self, error: Error) -> ConnectorError {
+        let (table, cause) = (&self.captured.table.id, ConnectorError::from(error));
+        ConnectorError::new(cause.kind(), format!("the table {table} cannot be read: {cause}"))
+    }
+}
+
+/// Runs statements in a read-only transaction.
+async fn query(database: &mut Database, sql: &str) -> Result<Vec<Tuple>, Error> {
+    let outcome = database
+        .connection
+        .query(&format!("{BEGIN}; {sql}; COMMIT"))
+        .await;
+    if let Err(error) = &outcome
+        && (!error.is_transient() || error.code() == Some(LOCK_NOT_AVAILABLE))
+    {
+        database.connection.query("ROLLBACK").await?;
+    }
+    outcome
+}
+
+/// An expression whose value changes with the table's name and columns.
+fn definition(oid: u32) -> String {
+    format!(
+        "(SELECT {oid}::regclass::text || pg_catalog.string_agg(pg_catalog.concat_ws(' ', attname, atttypid, atttypmod, attnotnull), \
+         ',' ORDER BY attnum) FROM pg_catalog.pg_attribute WHERE attrelid = {oid} AND attnum > 0)"
+    )
+}
+
+/// The columns by which Debezium orders the table.
+fn key_of(table: &Table, request: &Collection, settings: &Settings) -> Result<Vec<usize>, Unreadable> {
+    let id = &table.id;
+    if let Some(name) = request
+        .surrogate_key
+        .as_deref()
+        .filter(|name| !name.trim().is_empty())
+    {
+        let find = |is_wanted: &dyn Fn(&str) -> bool| {
+            table.columns.iter().position(|column| is_wanted(&column.name))
+        };
+        let index =
+            find(&|column| column == name).or_else(|| find(&|column| column.eq_ignore_ascii_case(name)));
+        let missing = || {
+            ConnectorError::config(format!(
+                "the table {id} has no column `{name}` for `surrogate-key`"
+            ))
+        };
+        return Ok(vec![index.ok_or_else(missing)?]);
+    }
+    let key = settings.common.filters.key_of(table);
+    if key.is_empty() {
+        return Err(Unreadable {
+            status: "NO_PRIMARY_KEY",
+            error: ConnectorError::config(format!(
+                "the table {id} has no key; add a primary key, or name its key in `message.key.columns`"
+            )),
+        });
+    }
+    Ok(key)
+}
+
+/// The class of the JDBC driver's values.
+fn java_type(column: &Column) -> Option<JavaType> {
+    Some(match column.type_name.as_str() {
+        "int2" | "int4" | "smallserial" | "serial" => JavaType::Integer,
+        "int8" | "bigserial" => JavaType::Long,
+        "text" | "varchar" | "bpchar" => JavaType::String,
+        "uuid" => JavaType::Uuid,
+        _ => return None,
+    })
+}

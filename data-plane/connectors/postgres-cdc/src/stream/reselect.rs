@@ -1,0 +1,105 @@
+//! Reads the values that a change lacks from the table's current row (`ReselectColumnsPostProcessor`).
+
+use towpath_cdc::{CommonSettings, Table};
+use towpath_connect::{ConnectorError, Result};
+use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
+
+use crate::database::{Database, joined, quoted};
+
+/// How the rows of one table are read again.
+pub(super) struct Reselection {
+    /// For each column, whether its value may be read.
+    is_wanted: Vec<bool>,
+    key: Vec<usize>,
+    reads_unavailable: bool,
+    reads_nulls: bool,
+    fails: bool,
+}
+
+impl Reselection {
+    pub(super) fn new(table: &Table, used: &[bool], settings: &CommonSettings) -> Option<Self> {
+        let reselect = settings
+            .reselect
+            .as_ref()
+            .filter(|_| !settings.signals.is_table(&table.id))?;
+        let key = if reselect.uses_event_key {
+            settings.filters.key_of(table)
+        } else {
+            table.key.clone()
+        };
+        let columns = table.columns.iter().zip(used);
+        (!key.is_empty()).then(|| Self {
+            is_wanted: columns
+                .map(|(column, &is_used)| is_used && reselect.admits(&table.id, &column.name))
+                .collect(),
+            key,
+            reads_unavailable: reselect.reads_unavailable,
+            reads_nulls: reselect.reads_nulls,
+            fails: reselect.fails,
+        })
+    }
+
+    /// Fills in the missing values of `new`. A value that `old` has is not missing.
+    pub(super) async fn complete(
+        &self,
+        table: &Table,
+        (old, new): (Option<&Tuple>, &mut Tuple),
+        database: &mut Database,
+    ) -> Result<()> {
+        let mut cells: Vec<_> = new.cells().collect();
+        for (cell, kept) in cells.iter_mut().zip(old.into_iter().flat_map(Tuple::cells)) {
+            if let (Cell::Unchanged, Cell::Text(_)) = (*cell, kept) {
+                *cell = kept;
+            }
+        }
+        let is_missing = |index: &usize| match cells.get(*index) {
+            Some(Cell::Unchanged) => self.reads_unavailable && self.is_wanted[*index],
+            Some(Cell::Null) => self.reads_nulls && self.is_wanted[*index],
+            _ => false,
+        };
+        let missing: Vec<_> = (0..self.is_wanted.len()).filter(is_missing).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let name = |index: &usize| quote_identifier(&table.columns[*index].name);
+        let condition = |index: &usize| match cells.get(*index) {
+            Some(Cell::Text(text)) => format!(
+                "{} = {}",
+                name(index),
+                quote_literal(&String::from_utf8_lossy(text))
+            ),
+            _ => format!("{} IS NULL", name(index)),
+        };
+        let sql = format!(
+            "SELECT {} FROM {} WHERE {} LIMIT 1",
+            joined(missing.iter().map(name)),
+            quoted(&table.id),
+            self.key.iter().map(condition).collect::<Vec<_>>().join(" AND ")
+        );
+        let row = match database.connection.query(&sql).await.map(|mut rows| rows.pop()) {
+            Ok(Some(row)) => row,
+            Ok(None) => return self.tolerate(table, "the row no longer exists"),
+            Err(error) if error.is_transient() => return Err(error.into()),
+            Err(error) => return self.tolerate(table, &error.to_string()),
+        };
+        for (index, cell) in missing.into_iter().zip(row.cells()) {
+            cells[index] = cell;
+        }
+        match Tuple::from_cells(&cells) {
+            Some(completed) => *new = completed,
+            None => self.tolerate(table, "the row is too large")?,
+        }
+        Ok(())
+    }
+
+    fn tolerate(&self, table: &Table, reason: &str) -> Result<()> {
+        let message = format!("failed to reselect columns of the table {}: {reason}", table.id);
+        if self.fails {
+            return Err(ConnectorError::data(format!(
+                "{message}; to continue without the values, set `reselect.error.handling.mode=warn`"
+            )));
+        }
+        tracing::warn!("{message}");
+        Ok(())
+    }
+}

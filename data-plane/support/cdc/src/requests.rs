@@ -1,0 +1,212 @@
+//! The snapshots that were requested while the connector streams, and their form in an offset.
+//!
+//! A signal is part of every offset from its arrival until it has been carried out, so a restart cannot lose it.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use towpath_connect::{ConnectorError, OffsetMap, OffsetValue, Result};
+
+use crate::java_key::{self, JavaType};
+use crate::signals::Signal;
+
+const COLLECTIONS: &str = "incremental_snapshot_collections";
+const LAST_KEY: &str = "incremental_snapshot_primary_key";
+const MAXIMUM_KEY: &str = "incremental_snapshot_maximum_key";
+const CORRELATION_ID: &str = "incremental_snapshot_correlation_id";
+const CURSOR: &str = "towpath_incremental_cursor";
+const PAUSED: &str = "towpath_incremental_paused";
+const BLOCKING: &str = "towpath_blocking_snapshots";
+/// `kcctl backfill` appends to this field.
+const SIGNALS: &str = "towpath_signals";
+
+/// Call [`Self::refresh`] after changing a field.
+#[derive(Debug, Default)]
+pub struct Requests {
+    /// The signals that have not been carried out.
+    pub signals: Vec<Signal>,
+    /// The tables of the incremental snapshot. The first one is being read.
+    pub queue: Vec<Collection>,
+    pub cursor: Cursor,
+    pub is_paused: bool,
+    /// The id of the last signal that added to `queue`.
+    pub correlation_id: Option<String>,
+    pub blocking: Vec<Blocking>,
+    fields: Vec<(&'static str, OffsetValue)>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Collection {
+    #[serde(rename = "incremental_snapshot_collections_id")]
+    pub name: String,
+    #[serde(rename = "incremental_snapshot_collections_additional_condition")]
+    pub condition: Option<String>,
+    #[serde(rename = "incremental_snapshot_collections_surrogate_key")]
+    pub surrogate_key: Option<String>,
+    #[serde(rename = "incremental_snapshot_collections_correlation_id")]
+    pub correlation_id: Option<String>,
+}
+
+/// The position in the table that is being read. Keys are the text of their columns.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Cursor {
+    /// Identifies the table and its key columns. `None` at the start, and if Debezium stored the position.
+    pub signature: Option<String>,
+    /// The last key that was emitted.
+    pub after: Option<Vec<String>>,
+    /// The greatest key when the table was started. Later rows come from the log.
+    pub maximum: Option<Vec<String>>,
+    pub rows: usize,
+    /// `after` and `maximum` in Debezium's form.
+    #[serde(skip)]
+    serialized: Option<[String; 2]>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Blocking {
+    pub tables: Vec<String>,
+    /// The statements that replace the default `SELECT`, by table.
+    pub statements: BTreeMap<String, String>,
+    /// The connector's own record of what has been read.
+    pub progress: serde_json::Value,
+}
+
+impl Cursor {
+    /// Starts the table again unless the position is valid for this key. `types` is `None` if a column has no known
+    /// Java type. Returns whether a position was discarded.
+    pub fn bind(&mut self, signature: &str, types: Option<&[JavaType]>) -> bool {
+        let fits = |key: &Option<Vec<String>>| {
+            key.as_ref()
+                .zip(types)
+                .is_some_and(|(key, types)| key.len() == types.len())
+        };
+        let is_valid = match &self.signature {
+            Some(stored) => stored == signature,
+            None => fits(&self.after) && fits(&self.maximum),
+        };
+        let had_position = self.after.is_some()
+            || self
+                .serialized
+                .as_ref()
+                .is_some_and(|[after, _]| after != java_key::NULL);
+        if !is_valid {
+            *self = Self::default();
+        }
+        self.signature = Some(signature.to_owned());
+        had_position && !is_valid
+    }
+
+    /// If the key has no Java form, Debezium would start the table again.
+    pub fn advance(&mut self, after: Vec<String>, types: Option<&[JavaType]>) {
+        let encode = |key: &[String]| java_key::encode(types?, key);
+        self.serialized = encode(&after)
+            .zip(self.maximum.as_deref().and_then(encode))
+            .map(Into::into);
+        self.after = Some(after);
+    }
+}
+
+impl Requests {
+    /// # Errors
+    /// `Config` if a field is malformed.
+    pub fn from_offset(offset: &OffsetMap) -> Result<Self> {
+        let key = |name| text(offset, name).unwrap_or(java_key::NULL);
+        let mut cursor = parsed(offset, CURSOR)?.unwrap_or_else(|| Cursor {
+            after: java_key::decode(key(LAST_KEY)),
+            maximum: java_key::decode(key(MAXIMUM_KEY)),
+            ..Cursor::default()
+        });
+        cursor.serialized = Some([LAST_KEY, MAXIMUM_KEY].map(|name| key(name).to_owned()));
+        let queue: Vec<Collection> = parsed(offset, COLLECTIONS)?.unwrap_or_default();
+        let mut requests = Self {
+            signals: parsed(offset, SIGNALS)?.unwrap_or_default(),
+            cursor: if queue.is_empty() {
+                Cursor::default()
+            } else {
+                cursor
+            },
+            is_paused: !queue.is_empty() && offset.get(PAUSED) == Some(&OffsetValue::Boolean(true)),
+            queue,
+            correlation_id: text(offset, CORRELATION_ID).map(str::to_owned),
+            blocking: parsed(offset, BLOCKING)?.unwrap_or_default(),
+            fields: Vec::new(),
+        };
+        requests.refresh();
+        Ok(requests)
+    }
+
+    pub fn has_work(&self) -> bool {
+        !(self.signals.is_empty() && self.blocking.is_empty() && (self.queue.is_empty() || self.is_paused))
+    }
+
+    pub fn receive(&mut self, signals: Vec<Signal>) {
+        if !signals.is_empty() {
+            self.signals.extend(signals);
+            self.refresh();
+        }
+    }
+
+    /// The names of the tables in `queue`.
+    pub fn names(&self) -> Vec<String> {
+        self.queue
+            .iter()
+            .map(|collection| collection.name.clone())
+            .collect()
+    }
+
+    /// Serializes the offset's fields, so that [`Self::store`] only has to share them.
+    pub fn refresh(&mut self) {
+        let mut fields = Vec::new();
+        if !self.queue.is_empty() {
+            let keys = self.cursor.serialized.as_ref();
+            let [after, maximum] =
+                keys.map_or([java_key::NULL; 2], |keys| keys.each_ref().map(String::as_str));
+            fields.extend([
+                (COLLECTIONS, json(&self.queue)),
+                (LAST_KEY, after.into()),
+                (MAXIMUM_KEY, maximum.into()),
+                (
+                    CORRELATION_ID,
+                    self.correlation_id
+                        .as_deref()
+                        .map_or(OffsetValue::Null, Into::into),
+                ),
+                (CURSOR, json(&self.cursor)),
+            ]);
+            fields.extend(self.is_paused.then_some((PAUSED, OffsetValue::Boolean(true))));
+        }
+        fields.extend((!self.signals.is_empty()).then(|| (SIGNALS, json(&self.signals))));
+        fields.extend((!self.blocking.is_empty()).then(|| (BLOCKING, json(&self.blocking))));
+        self.fields = fields;
+    }
+
+    #[inline]
+    pub fn store(&self, offset: &mut OffsetMap) {
+        for (key, value) in &self.fields {
+            offset.insert_static(key, value.clone());
+        }
+    }
+}
+
+fn text<'a>(offset: &'a OffsetMap, key: &str) -> Option<&'a str> {
+    match offset.get(key) {
+        Some(OffsetValue::String(text)) => Some(text),
+        _ => None,
+    }
+}
+
+fn parsed<T: DeserializeOwned>(offset: &OffsetMap, key: &str) -> Result<Option<T>> {
+    text(offset, key)
+        .map(serde_json::from_str)
+        .transpose()
+        .map_err(|error| {
+            ConnectorError::config(format!(
+                "`{key}` in the offset is invalid: {error}; correct or remove it with `kcctl patch offsets`"
+            ))
+        })
+}
+
+fn json(value: &impl Serialize) -> OffsetValue {
+    serde_json::to_string(value).map_or(OffsetValue::Null, |text| text.as_str().into())
+}
