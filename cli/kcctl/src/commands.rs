@@ -1,6 +1,7 @@
 //! The tree of commands, and their dispatch. Each command has a module with its arguments and its implementation.
 
 mod apply;
+mod backfill;
 mod backup;
 mod batch;
 mod config;
@@ -34,6 +35,7 @@ mod worker;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
 use self::apply::ApplyArgs;
+use self::backfill::BackfillArgs;
 use self::config::ConfigCommand;
 use self::dead_letters::{DeadLettersArgs, ReplayArgs};
 use self::delete::DeleteFilesArgs;
@@ -97,6 +99,10 @@ pub(crate) enum Command {
     Tap(TapArgs),
     /// Resends a sink's dead letters to their original topics, where every consumer sees them (Towpath only)
     Replay(ReplayArgs),
+    /// Sends the existing rows of tables through a PostgreSQL CDC connector while it streams (Towpath only)
+    ///
+    /// The connector is stopped for a moment, so that the request can be added to its offset.
+    Backfill(BackfillArgs),
     /// Shows a live view of connector, task or worker activity (Towpath only)
     ///
     /// Keys: c, t and w switch to connectors, tasks and workers; s changes the sort column; the arrow keys scroll; q
@@ -308,6 +314,7 @@ async fn with_cluster(
         Command::Tap(args) => tap::run(session, &args).await,
         Command::Get(GetCommand::DeadLetters(args)) => dead_letters::get(session, &args).await,
         Command::Replay(args) => dead_letters::replay(session, &args).await,
+        Command::Backfill(args) => backfill::run(session, &args).await,
         Command::Top(args) => top::run(session, &args).await,
         Command::Apply(args) => apply::run(session, &args).await,
         Command::Diff(args) => diff::run(session, &args).await,

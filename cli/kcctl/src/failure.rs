@@ -128,6 +128,8 @@ pub(crate) enum CommandError {
         "cannot sort by this column: memory and cpu need `--workers`, and lag and retries are not available with it"
     )]
     NoSuchColumn,
+    #[error("connector {name} cannot backfill: {reason}")]
+    NoBackfill { name: String, reason: &'static str },
     #[error("the terminal cannot be used")]
     Terminal(#[source] std::io::Error),
     #[error("standard output cannot be written")]

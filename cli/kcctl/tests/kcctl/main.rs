@@ -7,6 +7,7 @@
 )]
 
 mod apply;
+mod backfill;
 mod change;
 mod completion;
 mod contexts;

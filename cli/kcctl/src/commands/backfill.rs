@@ -1,0 +1,131 @@
+//! `backfill`: requests an incremental snapshot by adding a signal to the connector's offset.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::lifecycle::await_stopped;
+use crate::api::{Change, Offsets};
+use crate::args::OutputArgs;
+use crate::failure::CommandError;
+use crate::output::Outcomes;
+use crate::session::Session;
+
+/// The offset field with the signals that the task has yet to carry out, as the text of a JSON array.
+const SIGNALS: &str = "towpath_signals";
+/// A key that only the native CDC connectors define.
+const NATIVE_KEY: &str = "debezium.version";
+
+#[derive(Debug, Args)]
+pub(crate) struct BackfillArgs {
+    /// Name of the connector
+    #[arg(value_name = "CONNECTOR NAME")]
+    name: String,
+    /// Captured tables, each as `schema.table`
+    #[arg(value_name = "TABLE", required = true)]
+    tables: Vec<String>,
+    /// An SQL condition that selects the rows of each table
+    #[arg(long = "where", value_name = "CONDITION")]
+    condition: Option<String>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<(), CommandError> {
+    let (cluster, name) = (&session.cluster, args.name.as_str());
+    let (status, config) = (cluster.status(name).await?, cluster.connector(name).await?.config);
+    let class = config.get("connector.class").unwrap_or_default();
+    let is_native = match &status.implementation {
+        Some(chosen) => chosen.eq_ignore_ascii_case("native") && class.ends_with("PostgresConnector"),
+        // The class has only one implementation.
+        None => {
+            let keys = cluster.plugin_keys(class).await?;
+            keys.iter()
+                .any(|key| key.get("name").is_some_and(|name| name == NATIVE_KEY))
+        }
+    };
+    if !is_native {
+        return Err(refusal(
+            args,
+            "it is not a native CDC connector; if it is Debezium running in Java, send it an `execute-snapshot` signal",
+        ));
+    }
+    let restore = match status.connector.state.as_str() {
+        "STOPPED" => None,
+        "PAUSED" => Some((Change::Pause, "pause")),
+        _ => Some((Change::Resume, "resume")),
+    };
+    if let Some((_, verb)) = restore {
+        session.printer.warning(&format!(
+            "stopping connector {name} for a moment; if this command is interrupted, run `kcctl {verb} connector {name}`, \
+             and then repeat it"
+        ));
+        cluster.change(name, Change::Stop).await?;
+    }
+    let requested = request(session, args, config.get("topic.prefix")).await;
+    if let Some((change, verb)) = restore
+        && let Err(error) = cluster.change(name, change).await
+    {
+        let outcome = if requested.is_ok() {
+            "was"
+        } else {
+            "may not have been"
+        };
+        session.printer.warning(&format!(
+            "the backfill {outcome} requested, and the connector is still stopped; run `kcctl {verb} connector {name}`"
+        ));
+        return requested.and(Err(error.into()));
+    }
+    requested?;
+    let next = match restore {
+        Some((Change::Resume, _)) => format!("`kcctl logs {name}` shows when each table is complete"),
+        _ => "it starts when the connector is resumed".to_owned(),
+    };
+    let mut outcomes = Outcomes::new(session.printer, args.output.format());
+    outcomes.add(
+        &format!("Requested a backfill of {}; {next}", args.tables.join(", ")),
+        json!({"name": name, "action": "requested", "tables": args.tables}),
+    );
+    outcomes.finish();
+    Ok(())
+}
+
+/// The connector checks the tables and the condition before the offset is stored.
+async fn request(
+    session: &Session<'_>,
+    args: &BackfillArgs,
+    prefix: Option<&str>,
+) -> Result<(), CommandError> {
+    await_stopped(session, &args.name).await?;
+    let mut offsets = session.cluster.offsets(&args.name).await?.offsets;
+    // An earlier `topic.prefix` can have left an offset behind.
+    if offsets.len() > 1 {
+        offsets.retain(|entry| entry.partition["server"].as_str() == prefix.map(str::trim));
+    }
+    let Some(offset) = offsets.first_mut().and_then(|entry| entry.offset.as_object_mut()) else {
+        return Err(refusal(args, "it has no offset yet; let it run first"));
+    };
+    let stored = offset.get(SIGNALS).and_then(Value::as_str).unwrap_or("[]");
+    let mut signals: Vec<Value> = serde_json::from_str(stored).map_err(|_| {
+        refusal(
+            args,
+            "`towpath_signals` in its offset is invalid; remove it with `kcctl patch offsets`",
+        )
+    })?;
+    let data = json!({"tables": args.tables, "condition": args.condition});
+    if !signals.iter().any(|signal| signal["data"] == data) {
+        signals.push(json!({"id": "backfill", "type": "backfill", "data": data}));
+    }
+    offset.insert(SIGNALS.to_owned(), Value::from(signals).to_string().into());
+    session
+        .cluster
+        .alter_offsets(&args.name, &Offsets { offsets })
+        .await?;
+    Ok(())
+}
+
+fn refusal(args: &BackfillArgs, reason: &'static str) -> CommandError {
+    CommandError::NoBackfill {
+        name: args.name.clone(),
+        reason,
+    }
+}

@@ -1,0 +1,82 @@
+//! `backfill`.
+
+use serde_json::{Value, json};
+
+use crate::kcctl::Kcctl;
+use crate::rest_server::RestServer;
+
+const ARGS: [&str; 5] = ["backfill", "a", "public.t", "--where", "id > 5"];
+
+fn server(state: &str, implementation: &str, patch: (u16, &str)) -> RestServer {
+    let server = RestServer::start();
+    let get = |path: &str, body: Value| {
+        server.answer(&format!("GET {path}"), 200, &body.to_string());
+    };
+    get("/", json!({"version": "4.3.1"}));
+    let config = json!({"connector.class": "io.debezium.connector.postgresql.PostgresConnector"});
+    get("/connectors/a", json!({"name": "a", "config": config}));
+    for state in [state, "STOPPED"] {
+        let status = json!({"name": "a", "connector": {"state": state}, "implementation": implementation});
+        get("/connectors/a/status", status);
+    }
+    let offset = json!({"partition": {"server": "db"}, "offset": {"lsn": 7}});
+    get("/connectors/a/offsets", json!({"offsets": [offset]}));
+    server.answer(
+        "PATCH /connectors/a/offsets",
+        patch.0,
+        &json!({"message": patch.1}).to_string(),
+    );
+    for verb in ["stop", "pause", "resume"] {
+        server.answer(&format!("PUT /connectors/a/{verb}"), 202, "");
+    }
+    server
+}
+
+#[test]
+fn the_request_is_added_to_the_offset_and_the_state_is_restored() {
+    let server = server("PAUSED", "native", (200, "altered"));
+    let output = Kcctl::for_server(&server).run(&ARGS);
+    assert_eq!(output.code, 0, "{output:?}");
+    assert!(output.stderr.contains("`kcctl pause connector a`"), "{output:?}");
+    let changes = [
+        "PUT /connectors/a/stop",
+        "PATCH /connectors/a/offsets",
+        "PUT /connectors/a/pause",
+    ];
+    assert_eq!(server.changes(), changes);
+    let patch = server
+        .asked()
+        .into_iter()
+        .find(|asked| asked.request == changes[1]);
+    let body: Value = serde_json::from_str(&patch.unwrap().body).unwrap();
+    let offset = &body["offsets"][0]["offset"];
+    assert_eq!(offset["lsn"], 7);
+    let signals: Value = serde_json::from_str(offset["towpath_signals"].as_str().unwrap()).unwrap();
+    let data = json!({"tables": ["public.t"], "condition": "id > 5"});
+    assert_eq!(
+        signals,
+        json!([{"id": "backfill", "type": "backfill", "data": data}])
+    );
+}
+
+#[test]
+fn a_refused_request_resumes_the_connector() {
+    let server = server("RUNNING", "native", (400, "the table public.t has no key"));
+    let output = Kcctl::for_server(&server).run(&ARGS);
+    assert!(
+        output.code == 1 && output.stderr.contains("has no key"),
+        "{output:?}"
+    );
+    assert_eq!(server.changes().last().unwrap(), "PUT /connectors/a/resume");
+}
+
+#[test]
+fn a_java_connector_is_not_touched() {
+    let server = server("RUNNING", "java", (200, "altered"));
+    let output = Kcctl::for_server(&server).run(&ARGS);
+    assert!(
+        output.code == 1 && output.stderr.contains("running in Java"),
+        "{output:?}"
+    );
+    assert!(server.changes().is_empty());
+}
