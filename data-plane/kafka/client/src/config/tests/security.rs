@@ -103,6 +103,39 @@ fn token_logins_reach_librdkafka_as_oauthbearer() {
 }
 
 #[test]
+fn a_connectors_token_endpoint_must_be_an_allowed_host() {
+    const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+    // The list applies to the whole process, so it has the endpoint of the other tests.
+    let allowed: towpath_connect::hosts::AllowedHosts = "idp".parse().unwrap();
+    allowed.enforce();
+    done(&sasl("OAUTHBEARER", OAUTH, &[(URL, "https://idp/token")]));
+    let kafka = sasl("OAUTHBEARER", OAUTH, &[(URL, "https://other/token")]);
+    let strimzi = sasl(
+        "OAUTHBEARER",
+        "OAuthBearerLoginModule required oauth.token.endpoint.uri='https://other/token' \
+         oauth.client.id=a oauth.client.secret=b;",
+        &[(
+            "sasl.login.callback.handler.class",
+            "JaasClientOauthLoginCallbackHandler",
+        )],
+    );
+    for (settings, key) in [(kafka, URL), (strimzi, "sasl.jaas.config")] {
+        let wrong = wrong(&settings);
+        assert!(wrong.contains(&format!("{key}: names `other:443`")), "{wrong}");
+
+        let mut worker = ConfigMap::new();
+        for (key, value) in settings {
+            worker.insert(key, value);
+        }
+        let layer = Layer {
+            prefix: "admin.",
+            settings: &worker,
+        };
+        translate(Admin, &[], &[layer]).expect("the worker's own endpoint is not limited");
+    }
+}
+
+#[test]
 fn unknown_handlers_are_reported() {
     let settings = [
         ("sasl.oauthbearer.token.endpoint.url", "https://idp/token"),
