@@ -58,12 +58,19 @@ fn first_fatal(problems: Vec<InvalidSetting>, worker: &ConfigMap, prefix: &str) 
     let is_admin = prefix == "admin.";
     let has_no_entry =
         !is_set(&format!("{prefix}sasl.jaas.config")) && !matches!(config::client_entry(), Ok(Some(_)));
+    let has_no_password = !is_set(&format!("{prefix}ssl.keystore.password"));
     let inherits_protocol = is_admin && worker.get("admin.security.protocol").is_none();
     problems.into_iter().find_map(|mut problem| {
         let name = problem.key.strip_prefix(prefix).unwrap_or(&problem.key);
+        let may_be_unset = name.starts_with(if has_no_entry {
+            "sasl."
+        } else {
+            "sasl.oauthbearer."
+        });
         let lacks_credentials = name == config::JAAS_OPTION
             || (name == "sasl.jaas.config" && problem.message.starts_with("must have the option"))
-            || (has_no_entry && name.starts_with("sasl.") && !is_set(&format!("{prefix}{name}")));
+            || (name == "ssl.keystore.location" && has_no_password)
+            || (may_be_unset && !is_set(&format!("{prefix}{name}")));
         if !is_login_key(name) || (lacks_credentials && !is_admin) {
             return None;
         }
@@ -123,6 +130,21 @@ mod tests {
                 "{refusal}"
             );
         }
+    }
+
+    #[test]
+    fn the_key_store_password_of_tasks_may_be_left_to_connectors() {
+        let store = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../support/key-stores/stores/client.p12"
+        );
+        let settings = [("security.protocol", "SSL"), ("ssl.keystore.location", store)];
+        assert_eq!(refusal("producer.", &settings), None);
+        assert!(
+            refusal("", &settings)
+                .unwrap()
+                .starts_with("ssl.keystore.location ")
+        );
     }
 
     #[test]

@@ -12,7 +12,7 @@ use towpath_librdkafka::{ErrorCode, TransactionError};
 
 use crate::batches::BatchSizes;
 use crate::config::Translated;
-use crate::errors::is_permanent;
+use crate::errors::{is_permanent, is_unrecoverable};
 use crate::pool::PooledLane;
 use crate::producer::{
     OnFatalError, TaskProducer, is_record_error, is_transient, not_written, position, restart_error,
@@ -53,10 +53,16 @@ impl TaskTransactions {
             cause: None,
         };
         let producer = this.producer.pooled().producer().clone();
-        match producer.init_transactions(STEP).await {
-            Ok(()) => Ok(this),
-            Err(error) => Err(this.judge(&error)),
-        }
+        let Err(error) = producer.init_transactions(STEP).await else {
+            return Ok(this);
+        };
+        // librdkafka reports a rejected login only as a timeout.
+        Err(match producer.connection_error() {
+            Some(trouble) if is_unrecoverable(trouble.code, &trouble.text) => {
+                ClientError::Fatal(format!("transactional id \"{id}\": {}", trouble.text))
+            }
+            _ => this.judge(&error),
+        })
     }
 
     /// Converts a transaction error into the task's error.

@@ -184,7 +184,20 @@ async fn a_client_certificate_is_taken_from_pkcs12_pem_and_from_the_settings() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_password_fails_a_transactional_producer() {
+    let jaas = "PlainLoginModule required username=\"alice\" password=\"hunter2\";";
+    let clients = sasl(&secure().await, "PLAIN", jaas, &[]);
+    let opened = clients
+        .transactional_producer(&owner("refused", &[]), "refused")
+        .await;
+    let Err(ClientError::Fatal(text)) = opened else {
+        panic!("it did not fail permanently")
+    };
+    assert!(text.contains("Authentication failed"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_password_fails_the_task_and_is_not_shown() {
     let kafka = secure().await;
     let jaas = "PlainLoginModule required username=\"alice\" password=\"hunter2\";";
