@@ -31,6 +31,10 @@ pub enum Service {
     Connect,
     MariaDb,
     Postgres,
+    /// The primary of `PostgresStandby`.
+    PostgresPrimary,
+    /// A standby that can take over logical slots. It is optional, and starts `PostgresPrimary` too.
+    PostgresStandby,
     OpenSearch,
     /// OpenSearch behind TLS and basic authentication.
     OpenSearchSecure,
@@ -60,6 +64,8 @@ impl Service {
             Self::Connect => "connect",
             Self::MariaDb => "mariadb",
             Self::Postgres => "postgres",
+            Self::PostgresPrimary => "postgres-primary",
+            Self::PostgresStandby => "postgres-standby",
             Self::OpenSearch => "opensearch",
             Self::OpenSearchSecure => "opensearch-secure",
             Self::Apicurio => "apicurio",

@@ -86,6 +86,14 @@ impl Services {
         self.database("POSTGRES")
     }
 
+    pub fn postgres_primary(&self) -> Database {
+        self.database("POSTGRES_PRIMARY")
+    }
+
+    pub fn postgres_standby(&self) -> Database {
+        self.database("POSTGRES_STANDBY")
+    }
+
     /// The OpenSearch URL, without a trailing slash.
     pub fn opensearch_url(&self) -> &str {
         self.get("OPENSEARCH_URL")
@@ -163,6 +171,8 @@ fn variables(service: Service) -> &'static [&'static str] {
             "POSTGRES_USER",
             "POSTGRES_PASSWORD",
         ],
+        Service::PostgresPrimary => &["POSTGRES_PRIMARY_PORT"],
+        Service::PostgresStandby => &["POSTGRES_STANDBY_PORT"],
         Service::OpenSearch => &["OPENSEARCH_URL"],
         Service::OpenSearchSecure => &[
             "OPENSEARCH_SECURE_URL",

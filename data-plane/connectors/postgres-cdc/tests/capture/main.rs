@@ -2,6 +2,7 @@
 //! exactly which offsets are stored before a task is killed.
 #![cfg(test)]
 
+mod failover;
 mod metrics;
 mod records;
 mod requests;

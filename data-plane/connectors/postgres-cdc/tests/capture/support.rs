@@ -32,7 +32,16 @@ impl Database {
     }
 
     pub(crate) async fn on(services: Services, sql: &str) -> Self {
-        let (server, name) = (services.postgres(), format!("cdc_{:016x}", rand::random::<u64>()));
+        let server = services.postgres();
+        Self::at(services, server, sql).await
+    }
+
+    pub(crate) async fn at(
+        services: Services,
+        server: towpath_testkit::services::Database,
+        sql: &str,
+    ) -> Self {
+        let name = format!("cdc_{:016x}", rand::random::<u64>());
         let port = server.port.to_string();
         let mut config = ConfigMap::from_iter([
             ("database.hostname", server.host.as_str()),
@@ -58,6 +67,11 @@ impl Database {
         };
         database.sql(sql).await;
         database
+    }
+
+    /// Connects to the server that the configuration now names.
+    pub(crate) async fn reconnect(&mut self) {
+        self.connection = connect(&self.config).await;
     }
 
     pub(crate) fn set(&mut self, entries: &[(&str, &str)]) {

@@ -1,0 +1,64 @@
+//! Tests that a capture continues on a promoted standby.
+
+use tokio::time::Instant;
+use towpath_testkit::{Service, Services};
+
+use crate::support::{DEADLINE, Database, connect};
+
+#[tokio::test]
+async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
+    let servers = [Service::PostgresStandby];
+    let test = "the failover of a PostgreSQL replication slot";
+    if !Services::available(test, &servers).await.unwrap() {
+        return;
+    }
+    let services = Services::private(&servers).await.unwrap();
+    let (primary, port) = (
+        services.postgres_primary(),
+        services.postgres_standby().port.to_string(),
+    );
+    let mut database = Database::at(services, primary, "CREATE TABLE t (id serial PRIMARY KEY, v int)").await;
+    database.set(&[("slot.failover", "true"), ("max.batch.size", "7")]);
+    let mut task = database.start(None).await;
+    let mut records = database.catch_up(&mut task).await;
+    let mut writer = connect(&database.config).await;
+    let load = tokio::spawn(async move {
+        let sql = "INSERT INTO t (v) SELECT generate_series(1, 10); SELECT pg_sleep(0.02)";
+        while writer.query(sql).await.is_ok() {}
+    });
+
+    database.set(&[("database.port", &port)]);
+    let mut config = database.config.clone();
+    config.insert("database.dbname", "postgres");
+    let mut standby = connect(&config).await;
+    let deadline = Instant::now() + DEADLINE;
+    // The standby keeps its copy of the slot only once the original has advanced to the standby's own position.
+    let is_copied = "SELECT FROM pg_replication_slots WHERE synced AND NOT temporary";
+    while standby.query(is_copied).await.unwrap().is_empty() {
+        assert!(Instant::now() < deadline, "the standby did not copy the slot");
+        database.sql("SELECT pg_log_standby_snapshot()").await;
+        records.extend(task.take(20).await);
+        task.commit(&task.offset.clone().unwrap()).await;
+        standby.query("SELECT pg_sync_replication_slots()").await.unwrap();
+    }
+    // The stored offset moves ahead of the copy, and the load moves ahead of the stored offset.
+    records.extend(task.take(50).await);
+    let stored = task.offset.clone().unwrap();
+    task.commit(&stored).await;
+    task.take(20).await;
+    database.services.kill(Service::PostgresPrimary).await.unwrap();
+    load.await.unwrap();
+    drop(task);
+
+    standby.query("SELECT pg_promote()").await.unwrap();
+    database.reconnect().await;
+    database.sql("INSERT INTO t (v) VALUES (0)").await;
+    let mut task = database.start(Some(stored)).await;
+    records.extend(database.catch_up(&mut task).await);
+    database.assert_folds_to_table(&records).await;
+    assert_eq!(
+        database.sql("SELECT count(*) FROM t").await,
+        [records.len().to_string()]
+    );
+    task.stop().await;
+}
