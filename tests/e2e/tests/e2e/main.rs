@@ -53,6 +53,8 @@ mod object_storage;
 #[cfg(test)]
 mod page;
 #[cfg(test)]
+mod postgres_cdc;
+#[cfg(test)]
 mod record_traces;
 #[cfg(test)]
 mod recorded;

@@ -1,0 +1,220 @@
+//! A captured table, a write load on it, and the comparison of its topic with what was written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, oneshot};
+use tokio::task::JoinHandle;
+use towpath_connect::ConfigMap;
+use towpath_postgres_wire::{Connection, Settings};
+use towpath_testkit::{Services, wait_until};
+
+use super::TIMEOUT;
+use crate::cluster::Cluster;
+use crate::numbers::unique_name;
+
+/// The pause between two rounds of the load.
+const PACE: Duration = Duration::from_millis(400);
+/// The key of the last row that a test writes.
+const LAST: i64 = 0;
+
+/// Every write gives `v` a new value, and the trigger lists the events that the topic must have in `written`.
+const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY, v bigserial, filler text DEFAULT repeat('x', 300)); \
+    ALTER TABLE t REPLICA IDENTITY FULL; GRANT SELECT ON t TO app; CREATE PUBLICATION dbz_publication FOR TABLE t; \
+    CREATE TABLE written (event text); CREATE TABLE other (n int); CREATE SEQUENCE rounds; \
+    CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+      IF OLD.id = NEW.id THEN INSERT INTO written VALUES (concat_ws(' ', 'u', NEW.id, NEW.v)); RETURN NULL; END IF; \
+      IF TG_OP <> 'INSERT' THEN INSERT INTO written VALUES (concat_ws(' ', 'd', OLD.id, OLD.v)); END IF; \
+      IF TG_OP <> 'DELETE' THEN INSERT INTO written VALUES (concat_ws(' ', 'c', NEW.id, NEW.v)); END IF; \
+      RETURN NULL; END $$";
+
+pub(super) struct Ledger {
+    /// The name of the database, the slot and the connector, and the topic's prefix.
+    pub(super) name: String,
+    pub(super) source: Value,
+    settings: Settings,
+    connection: Mutex<Connection>,
+}
+
+pub(super) struct Load {
+    stop: oneshot::Sender<()>,
+    writer: JoinHandle<()>,
+}
+
+impl Load {
+    pub(super) async fn stop(self) {
+        drop(self.stop);
+        self.writer.await.unwrap();
+    }
+}
+
+impl Ledger {
+    pub(super) async fn create(services: &Services, name: &str, rows: usize) -> Self {
+        let (server, name) = (services.postgres(), unique_name(name).replace('-', "_"));
+        let port = server.port.to_string();
+        let superuser = |database: &str| {
+            let config = ConfigMap::from_iter([
+                ("database.hostname", server.host.as_str()),
+                ("database.port", &port),
+                ("database.user", "postgres"),
+                ("database.password", &server.password),
+                ("database.dbname", database),
+            ]);
+            Settings::from_config(&config).unwrap()
+        };
+        let mut connection = Connection::open(&superuser("postgres")).await.unwrap();
+        let create = format!("CREATE DATABASE {name} OWNER app");
+        connection.query(&create).await.unwrap();
+        let settings = superuser(&name);
+        let ledger = Self {
+            source: json!({
+                "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "java.host": "none",
+                "database.hostname": server.host, "database.port": port, "database.dbname": name,
+                "database.user": server.user, "database.password": server.password,
+                "topic.prefix": name, "slot.name": name, "plugin.name": "pgoutput", "table.include.list": "public.t",
+                // Offsets then fall inside transactions, and between the rows of a `COPY`.
+                "max.batch.size": "25",
+                "value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": "false",
+            }),
+            connection: Mutex::new(Connection::open(&settings).await.unwrap()),
+            settings,
+            name,
+        };
+        let sql = format!(
+            "{TABLES}; INSERT INTO t SELECT generate_series(1, {rows}); \
+             CREATE TRIGGER note AFTER INSERT OR UPDATE OR DELETE ON t FOR EACH ROW EXECUTE FUNCTION note()"
+        );
+        ledger.sql(&sql).await;
+        ledger
+    }
+
+    /// Runs statements as a superuser, and returns the first column of the rows.
+    pub(super) async fn sql(&self, sql: &str) -> Vec<String> {
+        let rows = self.connection.lock().await.query(sql).await.unwrap();
+        rows.iter()
+            .map(|row| row.text(0).unwrap_or_default().to_owned())
+            .collect()
+    }
+
+    pub(super) async fn value(&self, expression: &str) -> String {
+        self.sql(&format!("SELECT {expression}")).await.remove(0)
+    }
+
+    /// Evaluates an expression over the slot's rows in `pg_replication_slots` and `pg_stat_replication`.
+    pub(super) async fn slot(&self, expression: &str) -> String {
+        let sql = format!(
+            "SELECT {expression} FROM pg_replication_slots LEFT JOIN pg_stat_replication ON pid = active_pid \
+             WHERE slot_name = '{}'",
+            self.name
+        );
+        self.sql(&sql).await.pop().unwrap_or_default()
+    }
+
+    pub(super) async fn wait_for_slot(&self, condition: &str) {
+        let holds = || async { self.slot(condition).await == "t" };
+        wait_until(condition, TIMEOUT, holds).await.unwrap();
+    }
+
+    /// Starts inserts, updates, deletes, key changes and `COPY`, with a transaction that overlaps them all.
+    pub(super) async fn start_load(&self) -> Load {
+        let mut fast = Connection::open(&self.settings).await.unwrap();
+        let mut slow = Connection::open(&self.settings).await.unwrap();
+        let (stop, mut stopped) = oneshot::channel();
+        let writer = tokio::spawn(async move {
+            loop {
+                let round = fast.query("SELECT nextval('rounds')").await.unwrap();
+                let round: u64 = round[0].text(0).unwrap().parse().unwrap();
+                let (new, old) = (1_000_000 + round * 100, 1 + round * 997 % 4000);
+                let begin = format!("BEGIN; INSERT INTO t VALUES ({new}), ({new} + 1)");
+                slow.query(&begin).await.unwrap();
+                for sql in [
+                    format!("COPY t (id) FROM PROGRAM 'seq {} {}'", new + 10, new + 39),
+                    format!(
+                        "UPDATE t SET v = DEFAULT WHERE id IN ({old}, {old} + 1, {new} + 10, {new} - 100)"
+                    ),
+                    format!(
+                        "UPDATE t SET id = -id, v = DEFAULT WHERE id IN ({old} + 2, {new} + 11); \
+                         DELETE FROM t WHERE id IN ({old} + 3, {new} + 12, {new} - 99)"
+                    ),
+                ] {
+                    fast.query(&sql).await.unwrap();
+                }
+                let commit = format!("UPDATE t SET v = DEFAULT WHERE id = {new} + 10; COMMIT");
+                slow.query(&commit).await.unwrap();
+                if tokio::time::timeout(PACE, &mut stopped).await.is_ok() {
+                    return;
+                }
+            }
+        });
+        Load { stop, writer }
+    }
+
+    /// Writes a last row, and returns the topic's committed events up to that row as operation, key and `v`.
+    async fn events(&self, cluster: &Cluster) -> Vec<(String, i64, i64)> {
+        self.sql(&format!("INSERT INTO t VALUES ({LAST})")).await;
+        let file = cluster.file("events.txt");
+        let sink = json!({
+            "connector.class": "FileStreamSink", "file": file, "topics": format!("{}.public.t", self.name),
+            "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+            "consumer.override.isolation.level": "read_committed", "consumer.override.metadata.max.age.ms": "1000",
+        });
+        cluster.rest.create(&format!("{}-events", self.name), sink).await;
+        let last = format!(r#""after":{{"id":{LAST},"#);
+        let complete = || async {
+            let text = std::fs::read_to_string(&file).unwrap_or_default();
+            (text.ends_with('\n') && text.contains(&last)).then_some(text)
+        };
+        let text = wait_until("the last row", TIMEOUT, complete).await.unwrap();
+        let event = |line: &str| {
+            let value: Value = serde_json::from_str(line).unwrap();
+            // A tombstone has no operation.
+            let operation = value["op"].as_str()?;
+            let row = &value[if operation == "d" { "before" } else { "after" }];
+            let number = |column: &str| row[column].as_i64().unwrap();
+            Some((operation.to_owned(), number("id"), number("v")))
+        };
+        text.lines().filter_map(event).collect()
+    }
+
+    /// Asserts that the topic has every change and folds to the table. Then deletes the connector and its slot.
+    pub(super) async fn verify(&self, cluster: &Cluster, is_exactly_once: bool) {
+        let (mut folded, mut seen, mut repeated) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        for (operation, id, v) in self.events(cluster).await {
+            let event = match operation.as_str() {
+                "r" => format!("r {id}"),
+                _ => format!("{operation} {id} {v}"),
+            };
+            repeated.extend(seen.replace(event));
+            match operation.as_str() {
+                "d" => folded.remove(&id),
+                _ => folded.insert(id, format!("{id} {v}")),
+            };
+        }
+        let written = self.sql("SELECT event FROM written").await;
+        let missing: Vec<_> = written.iter().filter(|event| !seen.contains(*event)).collect();
+        assert!(missing.is_empty(), "missing: {missing:?}");
+        assert!(!is_exactly_once || repeated.is_empty(), "repeated: {repeated:?}");
+        let table = BTreeSet::from_iter(self.sql("SELECT id || ' ' || v FROM t").await);
+        let folded: BTreeSet<_> = folded.into_values().collect();
+        let different: Vec<_> = table.symmetric_difference(&folded).collect();
+        assert!(
+            different.is_empty(),
+            "in only the table or the topic: {different:?}"
+        );
+        println!(
+            "{}: {} events, {} repeated",
+            self.name,
+            seen.len(),
+            repeated.len()
+        );
+
+        let path = format!("/connectors/{}", self.name);
+        assert_eq!(
+            cluster.rest.call(reqwest::Method::DELETE, &path, None).await.0,
+            204
+        );
+        self.wait_for_slot("NOT active").await;
+        self.slot("pg_drop_replication_slot(slot_name)").await;
+    }
+}
