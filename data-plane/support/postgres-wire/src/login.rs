@@ -85,8 +85,9 @@ async fn start(
     );
     parameters.extend(is_replication.then_some(("replication", "database")));
     frontend::startup_message(parameters, &mut transport.outbox).map_err(unencodable)?;
-    transport.flush().await?;
-    transport.fill().await?;
+    // With TLS 1.3, a server that rejects the client's certificate may close before this write. Its alert says why.
+    let sent = transport.flush().await;
+    transport.fill().await.and(sent)?;
     if !matches!(transport.inbox.next_tag(), Some(b'R' | b'E' | b'N')) {
         return Err(not_postgres());
     }
