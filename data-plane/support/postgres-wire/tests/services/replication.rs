@@ -122,8 +122,10 @@ async fn a_session_receives_every_message_type_and_advances_the_slot() {
     ] {
         sql.query(statement).await.unwrap();
     }
+    let has_messages = replication.server_version() >= 140_000;
+    let option = if has_messages { ", messages 'true'" } else { "" };
     let start = format!(
-        "START_REPLICATION SLOT {name} LOGICAL 0/0 (proto_version '1', publication_names 'p', messages 'true')"
+        "START_REPLICATION SLOT {name} LOGICAL 0/0 (proto_version '1', publication_names 'p'{option})"
     );
     let (mut reader, mut writer) = replication.start_replication(&start).await.unwrap();
     let (seen, end) = read_changes(&mut reader).await;
@@ -131,7 +133,8 @@ async fn a_session_receives_every_message_type_and_advances_the_slot() {
         update - false 1,ok,unchanged|update 1,null,null false 2,ok,|delete 2,null,null|public.f f a:-1:true|insert 1|\
         update 1 true 2|truncate 2|message true inside b\"a\"|commit|message false outside b\"b\"|\
         begin|origin A/B|insert 3|commit";
-    assert_eq!(seen.join("|"), expected);
+    let is_sent = |text: &&str| has_messages || !text.starts_with("message");
+    assert_eq!(seen, Vec::from_iter(expected.split('|').filter(is_sent)));
 
     let second = Connection::open_replication(&settings).await.unwrap();
     let error = second.start_replication(&start).await.unwrap_err();
