@@ -16,9 +16,11 @@ async fn snapshots_and_streams_have_the_recorded_schemas_and_values() {
     let mut database = Database::create("recorded").await;
     database.run(include_str!("types.sql")).await;
     let mut mismatches = Vec::new();
+    let version = database.connection.server_version();
     for section in include_str!("recorded.txt").split("\n\n[").skip(1) {
         let mut lines = section.lines().filter(|line| !line.starts_with('#'));
         let (table, settings) = lines.next().unwrap().split_once(']').unwrap();
+        let lines = lines.filter(|line| oldest_server(line) <= version);
         let cases: Vec<Vec<&str>> = lines.map(|line| line.splitn(3, " | ").collect()).collect();
         database.run(&create_table(table, &cases)).await;
         let results = read(&mut database, table, settings).await;
@@ -36,6 +38,17 @@ async fn snapshots_and_streams_have_the_recorded_schemas_and_values() {
     }
     database.remove().await;
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+}
+
+/// The first server version that accepts a case.
+fn oldest_server(line: &str) -> u32 {
+    if line.starts_with("numeric(2,5)") || line.starts_with("numeric(3,-2)") {
+        150_000
+    } else if line.contains("multirange") || (line.starts_with("numeric") && line.contains("Infinity'")) {
+        140_000
+    } else {
+        0
+    }
 }
 
 /// A table with one column for each case, and one row.
