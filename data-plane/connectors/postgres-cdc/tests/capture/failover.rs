@@ -1,5 +1,6 @@
 //! Tests that a capture continues on a promoted standby.
 
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use towpath_testkit::{Service, Services};
 
@@ -22,7 +23,8 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
     let mut task = database.start(None).await;
     let mut records = database.catch_up(&mut task).await;
     let mut writer = connect(&database.config).await;
-    let load = tokio::spawn(async move {
+    let mut load = JoinSet::new();
+    load.spawn(async move {
         let sql = "INSERT INTO t (v) SELECT generate_series(1, 10); SELECT pg_sleep(0.02)";
         while writer.query(sql).await.is_ok() {}
     });
@@ -47,7 +49,7 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
     task.commit(&stored).await;
     task.take(20).await;
     database.services.kill(Service::PostgresPrimary).await.unwrap();
-    load.await.unwrap();
+    load.join_all().await;
     drop(task);
 
     standby.query("SELECT pg_promote()").await.unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, oneshot};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use towpath_connect::ConfigMap;
 use towpath_postgres_wire::{Connection, Settings};
 use towpath_testkit::{Services, wait_until};
@@ -39,13 +39,13 @@ pub(super) struct Ledger {
 
 pub(super) struct Load {
     stop: oneshot::Sender<()>,
-    writer: JoinHandle<()>,
+    writer: JoinSet<()>,
 }
 
 impl Load {
     pub(super) async fn stop(self) {
         drop(self.stop);
-        self.writer.await.unwrap();
+        self.writer.join_all().await;
     }
 }
 
@@ -121,7 +121,8 @@ impl Ledger {
         let mut fast = Connection::open(&self.settings).await.unwrap();
         let mut slow = Connection::open(&self.settings).await.unwrap();
         let (stop, mut stopped) = oneshot::channel();
-        let writer = tokio::spawn(async move {
+        let mut writer = JoinSet::new();
+        writer.spawn(async move {
             loop {
                 let round = fast.query("SELECT nextval('rounds')").await.unwrap();
                 let round: u64 = round[0].text(0).unwrap().parse().unwrap();
