@@ -1,13 +1,12 @@
 # shellcheck shell=bash
-# A standby of postgres-primary that can take over its failover slots. `SELECT pg_sync_replication_slots()` copies them,
-# and `SELECT pg_promote()` makes it the primary.
+# A standby of postgres-primary that copies its failover slots. `SELECT pg_promote()` makes it the primary.
 
 # shellcheck source=tests/servers/postgres/failover.sh
 source "$files/postgres/failover.sh"
 
 about="PostgreSQL $postgres_version, a standby of postgres-primary"
 needs=(postgres-primary)
-postgres_settings=(hot_standby_feedback=on)
+postgres_settings=(hot_standby_feedback=on sync_replication_slots=on)
 
 prepare() {
     local primary

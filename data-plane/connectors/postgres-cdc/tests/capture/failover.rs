@@ -41,7 +41,6 @@ async fn a_standby_that_is_promoted_under_load_continues_without_a_gap() {
         database.sql("SELECT pg_log_standby_snapshot()").await;
         records.extend(task.take(20).await);
         task.commit(&task.offset.clone().unwrap()).await;
-        standby.query("SELECT pg_sync_replication_slots()").await.unwrap();
     }
     // The stored offset moves ahead of the copy, and the load moves ahead of the stored offset.
     records.extend(task.take(50).await);
