@@ -41,7 +41,6 @@ fuzz_target!(|input: &[u8]| {
                 BinaryMode::Bytes
             },
             placeholder: Bytes::new(),
-            includes_comments: false,
             on_conversion_failure: FailureMode::Fail,
         },
         hstore_as_map: is_set(5),

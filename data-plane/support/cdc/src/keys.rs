@@ -79,7 +79,6 @@ fn values() -> Vec<ConfigKey> {
         choice("binary.handling.mode", &["bytes", "base64", "base64-url-safe", "hex"]).doc("How binary values are represented."),
         text("unavailable.value.placeholder", "__debezium_unavailable_value")
             .doc("The value of a column that the log does not contain. After `hex:`, it is given as bytes."),
-        flag("include.schema.comments", false).doc("Whether schemas contain the columns' comments."),
         list("column.propagate.source.type", "").low().doc("Regular expressions for the columns whose schemas show the database type."),
         list("datatype.propagate.source.type", "").low().doc("Regular expressions for the qualified types that schemas show."),
         choice("event.converting.failure.handling.mode", &["warn", "fail", "skip"])
@@ -209,6 +208,11 @@ fn without_effect() -> Vec<UnsupportedKey> {
             "signal.emit.failure.*",
             "an incremental snapshot writes no watermarks",
         ),
+        ignored(
+            "include.schema.comments",
+            "the records' schemas have no comments, as in Debezium",
+        )
+        .unless(&["false"]),
         ignored("topic.cache.size", "every table's topic name is kept"),
         ignored("heartbeat.topics.prefix", "use `topic.heartbeat.prefix`").unless(&["__debezium-heartbeat"]),
         ignored("database.server.name", "use `topic.prefix`"),

@@ -15,8 +15,6 @@ pub struct ValueModes {
     pub binary: BinaryMode,
     /// The value of `unavailable.value.placeholder`, decoded if it has the prefix `hex:`.
     pub placeholder: Bytes,
-    /// The value of `include.schema.comments`.
-    pub includes_comments: bool,
     /// The value of `event.converting.failure.handling.mode`.
     pub on_conversion_failure: FailureMode,
 }

@@ -172,7 +172,6 @@ fn value_modes<F>(values: &Values<'_, F>, release: Release) -> Result<ValueModes
             _ => BinaryMode::Bytes,
         },
         placeholder: placeholder(values)?,
-        includes_comments: values.flag("include.schema.comments"),
         on_conversion_failure: failure_mode(values, "event.converting.failure.handling.mode"),
     })
 }

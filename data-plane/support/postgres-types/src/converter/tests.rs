@@ -49,7 +49,6 @@ fn options(release: Release, decimal: DecimalMode, time: TimeMode, flag: bool) -
             time,
             binary: if flag { BinaryMode::Hex } else { BinaryMode::Bytes },
             placeholder: Bytes::from_static(b"\xff-"),
-            includes_comments: false,
             on_conversion_failure: FailureMode::Fail,
         },
         hstore_as_map: flag,

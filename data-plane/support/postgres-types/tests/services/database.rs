@@ -129,7 +129,6 @@ pub(crate) fn options(settings: &str) -> TypeOptions {
                 _ => BinaryMode::Bytes,
             },
             placeholder: get("unavailable.value.placeholder").to_owned().into(),
-            includes_comments: true,
             on_conversion_failure: FailureMode::Warn,
         },
         hstore_as_map: get("hstore.handling.mode") == "map",
