@@ -1,4 +1,4 @@
-//! Warns about tables whose UPDATE and DELETE statements the server refuses once they are published.
+//! Warns about tables whose UPDATE and DELETE statements the server refuses once they are published, or logs without the key.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,11 @@ const KEY: &str = "publication.name";
 const IDENTITIES: &str = "SELECT c.oid, c.relreplident, bool_or(i.indisprimary), bool_or(i.indisreplident) \
     FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_index i ON i.indrelid = c.oid AND i.indisvalid AND i.indimmediate \
     WHERE c.relkind = 'r' GROUP BY 1, 2";
+
+/// The tables whose identity index lacks a column of the primary key.
+const PARTIAL_KEYS: &str = "SELECT p.indrelid FROM pg_catalog.pg_index p JOIN pg_catalog.pg_index r ON r.indrelid = p.indrelid \
+    WHERE p.indisprimary AND r.indisreplident \
+    AND NOT (r.indkey::int2[])[0:r.indnkeyatts - 1] @> (p.indkey::int2[])[0:p.indnkeyatts - 1]";
 
 /// What identifies a table's old rows in the WAL.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,6 +79,20 @@ pub(super) async fn check(
             );
             findings.warning(KEY, message);
         }
+    }
+    let partial = by_oid(connection.query(PARTIAL_KEYS).await?);
+    let lacks_key = |table: &&Table| {
+        table.is_captured && partial.contains_key(&table.oid) && identity(table) == Some(Identity::Index)
+    };
+    let affected: Vec<_> = published.iter().copied().filter(lacks_key).collect();
+    if !affected.is_empty() {
+        let message = format!(
+            "the replica identity of these tables lacks a column of the primary key, so their delete records get a wrong \
+             key unless `message.key.columns` names the identity's columns: {}; run `{}`",
+            names(&affected),
+            alter_each(&affected, "REPLICA IDENTITY FULL")
+        );
+        findings.warning(KEY, message);
     }
     if connection.server_version() < 180_000 {
         return Ok(());

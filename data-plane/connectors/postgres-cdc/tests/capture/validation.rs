@@ -364,3 +364,20 @@ async fn a_server_without_logical_decoding_gets_all_its_settings_named() {
     );
     assert_findings(&on_amazon.warnings, &[(USER, "GRANT rds_replication TO")]);
 }
+
+#[tokio::test]
+async fn an_identity_index_without_the_primary_key_gives_a_warning() {
+    let mut fixture = Fixture::new("index").await;
+    fixture
+        .run(
+            "ALTER ROLE @ SUPERUSER; CREATE TABLE partial (id int PRIMARY KEY, u int NOT NULL UNIQUE); \
+             ALTER TABLE partial REPLICA IDENTITY USING INDEX partial_u_key; \
+             CREATE TABLE wider (id int PRIMARY KEY, u int NOT NULL, UNIQUE (u, id)); \
+             ALTER TABLE wider REPLICA IDENTITY USING INDEX wider_u_id_key",
+        )
+        .await;
+    let warnings = fixture.validate(&[]).await.warnings;
+    assert_findings(&warnings, &[(PUBLICATION, "columns: public.partial; run")]);
+    fixture.follow_advice(&[]).await;
+    fixture.remove().await;
+}
