@@ -59,7 +59,17 @@ impl Link {
 
     /// Discards everything that the server sends, without closing any connection.
     pub async fn freeze(&self) -> Result<(), reqwest::Error> {
-        let toxic = json!({"name": "frozen", "type": "timeout", "attributes": {"timeout": 0}});
+        self.discard("downstream").await
+    }
+
+    /// Like [`Link::freeze`], but discards everything that the client sends.
+    pub async fn freeze_client(&self) -> Result<(), reqwest::Error> {
+        self.discard("upstream").await
+    }
+
+    async fn discard(&self, stream: &str) -> Result<(), reqwest::Error> {
+        let toxic =
+            json!({"name": "frozen", "type": "timeout", "stream": stream, "attributes": {"timeout": 0}});
         let request = self.http.post(format!("{}/toxics", self.url)).json(&toxic);
         request.send().await?.error_for_status().map(drop)
     }

@@ -12,12 +12,12 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use towpath_cdc::Batch;
 use towpath_connect::{ConnectorError, ErrorKind, Result};
 use towpath_postgres_wire::{
-    Connection, Lsn, Message, Received, Relation, ReplicationReader, quote_identifier, quote_literal,
+    Connection, Error, Lsn, Message, Received, Relation, ReplicationReader, quote_identifier, quote_literal,
 };
 
 use self::decoder::Decoder;
 use self::status::Status;
-use crate::database::{Database, joined};
+use crate::database::{Database, joined, parsed};
 use crate::on_demand::visibility::Gate;
 use crate::records::Records;
 use crate::slot::WAL_END;
@@ -44,7 +44,7 @@ pub(crate) struct Stream {
 impl Stream {
     pub(crate) async fn start(mut database: Database, records: &Records) -> Result<Self> {
         let settings = database.settings.clone();
-        let connection = Connection::open_replication(&settings.connection).await?;
+        let mut connection = Connection::open_replication(&settings.connection).await?;
         let publication = quote_identifier(&settings.publication.name);
         let mut options = vec![("proto_version", "1"), ("publication_names", &publication)];
         if connection.server_version() >= 140_000 {
@@ -67,12 +67,7 @@ impl Stream {
             "START_REPLICATION SLOT {} LOGICAL {start} ({options})",
             quote_identifier(slot)
         );
-        let server_timeout =
-            "SELECT setting FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout' AND setting <> '0'";
-        let server_timeout = database
-            .value(server_timeout)
-            .await?
-            .map_or(Duration::MAX, Duration::from_millis);
+        let server_timeout = limit_server_timeout(&mut connection, settings.replication_timeout).await?;
         let interval = settings
             .status_interval
             .min(settings.replication_timeout.min(server_timeout) / 3);
@@ -100,9 +95,11 @@ impl Stream {
         deadline: Instant,
     ) -> Result<()> {
         self.refresh_xmin(records).await?;
+        // Read at least once, because frequent heartbeats can make every deadline expire before the call.
+        let mut has_read = false;
         loop {
             self.drain(records, batch).await?;
-            if batch.is_full() || self.is_at_gate(records) || Instant::now() >= deadline {
+            if batch.is_full() || self.is_at_gate(records) || (has_read && Instant::now() >= deadline) {
                 return Ok(());
             }
             match self.reader.fill().now_or_never() {
@@ -111,7 +108,7 @@ impl Stream {
                 None if self.wait(deadline).await? => {}
                 None => return Ok(()),
             }
-            (self.last_read, self.silence) = (Instant::now(), Duration::ZERO);
+            (self.last_read, self.silence, has_read) = (Instant::now(), Duration::ZERO, true);
         }
     }
 
@@ -122,7 +119,7 @@ impl Stream {
             let received = if self.held.is_some() {
                 self.held.take()
             } else {
-                self.reader.try_next()?
+                self.reader.try_next().map_err(explain)?
             };
             match received {
                 None => break,
@@ -229,6 +226,40 @@ impl Stream {
 
     pub(crate) async fn close(self) {
         self.status.close().await;
+        // Closing a socket that has unread data resets the connection, which can discard the last report.
+        self.reader.wait_closed().await;
         self.database.connection.close().await;
     }
+}
+
+/// Lowers the session's `wal_sender_timeout` if it is disabled or too long, and returns its value.
+///
+/// While the server skips a large transaction that is not published, it answers only after half of that time. The task
+/// would take a longer silence for a broken connection, and never get past the transaction. The timeout also releases the
+/// slot from a connection that is really broken.
+async fn limit_server_timeout(connection: &mut Connection, client_timeout: Duration) -> Result<Duration> {
+    let limit = client_timeout.saturating_add(client_timeout / 2).as_millis();
+    let setting = "FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout'";
+    let sql = format!(
+        "SELECT pg_catalog.set_config(name, LEAST({limit}, max_val::int)::text, false) {setting} AND context = 'user' \
+         AND setting::int NOT BETWEEN 1 AND {limit}; SELECT setting {setting}"
+    );
+    let rows = connection.query(&sql).await?;
+    let millis = rows.last().and_then(|row| parsed::<u64>(row, 0));
+    Ok(millis
+        .filter(|millis| *millis > 0)
+        .map_or(Duration::MAX, Duration::from_millis))
+}
+
+/// Adds advice to the server's error for a change that is older than the publication.
+#[cold]
+fn explain(error: Error) -> ConnectorError {
+    const UNDEFINED_OBJECT: &str = "42704";
+    if error.code() != Some(UNDEFINED_OBJECT) {
+        return error.into();
+    }
+    ConnectorError::external(format!(
+        "{error}; the slot has changes from a time when the publication did not exist. Restore the previous \
+         `publication.name`, or stop the connector, drop the slot and reset the offsets"
+    ))
 }

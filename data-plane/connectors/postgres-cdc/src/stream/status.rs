@@ -29,12 +29,16 @@ impl Status {
         let (report, mut reports) = watch::channel(Report::default());
         let mut sender = JoinSet::new();
         sender.spawn(async move {
+            let mut reported = Lsn(0);
             loop {
                 let changed = timeout(interval, reports.changed()).await;
                 let Report { received, confirmed } = *reports.borrow_and_update();
+                let is_reply = matches!(changed, Ok(Ok(())));
+                let flushed = flushed_position(confirmed, reported, is_reply);
+                reported = confirmed;
                 // The reader notices a broken connection too, and reports it.
                 if writer
-                    .send(received.max(confirmed), confirmed, changed.is_err())
+                    .send(received.max(confirmed), flushed, changed.is_err())
                     .await
                     .is_err()
                 {
@@ -59,8 +63,11 @@ impl Status {
 
     /// Lets the server discard the transactions that commit before `lsn`.
     pub(super) fn confirm(&self, lsn: Lsn) {
-        self.report
-            .send_modify(|report| report.confirmed = report.confirmed.max(lsn));
+        self.report.send_if_modified(|report| {
+            let is_newer = lsn > report.confirmed;
+            report.confirmed = report.confirmed.max(lsn);
+            is_newer
+        });
     }
 
     /// Sends the last report and ends the session.
@@ -70,5 +77,27 @@ impl Status {
         if timeout(CLOSE_TIMEOUT, sender.join_next()).await.is_err() {
             tracing::debug!("the last position report timed out");
         }
+    }
+}
+
+/// A server that is shutting down asks for replies until the flushed position reaches the end of its log, which would take
+/// until the next offset commit. If a reply has no such position, the server uses the received one and keeps the slot as it is.
+fn flushed_position(confirmed: Lsn, reported: Lsn, is_reply: bool) -> Lsn {
+    if is_reply && confirmed == reported {
+        Lsn(0)
+    } else {
+        confirmed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_reply_omits_a_position_that_was_already_reported() {
+        assert_eq!(flushed_position(Lsn(8), Lsn(8), true), Lsn(0));
+        assert_eq!(flushed_position(Lsn(16), Lsn(8), true), Lsn(16));
+        assert_eq!(flushed_position(Lsn(8), Lsn(8), false), Lsn(8));
     }
 }

@@ -137,3 +137,28 @@ async fn a_frozen_connection_is_replaced_without_a_gap_or_a_duplicate() {
     task.stop().await;
     database.drop_slot().await;
 }
+
+#[tokio::test]
+async fn a_silent_task_loses_the_slot_although_the_server_has_no_timeout() {
+    let services = Services::require(&[Service::Postgres, Service::Toxiproxy])
+        .await
+        .unwrap();
+    let mut database = Database::on(services, TABLE).await;
+    let disable = format!("ALTER DATABASE {} SET wal_sender_timeout = 0", database.name);
+    database.sql(&disable).await;
+    let server = database.services.postgres();
+    let link = Link::to(&format!("{}:{}", server.host, server.port), &database.services)
+        .await
+        .unwrap();
+    let port = link.address.rsplit(':').next().unwrap();
+    database.set(&[("database.port", port), ("replication.timeout.ms", "2000")]);
+    let mut task = database.start(None).await;
+    database.catch_up(&mut task).await;
+    link.freeze_client().await.unwrap();
+    database.wait_for_release().await;
+    link.thaw().await.unwrap();
+    database.sql("INSERT INTO t VALUES (1, 0)").await;
+    assert_eq!(lines(&task.take(1).await), [r#"t c {"id":1,"v":0}"#]);
+    task.stop().await;
+    database.drop_slot().await;
+}
